@@ -77,7 +77,7 @@ const noShares = [
     message: inVault,
   },
   { group: ["**/wire/share-message.js"], importNames: ["shareMessage"], message: inVault },
-  { group: ["**/custodians/joint-backup.js"], importNames: ["sealEnvelope"], message: inVault },
+  { group: ["**/custodians/joint-backup.js"], importNames: ["encryptEnvelope"], message: inVault },
 ];
 /** The methods that take or return a share or a sub-share. */
 const shareMethods =

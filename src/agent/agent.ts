@@ -17,7 +17,7 @@ import { Budgets } from "./budgets.js";
 import { LocalFiles } from "./local-files.js";
 import { Pace, tickMs } from "./pace.js";
 import { Reloader } from "./reloader.js";
-import { pause, runSession, type AgentContext } from "./session.js";
+import { sleepUnlessAborted, runSession, type AgentContext } from "./session.js";
 import { Signs } from "./signs.js";
 import { Warnings } from "./warnings.js";
 import { ReportKeeper } from "./report-keeper.js";
@@ -58,7 +58,7 @@ export async function runAgent(
       await runSession(context, over).catch((error: unknown) => {
         if (!over.aborted) warnings.set("connect", `cannot connect: ${reasonOf(error)}`);
       });
-      await pause(tickMs, over);
+      await sleepUnlessAborted(tickMs, over);
     }
   })();
   const readSettings = async (): Promise<void> => {
@@ -93,7 +93,9 @@ export async function runAgent(
     if (isDue || suspended !== context.suspended?.all.join()) await applySettings();
     if (isDue || reports.hasNewSender) await keepReports();
     if (isReloading) changes.hurry();
-    await (isReloading || budgets.isUrgent ? pause(reloadMs, signal) : changes.next(signal, true));
+    await (isReloading || budgets.isUrgent
+      ? sleepUnlessAborted(reloadMs, signal)
+      : changes.next(signal, true));
   }
   stopTicks();
   await sessions;

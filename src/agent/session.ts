@@ -138,7 +138,7 @@ export async function runSession(context: AgentContext, signal: AbortSignal): Pr
   }
 }
 
-export function pause(ms: number, signal: AbortSignal): Promise<void> {
+export function sleepUnlessAborted(ms: number, signal: AbortSignal): Promise<void> {
   return delay(ms, undefined, { signal }).catch(() => undefined);
 }
 

@@ -67,7 +67,7 @@ export function hasExpired({ action, time }: Verdict, now: number): boolean {
 }
 
 /** The action that the node takes on a redeal, or why it ignores an approval. Empty without a verdict. */
-export interface Judgement {
+export interface VerdictEffect {
   readonly action?: Action;
   readonly refusal?: string;
 }
@@ -76,13 +76,13 @@ export interface Judgement {
 export function judgeRedeals(
   { node, redeals }: Pick<RedealListing, "node" | "redeals">,
   verdicts: readonly Verdict[],
-): Map<string, Judgement> {
+): Map<string, VerdictEffect> {
   const coveredBy = (isWanted: (verdict: Verdict) => boolean): Set<string> =>
     new Set(verdicts.filter(isWanted).flatMap(({ covers }) => covers));
   const rejected = coveredBy(({ action }) => action === "reject");
   const approved = coveredBy(({ action }) => action === "approve");
   const mayDeal = coveredBy(({ allowsDealer }) => allowsDealer === true);
-  const judged = new Map<string, Judgement>();
+  const judged = new Map<string, VerdictEffect>();
   for (const { hash, key, client, avoidsResharing } of redeals) {
     if (rejected.has(hash)) judged.set(hash, { action: "reject" });
     else if (!approved.has(hash)) judged.set(hash, {});

@@ -17,7 +17,7 @@ import { maxBundles, statementKeyOf, type SignStatement, type StatementKey } fro
 import { breakOf, isDeletion } from "./timeline.js";
 
 /** A role that lasts from `from` up to, but not including, `until`. */
-export interface Role<Key = Dnskey> {
+export interface KeyRole<Key = Dnskey> {
   readonly key: Key;
   readonly from: number;
   readonly until: number;
@@ -25,10 +25,10 @@ export interface Role<Key = Dnskey> {
 
 /** Times are Unix seconds, and durations are seconds. */
 export interface Schedule {
-  readonly publish: readonly Role[];
+  readonly publish: readonly KeyRole[];
   /** A key that signs is also published. */
-  readonly sign: readonly Role[];
-  readonly cds: readonly Role<Dnskey | "delete">[];
+  readonly sign: readonly KeyRole[];
+  readonly cds: readonly KeyRole<Dnskey | "delete">[];
   readonly every: number;
   readonly validity: number;
   /** When the last key set begins. */
@@ -174,7 +174,7 @@ function withKsks(
   { time, ttl, records: zsks }: Block,
   { publish, sign, cds, validity }: Schedule,
 ): Block {
-  const active = <Key extends Dnskey | "delete">(roles: readonly Role<Key>[]): Key[] => {
+  const active = <Key extends Dnskey | "delete">(roles: readonly KeyRole<Key>[]): Key[] => {
     const keys = roles
       .filter(({ from, until }) => from <= time && time < until)
       .map(({ key }) => key);

@@ -64,7 +64,7 @@ import type { IdentityLock } from "./identity-lock.js";
 import { importKey, type ImportContext } from "./import/import-key.js";
 import { boundBy, decideAll, relabelling } from "./keys/key-updates.js";
 import { KeyMaker } from "./keygen/key-maker.js";
-import type { Decision } from "./keys/decisions.js";
+import type { KeyDecision } from "./keys/decisions.js";
 import { warnOfCustodians, withCustodianWarnings } from "./custodian-check.js";
 import { defaultBackup } from "./default-backup.js";
 import { requireBackup } from "./changes/backup.js";
@@ -508,7 +508,7 @@ export class Client implements HsmClient {
 
   async #updateKey(
     keyId: string,
-    decisions: (record: KeyRecord) => Decision[],
+    decisions: (record: KeyRecord) => KeyDecision[],
     options: CallOptions,
   ): Promise<void> {
     const bus = await this.#current(options);

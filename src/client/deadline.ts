@@ -1,7 +1,7 @@
 /** @module Adds a deadline and cancellation to promises that have neither. */
 import { HsmError } from "../errors.js";
 
-export interface Limits {
+export interface WaitLimits {
   readonly deadlineMs: number;
   readonly signal?: AbortSignal | undefined;
   /** Creates the error for an expired deadline. */
@@ -22,7 +22,7 @@ export function cancelledError(): HsmError {
  * and its result is ignored.
  * @throws HsmError `ERR_ABORTED`, or the error from `late`
  */
-export function within<T>(work: Promise<T>, { deadlineMs, signal, late }: Limits): Promise<T> {
+export function within<T>(work: Promise<T>, { deadlineMs, signal, late }: WaitLimits): Promise<T> {
   return new Promise((resolve, reject) => {
     const cleanUp = (): void => {
       clearTimeout(timer);
@@ -49,7 +49,7 @@ export function within<T>(work: Promise<T>, { deadlineMs, signal, late }: Limits
 /** Like `within`, but it also fails as soon as `hasAdvanced`, which it calls every `intervalMs`, returns false. */
 export async function whileAdvancing<T>(
   work: Promise<T>,
-  limits: Limits,
+  limits: WaitLimits,
   intervalMs: number,
   hasAdvanced: () => boolean,
 ): Promise<T> {

@@ -1,6 +1,6 @@
 /**
  * @module The backup file of one key, which any m of its c custodians can open together. A random secret
- * encrypts the key, and one part of that secret is sealed to each custodian. A cleartext header describes the
+ * encrypts the key, and one part of that secret is encrypted to each custodian. A cleartext header describes the
  * key and the custodians.
  */
 import {
@@ -13,14 +13,18 @@ import {
 } from "node:crypto";
 import { possibleDnskeys, type Dnskey } from "../dns/dnskey.js";
 import { HsmError } from "../errors.js";
-import { maxCustodians, sealingKeyOf, type Custodian } from "../identity/custodian.js";
+import { maxCustodians, recipientKeyOf, type Custodian } from "../identity/custodian.js";
 import { fromBase64url, toBase64url, toHex } from "../util/encoding.js";
 import { custodianSetFault, custodianSetFields, namedCustodianSet } from "../keys/backups.js";
 import { publicNumbersOf } from "../keys/group-key.js";
 import type { CustodianSet, KeyRecord } from "../keys/key-record.js";
 import { dnskeyOf, publicKeyDer } from "../keys/public-key.js";
 import { joinSecret, partLength, shareSecret, type PartyKey } from "../scheme/index.js";
-import { IsCustodianKeys, IsCustodianNames, IsOpening } from "../streams/wire/backups.js";
+import {
+  IsCustodianKeys,
+  IsCustodianNames,
+  IsCustodianThreshold,
+} from "../streams/wire/backups.js";
 import {
   canonical,
   IsAbsentUnless,
@@ -37,7 +41,7 @@ import {
   MayBeAbsent,
 } from "../streams/wire/fields.js";
 import { IsLimits, type Limits } from "../streams/wire/limits.js";
-import { sealTo } from "../streams/wire/sealing.js";
+import { encryptTo } from "../streams/wire/sealing.js";
 import { parseJson, validated } from "../validation/validate.js";
 import {
   ArrayMaxSize,
@@ -92,12 +96,12 @@ export class BackupHead {
   /** The client that created the backup. */
   @IsName() readonly client!: string;
   @IsTime() readonly time!: string;
-  @IsOpening() readonly opening!: number;
+  @IsCustodianThreshold() readonly opening!: number;
   @IsCustodianNames() readonly custodians!: string[];
   @IsCustodianKeys() readonly custodianKeys!: string[];
 }
 
-class SealedPart {
+class EncryptedPart {
   @Matches(/^[\w-]{43}$/) readonly enc!: string;
   @Matches(canonical) @MaxLength(200) readonly ciphertext!: string;
 }
@@ -106,8 +110,8 @@ class SealedPart {
 export class Encrypted {
   /** A SHA-256 commitment to each custodian's part, which detects a wrong part. */
   @IsList(/^[0-9a-f]{64}$/, 2, maxCustodians, 64) readonly commitments!: string[];
-  /** One part per custodian, sealed with HPKE. */
-  @IsArray() @ArrayMinSize(2) @ArrayMaxSize(maxCustodians) readonly parts!: SealedPart[];
+  /** One part per custodian, encrypted with HPKE. */
+  @IsArray() @ArrayMinSize(2) @ArrayMaxSize(maxCustodians) readonly parts!: EncryptedPart[];
   /** The key, padded to a fixed length and encrypted with AES-256-GCM, followed by the tag. */
   @Matches(canonical) @MaxLength(4096) readonly ciphertext!: string;
 }
@@ -170,7 +174,7 @@ const cipherNonce = Buffer.alloc(12);
  * Returns the file's bytes, which are not secret. `privateKey` is in its scheme's format; the caller erases
  * it.
  */
-export async function sealBackup(
+export async function encryptBackup(
   privateKey: Uint8Array,
   subject: BackupSubject,
   custodianSet: CustodianSet,
@@ -198,16 +202,16 @@ export async function encryptUnder(head: BackupHead, privateKey: Uint8Array): Pr
   const { secret, parts } = shareSecret(head.opening, custodians.length, randomBytes);
   const padded = Buffer.alloc(paddedLength);
   try {
-    const sealed = await Promise.all(
+    const encryptedParts = await Promise.all(
       custodians.map((one, i) =>
-        sealTo(sealingKeyOf(one), partInfo(head, i), parts[i] ?? new Uint8Array()),
+        encryptTo(recipientKeyOf(one), partInfo(head, i), parts[i] ?? new Uint8Array()),
       ),
     );
     padded.writeUInt16BE(privateKey.length);
     padded.set(privateKey, 2);
     const text = withCipher(head, secret, (parameters) => encrypt(parameters, padded));
     const commitments = parts.map((part, i) => commitmentTo(head, i, part));
-    const encrypted = { commitments, parts: sealed, ciphertext: toBase64url(text) };
+    const encrypted = { commitments, parts: encryptedParts, ciphertext: toBase64url(text) };
     requireOpens(Object.assign({}, head, encrypted), parts, privateKey);
     return encrypted;
   } finally {
@@ -229,14 +233,14 @@ export function readBackup(bytes: Uint8Array): Backup {
 /** @throws HsmError `ERR_INVALID_ARGUMENT` if it is malformed, or does not fit the header's custodians */
 export function readEncrypted(head: BackupHead, plain: unknown): Encrypted {
   const { commitments, parts, ciphertext } = validated(Encrypted, plain, "ERR_INVALID_ARGUMENT");
-  const sealed = parts.map((one) => validated(SealedPart, one, "ERR_INVALID_ARGUMENT"));
+  const encryptedParts = parts.map((one) => validated(EncryptedPart, one, "ERR_INVALID_ARGUMENT"));
   const { custodians, custodianKeys } = head;
   const custodianSet = namedCustodianSet(head);
   const counts = [custodianKeys, commitments, parts].map(({ length }) => length);
   const fault =
     custodianSet === undefined ? "the backup lists no custodians" : custodianSetFault(custodianSet);
   if (fault === undefined && counts.every((count) => count === custodians.length))
-    return { commitments, parts: sealed, ciphertext };
+    return { commitments, parts: encryptedParts, ciphertext };
   throw new HsmError(
     "ERR_INVALID_ARGUMENT",
     fault ?? "the backup does not have exactly one part for each custodian",
@@ -270,12 +274,12 @@ export function dnskeysIn(backup: BackupHead): Dnskey[] {
  */
 export async function openPart(custodian: CustodianKey, backup: Backup): Promise<Uint8Array> {
   const index = backup.custodianKeys.indexOf(custodian.key);
-  const sealed = backup.parts[index];
-  if (sealed === undefined) {
+  const encryptedPart = backup.parts[index];
+  if (encryptedPart === undefined) {
     const text = `the backup has no part for this key of custodian ${custodian.name}; its custodians are ${backup.custodians.join(", ")}`;
     throw new HsmError("ERR_UNKNOWN_KEY", text);
   }
-  const part = await custodian.openSealed(sealed, partInfo(backup, index));
+  const part = await custodian.decrypt(encryptedPart, partInfo(backup, index));
   requirePart(backup, index, part);
   return part;
 }

@@ -48,8 +48,8 @@ async function checkPart(custodian: CustodianKey, file: string): Promise<Checked
   try {
     const bytes = await readSavedFile(file, "backup");
     const backup = readBackupFile(bytes);
-    const guard = { custodians: custodiansOf(backup), opening: backup.opening };
-    const text = `key ${backup.label}, backup ${backupHash(bytes).slice(0, 16)}, can be opened by ${custodianSetText(guard)}`;
+    const custodianSet = { custodians: custodiansOf(backup), opening: backup.opening };
+    const text = `key ${backup.label}, backup ${backupHash(bytes).slice(0, 16)}, can be opened by ${custodianSetText(custodianSet)}`;
     if (!backup.custodianKeys.includes(custodian.key)) return { file, state: "none", text, backup };
     const { part, remark } = await openFilePart(custodian, backup);
     part.fill(0);

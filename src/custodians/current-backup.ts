@@ -1,6 +1,6 @@
 /** @module Chooses among the backups of one public key. Pure. */
 import { groupKeys } from "../util/key-groups.js";
-import type { KeyState } from "./key-state.js";
+import type { SavedKeyState } from "./key-state.js";
 import type { OnRemark, OpenedBackup, SavedKey } from "./saved-keys.js";
 
 export interface Choice {
@@ -46,19 +46,19 @@ export function formerIdsOf({ backups, states }: SavedKey, { file }: OpenedBacku
 }
 
 /** The states of the backup's key, and of the keys that were restored from it. The newest comes first. */
-export function historyOf(saved: SavedKey, backup: OpenedBackup): readonly KeyState[] {
+export function historyOf(saved: SavedKey, backup: OpenedBackup): readonly SavedKeyState[] {
   const own = historiesOf(saved).filter((one) => isIn(one, backup));
   return own.length === 0 ? saved.states : saved.states.filter((one) => own.flat().includes(one));
 }
 
 /** The state of an id that was lost with its cluster stays active. So does the key then, which is the safer error. */
-export function isDestroyed(states: readonly KeyState[]): boolean {
+export function isDestroyed(states: readonly SavedKeyState[]): boolean {
   return states.length > 0 && states.every(({ state }) => state === "destroyed");
 }
 
 /** A key that was restored under a new id shares a backup with its former id. */
-function historiesOf({ states }: SavedKey): KeyState[][] {
-  let histories: KeyState[][] = [];
+function historiesOf({ states }: SavedKey): SavedKeyState[][] {
+  let histories: SavedKeyState[][] = [];
   for (const state of states) {
     const linked = histories.filter((history) =>
       history.some(({ backups }) => backups.some((hash) => state.backups.includes(hash))),
@@ -68,12 +68,12 @@ function historiesOf({ states }: SavedKey): KeyState[][] {
   return histories;
 }
 
-function isIn(history: readonly KeyState[], { hash, file }: OpenedBackup): boolean {
+function isIn(history: readonly SavedKeyState[], { hash, file }: OpenedBackup): boolean {
   return history.some(({ key, backups }) => key === file.key || backups.includes(hash));
 }
 
 /** The hashes of all backups, each after those that precede it in any state. */
-function inOrder(history: readonly KeyState[]): string[] {
+function inOrder(history: readonly SavedKeyState[]): string[] {
   const places = new Map<string, number>();
   for (const { backups } of history.flatMap(() => history)) {
     let place = -1;

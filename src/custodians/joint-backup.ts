@@ -74,7 +74,7 @@ export function jointHeadOf(record: KeyRecord, custodianSet: CustodianSet): Join
 }
 
 /** `share` is what `JointScheme.backupOf` returns; the caller erases it. */
-export async function sealEnvelope(
+export async function encryptEnvelope(
   head: JointHead,
   party: number,
   share: Uint8Array,
@@ -97,8 +97,8 @@ export function withHead(head: JointHead, envelope: Envelope): Backup {
 export function envelopeHash(head: JointHead, envelope: Envelope): string {
   const { commitments, parts, ciphertext } = envelope;
   const binding = toBase64url(bindingOf(withHead(head, envelope)));
-  const sealed = parts.map((one) => [one.enc, one.ciphertext]);
-  const values = ["thsm backup v2 envelope", binding, commitments, sealed, ciphertext];
+  const encrypted = parts.map((one) => [one.enc, one.ciphertext]);
+  const values = ["thsm backup v2 envelope", binding, commitments, encrypted, ciphertext];
   return digestOf("sha256", JSON.stringify(values), "hex");
 }
 

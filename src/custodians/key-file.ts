@@ -11,7 +11,7 @@ import { custodianFingerprint, custodianKey, type Custodian } from "../identity/
 import { toBase64url } from "../util/encoding.js";
 import { seedLength } from "../identity/identity-key.js";
 import { memberName } from "../identity/names.js";
-import { cost, deriveKey, openSeed, sealSeed } from "../identity/pin-encryption.js";
+import { cost, deriveKey, openSeed, encryptSeed } from "../identity/pin-encryption.js";
 import { newRecoveryCode, normalizedRecoveryCode } from "../identity/recovery-code.js";
 import { writeFileDurably, writeSecretFile } from "../identity/secret-file.js";
 import { readConfig, readText } from "../identity/settings-file.js";
@@ -70,9 +70,9 @@ export async function createCustodian(
     const { key } = await custodianOf(name, seed);
     const salt = toBase64url(randomBytes(16));
     const wrappingKey = await deriveKey(normalizedRecoveryCode(code), salt, cost);
-    const sealed = sealSeed(seed, salt, wrappingKey, associatedData({ name, key }));
+    const encrypted = encryptSeed(seed, salt, wrappingKey, associatedData({ name, key }));
     wrappingKey.fill(0);
-    const content = { version: 1, type: "thsm-custodian-key", name, key, ...cost, ...sealed };
+    const content = { version: 1, type: "thsm-custodian-key", name, key, ...cost, ...encrypted };
     const fingerprint = custodianFingerprint({ key });
     await keep(code);
     const text = `# Public. Compare its fingerprint with the custodian: thsm custodian show\nversion = 1\nname = "${name}"\nkey = "${key}"\n`;

@@ -28,7 +28,7 @@ import { readSavedFile } from "./saved-file.js";
 
 const mostBackups = 1000;
 
-export class KeyState {
+export class SavedKeyState {
   @Equals(1) readonly version: number = 1;
   @Equals("thsm-key-state") readonly type: string = "thsm-key-state";
   @IsKeyId() readonly key!: string;
@@ -53,7 +53,7 @@ export class KeyState {
 }
 
 /** Undefined for a key that was never active, has no backup, or is of an unknown scheme. */
-export function stateOf(record: KeyRecord): KeyState | undefined {
+export function stateOf(record: KeyRecord): SavedKeyState | undefined {
   const { keyId, state, ends, label, id, proposal, dealing } = record;
   const backups = record.backups.filter((one) => isFinished(record, one)).map(({ hash }) => hash);
   if (backups.length === 0 || !wasActivated(dealing.state)) return undefined;
@@ -87,14 +87,14 @@ export function isStateFile(path: string): boolean {
   return /^[0-9a-f]{32}\.state$/i.test(basename(path));
 }
 
-const fields = new Set(Object.keys(new KeyState()));
+const fields = new Set(Object.keys(new SavedKeyState()));
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_MESSAGE`, and what `node:fs` throws */
-export async function readKeyState(path: string): Promise<KeyState> {
+export async function readKeyState(path: string): Promise<SavedKeyState> {
   // Later releases may add fields.
   const given = Object.entries(parseJson(await readSavedFile(path, "key state")) ?? {});
   const known = Object.fromEntries(given.filter(([name]) => fields.has(name)));
-  return validated(KeyState, known, "ERR_INVALID_ARGUMENT");
+  return validated(SavedKeyState, known, "ERR_INVALID_ARGUMENT");
 }
 
 /** Brings the key's file in an existing directory up to date. Returns whether it wrote. @throws what `node:fs` throws */
@@ -112,7 +112,7 @@ export async function saveKeyState(directory: string, record: KeyRecord): Promis
 }
 
 /** A key never loses these, so a record without them comes from a THSM_KEY that was rolled back. */
-export function withEarlier(present: KeyState, saved: KeyState): KeyState {
+export function withEarlier(present: SavedKeyState, saved: SavedKeyState): SavedKeyState {
   return Object.assign(present, {
     backups: [...new Set([...saved.backups, ...present.backups])].slice(-mostBackups),
     undestroyable: present.undestroyable || saved.undestroyable,
@@ -121,6 +121,6 @@ export function withEarlier(present: KeyState, saved: KeyState): KeyState {
   });
 }
 
-function textOf(state: KeyState): string {
+function textOf(state: SavedKeyState): string {
   return `${JSON.stringify(state, [...fields], 1)}\n`;
 }

@@ -1,7 +1,7 @@
 /**
  * @module The files with which custodians take part in a restore without connecting to NATS. A request file
  * carries the signed restore requests and the backups. Each custodian returns an answer file with their parts,
- * sealed to the waiting process.
+ * encrypted to the waiting process.
  */
 import { HsmError } from "../errors.js";
 import { requestFingerprint } from "../identity/approvals.js";
@@ -11,7 +11,7 @@ import { assembleMessage, type SignedMessage } from "../streams/wire/envelope.js
 import { canonical, IsMessageHash } from "../streams/wire/fields.js";
 import { readKeyEvent } from "../streams/wire/open.js";
 import type { RedealWished } from "../streams/wire/redeals.js";
-import { sealTo, type Sealed } from "../streams/wire/sealing.js";
+import { encryptTo, type HpkeCiphertext } from "../streams/wire/sealing.js";
 import { formatSubject, streamNames } from "../streams/wire/subjects.js";
 import { parseJson, validated } from "../validation/validate.js";
 import {
@@ -137,7 +137,7 @@ class AnswerFile {
 }
 
 /** A custodian's part of one backup. */
-export class ReleasedPart implements Sealed {
+export class ReleasedPart implements HpkeCiphertext {
   /** Hash of the restore request that the part is released for. */
   @IsMessageHash() readonly wish!: string;
   /** The custodian's signature over that hash. */
@@ -176,10 +176,10 @@ export async function answerText(
     }
     try {
       const { part, remark } = await openFilePart(custodian, backup);
-      const sealed = await sealTo(request.sealingKey, answerInfo(hash, custodian.key), part);
+      const encrypted = await encryptTo(request.sealingKey, answerInfo(hash, custodian.key), part);
       part.fill(0);
       if (remark !== undefined) onRemark(backup, remark);
-      parts.push({ wish: hash, signature: custodian.signApproval(hash), ...sealed });
+      parts.push({ wish: hash, signature: custodian.signApproval(hash), ...encrypted });
     } catch (error) {
       fault ??= error;
       onFault(backup, error);

@@ -8,7 +8,7 @@ import { dnskeyOf } from "../keys/public-key.js";
 import { groupKeys } from "../util/key-groups.js";
 import { backupHash, publicKeyIn } from "./backup.js";
 import { readBackupFile, type BackupFile } from "./joint-backup.js";
-import { isStateFile, readKeyState, withEarlier, type KeyState } from "./key-state.js";
+import { isStateFile, readKeyState, withEarlier, type SavedKeyState } from "./key-state.js";
 import { readSavedFile } from "./saved-file.js";
 
 export type OnRemark = ((text: string) => void) | undefined;
@@ -27,7 +27,7 @@ export interface SavedKey {
   readonly dnskey: Dnskey;
   readonly backups: readonly OpenedBackup[];
   /** One for each id that the key has had, the newest first. */
-  readonly states: readonly KeyState[];
+  readonly states: readonly SavedKeyState[];
 }
 
 /**
@@ -77,8 +77,11 @@ function checkedDnskey(file: BackupFile): Dnskey {
   throw new HsmError("ERR_INVALID_ARGUMENT", "its public key is invalid");
 }
 
-async function readStates(directories: Iterable<string>, onRemark: OnRemark): Promise<KeyState[]> {
-  const states: KeyState[] = [];
+async function readStates(
+  directories: Iterable<string>,
+  onRemark: OnRemark,
+): Promise<SavedKeyState[]> {
+  const states: SavedKeyState[] = [];
   for (const directory of directories) {
     const names = await readdir(directory).catch(() => []);
     for (const name of names.filter(isStateFile)) {

@@ -1,7 +1,7 @@
 /** @module Generates the private keys of one member or server, in a directory on its own host. */
 import { dirname, join } from "node:path";
 import { createUser } from "@nats-io/nkeys";
-import { createIdentityFile, type Protection } from "../identity/identity-file.js";
+import { createIdentityFile, type PinProtection } from "../identity/identity-file.js";
 import { writeSecretFile } from "../identity/secret-file.js";
 import { mkdir } from "../process/files.js";
 import { loginKeyOf } from "../streams/login.js";
@@ -18,7 +18,7 @@ export interface MemberPlan {
   readonly role: PartRole;
   readonly name: string;
   /** Clients only. */
-  readonly protection?: Protection | undefined;
+  readonly protection?: PinProtection | undefined;
   /** Servers only. */
   readonly hosts?: readonly string[] | undefined;
   readonly tls: boolean;

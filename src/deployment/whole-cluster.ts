@@ -4,7 +4,7 @@
  */
 import { randomInt } from "node:crypto";
 import { join } from "node:path";
-import type { Protection } from "../identity/identity-file.js";
+import type { PinProtection } from "../identity/identity-file.js";
 import { newRecoveryCode } from "../identity/recovery-code.js";
 import type { ClusterPlan } from "./cluster-plan.js";
 import { createMember, type MemberPlan } from "./member-files.js";
@@ -24,7 +24,7 @@ export interface AllMembers {
   readonly plan: ClusterPlan;
   readonly parts: readonly PublicPart[];
   /** The only copy of the client's PIN and recovery passphrase. */
-  readonly protection: Required<Protection>;
+  readonly protection: Required<PinProtection>;
 }
 
 export async function createAllMembers({

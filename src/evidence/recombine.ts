@@ -10,7 +10,7 @@ import { recordedQuorums } from "./recorded-quorum.js";
 import { bytesOf, setsOf, type PartyShares, type SigningJob } from "./signing-job.js";
 
 /** The outcome for one signing. `culprits`, `suspects` and `wrongProofs` list distinct party indices. */
-export interface Verdict {
+export interface SigningAssessment {
   /** Why the request's inputs cannot be encoded. If set, the other fields are empty. */
   readonly unencodable?: string;
   /** The number of valid signatures: recorded ones, or recombined ones if there is no result. */
@@ -35,7 +35,7 @@ export interface Verdict {
 }
 
 /** Judges the shares and signatures of one signing. */
-export function judge(job: SigningJob): Verdict {
+export function judge(job: SigningJob): SigningAssessment {
   const [verdict = new VerdictBuilder().result()] = judgeAll([job]);
   return verdict;
 }
@@ -44,7 +44,7 @@ export function judge(job: SigningJob): Verdict {
  * `judge` for several signings. Valid ones are cheaper in a batch, and an invalid one affects no other
  * verdict.
  */
-export function judgeAll(jobs: readonly SigningJob[]): Verdict[] {
+export function judgeAll(jobs: readonly SigningJob[]): SigningAssessment[] {
   const messages = jobs.map((job) => unlessRefused(() => encodedInputs(job.terms, job.key)));
   const inOrder = recordedQuorums(jobs, messages);
   return jobs.map((job, at) => {
@@ -61,7 +61,7 @@ export function judgeAll(jobs: readonly SigningJob[]): Verdict[] {
   });
 }
 
-function unencodable({ result }: SigningJob, error: HsmError | undefined): Verdict {
+function unencodable({ result }: SigningJob, error: HsmError | undefined): SigningAssessment {
   const wrongSignatures = result?.signatures.map((_, index) => index + 1) ?? [];
   return { ...new VerdictBuilder().result(), wrongSignatures, unencodable: error?.message ?? "" };
 }
@@ -93,7 +93,7 @@ class VerdictBuilder {
     this.recombined++;
   }
 
-  result(): Verdict {
+  result(): SigningAssessment {
     return {
       valid: this.valid,
       recombined: this.recombined,

@@ -13,7 +13,7 @@ export interface Custodian {
   readonly name: string;
   /**
    * base64url of 64 bytes: the Ed25519 key that verifies approvals, then the X25519 key to which parts are
-   * sealed.
+   * encrypted.
    */
   readonly key: string;
 }
@@ -23,7 +23,7 @@ export const custodianKey: RegExp = /^[A-Za-z0-9_-]{85}[AQgw]$/;
 const keyLength = 32;
 
 /** The custodian's X25519 key, in base64url. */
-export function sealingKeyOf({ key }: Custodian): string {
+export function recipientKeyOf({ key }: Custodian): string {
   return toBase64url(fromBase64url(key, "key").subarray(keyLength));
 }
 
@@ -63,11 +63,11 @@ export function custodianText(one: Custodian): string {
 }
 
 /** Describes a custodian set and its threshold. */
-export function custodianSetText(guard: {
+export function custodianSetText(custodianSet: {
   readonly custodians: readonly Custodian[];
   readonly opening: number;
 }): string {
-  return `any ${guard.opening} of ${guard.custodians.map(custodianText).join(", ")}`;
+  return `any ${custodianSet.opening} of ${custodianSet.custodians.map(custodianText).join(", ")}`;
 }
 
 /** The first half of a fingerprint (64 bits), which is still impractical to match with another key. */

@@ -11,7 +11,7 @@ import { Equals, IsIn, IsInt, Matches, Max, Min, ValidateIf } from "../validatio
 import { fromBase64url, toBase64url } from "../util/encoding.js";
 import { IdentityKey, IdentityPublicKey, seedLength } from "./identity-key.js";
 import { memberName } from "./names.js";
-import { cost, deriveKey, openSeed, sealSeed, type Sealed } from "./pin-encryption.js";
+import { cost, deriveKey, openSeed, encryptSeed, type EncryptedSeed } from "./pin-encryption.js";
 import { normalizedRecoveryCode } from "./recovery-code.js";
 import { readSecretFile, writeSecretFile } from "./secret-file.js";
 
@@ -79,7 +79,7 @@ export interface IdentityFile {
 }
 
 /** What a client's identity is encrypted under. */
-export interface Protection {
+export interface PinProtection {
   readonly pin: string;
   /** From `newRecoveryCode`. Without a code, the identity is lost if the PIN is forgotten. */
   readonly recoveryCode?: string;
@@ -89,7 +89,7 @@ export interface Protection {
 export async function createIdentityFile(
   path: string,
   name: string,
-  protection?: string | Protection,
+  protection?: string | PinProtection,
 ): Promise<IdentityPublicKey> {
   const seed = randomBytes(seedLength);
   const { publicKey } = new IdentityKey(seed);
@@ -98,12 +98,12 @@ export async function createIdentityFile(
     typeof protection === "object" ? protection : { pin: protection, recoveryCode: undefined };
   let content: object = { ...head, protection: "none", secret: toBase64url(seed) };
   if (pin !== undefined) {
-    const underPin = await sealUnderPin(seed, pin, head);
-    const { sealed } = underPin;
+    const underPin = await encryptUnderPin(seed, pin, head);
+    const { encrypted } = underPin;
     underPin.ticket.fill(0);
-    content = { ...head, protection: "pin", ...cost, ...sealed };
+    content = { ...head, protection: "pin", ...cost, ...encrypted };
     if (recoveryCode !== undefined) {
-      content = { ...content, ...(await sealUnderCode(seed, recoveryCode, head)) };
+      content = { ...content, ...(await encryptUnderCode(seed, recoveryCode, head)) };
     }
   }
   seed.fill(0);
@@ -174,11 +174,11 @@ export async function readIdentityFile(path: string): Promise<IdentityFile> {
     if (seed !== undefined) return seed;
     throw new HsmError("ERR_WRONG_PIN", `wrong recovery passphrase for ${content.name}`);
   };
-  const reseal = async (seed: Uint8Array, newPin: string): Promise<Uint8Array> => {
+  const reencrypt = async (seed: Uint8Array, newPin: string): Promise<Uint8Array> => {
     requirePin(newPin);
-    const { sealed, ticket } = await sealUnderPin(seed, newPin, content);
+    const { encrypted, ticket } = await encryptUnderPin(seed, newPin, content);
     // Keep the file's scrypt parameters, because the recovery passphrase's encryption uses them too.
-    const text = `${JSON.stringify(Object.assign({}, content, sealed), null, 2)}\n`;
+    const text = `${JSON.stringify(Object.assign({}, content, encrypted), null, 2)}\n`;
     try {
       await writeSecretFile(path, text);
     } catch (cause) {
@@ -206,7 +206,7 @@ export async function readIdentityFile(path: string): Promise<IdentityFile> {
       const seed = openWithTicket(ticket);
       ticket.fill(0);
       try {
-        return await reseal(seed, newPin);
+        return await reencrypt(seed, newPin);
       } finally {
         seed.fill(0);
       }
@@ -218,7 +218,7 @@ export async function readIdentityFile(path: string): Promise<IdentityFile> {
       requirePin(newPin);
       const seed = await openWithCode(recoveryCode);
       try {
-        return await reseal(seed, newPin);
+        return await reencrypt(seed, newPin);
       } finally {
         seed.fill(0);
       }
@@ -259,20 +259,20 @@ interface Head {
   readonly publicKey: string;
 }
 
-async function sealUnderPin(
+async function encryptUnderPin(
   seed: Uint8Array,
   pin: string,
   head: Head & Partial<typeof cost>,
-): Promise<{ sealed: Sealed; ticket: Uint8Array }> {
+): Promise<{ encrypted: EncryptedSeed; ticket: Uint8Array }> {
   const salt = toBase64url(randomBytes(16));
   const ticket = await deriveKey(pin, salt, { ...cost, ...head });
-  return { sealed: sealSeed(seed, salt, ticket, pinData(head)), ticket };
+  return { encrypted: encryptSeed(seed, salt, ticket, pinData(head)), ticket };
 }
 
-async function sealUnderCode(seed: Uint8Array, code: string, head: Head): Promise<object> {
+async function encryptUnderCode(seed: Uint8Array, code: string, head: Head): Promise<object> {
   const recoverySalt = toBase64url(randomBytes(16));
   const key = await deriveKey(normalizedRecoveryCode(code), recoverySalt, cost);
-  const { nonce, secret } = sealSeed(seed, recoverySalt, key, recoveryData(head));
+  const { nonce, secret } = encryptSeed(seed, recoverySalt, key, recoveryData(head));
   key.fill(0);
   return { recoverySalt, recoveryNonce: nonce, recoverySecret: secret };
 }

@@ -9,7 +9,7 @@ const nonceLength = 12;
 const tagLength = 16;
 
 /** base64url. `secret` is ciphertext and tag. */
-export interface Sealed {
+export interface EncryptedSeed {
   readonly salt: string;
   readonly nonce: string;
   readonly secret: string;
@@ -33,32 +33,32 @@ export async function deriveKey(
   });
 }
 
-export function sealSeed(
+export function encryptSeed(
   seed: Uint8Array,
   salt: string,
   key: Uint8Array,
   associatedData: Uint8Array,
-): Sealed {
+): EncryptedSeed {
   const nonce = randomBytes(nonceLength);
   const cipher = createCipheriv("aes-256-gcm", key, nonce).setAAD(associatedData);
   const secret = Buffer.concat([cipher.update(seed), cipher.final(), cipher.getAuthTag()]);
   return { salt, nonce: toBase64url(nonce), secret: toBase64url(secret) };
 }
 
-/** Undefined when the key is not the one that it was sealed with. */
+/** Undefined when the key is not the one that it was encrypted with. */
 export function openSeed(
-  { nonce, secret }: Sealed,
+  { nonce, secret }: EncryptedSeed,
   key: Uint8Array,
   associatedData: Uint8Array,
 ): Uint8Array | undefined {
-  const sealed = fromBase64url(secret, "secret");
+  const encrypted = fromBase64url(secret, "secret");
   try {
     const iv = fromBase64url(nonce, "nonce");
     const decipher = createDecipheriv("aes-256-gcm", key, iv, { authTagLength: tagLength })
       .setAAD(associatedData)
-      .setAuthTag(sealed.subarray(-tagLength));
+      .setAuthTag(encrypted.subarray(-tagLength));
     // GCM returns the whole seed from `update`, and `final` throws for a wrong key.
-    const seed = decipher.update(sealed.subarray(0, -tagLength));
+    const seed = decipher.update(encrypted.subarray(0, -tagLength));
     decipher.final();
     return seed;
   } catch {

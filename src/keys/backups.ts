@@ -10,7 +10,7 @@ import {
   type BackupRecord,
   type CustodianSet,
   type KeyRecord,
-  type Outcome,
+  type EventOutcome,
   type RedealRecord,
 } from "./key-record.js";
 import { unknownProposal, conflict, unauthorised } from "./refusal.js";
@@ -46,7 +46,7 @@ export function custodianSetFields({
 }
 
 /** @see advanceKey */
-export function recordBackup(before: KeyRecord, event: KeyBackedUp): Outcome {
+export function recordBackup(before: KeyRecord, event: KeyBackedUp): EventOutcome {
   const { backups } = before;
   const dealing = dealingWith(before, event.proposal);
   const custodianSet = namedCustodianSet(event);

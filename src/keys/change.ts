@@ -19,7 +19,7 @@ import {
   type Change,
   type KeyRecord,
   type Members,
-  type Outcome,
+  type EventOutcome,
   type Support,
 } from "./key-record.js";
 import { baseOf, openRedeal, supportRedeal } from "./redeal.js";
@@ -66,7 +66,7 @@ export function requestChange(
   before: KeyRecord,
   request: StepEvent<"request">,
   hash: string,
-): Outcome {
+): EventOutcome {
   if (before.changes.some((one) => one.hash === hash)) return before;
   const generates = request.type === "joint-proposed" && isBlank(before.proposal);
   if (before.state !== "active" && !generates) return conflict(`the key is ${before.state}`);
@@ -94,7 +94,7 @@ export function advanceChange(
   before: KeyRecord,
   event: ChangeEvent,
   hash: string,
-): Outcome {
+): EventOutcome {
   const change = before.changes.find((one) => one.kind === kindOf(event) && isNamed(one, event));
   if (change === undefined) return unknownProposal();
   const { kind, request, end } = change;
@@ -147,7 +147,7 @@ function isNamed({ hash, dealing, request }: Change, event: ChangeEvent): boolea
   return event.proposal === (isStep(event, "activate") ? dealing : hash);
 }
 
-function deal(before: KeyRecord, change: Change, event: Dealing, hash: string): Outcome {
+function deal(before: KeyRecord, change: Change, event: Dealing, hash: string): EventOutcome {
   const [state, hasAuthorisation] = [stateOf(before, change), isAuthorised(before, change)];
   if (state === "requested" || (!hasAuthorisation && change.kind !== "redeal")) {
     return conflict(`the stream does not show that the ${change.kind} is authorised`);

@@ -1,5 +1,5 @@
 /** @module One sharing of a key among its parties, and the rules for the parties' events on it. */
-import type { Purpose } from "../streams/wire/joint.js";
+import type { JointPurpose } from "../streams/wire/joint.js";
 import { unknownField, type Proposal, type ReadyEvent } from "../streams/wire/key-event.js";
 import {
   isKeyEventType,
@@ -27,7 +27,7 @@ export function wasActivated(state: DealingState | undefined): boolean {
 export interface DealingRecord {
   /** Hash of the proposal message. It identifies the dealing in later events and in storage. */
   readonly hash: string;
-  readonly kind: Purpose;
+  readonly kind: JointPurpose;
   /** The kind of change that has produced it: `joint`, or else the same as `kind`. */
   readonly protocol: ChangeKind;
   /** 0, 1, 2 …; unique among a key's dealings, including abandoned ones. */
@@ -40,7 +40,7 @@ export interface DealingRecord {
   readonly isRestored: boolean;
   readonly state: DealingState;
   /** The kind of dealing that replaced it, once it is retired. */
-  readonly retiredBy?: Purpose;
+  readonly retiredBy?: JointPurpose;
   readonly proposal: Proposal;
   /** The capabilities that a holder needs. An unknown field of this record or of its base counts as one. */
   readonly requires: readonly string[];

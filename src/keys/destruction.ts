@@ -3,12 +3,16 @@ import { decisionBefore } from "../streams/wire/erasures.js";
 import type { KeyEvent, StepEvent } from "../streams/wire/keys.js";
 import type { DealingRecord } from "./dealing.js";
 import { endChanges, fallBack, hasQuorum, mapDealings } from "./epochs.js";
-import { dealingsOf, type KeyRecord, type Outcome, type Retention } from "./key-record.js";
+import { dealingsOf, type KeyRecord, type EventOutcome, type Retention } from "./key-record.js";
 import { unknownProposal, conflict, unauthorised } from "./refusal.js";
 
 export const destroyedReason = "the key was destroyed";
 
-export function destroy(before: KeyRecord, event: KeyEvent<"destroyed">, hash: string): Outcome {
+export function destroy(
+  before: KeyRecord,
+  event: KeyEvent<"destroyed">,
+  hash: string,
+): EventOutcome {
   const { state, lastDecision } = before;
   if (state === "destroyed") return before;
   if (state !== "active") return conflict(`the key is ${state}`);
@@ -37,7 +41,7 @@ export function mistakesForSessionKey(
   return isPermanent && decisionBefore(event) === undefined;
 }
 
-export function revive(before: KeyRecord, event: KeyEvent<"revived">, hash: string): Outcome {
+export function revive(before: KeyRecord, event: KeyEvent<"revived">, hash: string): EventOutcome {
   if (!before.destructions.includes(event.after)) return unknownProposal();
   // Two clients may revive a key at once.
   if (before.state !== "destroyed" || event.after !== before.lastDecision) return before;
@@ -67,7 +71,7 @@ export function cancelledDestructions({ state, destructions }: KeyRecord): reado
   return state === "destroyed" ? destructions.slice(0, -1) : destructions;
 }
 
-export function retain(before: KeyRecord, event: StepEvent<"retain">): Outcome {
+export function retain(before: KeyRecord, event: StepEvent<"retain">): EventOutcome {
   const { node, id, time } = event;
   const dealings = dealingsOf(before);
   const isKnown = before.destructions.includes(id) || dealings.some(({ hash }) => hash === id);

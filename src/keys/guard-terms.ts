@@ -30,7 +30,7 @@ import {
   type CustodianSet,
   type KeyRecord,
   type Members,
-  type Sharing,
+  type PartiesAndThreshold,
   type RedealRequest,
 } from "./key-record.js";
 import { allowsType, mechanismOf } from "./limits.js";
@@ -75,7 +75,7 @@ export function holdersOf(
     parties,
     threshold,
     custodians,
-  }: Sharing & { readonly custodians?: CustodianSet | undefined } = record.dealing,
+  }: PartiesAndThreshold & { readonly custodians?: CustodianSet | undefined } = record.dealing,
 ): GuardHolders {
   const { algorithm, scheme } = record.proposal;
   return {
@@ -208,7 +208,7 @@ export function changeViolation(
 /** Why the guard forbids a resharing with this result. Undefined if it allows it. */
 export function moveViolation(
   guard: GuardStatement,
-  request: Sharing & {
+  request: PartiesAndThreshold & {
     readonly identities: readonly (string | undefined)[];
     readonly lost?: readonly string[];
   },

@@ -18,7 +18,7 @@ import { endChanges } from "./epochs.js";
 import { guardInForce, guardsOf, needsGuard, statementWith, vetoOf } from "./guard-record.js";
 import { changesOnlyNodes, isOutdated, vetoDigest } from "./guard-succession.js";
 import { changeViolation, confirmersOf, guardMismatch } from "./guard-terms.js";
-import { dealingsOf, type KeyRecord, type Members, type Outcome } from "./key-record.js";
+import { dealingsOf, type KeyRecord, type Members, type EventOutcome } from "./key-record.js";
 import { conflict, unauthorised } from "./refusal.js";
 import type { StatementRecord, StatementState, VetoRecord } from "./statement-record.js";
 import { survivorsFault } from "./survivors.js";
@@ -34,7 +34,7 @@ export function deliverStatement(
   before: KeyRecord,
   event: StepEvent<"deliver">,
   hash: string,
-): Outcome {
+): EventOutcome {
   try {
     const [statement, id] = [parseStatement(event.text), statementId(event.text)];
     if (statement.keyId !== before.keyId) return conflict("the statement is for another key");
@@ -57,7 +57,7 @@ function submit(
   before: KeyRecord,
   { text, approvals, client, time }: KeyEvent<"statement-submitted">,
   delivered: Delivered,
-): Outcome {
+): EventOutcome {
   const { id, statement } = delivered;
   if (statementWith(before, id) !== undefined) return before;
   const present = guardInForce(before)?.statement;
@@ -142,7 +142,7 @@ function veto(
   before: KeyRecord,
   event: KeyEvent<"statement-vetoed">,
   { id, statement, hash }: Delivered,
-): Outcome {
+): EventOutcome {
   const { approvers = [], quorum = Infinity } = guardInForce(before)?.statement ?? {};
   const [name] = namesOf(approvers, new Set([sshSigner(event.text, event.veto, vetoNamespace)]));
   if (name === undefined)
@@ -177,7 +177,7 @@ function veto(
 const maxExpectedSkrs = 16;
 
 /** Only `thsm status` uses these reports. No rule may depend on them, because release 0.3.0 skips them. */
-export function recordSkr(before: KeyRecord, event: StepEvent<"report-skr">): Outcome {
+export function recordSkr(before: KeyRecord, event: StepEvent<"report-skr">): EventOutcome {
   if (event.type === "skr-expected")
     return {
       ...before,
@@ -195,7 +195,7 @@ export function recordReceipt(
   members: Members,
   before: KeyRecord,
   event: StepEvent<"receipt">,
-): Outcome {
+): EventOutcome {
   const { type, node, statement: id, proposal } = event;
   if (type === "statement-closed") {
     const known = vetoOf(before, id);

@@ -12,7 +12,7 @@ import {
   redealsOf,
   type JointRecord,
   type KeyRecord,
-  type Outcome,
+  type EventOutcome,
   type Support,
 } from "./key-record.js";
 import { hashOf } from "./protocol-hash.js";
@@ -36,7 +36,7 @@ export function participantsOf({ dealers, receivers }: JointRecord): string[] {
   return [...new Set([...receivers, ...dealers])];
 }
 
-export function openJoint(before: KeyRecord, base: DealingRecord, start: Start): Outcome {
+export function openJoint(before: KeyRecord, base: DealingRecord, start: Start): EventOutcome {
   const { parties, threshold } = base;
   const { request } = start;
   const dealers = ascending(request.dealers).flatMap((party) => parties[party - 1] ?? []);
@@ -103,7 +103,7 @@ export function supportJoint(
   joint: JointRecord,
   event: Support,
   hash: string,
-): Outcome {
+): EventOutcome {
   const { seen, ready, dealt, dealers, receivers } = joint;
   // A late event was in flight. It has no effect, and is not misbehaviour.
   const update = (fields: Partial<JointRecord>): KeyRecord =>

@@ -16,7 +16,7 @@ import {
   hasJointReceipts,
   type KeyRecord,
   type Members,
-  type Outcome,
+  type EventOutcome,
 } from "./key-record.js";
 import { limitsFault } from "./limits.js";
 import { policyFault } from "./policy.js";
@@ -31,7 +31,7 @@ export function advanceKey(
   before: KeyRecord | undefined,
   event: KeyEvent,
   hash: string,
-): Outcome {
+): EventOutcome {
   if (event.type === "proposed") {
     return before === undefined ? propose(members, event, hash) : conflict("the key id is taken");
   }
@@ -56,7 +56,7 @@ export function advanceKey(
   return event.type === "revived" ? revive(before, event, hash) : setAttribute(before, event, hash);
 }
 
-function propose(members: Members, event: KeyEvent<"proposed">, hash: string): Outcome {
+function propose(members: Members, event: KeyEvent<"proposed">, hash: string): EventOutcome {
   if (event.key === settingsKey) return conflict("the key id is reserved");
   const parties = event.parties.length;
   const unknown = event.parties.find((node) => members.find("node", node) === undefined);
@@ -112,7 +112,7 @@ export function newRecord(
   };
 }
 
-function applyPartyEvent(members: Members, before: KeyRecord, event: PartyKeyEvent): Outcome {
+function applyPartyEvent(members: Members, before: KeyRecord, event: PartyKeyEvent): EventOutcome {
   const dealing = dealingWith(before, event.proposal);
   if (dealing === undefined) return unknownProposal();
   // Earlier releases skip this event, so they would disagree on whether the party has withdrawn.
@@ -142,7 +142,11 @@ function applyPartyEvent(members: Members, before: KeyRecord, event: PartyKeyEve
 }
 
 /** These events change neither whether the key signs nor which nodes hold it. */
-function setAttribute(before: KeyRecord, event: StepEvent<"set-attribute">, hash: string): Outcome {
+function setAttribute(
+  before: KeyRecord,
+  event: StepEvent<"set-attribute">,
+  hash: string,
+): EventOutcome {
   const { label, id, publicNames, owner, letGo, ends, state, keptAt, proposal } = before;
   // The proposer sets attributes that must hold from the start before it activates the key.
   const isEarly = state === "proposed" && event.client === proposal.client;

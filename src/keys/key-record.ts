@@ -1,7 +1,7 @@
 /** @module The state of a key, and queries on it. `key-life.ts` has the rules that change it. */
 import type { Cluster } from "../identity/cluster.js";
 import type { Custodian } from "../identity/custodian.js";
-import type { JointDealt, JointReady, Purpose } from "../streams/wire/joint.js";
+import type { JointDealt, JointReady, JointPurpose } from "../streams/wire/joint.js";
 import type { Proposal } from "../streams/wire/key-event.js";
 import type { ChangeKind, StepEvent } from "../streams/wire/keys.js";
 import { needsResharing, wasActivated, type DealingRecord } from "./dealing.js";
@@ -76,17 +76,17 @@ export interface KeyRecord {
 }
 
 /** What an event leads to. An event that is legal but changes nothing gives the same record. */
-export type Outcome = KeyRecord | KeyRefusal;
+export type EventOutcome = KeyRecord | KeyRefusal;
 
 /** The events with which members take part in a requested change. */
 export type Support = StepEvent<"acknowledge" | "authorise" | "veto">;
 
-export type Sharing = Pick<DealingRecord, "parties" | "threshold">;
+export type PartiesAndThreshold = Pick<DealingRecord, "parties" | "threshold">;
 
 /** What the rules need to know besides the key's record. */
 export interface Members extends Pick<Cluster, "find" | "mayUse"> {
   /** A dealing of this key that `pruned` has removed from its record. */
-  readonly forgotten?: (hash: string) => Sharing | undefined;
+  readonly forgotten?: (hash: string) => PartiesAndThreshold | undefined;
 }
 
 export type RedealRequest = StepEvent<"request", "redeal">;
@@ -137,8 +137,9 @@ export interface RefreshRecord extends ChangeOf<"refresh", StepEvent<"request", 
 }
 
 /** One attempt of the nodes to deal to each other. */
-export interface JointRecord extends ChangeOf<"joint", StepEvent<"request", "joint">>, Sharing {
-  readonly purpose: Purpose;
+export interface JointRecord
+  extends ChangeOf<"joint", StepEvent<"request", "joint">>, PartiesAndThreshold {
+  readonly purpose: JointPurpose;
   /** Hash of the generation or redeal that it fulfils. */
   readonly parent?: string;
   readonly dealers: readonly string[];

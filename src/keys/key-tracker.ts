@@ -11,7 +11,7 @@ import { parseJson } from "../validation/validate.js";
 import { advanceKey } from "./key-life.js";
 import { isRefusal, unauthorised, type KeyRefusal } from "./refusal.js";
 import type { DealingRecord } from "./dealing.js";
-import { dealingWith, type KeyRecord, type Sharing } from "./key-record.js";
+import { dealingWith, type KeyRecord, type PartiesAndThreshold } from "./key-record.js";
 import { KeyTable, type TableState } from "./key-table.js";
 import { newTimes, noteKeyEvent, noteRoster, type KeyTimes } from "./key-times.js";
 import { addHash, hasHash, type PackedHashes } from "./packed-hashes.js";
@@ -48,7 +48,7 @@ interface Provisional {
 
 /** A key's pruned dealings that have the same parties and threshold. */
 interface Forgotten {
-  readonly sharing: Sharing;
+  readonly sharing: PartiesAndThreshold;
   readonly hashes: PackedHashes;
 }
 

@@ -17,7 +17,7 @@ import {
   type CustodianSet,
   type KeyRecord,
   type Members,
-  type Outcome,
+  type EventOutcome,
   type RedealRecord,
   type RedealRequest,
   type Support,
@@ -58,7 +58,7 @@ export function openRedeal(
   before: KeyRecord,
   base: DealingRecord,
   start: Pick<RedealRecord, "hash" | "request" | "dealing" | "end">,
-): Outcome {
+): EventOutcome {
   const { dealing, backups, changes } = before;
   const { threshold, parties, identities, lost = [] } = start.request;
   const unknown = parties.find((node) => members.find("node", node) === undefined);
@@ -160,7 +160,11 @@ export function optionsOf(request: RedealRequest): RequestOptions {
   return { restores, clients, custodians: namedCustodianSet(request), absent, survivors };
 }
 
-export function supportRedeal(before: KeyRecord, redeal: RedealRecord, event: Support): Outcome {
+export function supportRedeal(
+  before: KeyRecord,
+  redeal: RedealRecord,
+  event: Support,
+): EventOutcome {
   const { hash, request, backup, needed, approved, end } = redeal;
   const adding = (set: "seen" | "approved" | "released" | "custodianApprovals", name: string) =>
     withChange(before, { ...redeal, [set]: new Set(redeal[set]).add(name) });

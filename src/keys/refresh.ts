@@ -10,7 +10,7 @@ import {
   dealingWith,
   refreshesOf,
   type KeyRecord,
-  type Outcome,
+  type EventOutcome,
   type RefreshRecord,
   type Support,
 } from "./key-record.js";
@@ -39,7 +39,7 @@ export function openRefresh(
   before: KeyRecord,
   { parties, threshold }: DealingRecord,
   start: Pick<RefreshRecord, "hash" | "request" | "dealing" | "end">,
-): Outcome {
+): EventOutcome {
   const { dealers, client } = start.request;
   if (dealers.length !== threshold || dealers.some((party) => party > parties.length)) {
     return conflict(`a refresh needs ${threshold} of the key's parties as dealers`);
@@ -55,7 +55,11 @@ export function openRefresh(
   return { ...after, changes: [...after.changes, { ...start, ...progress, kind: "refresh" }] };
 }
 
-export function supportRefresh(before: KeyRecord, refresh: RefreshRecord, event: Support): Outcome {
+export function supportRefresh(
+  before: KeyRecord,
+  refresh: RefreshRecord,
+  event: Support,
+): EventOutcome {
   if ("client" in event) return withFollower(before, event.client);
   const { node } = event;
   const { ready, request } = refresh;
@@ -69,7 +73,7 @@ export function supportRefresh(before: KeyRecord, refresh: RefreshRecord, event:
   if ("sealingKey" in event) {
     if (!ready.has(party)) return update({ ready: new Map(ready).set(party, event.sealingKey) });
     if (ready.get(party) === event.sealingKey) return before;
-    // The node has restarted and cannot open what was sealed to its first key, or it runs twice.
+    // The node has restarted and cannot open what was encrypted to its first key, or it runs twice.
     return update({ end: `${node} announced two different one-time keys` });
   }
   if (!request.dealers.includes(party)) return unauthorised(`${node} is no dealer of this refresh`);

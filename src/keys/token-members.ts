@@ -5,7 +5,7 @@
 import type { Membership } from "../identity/membership.js";
 import type { NodeSettings } from "../streams/wire/erasures.js";
 import { conflict, type KeyRefusal } from "./refusal.js";
-import type { Sharing } from "./key-record.js";
+import type { PartiesAndThreshold } from "./key-record.js";
 
 interface Announcement {
   /** It votes from this position on. */
@@ -97,7 +97,7 @@ export class TokenMembers {
   }
 
   /** Whether k nodes had announced their tokens at that position. Before that, the vote is partly a guess. */
-  isKnown({ parties, threshold }: Sharing, position: number): boolean {
+  isKnown({ parties, threshold }: PartiesAndThreshold, position: number): boolean {
     const firsts = parties.map(
       (node) => this.#announcements.get(node)?.all[0]?.storedAt ?? Infinity,
     );
@@ -111,7 +111,7 @@ export class TokenMembers {
   wasServedRightly(
     client: string,
     token: string,
-    electorate: Sharing,
+    electorate: PartiesAndThreshold,
     node: string,
     n: number,
   ): boolean {
@@ -128,7 +128,12 @@ export class TokenMembers {
    * nor keep a client, and the old vote of a dead node blocks nothing. For a node that has announced nothing, the
    * reader's cluster.toml votes.
    */
-  includes(client: string, token: string, electorate: Sharing, position: number): boolean {
+  includes(
+    client: string,
+    token: string,
+    electorate: PartiesAndThreshold,
+    position: number,
+  ): boolean {
     const votes = electorate.parties.map((node) => {
       const own = this.#announcements.get(node);
       const last = own?.all.findLastIndex((one) => one.position <= position) ?? -1;

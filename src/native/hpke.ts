@@ -62,7 +62,7 @@ export class HpkeKey extends XCryptoKey {
 }
 
 /** The caller erases `secret`. @throws Error for an invalid public key */
-export async function hpkeSeal(
+export async function hpkeEncrypt(
   publicKey: Uint8Array,
   info: Uint8Array,
   secret: Uint8Array,

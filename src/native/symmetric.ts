@@ -24,22 +24,25 @@ export interface GcmParameters {
 
 /** Returns ciphertext ‖ tag. */
 export function encrypt({ key, nonce, associated }: GcmParameters, plain: Uint8Array): Uint8Array {
-  const sealed = secretBytes(plain.length + tagLength);
-  const status = loadElliptic()?.run("encrypt", "", sealed, key, nonce, associated, plain);
-  if (status === Status.done) return sealed;
+  const encrypted = secretBytes(plain.length + tagLength);
+  const status = loadElliptic()?.run("encrypt", "", encrypted, key, nonce, associated, plain);
+  if (status === Status.done) return encrypted;
   const cipher = createCipheriv("aes-256-gcm", key, nonce).setAAD(associated);
   return joinSecrets([cipher.update(plain), cipher.final(), cipher.getAuthTag()]);
 }
 
 /** The caller erases the result. @throws Error if the tag is wrong */
-export function decrypt({ key, nonce, associated }: GcmParameters, sealed: Uint8Array): Uint8Array {
-  const plain = secretBytes(sealed.length - tagLength);
-  const status = loadElliptic()?.run("decrypt", "", plain, key, nonce, associated, sealed);
+export function decrypt(
+  { key, nonce, associated }: GcmParameters,
+  encrypted: Uint8Array,
+): Uint8Array {
+  const plain = secretBytes(encrypted.length - tagLength);
+  const status = loadElliptic()?.run("decrypt", "", plain, key, nonce, associated, encrypted);
   if (status === Status.done) return plain;
   const decipher = createDecipheriv("aes-256-gcm", key, nonce, { authTagLength: tagLength })
     .setAAD(associated)
-    .setAuthTag(sealed.subarray(-tagLength));
-  const unverified = decipher.update(sealed.subarray(0, -tagLength));
+    .setAuthTag(encrypted.subarray(-tagLength));
+  const unverified = decipher.update(encrypted.subarray(0, -tagLength));
   try {
     // GCM buffers no data, so `final` only checks the tag.
     decipher.final();

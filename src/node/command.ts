@@ -22,7 +22,7 @@ import { mkdir } from "../process/files.js";
 import { checkShares, checkStateFiles } from "./check-files.js";
 import { NodeFile, readNodeConfig, type NodeConfig } from "./config.js";
 import { retryOnFullDisk } from "./storage/full-disk.js";
-import { acceptHistory } from "./storage/history-guard.js";
+import { acceptHistory } from "./storage/history-check.js";
 import { verifyJournal } from "./storage/journal.js";
 import { nodeMetrics } from "./monitoring/metrics.js";
 import { systemClock } from "./clock.js";

@@ -20,7 +20,7 @@ import { followKeys } from "./keys/key-follower.js";
 import { KeyLog } from "./keys/key-log.js";
 import { beatMs } from "./monitoring/heartbeats.js";
 import { IgnoredMessages } from "./monitoring/ignored.js";
-import { HistoryGuard, seenName } from "./storage/history-guard.js";
+import { HistoryCheck, seenName } from "./storage/history-check.js";
 import type { NodeOutbox } from "./storage/outbox.js";
 import { Vault, type ShareIndex } from "./vault/index.js";
 
@@ -47,7 +47,7 @@ export interface KeyServiceOptions extends Omit<BrokerOptions, "config"> {
 /** The cleanups of the steps so far. */
 export type Undo = (() => Promise<void> | void)[];
 
-export interface KeyFiles {
+export interface KeyStorage {
   readonly vault: Vault;
   readonly store: ShareIndex;
   readonly keyLog: KeyLog;
@@ -56,7 +56,7 @@ export interface KeyFiles {
 export async function openKeyFiles(
   { config: { dataDir }, log }: KeyServiceOptions,
   undo: Undo,
-): Promise<KeyFiles> {
+): Promise<KeyStorage> {
   const vault = await Vault.open(dataDir);
   await eraseDrafts(dataDir, (name) => !isStateVerdict(name));
   const keyLog = new KeyLog(dataDir, log);
@@ -82,7 +82,7 @@ interface KeyEventListeners {
 export interface History {
   readonly directory: KeyDirectory;
   readonly ignored: IgnoredMessages;
-  readonly guard: HistoryGuard;
+  readonly historyCheck: HistoryCheck;
   /** Reads THSM_KEY to its end. */
   readonly catchUp: () => Promise<void>;
   /** Compares the streams with what this node has seen of them. */
@@ -93,7 +93,7 @@ export interface History {
 /** Reads THSM_KEY to its end, and checks the streams against what this node saw earlier. */
 export async function readHistory(
   options: KeyServiceOptions,
-  { keyLog }: KeyFiles,
+  { keyLog }: KeyStorage,
   { connection, reader, end }: Streams,
   undo: Undo,
 ): Promise<History> {
@@ -141,24 +141,24 @@ export async function readHistory(
   undo.push(() => follower.close());
   const catchUp = (): Promise<void> => follower.catchUp();
   await retryWhileUnreachable(options, catchUp);
-  const guard = await HistoryGuard.open({ dataDir, log });
-  undo.push(() => guard.save());
-  const requireHistory = (): Promise<void> => guard.compare(reader, directory.last);
+  const historyCheck = await HistoryCheck.open({ dataDir, log });
+  undo.push(() => historyCheck.save());
+  const requireHistory = (): Promise<void> => historyCheck.compare(reader, directory.last);
   await retryWhileUnreachable(options, requireHistory);
-  keyLog.isHistoryIntact = () => guard.isIntact;
+  keyLog.isHistoryIntact = () => historyCheck.isIntact;
   await keyLog.resume();
-  return { directory, ignored, guard, catchUp, requireHistory, listeners };
+  return { directory, ignored, historyCheck, catchUp, requireHistory, listeners };
 }
 
 /** Call this once the directory is marked as caught up. `signer` drops what it has in memory of a share. */
 export function startCustody(
   { config, cluster, key, log, clock }: KeyServiceOptions,
-  parts: KeyFiles & Streams & History & { readonly outbox: NodeOutbox },
+  parts: KeyStorage & Streams & History & { readonly outbox: NodeOutbox },
   signer: Pick<CustodyOptions, "onSuspended" | "onDead" | "onLastErased">,
 ): Promise<Custody> {
   // The parts are named one by one, so that the vault is not among the options.
   const { store, keyLog, connection, reader, outbox } = parts;
-  const { directory, ignored, guard, catchUp, requireHistory } = parts;
+  const { directory, ignored, historyCheck, catchUp, requireHistory } = parts;
   const options: CustodyOptions = {
     ...signer,
     node: config.name,
@@ -172,7 +172,7 @@ export function startCustody(
     outbox,
     directory,
     ignored,
-    guard,
+    historyCheck,
     catchUp,
     requireHistory,
     dataDir: config.dataDir,
@@ -199,12 +199,12 @@ export function custodyJobs(
 
 /** `republish` sends the journaled messages again that the streams have lost. */
 export async function afterReconnect(
-  { requireHistory, guard, catchUp }: History,
+  { requireHistory, historyCheck, catchUp }: History,
   republish: () => Promise<void>,
 ): Promise<void> {
   await requireHistory();
-  await guard.settled();
-  if (guard.breach !== undefined) return;
+  await historyCheck.settled();
+  if (historyCheck.breach !== undefined) return;
   await catchUp();
   await republish();
 }

@@ -30,7 +30,7 @@ import {
   readHistory,
   startCustody,
   type History,
-  type KeyFiles,
+  type KeyStorage,
   type Streams,
   type Undo,
 } from "./key-service.js";
@@ -44,10 +44,10 @@ import { Denials } from "./monitoring/denials.js";
 import { SealWatch } from "./monitoring/seal-watch.js";
 import { snapshotOf, type NodeSnapshot } from "./monitoring/snapshot.js";
 import { checkMs, Health } from "./monitoring/health.js";
-import { rememberedRequests } from "./storage/history-guard.js";
+import { rememberedRequests } from "./storage/history-check.js";
 import { Journal } from "./storage/journal.js";
 import { pruneJournal } from "./storage/journal-pruning.js";
-import { readBacklog, type Backlog } from "./storage/backlog.js";
+import { readBacklog, type JournalBacklog } from "./storage/backlog.js";
 import type { KeyEntry } from "./keys/key-directory.js";
 import { NodeOutbox } from "./storage/outbox.js";
 import { PathWatch } from "./monitoring/path-watch.js";
@@ -105,7 +105,7 @@ async function start(options: NodeOptions, undo: Undo): Promise<RunningNode> {
     requestsBefore = (await link.reader.state(streamNames.requests))?.last ?? 0;
   });
   for await (const { seq, hash } of files.checkpoints.newestRequests(rememberedRequests)) {
-    if (hash !== "") history.guard.recall(seq, hash);
+    if (hash !== "") history.historyCheck.recall(seq, hash);
   }
   const nats = {
     ...link,
@@ -117,7 +117,7 @@ async function start(options: NodeOptions, undo: Undo): Promise<RunningNode> {
   return await serve(options, { ...files, ...nats, ...history, ...signer, compare }, undo);
 }
 
-interface Files extends KeyFiles {
+interface Files extends KeyStorage {
   readonly rosterFiles: RosterKeeper;
   readonly rates: RateLimits;
   readonly journal: Journal;
@@ -162,7 +162,7 @@ async function connectToNats(options: NodeOptions, undo: Undo): Promise<Link> {
   return { connection, reader, end: () => endOfKeys(reader), denials };
 }
 
-interface Outgoing extends Backlog {
+interface Outgoing extends JournalBacklog {
   /** Whether the journal's damage is on record already. */
   readonly isReported: boolean;
   readonly outbox: NodeOutbox;
@@ -438,7 +438,7 @@ async function watchHealth(
     seal: new SealWatch(vault, log),
     inventory: custody.inventory,
     guardFiles: custody.guardFiles,
-    damageable: [parts.journal, parts.guard, parts.checkpoints, custody.inventory],
+    damageable: [parts.journal, parts.historyCheck, parts.checkpoints, custody.inventory],
     certFile: config.tls?.certFile,
     log,
   });

@@ -2,7 +2,7 @@
 import { join, resolve } from "node:path";
 import { HsmError } from "../errors.js";
 import { identityFingerprint } from "../identity/approvals.js";
-import { requirePin, type Protection } from "../identity/identity-file.js";
+import { requirePin, type PinProtection } from "../identity/identity-file.js";
 import { withPassphraseFile, type SavePassphrase } from "../identity/passphrase-file.js";
 import { newRecoveryCode } from "../identity/recovery-code.js";
 import { requireSafeDirectory, writeFileDurably } from "../identity/secret-file.js";
@@ -147,7 +147,7 @@ function identityOf({ identity }: PublicPart): Pick<CreatedIdentity, "identity">
   return identity !== undefined ? { identity: identityFingerprint(identity) } : {};
 }
 
-function newProtection(pin: string): Required<Protection> {
+function newProtection(pin: string): Required<PinProtection> {
   requirePin(pin);
   return { pin, recoveryCode: newRecoveryCode() };
 }

@@ -193,7 +193,7 @@ export interface Signer {
 /** A fresh key, as its dealer holds it. */
 export interface Dealt {
   readonly record: PublicRecord;
-  /** A party's secret in bytes, to be sealed and erased at once. */
+  /** A party's secret in bytes, to be encrypted and erased at once. */
   secretOf(party: number): Uint8Array;
 }
 
@@ -201,7 +201,7 @@ export interface Dealt {
 export interface Contribution {
   /** Public commitments to the coefficients. */
   readonly commitments: readonly Uint8Array[];
-  /** A party's sub-share. Secret: seal and erase it at once. */
+  /** A party's sub-share. Secret: encrypt and erase it at once. */
   pieceOf(party: number): Uint8Array;
   /** Forgets the polynomial. */
   erase(): void;
@@ -273,7 +273,7 @@ export interface Scheme extends PartyScheme {
    * encoding. `deal` splits such a key, or an imported one. A scheme has both methods or neither; without them
    * its keys stay on their original nodes.
    *
-   * Run both in a short-lived process. The caller must seal or erase the private key at once.
+   * Run both in a short-lived process. The caller must encrypt or erase the private key at once.
    * @throws HsmError `ERR_INVALID_KEY_SHARE` if the shares do not reconstruct the key
    */
   recover?(key: ThresholdKey, secrets: readonly Uint8Array[]): Uint8Array | Promise<Uint8Array>;

@@ -1,5 +1,5 @@
 /**
- * @module Sends and receives the sealed shares that no stream stores. They may be lost, so their senders repeat them.
+ * @module Sends and receives the encrypted shares that no stream stores. They may be lost, so their senders repeat them.
  * Backup envelopes travel like released shares.
  */
 import type { NatsConnection, Subscription } from "nats";
@@ -7,13 +7,13 @@ import type { Cluster } from "../identity/cluster.js";
 import type { IdentityKey } from "../identity/identity-key.js";
 import { parseJson, validated } from "../validation/validate.js";
 import { IsString, MaxLength } from "../validation/validators.js";
-import type { SealedShare } from "./wire/deals.js";
+import type { EncryptedShare } from "./wire/deals.js";
 import { assembleMessage, signAs, type SignedMessage } from "./wire/envelope.js";
 import { formatVersion, IsMessageHash, IsName, IsVersion } from "./wire/fields.js";
 import { requireAgreement, subjectOf, verifySender } from "./wire/open.js";
 import { allBeats, formatSubject, subSharesTo } from "./wire/subjects.js";
 import { messageHeaders, signatureOf } from "./headers.js";
-import { readSealedShare, verifyShareSender } from "./wire/share-message.js";
+import { readEncryptedShare, verifyShareSender } from "./wire/share-message.js";
 
 /** Sends a message of a route that has no stream. */
 export function sendShare(
@@ -27,8 +27,8 @@ export interface ShareListener {
   readonly cluster: Cluster;
   readonly connection: Pick<NatsConnection, "subscribe">;
   /** Skips a share before its signature is checked. */
-  readonly isWanted?: (share: SealedShare) => boolean;
-  readonly onShare: (share: SealedShare) => void;
+  readonly isWanted?: (share: EncryptedShare) => boolean;
+  readonly onShare: (share: EncryptedShare) => void;
   /** Called for a forged or malformed message, and for a message of another kind on the same subject. */
   readonly onInvalid?: (error: unknown) => void;
 }
@@ -39,7 +39,7 @@ export function listenForShares(
   { cluster, connection, isWanted, onShare, onInvalid }: ShareListener,
 ): Subscription {
   const onMessage = (message: SignedMessage): void => {
-    const share = readSealedShare(address.route, message);
+    const share = readEncryptedShare(address.route, message);
     if (isWanted?.(share) === false) return;
     verifyShareSender(address.route, cluster, message, share);
     onShare(share);

@@ -3,7 +3,7 @@ import {
   judge,
   type Observation,
   type Peer,
-  type Verdict,
+  type ReplicaAssessment,
 } from "../../src/agent/replica/verdict.js";
 
 describe("the verdict on a copy of THSM_KEY", () => {
@@ -16,11 +16,11 @@ describe("the verdict on a copy of THSM_KEY", () => {
   });
   const gap = (...peers: Peer[]) => seen("9 b", peers, "a gap");
   const alone = { last: 9, isCurrent: true, areOthersUp: false };
-  const sound: Verdict = {};
+  const sound: ReplicaAssessment = {};
   let nowMs = 0;
   const lasting = (one: Observation, before = sound) =>
     [1, 2, 3].reduce((verdict) => judge(verdict, one, (nowMs += 60_000)), before);
-  const outcome = ({ damage, isolated }: Verdict) =>
+  const outcome = ({ damage, isolated }: ReplicaAssessment) =>
     isolated ? "isolated" : damage ? "reported" : "sound";
 
   for (const [what, one, expected] of [

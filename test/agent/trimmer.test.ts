@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { connect, type NatsConnection } from "nats";
-import { pause } from "../../src/agent/session.js";
+import { sleepUnlessAborted } from "../../src/agent/session.js";
 import { planTrim } from "../../src/agent/trim-plan.js";
 import { Trimmer } from "../../src/agent/trimmer.js";
 import { unlessOvertaken } from "../../src/audit/history/overtaken.js";
@@ -189,7 +189,7 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
       connection,
       auditors: connection,
       name: "agent",
-      pace: { next: (signal) => pause(100, signal), hurry: () => undefined },
+      pace: { next: (signal) => sleepUnlessAborted(100, signal), hurry: () => undefined },
       // The trimmer reads this once for each stream of a pass.
       get serverName() {
         trims += 1;

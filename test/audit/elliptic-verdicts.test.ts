@@ -10,7 +10,7 @@ import { jobOf, reportSigning } from "../../src/audit/checks/signing-findings.js
 import { BlameBook } from "../../src/client/blame/blame-book.js";
 import { weigh } from "../../src/evidence/evidence.js";
 import { Ledger } from "../../src/evidence/ledger.js";
-import { judge, type Verdict } from "../../src/evidence/recombine.js";
+import { judge, type SigningAssessment } from "../../src/evidence/recombine.js";
 import type { RoundAnswer } from "../../src/evidence/round-messages.js";
 import { toBase64url, toHex } from "../../src/util/encoding.js";
 import { silentLogger } from "../../src/log.js";
@@ -73,7 +73,7 @@ class Parties {
   audit(
     answers: readonly RoundAnswer[],
     signature?: string,
-  ): { verdict: Verdict; findings: FindingFacts[] } {
+  ): { verdict: SigningAssessment; findings: FindingFacts[] } {
     const body = { kind: "sign", encoding: this.encoding, inputs: [toHex(data)] };
     const result = { type: "result", quorum: [1, 2, 3], signatures: [signature] };
     const signing = {

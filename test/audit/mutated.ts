@@ -3,7 +3,7 @@ import { inspect } from "node:util";
 import type { Finding, FindingCode } from "../../src/audit/checks/findings.js";
 import { KeyHistory } from "../../src/audit/checks/key-history.js";
 import type { Mark } from "../../src/audit/history/positions.js";
-import type { Verdict } from "../../src/evidence/recombine.js";
+import type { SigningAssessment } from "../../src/evidence/recombine.js";
 import type { Signing } from "../../src/audit/checks/signing-record.js";
 import { replayHistory, type VerifyOptions } from "../../src/audit/checks/verify.js";
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";
@@ -90,7 +90,7 @@ export async function outcome(streams: Streams, options: VerifyOptions = {}): Pr
 
 function tellSigning(
   { attempts, answers, closing }: Signing,
-  verdict: Verdict | undefined,
+  verdict: SigningAssessment | undefined,
 ): string {
   const answered = answers.map(({ hash }) => hash).toSorted();
   return JSON.stringify([attempts.map(({ hash }) => hash), answered, closing?.hash, verdict]);

@@ -2,7 +2,7 @@
 import { hash } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { parseKeyFile, type KeyFile } from "../../src/ceremony/key-file.js";
-import { contentFor, planCeremony, type Role, type Schedule } from "../../src/ceremony/plan.js";
+import { contentFor, planCeremony, type KeyRole, type Schedule } from "../../src/ceremony/plan.js";
 import {
   statementKeyOf,
   type Approver,
@@ -32,7 +32,11 @@ export function exampleKey(name: string, flags = 256): Dnskey {
 }
 
 /** The times are days after `start`. */
-export function role<Key>(key: Key, from: number = -Infinity, until: number = Infinity): Role<Key> {
+export function role<Key>(
+  key: Key,
+  from: number = -Infinity,
+  until: number = Infinity,
+): KeyRole<Key> {
   return { key, from: start + from * day, until: start + until * day };
 }
 

@@ -4,7 +4,7 @@ import { copyFile, mkdir, readdir, readFile, stat, writeFile } from "node:fs/pro
 import { dirname, join } from "node:path";
 import { expect } from "chai";
 import { numberIn } from "../../src/client/import/private-key.js";
-import { sealBackup } from "../../src/custodians/backup.js";
+import { encryptBackup } from "../../src/custodians/backup.js";
 import { readCustodian } from "../../src/custodians/key-file.js";
 import { dnskeyRecordOf, dsOf, keyTagOf } from "../../src/dns/dnskey.js";
 import { dnskeyOf } from "../../src/keys/public-key.js";
@@ -70,7 +70,7 @@ describe("thsm backup export", function () {
         publicKey: publicKey.export({ format: "der", type: "spki" }).toString("base64url"),
       };
       const custodians = label === "foreign" ? people.slice(2) : people.slice(0, 3);
-      const bytes = await sealBackup(whole, subject as never, { custodians, opening: 2 });
+      const bytes = await encryptBackup(whole, subject as never, { custodians, opening: 2 });
       await writeFile(join(backups, `${label}.backup`), bytes);
     }
   });

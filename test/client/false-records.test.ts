@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { importKey } from "../../src/client/import/import-key.js";
 import { restoreKeys } from "../../src/client/restore/restore.js";
-import { backupHash, sealBackup } from "../../src/custodians/backup.js";
+import { backupHash, encryptBackup } from "../../src/custodians/backup.js";
 import { custodianOf } from "../../src/custodians/custodian-key.js";
 import { stateFileOf } from "../../src/custodians/key-state.js";
 import { HsmError } from "../../src/errors.js";
@@ -70,7 +70,7 @@ describe("a false record by another client", () => {
     const path = join(dir, "ksk.backup");
     await writeFile(
       path,
-      await sealBackup(Buffer.alloc(32, 1), about as never, { custodians, opening: 2 }),
+      await encryptBackup(Buffer.alloc(32, 1), about as never, { custodians, opening: 2 }),
     );
     return { path, own };
   }

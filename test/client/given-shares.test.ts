@@ -5,8 +5,8 @@ import { Redealer } from "../../src/client/dealer/redealer.js";
 import { silentLogger } from "../../src/log.js";
 import { serializeKeyShare } from "../../src/scheme/index.js";
 import { ShoupKey } from "../../src/scheme/rsa/shoup.js";
-import type { SealedShare } from "../../src/streams/wire/deals.js";
-import { sealShare } from "../../src/streams/wire/sealing.js";
+import type { EncryptedShare } from "../../src/streams/wire/deals.js";
+import { encryptShare } from "../../src/streams/wire/sealing.js";
 import { failure } from "../support/errors.js";
 import { testKey } from "../support/keys.js";
 
@@ -31,12 +31,12 @@ describe("shares that holders give for one key", function () {
     relay.end();
   });
 
-  async function give(party: number, secretOf = party): Promise<SealedShare> {
+  async function give(party: number, secretOf = party): Promise<EncryptedShare> {
     const share = dealt.shares[secretOf - 1];
     if (share === undefined) throw new TypeError(`no party ${secretOf}`);
     const about = { key, epoch: 0, client: "alice", proposal: "a".repeat(64) };
     const to = { ...about, node: `n${party}`, party, sealingKey };
-    return await sealShare(to, serializeKeyShare(share, dealt.group));
+    return await encryptShare(to, serializeKeyShare(share, dealt.group));
   }
 
   it("make it in a process of its own, when k are right", async () => {

@@ -4,7 +4,7 @@ import { fromBase64url, toBase64url } from "../../src/util/encoding.js";
 import { dealFrostKey } from "../../src/scheme/frost/frost.js";
 import { subsets, type Dealt } from "../../src/scheme/index.js";
 import { prss } from "../support/ecdsa.js";
-import { sealable } from "../../src/scheme/rsa/shoup.js";
+import { asDealt } from "../../src/scheme/rsa/shoup.js";
 import { loadCurve } from "../../src/scheme/frost/sodium.js";
 import { testKey } from "../support/keys.js";
 import { Chance, seed } from "../support/random.js";
@@ -20,7 +20,7 @@ import {
 } from "./simulated-nodes.js";
 
 const dealers = {
-  RSA: () => Promise.resolve(sealable(testKey(1024, 5, 3))),
+  RSA: () => Promise.resolve(asDealt(testKey(1024, 5, 3))),
   Ed25519: async () => dealFrostKey(await loadCurve(), 5, 3),
   "P-256": async () => (await prss.prepare(0, () => undefined))(5, 3),
 } satisfies Record<string, () => Promise<Dealt>>;

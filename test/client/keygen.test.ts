@@ -27,7 +27,7 @@ import {
   shoupIntegers,
   ShoupKey,
 } from "../../src/scheme/index.js";
-import { sealShare } from "../../src/streams/wire/sealing.js";
+import { encryptShare } from "../../src/streams/wire/sealing.js";
 import { ReadyEvent } from "../../src/streams/wire/key-event.js";
 import { retire, startCluster, type TestCluster } from "../support/cluster.js";
 import { eventually } from "../support/eventually.js";
@@ -48,7 +48,7 @@ const preparedDealer: KeygenContext["dealer"] = {
     if (dealing.sealingKey === "A".repeat(43)) return childDealer.seal(dealing, never);
     const share = dealt.shares[dealing.party - 1];
     if (share === undefined) throw new RangeError("no such party");
-    return sealShare(dealing, serializeKeyShare(share, dealt.group));
+    return encryptShare(dealing, serializeKeyShare(share, dealt.group));
   },
 };
 let childDealer: Dealer;
@@ -239,7 +239,7 @@ describe("generating and destroying a key", () => {
     const dealer: KeygenContext["dealer"] = {
       ...noBackup,
       deal: () => Promise.resolve(foreign.record),
-      seal: (to) => sealShare(to, foreign.secretOf(to.party)),
+      seal: (to) => encryptShare(to, foreign.secretOf(to.party)),
     };
     const error = await failure(runUntilLate({ dealer }), "ERR_KEY_ABANDONED");
     expect(error.message).to.match(/n4 did not accept .*; start them, or set minimumAccepted/);

@@ -29,14 +29,14 @@ import { readRequest } from "../../src/streams/wire/open.js";
 import { Publisher } from "../../src/streams/publish.js";
 import { StreamReader } from "../../src/streams/read.js";
 import type { SignRequest } from "../../src/streams/wire/requests.js";
-import { createSealingKey, type SealingKey } from "../../src/streams/wire/sealing.js";
+import { createRecipientKey, type RecipientKey } from "../../src/streams/wire/sealing.js";
 import { nodeConsumer } from "../../src/streams/settings.js";
 import { allKeys, formatSubject, streamNames } from "../../src/streams/wire/subjects.js";
 import type { TestCluster } from "../support/cluster.js";
 import { numbersOf, testKey, type TestKey } from "../support/keys.js";
 import { messageHeaders } from "../../src/streams/headers.js";
 import { thresholdKeyOf } from "../../src/keys/threshold-key.js";
-import { readSealedShare } from "../../src/streams/wire/share-message.js";
+import { readEncryptedShare } from "../../src/streams/wire/share-message.js";
 
 export const dealt: TestKey = testKey(1024, 5, 3);
 const chain = { n: 1, prev: "0".repeat(64) };
@@ -71,7 +71,7 @@ export class ScriptedNode {
   readonly party: number;
   readonly #cluster: TestCluster;
   readonly #stop = new AbortController();
-  readonly #sealing = new Map<string, SealingKey>();
+  readonly #sealing = new Map<string, RecipientKey>();
   readonly #lives: KeyTracker;
   /** Keys that were really dealt; all others are `dealt`. */
   readonly #signers = new Map<string, KnownKey>();
@@ -140,7 +140,7 @@ export class ScriptedNode {
       ignore: (_, junk) => junk.ack(),
       handle: ({ message, ack }) => {
         ack();
-        void this.#open(readSealedShare("dealt", message));
+        void this.#open(readEncryptedShare("dealt", message));
       },
     });
     this.#follower = new StreamFollower({
@@ -272,13 +272,13 @@ export class ScriptedNode {
   }
 
   async #sayReady(key: string, hash: string): Promise<void> {
-    const sealing = await createSealingKey();
+    const sealing = await createRecipientKey();
     this.#sealing.set(sealing.publicKey, sealing);
     const sealingKey = this.dealing === "useless-key" ? "A".repeat(43) : sealing.publicKey;
     await this.#say(key, hash, "ready", { sealingKey });
   }
 
-  async #open(sealed: ReturnType<typeof readSealedShare>): Promise<void> {
+  async #open(sealed: ReturnType<typeof readEncryptedShare>): Promise<void> {
     const bytes = await this.#sealing.get(sealed.sealingKey)?.open(sealed);
     const record = this.#lives.get(sealed.key);
     if (bytes === undefined || record === undefined) return;

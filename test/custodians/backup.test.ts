@@ -6,7 +6,7 @@ import {
   openBackup,
   openPart,
   readBackup,
-  sealBackup,
+  encryptBackup,
   type Backup,
   type BackupSubject,
 } from "../../src/custodians/backup.js";
@@ -54,7 +54,7 @@ describe("a backup of a key", () => {
 
   before(async () => {
     custodians = await people();
-    bytes = await sealBackup(whole, subject, { custodians, opening: 3 });
+    bytes = await encryptBackup(whole, subject, { custodians, opening: 3 });
     backup = readBackup(bytes);
   });
 
@@ -68,13 +68,13 @@ describe("a backup of a key", () => {
   });
 
   it("shows neither the key nor its length, and is another one each time", async () => {
-    const other = await sealBackup(Buffer.alloc(1000), subject, { custodians, opening: 3 });
+    const other = await encryptBackup(Buffer.alloc(1000), subject, { custodians, opening: 3 });
     expect(readBackup(other).ciphertext).to.have.length(backup.ciphertext.length);
     expect(backupHash(other)).not.to.equal(backupHash(bytes));
     expect(leaksIn(bytes, { whole })).to.deep.equal([]);
     // The file encodes its ciphertext, so a key in its place would not appear as raw bytes.
     expect(leaksIn(bytes, { control: backup.ciphertext })).to.deep.equal(["control"]);
-    const again = readBackup(await sealBackup(whole, subject, { custodians, opening: 3 }));
+    const again = readBackup(await encryptBackup(whole, subject, { custodians, opening: 3 }));
     const shared = again.commitments.filter((one) => backup.commitments.includes(one));
     expect(shared).to.deep.equal([]);
   });

@@ -8,7 +8,7 @@ import {
   jointBackupBytes,
   jointHeadOf,
   readBackupFile,
-  sealEnvelope,
+  encryptEnvelope,
 } from "../../src/custodians/joint-backup.js";
 import { openFilePart } from "../../src/custodians/parts.js";
 import { answerText, readRequest, requestText } from "../../src/custodians/restore-request.js";
@@ -17,7 +17,7 @@ import { newDealing } from "../../src/keys/dealing.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { signMessage } from "../../src/streams/wire/envelope.js";
 import { JointRecorded } from "../../src/streams/wire/joint.js";
-import { createSealingKey } from "../../src/streams/wire/sealing.js";
+import { createRecipientKey } from "../../src/streams/wire/sealing.js";
 import { SentEnvelope } from "../../src/streams/share-channel.js";
 import { validated } from "../../src/validation/validate.js";
 import { keyOf } from "../keys/members.js";
@@ -57,7 +57,7 @@ async function backupOf(bits: number, nodes: number, people: number) {
   };
   const head = jointHeadOf(record as unknown as KeyRecord, { custodians, opening: 2 });
   const envelopes = await Promise.all(
-    proposal.parties.map((_, i) => sealEnvelope(head, i + 1, Buffer.alloc(2046, i))),
+    proposal.parties.map((_, i) => encryptEnvelope(head, i + 1, Buffer.alloc(2046, i))),
   );
   const bytes = jointBackupBytes(head, proposal, envelopes);
   const edited = (change: object) =>
@@ -135,7 +135,7 @@ describe("a backup of envelopes", function () {
       { node: "n1", joint: hash, envelope: JSON.stringify(envelopes[0]) },
       "ERR_INTERNAL",
     );
-    const { publicKey: sealingKey } = await createSealingKey();
+    const { publicKey: sealingKey } = await createRecipientKey();
     const body = {
       ...examples["redeal-wished"]?.body,
       key,

@@ -5,7 +5,7 @@ import {
   jointBackupBytes,
   jointHeadOf,
   readBackupFile,
-  sealEnvelope,
+  encryptEnvelope,
   type BackupFile,
   type JointBackup,
 } from "../../src/custodians/joint-backup.js";
@@ -67,7 +67,7 @@ export async function jointFileOf({ key, shares }: Held): Promise<Uint8Array> {
     opening: 2,
   });
   const envelopes = [...shares].map(([party, share]) =>
-    sealEnvelope(head, party, jointOf(key).backupOf(key, share)),
+    encryptEnvelope(head, party, jointOf(key).backupOf(key, share)),
   );
   return jointBackupBytes(head, proposal, await Promise.all(envelopes));
 }

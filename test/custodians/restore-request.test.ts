@@ -1,6 +1,6 @@
 /** @module What goes to custodians when keys shall come back, and what comes from them: files that anybody may carry. */
 import { expect } from "chai";
-import { sealBackup, backupHash, type BackupSubject } from "../../src/custodians/backup.js";
+import { encryptBackup, backupHash, type BackupSubject } from "../../src/custodians/backup.js";
 import { custodianOf, type CustodianKey } from "../../src/custodians/custodian-key.js";
 import {
   answerInfo,
@@ -11,7 +11,7 @@ import {
   type RestoreRequest,
 } from "../../src/custodians/restore-request.js";
 import { signMessage } from "../../src/streams/wire/envelope.js";
-import { createSealingKey, type SealingKey } from "../../src/streams/wire/sealing.js";
+import { createRecipientKey, type RecipientKey } from "../../src/streams/wire/sealing.js";
 import { examples } from "../streams/examples.js";
 import { failure } from "../support/errors.js";
 import { keyOf } from "../keys/members.js";
@@ -21,13 +21,13 @@ const keyIds = ["11", "22"].map((byte) => byte.repeat(16));
 
 describe("a request to custodians", () => {
   let people: CustodianKey[];
-  let oneTime: SealingKey;
+  let oneTime: RecipientKey;
 
   before(async () => {
     people = await Promise.all(
       ["anna", "bert", "carla"].map((name, i) => custodianOf(name, Buffer.alloc(32, i + 1))),
     );
-    oneTime = await createSealingKey();
+    oneTime = await createRecipientKey();
   });
 
   /** One wish a key, said one after the other. */
@@ -49,7 +49,7 @@ describe("a request to custodians", () => {
         client: "alice",
       };
       const guard = { custodians: people.slice(i), opening: 2 };
-      const backup = await sealBackup(Buffer.from("secret"), subject, guard);
+      const backup = await encryptBackup(Buffer.from("secret"), subject, guard);
       const none = { custodians: undefined, custodianKeys: undefined, opening: undefined };
       const body = {
         ...examples["redeal-wished"]?.body,
@@ -93,11 +93,11 @@ describe("a request to custodians", () => {
     expect(parts.map(({ wish }) => wish)).to.deep.equal([request.restores[0]?.hash]);
     const [part] = parts;
     if (part === undefined) throw new TypeError("no part");
-    expect(await oneTime.openSealed(part, answerInfo(part.wish, anna.key))).to.have.length(66);
+    expect(await oneTime.decrypt(part, answerInfo(part.wish, anna.key))).to.have.length(66);
     // Nobody passes it off as his own, or as given for something else.
     const other = request.restores[1]?.hash ?? "";
     for (const info of [answerInfo(part.wish, bert.key), answerInfo(other, anna.key)]) {
-      await failure(oneTime.openSealed(part, info), "ERR_INVALID_KEY_SHARE");
+      await failure(oneTime.decrypt(part, info), "ERR_INVALID_KEY_SHARE");
     }
   });
 

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { readCheckpoint } from "../../src/checkpoint/checkpoint-note.js";
 import { formatNote, parseNote } from "../../src/checkpoint/note.js";
-import { readBackup, sealBackup } from "../../src/custodians/backup.js";
+import { readBackup, encryptBackup } from "../../src/custodians/backup.js";
 import { createCustodian, openCustodian, readCustodian } from "../../src/custodians/key-file.js";
 import { readSavedFile } from "../../src/custodians/saved-file.js";
 import { unlessRefused } from "../../src/errors.js";
@@ -35,7 +35,7 @@ async function backupText(): Promise<string> {
     client: "alice",
   };
   return Buffer.from(
-    await sealBackup(Buffer.of(1), subject, { custodians, opening: 2 }),
+    await encryptBackup(Buffer.of(1), subject, { custodians, opening: 2 }),
   ).toString();
 }
 

@@ -12,7 +12,7 @@ import {
   isDestroyed,
 } from "../../src/custodians/current-backup.js";
 import { readSavedKeys } from "../../src/custodians/saved-keys.js";
-import { backupHash, sealBackup, subjectOf } from "../../src/custodians/backup.js";
+import { backupHash, encryptBackup, subjectOf } from "../../src/custodians/backup.js";
 import { readBackupFile, type JointBackup } from "../../src/custodians/joint-backup.js";
 import { readKeyState, saveKeyState, stateFileOf } from "../../src/custodians/key-state.js";
 import { newDealing } from "../../src/keys/dealing.js";
@@ -49,7 +49,7 @@ describe("a directory of backups", function () {
   async function writeBackup(name: string, changes: object = {}): Promise<string> {
     const subject = { ...subjectOf(recordWith([])), publicKey: file.publicKey, ...changes };
     const set = { custodians: await custodiansOf(), opening: 2 };
-    const bytes = await sealBackup(Buffer.alloc(32, 1), subject, set);
+    const bytes = await encryptBackup(Buffer.alloc(32, 1), subject, set);
     await writeFile(join(dir, `${name}.backup`), bytes);
     return backupHash(bytes);
   }

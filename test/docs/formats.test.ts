@@ -6,7 +6,7 @@ import { AddedMember, RosterChange, StartingSettings } from "../../src/identity/
 import { auditEvents } from "../../src/streams/wire/audit-events.js";
 import { CapabilityAnnouncement, Heartbeat, NodeReport } from "../../src/streams/wire/beats.js";
 import { clusterEventTypes } from "../../src/streams/wire/cluster-events.js";
-import { SealedShare } from "../../src/streams/wire/deals.js";
+import { EncryptedShare } from "../../src/streams/wire/deals.js";
 import { canonical } from "../../src/streams/wire/fields.js";
 import { ClientEvent, NodeEvent, PartyEvent, Proposal } from "../../src/streams/wire/key-event.js";
 import { isKeyEventType, keyEventClass, keyEventTypes } from "../../src/streams/wire/keys.js";
@@ -60,7 +60,7 @@ const phrases: Readonly<Record<string, (first: unknown, second: unknown) => stri
   isLength: (least, most) =>
     `${[...new Set([least, most])].map((one) => String(one)).join(" to ")} characters`,
   maxLength: (most) => `up to ${String(most)} characters`,
-  isSealingKey: () => "not of low order",
+  isRecipientKey: () => "not of low order",
 };
 
 /** The name and the value of each field but `type`. */
@@ -133,7 +133,7 @@ describe(page, () => {
         request: SignRequest,
         answer: ShareMessage,
         "round message": RoundMessageBody,
-        "sealed share": SealedShare,
+        "encrypted share": EncryptedShare,
         heartbeat: Heartbeat,
         capabilities: CapabilityAnnouncement,
         report: NodeReport,

@@ -1,11 +1,11 @@
 import { expect } from "chai";
 import * as fc from "fast-check";
 import { HsmError, type HsmErrorCode } from "../../src/errors.js";
-import { SealedShare } from "../../src/streams/wire/deals.js";
+import { EncryptedShare } from "../../src/streams/wire/deals.js";
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
-import { createSealingKey, sealShare } from "../../src/streams/wire/sealing.js";
+import { createRecipientKey, encryptShare } from "../../src/streams/wire/sealing.js";
 import { failure } from "../support/errors.js";
 import { examples } from "../streams/examples.js";
 import { cluster, say } from "./members.js";
@@ -251,11 +251,11 @@ describe("sealed shares", () => {
   };
 
   it("open with the one-time key and for the dealing that they were sealed for", async () => {
-    const mine = await createSealingKey();
+    const mine = await createRecipientKey();
     const plain = Uint8Array.of(1, 2, 3);
-    const sealed = await sealShare({ ...dealing, sealingKey: mine.publicKey }, plain);
+    const sealed = await encryptShare({ ...dealing, sealingKey: mine.publicKey }, plain);
     expect(await mine.open(sealed)).to.deep.equal(plain);
-    const theirs = await createSealingKey();
+    const theirs = await createRecipientKey();
     for (const change of [
       { key: "2".repeat(32) },
       { epoch: 1 },
@@ -269,11 +269,11 @@ describe("sealed shares", () => {
       { sealingKey: theirs.publicKey },
     ]) {
       await failure(
-        mine.open(Object.assign(new SealedShare(), sealed, change)),
+        mine.open(Object.assign(new EncryptedShare(), sealed, change)),
         "ERR_INVALID_KEY_SHARE",
       );
     }
-    const claimed = Object.assign(new SealedShare(), sealed, { sealingKey: theirs.publicKey });
+    const claimed = Object.assign(new EncryptedShare(), sealed, { sealingKey: theirs.publicKey });
     await failure(theirs.open(claimed), "ERR_INVALID_KEY_SHARE");
     expect(JSON.stringify(mine)).to.equal(JSON.stringify({ publicKey: mine.publicKey }));
   });

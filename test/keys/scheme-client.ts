@@ -12,7 +12,7 @@ import type { Dealt, Scheme } from "../../src/scheme/index.js";
 import { signMessage } from "../../src/streams/wire/envelope.js";
 import { Publisher } from "../../src/streams/publish.js";
 import { StreamReader } from "../../src/streams/read.js";
-import { sealShare } from "../../src/streams/wire/sealing.js";
+import { encryptShare } from "../../src/streams/wire/sealing.js";
 import { formatSubject, streamNames } from "../../src/streams/wire/subjects.js";
 import type { Harness } from "../node/harness.js";
 import { noBackup } from "../support/no-backup.js";
@@ -121,7 +121,7 @@ export class SchemeClient {
         return dealt.record;
       },
       async seal(to) {
-        return await sealShare(to, dealt?.secretOf(to.party) ?? new Uint8Array());
+        return await encryptShare(to, dealt?.secretOf(to.party) ?? new Uint8Array());
       },
     };
   }

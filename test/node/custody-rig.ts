@@ -98,7 +98,7 @@ export async function startCustody(
       },
       requireHistory: () => Promise.resolve(),
       dealt: () => Promise.resolve(undefined),
-      guard: {
+      historyCheck: {
         get isIntact() {
           return link.isIntact;
         },

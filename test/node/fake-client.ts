@@ -18,7 +18,7 @@ import { readKeyEvent, readShare, verifySender } from "../../src/streams/wire/op
 import { Publisher } from "../../src/streams/publish.js";
 import { StreamReader, type Entry } from "../../src/streams/read.js";
 import type { SignRequest } from "../../src/streams/wire/requests.js";
-import { sealShare } from "../../src/streams/wire/sealing.js";
+import { encryptShare } from "../../src/streams/wire/sealing.js";
 import type { ShareMessage } from "../../src/streams/wire/shares.js";
 import {
   formatSubject,
@@ -116,7 +116,7 @@ export class FakeClient {
     ready: KeyEvent<"ready">,
     changes: { party?: number; plain?: Uint8Array; client?: string; proposal?: string } = {},
   ): Promise<void> {
-    const sealed = await sealShare(
+    const sealed = await encryptShare(
       {
         key: id,
         epoch: 0,

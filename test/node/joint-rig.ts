@@ -160,7 +160,7 @@ export class JointRig {
         outbox: { append } as unknown as NodeOutbox,
         connection: connection as unknown as NatsConnection,
         dealt: () => Promise.resolve(undefined),
-        guard: { isIntact: true, breach: undefined, require: () => undefined },
+        historyCheck: { isIntact: true, breach: undefined, require: () => undefined },
       },
       new Vault(store),
       listeners,
@@ -234,7 +234,7 @@ export class JointRig {
       requires: ["dealerless", "resharing", ...more],
     };
     const blank = { algorithm, scheme, threshold, parties: this.serving.length, numbers: {} };
-    await this.publish("alice", proposalOf(terms, keyId, options, blank, this.serving) as Body);
+    await this.publish("alice", proposalOf(terms, keyId, options, blank, this.serving));
   }
 
   /** A 2-of-3 Ed25519 key from a dealer, of which these nodes get a share. */
@@ -244,7 +244,7 @@ export class JointRig {
     const terms = { client, threshold: 2, minimum: 2, enrollmentMs: 60_000 };
     const proposal = await this.publish(
       client,
-      proposalOf(terms, keyId, options, dealt.record, nodes) as Body,
+      proposalOf(terms, keyId, options, dealt.record, nodes),
     );
     for (const node of holders) {
       const { directory, store, custody } = this.running.get(node)!;

@@ -11,10 +11,10 @@ import { viewOf } from "../../src/keys/joint.js";
 import { unconfirmedNodes } from "../../src/keys/settlement.js";
 import { requireAllowed } from "../../src/node/signing/policy.js";
 import { openKey, schemeOfNew } from "../../src/scheme/index.js";
-import type { SealedShare } from "../../src/streams/wire/deals.js";
+import type { EncryptedShare } from "../../src/streams/wire/deals.js";
 import { reasonAfter } from "../../src/streams/wire/erasures.js";
 import type { SignRequest } from "../../src/streams/wire/requests.js";
-import { createSealingKey } from "../../src/streams/wire/sealing.js";
+import { createRecipientKey } from "../../src/streams/wire/sealing.js";
 import { toBase64url } from "../../src/util/encoding.js";
 import { messageHeaders } from "../../src/streams/headers.js";
 import { shareMessage } from "../../src/streams/wire/share-message.js";
@@ -111,7 +111,7 @@ describe("the rules of joint dealings", () => {
     });
 
     it("a node deals nothing after another process has announced a one-time key in its name", async () => {
-      const { publicKey: sealingKey } = await createSealingKey();
+      const { publicKey: sealingKey } = await createRecipientKey();
       corrupt("n3", "joint-ready", () => ({ sealingKey }));
       await rig.attempt(everyone);
       expect(rig.senders("joint-dealt")).to.have.members(["n1", "n2"]);
@@ -161,7 +161,7 @@ describe("the rules of joint dealings", () => {
       async function sendWrong(signer: MemberName): Promise<void> {
         const real = JSON.parse(
           Buffer.from(rig.packets.find(rig.drops)!.data).toString(),
-        ) as SealedShare;
+        ) as EncryptedShare;
         const plain = Buffer.concat([Buffer.of(0, 32), Buffer.alloc(32, 1)]);
         const message = await shareMessage(
           "sub-share",
@@ -262,7 +262,7 @@ describe("the rules of joint dealings", () => {
 
     for (const purpose of ["refresh", "resharing"]) {
       it(`a copy of a holder's identity key gets no sub-share in a ${purpose}`, async () => {
-        const { publicKey: sealingKey } = await createSealingKey();
+        const { publicKey: sealingKey } = await createRecipientKey();
         const redeal = purpose === "refresh" ? undefined : await rig.request(nodes);
         for (const forged of [{ sealingKey }, { sealingKey, proof: undefined }]) {
           corrupt("n3", "joint-ready", () => forged);
@@ -309,7 +309,7 @@ describe("the rules of joint dealings", () => {
     });
 
     it("no approval makes a node release its share of a key that the nodes generated", async () => {
-      const { publicKey: sealingKey } = await createSealingKey();
+      const { publicKey: sealingKey } = await createRecipientKey();
       await rig.request(nodes, { type: "redeal-proposed", sealingKey });
       expect(rig.senders("redeal-released")).to.deep.equal([]);
     });
@@ -411,7 +411,7 @@ describe("the rules of joint dealings", () => {
   describe("for a dealt key", () => {
     async function expectNoSubShare(redeal: string): Promise<void> {
       await rig.attempt([1, 2], { redeal });
-      const { publicKey: sealingKey } = await createSealingKey();
+      const { publicKey: sealingKey } = await createRecipientKey();
       await rig.publish("n3", {
         type: "joint-ready",
         proposal: rig.joint.hash,

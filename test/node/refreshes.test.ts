@@ -18,7 +18,7 @@ import { KeyStore } from "../../src/node/vault/key-store.js";
 import { NodeOutbox } from "../../src/node/storage/outbox.js";
 import { schemeOf, serializeKeyShare, type Contribution } from "../../src/scheme/index.js";
 import { signMessage, type StoredMessage } from "../../src/streams/wire/envelope.js";
-import { createSealingKey, sealShare } from "../../src/streams/wire/sealing.js";
+import { createRecipientKey, encryptShare } from "../../src/streams/wire/sealing.js";
 import { formatSubject, streamNames } from "../../src/streams/wire/subjects.js";
 import { eventually } from "../support/eventually.js";
 import { timeFromNow } from "../support/ids.js";
@@ -116,12 +116,12 @@ async function startNode(dataDir: string, options: NodeOptions = {}): Promise<No
     },
   } as unknown as NatsConnection;
   const { breach } = options;
-  const guard = {
+  const historyCheck = {
     require: () => undefined,
     breach,
     isIntact: breach === undefined,
   };
-  const disk = { store, outbox, guard };
+  const disk = { store, outbox, historyCheck };
   const shared = { node: "n1", cluster, directory, ...disk, ignored, log, now: Date.now };
   const custody = await Custody.start(
     {
@@ -238,7 +238,7 @@ describe("a node whose key shares are refreshed", () => {
     const math = schemeOf(threshold)?.refresh;
     if (math === undefined) throw new TypeError("unreachable");
     const parts = [await math.contribute(threshold), await math.contribute(threshold)];
-    const { publicKey } = await createSealingKey();
+    const { publicKey } = await createRecipientKey();
     node.hear(wish);
     await first("refresh-ready");
     node.hear(ready("n2", wish, publicKey), ready("n3", wish, publicKey));
@@ -287,7 +287,7 @@ describe("a node whose key shares are refreshed", () => {
       const about = { key, epoch: 0, client: "alice", node: from, party: 1, proposal: wish };
       const mark = createHash("sha256").update(of(part).join()).digest();
       const plain = Buffer.concat([mark, part.pieceOf(i === 0 ? party : 1)]);
-      const piece = await sealShare({ ...about, sealingKey }, plain);
+      const piece = await encryptShare({ ...about, sealingKey }, plain);
       const subject = formatSubject({ kind: "piece", node: from, to: "n1" });
       node.receive(signMessage(keys[from], "", subject, piece));
     }

@@ -6,7 +6,7 @@ import { expect } from "chai";
 import { HsmError } from "../../src/errors.js";
 import { silentLogger } from "../../src/log.js";
 import { Answers, requestName } from "../../src/node/signing/answers.js";
-import { HistoryGuard } from "../../src/node/storage/history-guard.js";
+import { HistoryCheck } from "../../src/node/storage/history-check.js";
 import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
 import { Journal } from "../../src/node/storage/journal.js";
 import { readEntry } from "../../src/streams/journal-segments.js";
@@ -64,7 +64,7 @@ describe("the request handler", () => {
   let signingKeys: SigningKeys;
   let outbox: NodeOutbox;
   let journal: Journal;
-  let guard: HistoryGuard;
+  let historyCheck: HistoryCheck;
   /** The requests that the history guard remembers. */
   let seen: Map<string, number>;
   let now: number;
@@ -132,7 +132,7 @@ describe("the request handler", () => {
     signingKeys = new SigningKeys(store, pool, silentLogger);
     const rates = await RateLimits.open(dataDir, () => now);
     answers = new Answers();
-    guard = await HistoryGuard.open({ dataDir, log });
+    historyCheck = await HistoryCheck.open({ dataDir, log });
     seen = new Map();
     const alone = { publish: () => undefined, subscribe: () => undefined } as never;
     const rounds = new Rounds({
@@ -167,8 +167,8 @@ describe("the request handler", () => {
       },
       outbox,
       ignored,
-      guard: {
-        noteDelivered: (message, isSigned) => guard.noteDelivered(message, isSigned),
+      historyCheck: {
+        noteDelivered: (message, isSigned) => historyCheck.noteDelivered(message, isSigned),
         settled: () => Promise.resolve(),
         noteVerified: ({ hash, seq }) => {
           const first = seen.get(hash);
@@ -220,9 +220,11 @@ describe("the request handler", () => {
     await deliver(forged(200), newest, newest, forged(200));
     // The stream was cut back, and grows again.
     await deliver(...Array.from({ length: 100 }, (_, i) => ofOthers(100 + i)));
-    expect(guard.breach).to.equal(undefined);
+    expect(historyCheck.breach).to.equal(undefined);
     await deliver(ofOthers(200));
-    expect(guard.breach?.message).to.contain("delivered two different requests as message 200");
+    expect(historyCheck.breach?.message).to.contain(
+      "delivered two different requests as message 200",
+    );
   });
 
   it("says one thing for a request, however often and however much at once it comes", async () => {

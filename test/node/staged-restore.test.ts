@@ -97,7 +97,7 @@ describe("a restore without proofs", () => {
     const names = { token: "zones", label: "" };
     first = await rig.publish(
       "alice",
-      proposalOf(terms, keyId, names, recordOf(real.group), nodes) as Body,
+      proposalOf(terms, keyId, names, recordOf(real.group), nodes),
     );
     await deliver(first, 0, real);
     const custody = { backup, opening: 2, custodians, custodianKeys };

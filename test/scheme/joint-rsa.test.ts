@@ -19,7 +19,7 @@ import { parseKeyShare } from "../../src/scheme/rsa/key-share.js";
 import { knowledgeChallenge, knowledgeProofBytes } from "../../src/scheme/rsa/knowledge.js";
 import { resharedBytes, resharingStep } from "../../src/scheme/rsa/reshared.js";
 import { secretLimit } from "../../src/scheme/rsa/sharing.js";
-import { sealable, shoup, ShoupKey } from "../../src/scheme/rsa/shoup.js";
+import { asDealt, shoup, ShoupKey } from "../../src/scheme/rsa/shoup.js";
 import type { ThresholdKey } from "../../src/scheme/scheme.js";
 import { openKey } from "../../src/scheme/schemes.js";
 import type { GroupKey } from "../../src/scheme/types.js";
@@ -43,9 +43,9 @@ import {
 } from "./joint-parties.js";
 import { byFactors, expectCode, mutated } from "./support.js";
 
-const generated = (bits = 1024): Held => heldOf(sealable(testKey(bits, 5, 3)));
+const generated = (bits = 1024): Held => heldOf(asDealt(testKey(bits, 5, 3)));
 const imported = (primes = ordinaryPrimes(1040), publicExponent = 65537n): Held =>
-  heldOf(sealable(dealOverIntegers({ ...primes, publicExponent, parties: 5, threshold: 3 })));
+  heldOf(asDealt(dealOverIntegers({ ...primes, publicExponent, parties: 5, threshold: 3 })));
 const reshare = (held: Held): Promise<Held> => run(joint, resharing(held, 3, 5), held);
 const opened = (group: GroupKey): ThresholdKey => openKey(new ShoupKey(group).record);
 
@@ -277,6 +277,6 @@ function skipped({ key, shares }: Held): Held {
   const group = rsaKeyOf(key);
   const long = { ...group, reshared: { ...must(group.reshared), limit: 1n << 7800n } };
   return heldOf(
-    sealable({ group: long, shares: [...shares.values()].map((one) => parseKeyShare(one, group)) }),
+    asDealt({ group: long, shares: [...shares.values()].map((one) => parseKeyShare(one, group)) }),
   );
 }

@@ -7,7 +7,7 @@ import { bytesToNumber, concatBytes, numberToBytes } from "../../src/scheme/math
 import { scalarOf } from "../../src/scheme/frost/attempt.js";
 import { basePoint, publicPoints } from "../../src/scheme/frost/edwards.js";
 import { prss } from "../support/ecdsa.js";
-import { sealable, shoup } from "../../src/scheme/rsa/shoup.js";
+import { asDealt, shoup } from "../../src/scheme/rsa/shoup.js";
 import { testKey } from "../support/keys.js";
 import {
   context,
@@ -49,7 +49,7 @@ for (const { scheme, invalid } of cases) {
   describe(`rules of joint dealings: ${scheme.scheme}`, () => {
     const joint = jointOf(scheme);
     const first = async () =>
-      joint.canGenerate ? await run(joint, generation(3, 5)) : heldOf(sealable(rsa));
+      joint.canGenerate ? await run(joint, generation(3, 5)) : heldOf(asDealt(rsa));
 
     for (const purpose of [...(joint.canGenerate ? ["generation"] : []), "refresh", "redeal"]) {
       const start = async () => {

@@ -6,7 +6,7 @@ import { addConsoleCommands } from "../../src/cli/node-console.js";
 import { describeError, HsmError } from "../../src/errors.js";
 import { approvalFingerprint } from "../../src/identity/approvals.js";
 import { isMissing } from "../../src/identity/secret-file.js";
-import { acceptHistory } from "../../src/node/storage/history-guard.js";
+import { acceptHistory } from "../../src/node/storage/history-check.js";
 import type { KeptShare } from "../../src/approvals/requests.js";
 import { AdminConsole } from "../support/console.js";
 import type { SimulatedNode } from "./node.js";

@@ -11,7 +11,7 @@ import { nextEpoch } from "../../src/keys/epochs.js";
 import { usesResharing } from "../../src/keys/resharing.js";
 import { cutReason } from "../../src/streams/wire/fields.js";
 import { requiringVersion } from "../../src/streams/wire/key-event.js";
-import { createSealingKey } from "../../src/streams/wire/sealing.js";
+import { createRecipientKey } from "../../src/streams/wire/sealing.js";
 import { shareMessage } from "../../src/streams/wire/share-message.js";
 import { approve } from "./administrator.js";
 import type { SimulatedClient } from "./client.js";
@@ -135,7 +135,7 @@ export class Dealer {
 
   async redeal(record: KeyRecord, move: Move): Promise<void> {
     const { base, parties, threshold, lost, approvers } = move;
-    const { publicKey: sealingKey } = await createSealingKey();
+    const { publicKey: sealingKey } = await createRecipientKey();
     const restores = approvers === undefined ? presentBackup(record)?.hash : undefined;
     const isJoint =
       approvers !== undefined &&

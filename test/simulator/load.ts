@@ -11,7 +11,7 @@ import { pureFunctions, withMemos } from "./memo.js";
 import { mutated, type Edit } from "./mutations.js";
 
 const pathOf = (file: string): string => fileURLToPath(new URL(file, import.meta.url));
-const historyGuard = "node/storage/history-guard.js";
+const historyCheck = "node/storage/history-check.js";
 /** These find files relative to their own. */
 const located = ["package.js", "native/[^/]+"];
 
@@ -48,7 +48,7 @@ export async function loadSimulator(
 
 function changes(edits: readonly Edit[]): Plugin {
   const files = [
-    historyGuard,
+    historyCheck,
     ...located,
     ...Object.keys(pureFunctions),
     ...edits.map(([file]) => file),
@@ -68,7 +68,7 @@ function sourceOf(path: string, edits: readonly Edit[]): string {
     .reduce(mutated, readFileSync(path, "utf8"))
     .replaceAll("import.meta.url", JSON.stringify(pathToFileURL(path)))
     .replaceAll("import.meta.dirname", JSON.stringify(dirname(path)));
-  return file === historyGuard ? withTwoWrites(source) : withMemos(file, source, pathOf("memo.js"));
+  return file === historyCheck ? withTwoWrites(source) : withMemos(file, source, pathOf("memo.js"));
 }
 
 /**
@@ -80,6 +80,6 @@ function withTwoWrites(source: string): string {
     'await files.writeFile(path + ".tmp", text); await files.rename(path + ".tmp", path);';
   const changed = source.replace("await writeFileDurably(path, text, 0o600);", writes);
   if (changed === source)
-    throw new Error("history-guard.ts saves its file in another way: update load.ts");
+    throw new Error("history-check.ts saves its file in another way: update load.ts");
   return `${changed}\nimport files from "node:fs/promises";`;
 }

@@ -198,7 +198,7 @@ export const mutations: Readonly<Record<string, Mutation>> = {
   "isCurrent requires an intact history": one(
     "destruction in a false history",
     waits,
-    "return guard.isIntact",
+    "return historyCheck.isIntact",
     "return true",
   ),
   "a node that has lost state erases nothing": one(
@@ -215,7 +215,7 @@ export const mutations: Readonly<Record<string, Mutation>> = {
   ),
   "accepting a history discards the snapshot": one(
     "snapshot of a false history",
-    "node/storage/history-guard.js",
+    "node/storage/history-check.js",
     "await rm(join(dataDir, nodeSnapshotName), { force: true });",
     "",
   ),

@@ -91,7 +91,7 @@ export class SimulatedNode {
   }
 
   get trustsHistory(): boolean {
-    return this.#serving?.guard.isIntact === true;
+    return this.#serving?.historyCheck.isIntact === true;
   }
 
   get kept(): KeptShare[] {

@@ -2,7 +2,7 @@
  * @module Runs in which one safety check is all that prevents harm. Random seeds hardly ever arrange that, because other
  * checks get in the way. `mutations.ts` names the check behind each scenario.
  */
-import { publishDecision, type Decision } from "../../src/client/keys/decisions.js";
+import { publishDecision, type KeyDecision } from "../../src/client/keys/decisions.js";
 import { countEveryMs } from "../../src/node/keys/waits.js";
 import { reasonAfter } from "../../src/streams/wire/erasures.js";
 import type { StateReport } from "../../src/approvals/requests.js";
@@ -41,18 +41,18 @@ import { proofScenarios } from "./proof-scenarios.js";
 import { tagScenarios } from "./tag-scenarios.js";
 
 /** alice publishes a decision, and does not wait for the nodes. */
-async function decide(world: World, decision: (last: string) => Decision): Promise<void> {
+async function decide(world: World, decision: (last: string) => KeyDecision): Promise<void> {
   const [{ bus, name, keys }, record] = [world.clients.get("alice")!, recordOf(world)!];
   await publishDecision(bus, name, record, decision(record.lastDecision));
   await keys.catchUp();
 }
 
-const destruction = (last: string): Decision => ({
+const destruction = (last: string): KeyDecision => ({
   type: "destroyed",
   reason: reasonAfter(last, "simulated"),
 });
 
-const revival = (after: string): Decision => ({ type: "revived", after });
+const revival = (after: string): KeyDecision => ({ type: "revived", after });
 
 function loseStore({ broker, clock }: World): void {
   broker.replace({ created: clock.time(), messages: [] });

@@ -5,7 +5,11 @@ import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import { Aes256Gcm, CipherSuite, DhkemX25519HkdfSha256, HkdfSha256 } from "@hpke/core";
 import { expect } from "chai";
-import { createSealingKey, sealTo, type Sealed } from "../../src/streams/wire/sealing.js";
+import {
+  createRecipientKey,
+  encryptTo,
+  type HpkeCiphertext,
+} from "../../src/streams/wire/sealing.js";
 import { failure } from "../support/errors.js";
 import { findInMemory } from "../support/process-memory.js";
 
@@ -32,15 +36,15 @@ describe("HPKE with erasable secrets", () => {
   const seed = createHash("sha256").update("seed").digest();
 
   it("derives the library's keys, and exchanges messages with it", async () => {
-    const [{ suite }, ours, info] = [library(), await createSealingKey(seed), randomBytes(40)];
+    const [{ suite }, ours, info] = [library(), await createRecipientKey(seed), randomBytes(40)];
     const pair = await suite.kem.deriveKeyPair(seed);
     expect(ours.publicKey).to.equal(text(await suite.kem.serializePublicKey(pair.publicKey)));
     for (const secret of [0, 1, 66, 2048].map((length) => randomBytes(length))) {
       const { enc, ct } = await suite.seal({ recipientPublicKey: pair.publicKey, info }, secret);
       expect(
-        secret.equals(await ours.openSealed({ enc: text(enc), ciphertext: text(ct) }, info)),
+        secret.equals(await ours.decrypt({ enc: text(enc), ciphertext: text(ct) }, info)),
       ).to.equal(true);
-      const sealed = await sealTo(ours.publicKey, info, secret);
+      const sealed = await encryptTo(ours.publicKey, info, secret);
       const opened = await suite.open(
         { recipientKey: pair, enc: bytesOf(sealed.enc), info },
         bytesOf(sealed.ciphertext),
@@ -50,18 +54,20 @@ describe("HPKE with erasable secrets", () => {
   });
 
   it("refuses keys of small order or wrong length, short ciphertexts, and everything after its erasure", async () => {
-    const [key, info] = [await createSealingKey(), new Uint8Array()];
-    const sealed = await sealTo(key.publicKey, info, randomBytes(32));
+    const [key, info] = [await createRecipientKey(), new Uint8Array()];
+    const sealed = await encryptTo(key.publicKey, info, randomBytes(32));
     for (const bad of [Buffer.alloc(32), Buffer.alloc(31, 9), Buffer.alloc(33, 9)].map((one) =>
       one.toString("base64url"),
     )) {
-      await failure(key.openSealed({ ...sealed, enc: bad }, info), "ERR_INVALID_KEY_SHARE");
-      expect(await sealTo(bad, info, randomBytes(32)).catch(() => "refused")).to.equal("refused");
+      await failure(key.decrypt({ ...sealed, enc: bad }, info), "ERR_INVALID_KEY_SHARE");
+      expect(await encryptTo(bad, info, randomBytes(32)).catch(() => "refused")).to.equal(
+        "refused",
+      );
     }
-    await failure(key.openSealed({ ...sealed, ciphertext: "AAAA" }, info), "ERR_INVALID_KEY_SHARE");
-    expect(await key.openSealed(sealed, info)).to.have.length(32);
+    await failure(key.decrypt({ ...sealed, ciphertext: "AAAA" }, info), "ERR_INVALID_KEY_SHARE");
+    expect(await key.decrypt(sealed, info)).to.have.length(32);
     key.erase();
-    await failure(key.openSealed(sealed, info), "ERR_INVALID_KEY_SHARE");
+    await failure(key.decrypt(sealed, info), "ERR_INVALID_KEY_SHARE");
   });
 
   it("leaves neither the private key nor a derived key in the memory of receiver or sender", async () => {
@@ -75,7 +81,7 @@ describe("HPKE with erasable secrets", () => {
       stdio: ["pipe", "pipe", "inherit"],
     });
     try {
-      const answer = JSON.parse(String((await once(child.stdout, "data"))[0])) as Sealed;
+      const answer = JSON.parse(String((await once(child.stdout, "data"))[0])) as HpkeCiphertext;
       const opened = await suite.open(
         { recipientKey: ours, enc: bytesOf(answer.enc) },
         bytesOf(answer.ciphertext),

@@ -32,7 +32,7 @@ import {
 import { parseJson } from "../../src/validation/validate.js";
 import { failure } from "../support/errors.js";
 import { signatureOf } from "../../src/streams/headers.js";
-import { readSealedShare } from "../../src/streams/wire/share-message.js";
+import { readEncryptedShare } from "../../src/streams/wire/share-message.js";
 import { examples, type Example } from "./examples.js";
 import { isSlow } from "../support/slow.js";
 
@@ -50,9 +50,9 @@ function read(message: SignedMessage): unknown {
     case "object":
       return readObjectEvent(message);
     case "deal":
-      return readSealedShare("dealt", message);
+      return readEncryptedShare("dealt", message);
     case "piece":
-      return readSealedShare("sub-share", message);
+      return readEncryptedShare("sub-share", message);
     case "beat":
       return readHeartbeat(message);
     case "client-audit":

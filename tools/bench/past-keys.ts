@@ -201,7 +201,10 @@ class Copier {
         const proposal = values.get(this.#dealing) ?? "";
         lines += isErased ? `\n${proposal}\n-${proposal}` : `\n${proposal}`;
         if (isErased) continue;
-        const bytes = store.seal({ key, epoch: 0, party: index + 1, proposal }, this.#share(index));
+        const bytes = store.encrypt(
+          { key, epoch: 0, party: index + 1, proposal },
+          this.#share(index),
+        );
         writeFileSync(join(dataDir, "keys", `${key}.share`), bytes, { mode: 0o600 });
       }
       appendFileSync(join(dataDir, "active"), lines);

@@ -27,7 +27,7 @@ export interface Observation {
   readonly isOnlyServer: boolean;
 }
 
-export interface Verdict {
+export interface ReplicaAssessment {
   readonly damage?: string | undefined;
   /** Since when the heartbeats have reported damage. */
   readonly announcedMs?: number | undefined;
@@ -47,9 +47,13 @@ export function commonEnd(peers: readonly Peer[]): number {
   return ends.length < 2 ? 0 : Math.min(...ends);
 }
 
-export function judge(before: Verdict, seen: Observation, nowMs: number): Verdict {
+export function judge(
+  before: ReplicaAssessment,
+  seen: Observation,
+  nowMs: number,
+): ReplicaAssessment {
   const { copy, peers, led } = seen;
-  const pendingOf = (text: string): NonNullable<Verdict["pending"]> =>
+  const pendingOf = (text: string): NonNullable<ReplicaAssessment["pending"]> =>
     before.pending?.text === text ? before.pending : { text, sinceMs: nowMs };
   if (before.isolated !== undefined) {
     if (copy.fault === undefined && copy.summary !== before.isolated)

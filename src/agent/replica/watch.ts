@@ -17,7 +17,7 @@ import { canChooseLeader } from "../../streams/server-versions.js";
 import { keptStreams, streamNames } from "../../streams/wire/subjects.js";
 import type { LocalFiles } from "../local-files.js";
 import { CopyReader, type Copy } from "./copy.js";
-import { judge, type Leadership, type Verdict } from "./verdict.js";
+import { judge, type Leadership, type ReplicaAssessment } from "./verdict.js";
 
 const timeout = 2000;
 /** The pause after a read, so that a large or busy stream takes a small part of a core. */
@@ -39,7 +39,7 @@ export class ReplicaWatch {
   /** Whether the last check found the copy intact and complete, and no server damaged. */
   isSettled = false;
   readonly #options: ReplicaOptions;
-  #verdict: Verdict | undefined;
+  #verdict: ReplicaAssessment | undefined;
   #nextReadMs = 0;
 
   constructor(options: ReplicaOptions) {

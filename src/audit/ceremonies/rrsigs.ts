@@ -5,7 +5,7 @@ import type { SignStatement } from "../../ceremony/statement.js";
 import { typeOf } from "../../dns/names.js";
 import { rrsigHead } from "../../dns/signed-data.js";
 import { unlessRefused } from "../../errors.js";
-import type { Verdict } from "../../evidence/recombine.js";
+import type { SigningAssessment } from "../../evidence/recombine.js";
 import { publicNumbersOf } from "../../keys/group-key.js";
 import { mechanismOf, preimagesOf } from "../../keys/limits.js";
 import { publicKeyObject } from "../../keys/public-key.js";
@@ -21,7 +21,7 @@ export function rrsigsOf(
   statement: SignStatement,
   proposal: Proposal,
   { attempts: [first], answers, closing }: Signing,
-  { unrecorded, surplus }: Verdict,
+  { unrecorded, surplus }: SigningAssessment,
 ): CeremonyRrsig[] {
   if (first === undefined) return [];
   const { client, session, rid } = first.body;

@@ -1,7 +1,7 @@
 /** @module The audit's worker thread, which verifies message signatures and recombines shares. */
 import { openKey, type PublicRecord, type ThresholdKey } from "../../scheme/index.js";
 import { verifyClaims } from "./claims.js";
-import { judgeAll, type Verdict } from "../../evidence/recombine.js";
+import { judgeAll, type SigningAssessment } from "../../evidence/recombine.js";
 import type { SigningJob } from "../../evidence/signing-job.js";
 
 export type ArithmeticTask =
@@ -20,7 +20,7 @@ export type ArithmeticTask =
 const known = new Map<number, ThresholdKey>();
 const maxKnown = 1024;
 
-export function runTask(task: ArithmeticTask): boolean[] | Verdict[] {
+export function runTask(task: ArithmeticTask): boolean[] | SigningAssessment[] {
   if (task.type === "verify") return verifyClaims(task.identities, task.packed);
   const { records, jobs } = task;
   return judgeAll(jobs.map((job) => ({ ...job, key: keyOf(job.key, records) })));

@@ -9,7 +9,7 @@ import type { SignatureClaim } from "../../streams/wire/envelope.js";
 import { ThreadPool } from "../../util/thread-pool.js";
 import type { ArithmeticTask } from "./arithmetic-worker.js";
 import { packClaims } from "./claims.js";
-import { judgeAll, type Verdict } from "../../evidence/recombine.js";
+import { judgeAll, type SigningAssessment } from "../../evidence/recombine.js";
 import type { SigningJob } from "../../evidence/signing-job.js";
 
 export interface Arithmetic {
@@ -19,7 +19,7 @@ export interface Arithmetic {
   readonly judgingAhead: number;
   /** Whether each signature is valid. An undefined claim gives false. */
   verify(claims: readonly (SignatureClaim | undefined)[]): boolean[] | Promise<boolean[]>;
-  judge(jobs: readonly SigningJob[]): Verdict[] | Promise<Verdict[]>;
+  judge(jobs: readonly SigningJob[]): SigningAssessment[] | Promise<SigningAssessment[]>;
   close(): Promise<void>;
 }
 
@@ -43,7 +43,7 @@ class Threads implements Arithmetic {
   readonly batchesAhead: number;
   readonly judgingAhead: number;
   readonly #cluster: Cluster;
-  readonly #pool: ThreadPool<ArithmeticTask, boolean[] | Verdict[]>;
+  readonly #pool: ThreadPool<ArithmeticTask, boolean[] | SigningAssessment[]>;
   readonly #inFlight = new Set<Promise<unknown>>();
   /** Each dealing has one key object, which the workers know by a number. */
   readonly #numbers = new WeakMap<ThresholdKey, number>();
@@ -55,7 +55,7 @@ class Threads implements Arithmetic {
     // Enough to keep every worker busy while this thread reads the next batch.
     this.judgingAhead = 8 * threads;
     this.#cluster = cluster;
-    this.#pool = new ThreadPool<ArithmeticTask, boolean[] | Verdict[]>({
+    this.#pool = new ThreadPool<ArithmeticTask, boolean[] | SigningAssessment[]>({
       filename: fileURLToPath(new URL("arithmetic-worker.js", import.meta.url)),
       name: "runTask",
       minThreads: threads,
@@ -74,7 +74,7 @@ class Threads implements Arithmetic {
     return claims.map((claim) => claim !== undefined && verified.next().value === true);
   }
 
-  async judge(jobs: readonly SigningJob[]): Promise<Verdict[]> {
+  async judge(jobs: readonly SigningJob[]): Promise<SigningAssessment[]> {
     const records = new Map<number, PublicRecord>();
     // Send only the fields that the worker reads.
     const plain = jobs.map(({ key, terms, answers, result, recombine }) => {
@@ -111,7 +111,10 @@ class Threads implements Arithmetic {
     await this.#pool.destroy();
   }
 
-  async #run(task: ArithmeticTask, transferList?: ArrayBuffer[]): Promise<boolean[] | Verdict[]> {
+  async #run(
+    task: ArithmeticTask,
+    transferList?: ArrayBuffer[],
+  ): Promise<boolean[] | SigningAssessment[]> {
     const running = this.#pool.run(task, transferList === undefined ? {} : { transferList });
     this.#inFlight.add(running);
     try {

@@ -7,7 +7,7 @@ import type { SignRequest } from "../../streams/wire/requests.js";
 import type { ShareMessage } from "../../streams/wire/shares.js";
 import type { ChainEnd } from "./chain.js";
 import type { Finding, FindingCode } from "./findings.js";
-import type { Verdict } from "../../evidence/recombine.js";
+import type { SigningAssessment } from "../../evidence/recombine.js";
 import type { Signing } from "./signing-record.js";
 import type { KeptStream } from "../../streams/wire/subjects.js";
 import type { ClusterEvent } from "../../streams/wire/cluster-events.js";
@@ -35,7 +35,11 @@ export interface AuditedEvent {
 /** A message, a signing with its verdict, or a finding. */
 export type AuditItem =
   | { readonly type: "event"; readonly event: AuditedEvent }
-  | { readonly type: "signing"; readonly signing: Signing; readonly verdict: Verdict | undefined }
+  | {
+      readonly type: "signing";
+      readonly signing: Signing;
+      readonly verdict: SigningAssessment | undefined;
+    }
   | { readonly type: "finding"; readonly finding: Finding };
 
 export interface VerifyProgress {

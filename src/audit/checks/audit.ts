@@ -23,7 +23,7 @@ import { Gaps } from "./gaps.js";
 import { hadNoEffect } from "./key-effect.js";
 import { KeyHistory } from "./key-history.js";
 import { Positions, type Mark } from "../history/positions.js";
-import type { Verdict } from "../../evidence/recombine.js";
+import type { SigningAssessment } from "../../evidence/recombine.js";
 import type { SigningJob } from "../../evidence/signing-job.js";
 import { isSigningInScope } from "./scope.js";
 import { SequenceCheck } from "./sequence.js";
@@ -230,7 +230,7 @@ export class Audit {
   }
 
   /** Records the verdict on a signing. `verdict` is undefined if there was no job. */
-  conclude(signing: Signing, verdict: Verdict | undefined): void {
+  conclude(signing: Signing, verdict: SigningAssessment | undefined): void {
     const request = signing.attempts[0]?.body;
     if (request === undefined) return;
     if (signing.closing?.body.type === "result") this.#results++;

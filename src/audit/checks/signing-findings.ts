@@ -12,7 +12,7 @@ import {
 } from "./findings.js";
 import type { AuditedKey } from "./key-history.js";
 import { limitOfProof } from "../../evidence/evidence.js";
-import type { Verdict } from "../../evidence/recombine.js";
+import type { SigningAssessment } from "../../evidence/recombine.js";
 import { timeNear } from "./scope.js";
 import { judgeRoundMessages, type RoundVerdict } from "../../evidence/round-messages.js";
 import type { SigningJob } from "../../evidence/signing-job.js";
@@ -41,7 +41,7 @@ export function jobOf(
 }
 
 /** Whether every input of the signing is known to have a valid signature. */
-export function isSigned(signing: Signing, verdict: Verdict): boolean {
+export function isSigned(signing: Signing, verdict: SigningAssessment): boolean {
   return verdict.valid === signing.attempts[0]?.body.inputs.length;
 }
 
@@ -55,7 +55,7 @@ export interface ReportContext {
 export function reportSigning(
   signing: Signing,
   key: AuditedKey | undefined,
-  verdict: Verdict | undefined,
+  verdict: SigningAssessment | undefined,
   { cluster, blames, report }: ReportContext,
 ): void {
   const request = signing.attempts[0];
@@ -121,7 +121,7 @@ interface ResultFacts {
   readonly signing: Signing;
   readonly key: AuditedKey | undefined;
   readonly result: SigningResult;
-  readonly verdict: Verdict | undefined;
+  readonly verdict: SigningAssessment | undefined;
   readonly blames: Blames;
   readonly about: About;
   readonly report: Reporter;
@@ -190,7 +190,7 @@ function reportResult(facts: ResultFacts): void {
 function roundVerdictsOf(
   { attempts, answers }: Signing,
   key: AuditedKey | undefined,
-  { suspects }: Verdict,
+  { suspects }: SigningAssessment,
   cluster: Cluster,
 ): readonly RoundVerdict[] | undefined {
   const scheme = key?.key;
@@ -208,7 +208,7 @@ function roundVerdictsOf(
 
 function reportShares(
   { answers }: Signing,
-  { culprits, suspects, wrongProofs }: Verdict,
+  { culprits, suspects, wrongProofs }: SigningAssessment,
   { roundVerdicts, unless }: { roundVerdicts: readonly RoundVerdict[] | undefined; unless: string },
   about: About,
   report: Reporter,
@@ -254,7 +254,7 @@ function reportShares(
  */
 function reportFalseBlame(
   { answers, attempts, closing }: Signing,
-  { culprits, suspects, wrongProofs, recombined }: Verdict,
+  { culprits, suspects, wrongProofs, recombined }: SigningAssessment,
   { culprits: blamed = [], client, rid, time }: SigningResult,
   { blames, about, report }: Pick<ResultFacts, "blames" | "about" | "report">,
 ): void {

@@ -14,7 +14,7 @@ import type { AuditOptions } from "./audit-options.js";
 import type { AuditItem, AuditSummary, VerifyProgress } from "./audit-items.js";
 import type { Finding } from "./findings.js";
 import { merge, type StreamEntry } from "../history/merge.js";
-import type { Verdict } from "../../evidence/recombine.js";
+import type { SigningAssessment } from "../../evidence/recombine.js";
 import type { SigningJob } from "../../evidence/signing-job.js";
 import type { Signing } from "./signing-record.js";
 import type { HistorySource } from "../history/sources.js";
@@ -99,7 +99,7 @@ class Pipeline {
   }[] = [];
   readonly #judged: {
     readonly signings: readonly Signing[];
-    readonly verdicts: Verdict[] | Promise<Verdict[]>;
+    readonly verdicts: SigningAssessment[] | Promise<SigningAssessment[]>;
   }[] = [];
   #signings: Signing[] = [];
   #jobs: SigningJob[] = [];

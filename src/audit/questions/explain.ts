@@ -8,7 +8,7 @@ import type { Finding } from "../checks/findings.js";
 import { findTargets, type Target, type Unrecorded } from "./find.js";
 import { namedText } from "../../evidence/named.js";
 import type { Question } from "./question.js";
-import type { Verdict } from "../../evidence/recombine.js";
+import type { SigningAssessment } from "../../evidence/recombine.js";
 import type { Signing } from "../checks/signing-record.js";
 import type { HistorySource } from "../history/sources.js";
 import { replayHistory, type VerifyOptions } from "../checks/verify.js";
@@ -142,7 +142,7 @@ class StoryBuilder {
   >();
   readonly #askedMs = new Map<string, number>();
   #signing: Signing | undefined;
-  #verdict: Verdict | undefined;
+  #verdict: SigningAssessment | undefined;
 
   constructor(target: Target) {
     this.#target = target;
@@ -184,7 +184,7 @@ class StoryBuilder {
     }
   }
 
-  signing(signing: Signing, verdict: Verdict | undefined): void {
+  signing(signing: Signing, verdict: SigningAssessment | undefined): void {
     const { client, rid } = signing.attempts[0]?.body ?? {};
     if (client !== this.#target.client || rid !== this.#target.rid) return;
     this.#signing = signing;

@@ -3,7 +3,7 @@ import { oneLine } from "../../util/one-line.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { SigningResult } from "../../streams/wire/audit-events.js";
 import type { Finding } from "../checks/findings.js";
-import type { Verdict } from "../../evidence/recombine.js";
+import type { SigningAssessment } from "../../evidence/recombine.js";
 import { namedText } from "../../evidence/named.js";
 import { isSigningInScope } from "../checks/scope.js";
 import type { Signing } from "../checks/signing-record.js";
@@ -91,7 +91,7 @@ export function formatSigningLine(line: SigningLine): string {
 
 function lineOf(
   { attempts, closing }: Signing,
-  verdict: Verdict | undefined,
+  verdict: SigningAssessment | undefined,
   names: NameIndex,
 ): SigningLine | undefined {
   const [first] = attempts;

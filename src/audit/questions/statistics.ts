@@ -14,7 +14,7 @@ import { isStep, type KeyEvent } from "../../streams/wire/keys.js";
 import type { SignRequest } from "../../streams/wire/requests.js";
 import type { ShareMessage } from "../../streams/wire/shares.js";
 import type { AuditedEvent, AuditItem } from "../checks/audit-items.js";
-import type { Verdict } from "../../evidence/recombine.js";
+import type { SigningAssessment } from "../../evidence/recombine.js";
 import { isInScope, type AuditScope } from "../checks/scope.js";
 import type { Signing } from "../checks/signing-record.js";
 import { byStream } from "../history/sources.js";
@@ -184,7 +184,7 @@ export class Statistics {
     countCode(this.refusals, node, code, seq, reason);
   }
 
-  #signing({ attempts, closing }: Signing, verdict: Verdict | undefined): void {
+  #signing({ attempts, closing }: Signing, verdict: SigningAssessment | undefined): void {
     const request = attempts[0]?.body;
     if (request === undefined) return;
     for (const { body, answered } of attempts) this.#answers(body, answered);

@@ -13,7 +13,7 @@ import { majorityOf } from "../../util/threshold.js";
 import type { BackupWish } from "../api.js";
 import type { Bus } from "../bus.js";
 import { requireShape } from "../keys/key-updates.js";
-import { publishDecision, type Decision } from "../keys/decisions.js";
+import { publishDecision, type KeyDecision } from "../keys/decisions.js";
 import { mkdir, removePublicFile } from "../../process/files.js";
 
 /** A backup to make, and the source of its file. */
@@ -46,7 +46,7 @@ export async function requireBackup(options: BackupWish): Promise<void> {
   }
 }
 
-function backedUp(hash: string, custodianSet: CustodianSet): Decision {
+function backedUp(hash: string, custodianSet: CustodianSet): KeyDecision {
   return { type: "backed-up", backup: hash, ...custodianSetFields(custodianSet) };
 }
 

@@ -47,16 +47,16 @@ export function waitForEach<T>(
 }
 
 /** For conditions that no event announces. @throws HsmError `ERR_ABORTED` */
-export async function pause(ms: number, signal: AbortSignal): Promise<void> {
+export async function sleepOrThrow(ms: number, signal: AbortSignal): Promise<void> {
   await delay(ms, undefined, { signal }).catch(() => Promise.reject(cancelledError()));
 }
 
-/** Waits at most `ms` for a condition on the nodes' heartbeats. @throws as `pause` */
+/** Waits at most `ms` for a condition on the nodes' heartbeats. @throws as `sleepOrThrow` */
 export async function awaitHeartbeats(
   isDone: () => boolean,
   ms: number,
   signal: AbortSignal,
 ): Promise<void> {
   const endsMs = performance.now() + ms;
-  while (!isDone() && performance.now() < endsMs) await pause(heartbeatPollMs, signal);
+  while (!isDone() && performance.now() < endsMs) await sleepOrThrow(heartbeatPollMs, signal);
 }

@@ -8,7 +8,7 @@ import { needsResharing } from "../../keys/dealing.js";
 import { openJoints } from "../../keys/joint.js";
 import { openRefreshes } from "../../keys/refresh.js";
 import type { Bus } from "../bus.js";
-import { publishDecision, type Decision } from "../keys/decisions.js";
+import { publishDecision, type KeyDecision } from "../keys/decisions.js";
 
 const pollMs = 1000;
 
@@ -53,7 +53,7 @@ export class ChangeWatcher {
     }
   }
 
-  #answerTo(record: KeyRecord, redeal: RedealRecord): Decision | undefined {
+  #answerTo(record: KeyRecord, redeal: RedealRecord): KeyDecision | undefined {
     const { request, seen, end } = redeal;
     if (end !== undefined) return undefined;
     if (isOverdue(record, redeal, Date.now())) {
@@ -63,7 +63,7 @@ export class ChangeWatcher {
     return isKnown ? undefined : { type: "redeal-known" };
   }
 
-  async #publish({ keyId }: KeyRecord, hash: string, decision: Decision): Promise<void> {
+  async #publish({ keyId }: KeyRecord, hash: string, decision: KeyDecision): Promise<void> {
     const name = `${hash} ${decision.type}`;
     if (this.#published.has(name)) return;
     this.#published.add(name);

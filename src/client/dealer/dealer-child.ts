@@ -4,11 +4,11 @@
  * keeps its parent's priority, because on a busy host a lower one would prolong the life of the whole key.
  */
 import { concealProcess } from "../../process/conceal.js";
-import { publicKeyText, sealBackup } from "../../custodians/backup.js";
+import { publicKeyText, encryptBackup } from "../../custodians/backup.js";
 import { readBackupFile } from "../../custodians/joint-backup.js";
 import { asHsmError, describeError, HsmError } from "../../errors.js";
 import { openKey, schemeOf, type Dealt } from "../../scheme/index.js";
-import { sealShare } from "../../streams/wire/sealing.js";
+import { encryptShare } from "../../streams/wire/sealing.js";
 import { readAll, readKey, type ForeignKey, type KeyFileOptions } from "../import/read-key.js";
 import { GatheredKey } from "./gathered-key.js";
 import { mismatch, writePrivateFiles } from "./key-export.js";
@@ -63,7 +63,7 @@ async function handle(message: ToDealer): Promise<void> {
       if (dealt === undefined) throw new Error("the key has not been dealt yet");
       const plain = dealt.secretOf(message.to.party);
       try {
-        reply({ op: "sealed", sealed: await sealShare(message.to, plain) });
+        reply({ op: "sealed", sealed: await encryptShare(message.to, plain) });
       } catch {
         reply({ op: "unsealable", sealingKey: message.to.sealingKey });
       } finally {
@@ -177,7 +177,7 @@ async function backUp({
   let whole: Uint8Array | undefined;
   try {
     whole = await scheme.recover(openKey(record), shares);
-    return await sealBackup(whole, { ...subject, publicKey: publicKeyOf(record) }, custodianSet);
+    return await encryptBackup(whole, { ...subject, publicKey: publicKeyOf(record) }, custodianSet);
   } finally {
     for (const secret of [whole, ...shares]) secret?.fill(0);
   }

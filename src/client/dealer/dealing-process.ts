@@ -7,7 +7,7 @@ import { HsmError } from "../../errors.js";
 import type { CustodianSet } from "../../keys/key-record.js";
 import { packageFolder } from "../../package.js";
 import type { PublicRecord } from "../../scheme/index.js";
-import type { SealedShare } from "../../streams/wire/deals.js";
+import type { EncryptedShare } from "../../streams/wire/deals.js";
 import type { Addressee } from "../../streams/wire/sealing.js";
 import type { FromDealer, ToDealer } from "./protocol.js";
 import { isImpersonating } from "../../process/users.js";
@@ -61,7 +61,7 @@ export class DealingProcess {
    * @throws HsmError `ERR_INVALID_MESSAGE` if the party's one-time key is invalid; `ERR_ABORTED`;
    * `ERR_KEY_ABANDONED` if the child has exited
    */
-  async seal(to: Addressee, signal: AbortSignal): Promise<SealedShare> {
+  async seal(to: Addressee, signal: AbortSignal): Promise<EncryptedShare> {
     const { sealingKey } = to;
     const reply = await this.ask({ op: "seal", to }, signal, (message) => {
       if (message.op === "sealed" && message.sealed.sealingKey === sealingKey) return message;

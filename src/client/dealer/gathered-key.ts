@@ -7,8 +7,8 @@ import type { BackupFile } from "../../custodians/joint-backup.js";
 import { canOpenFile, openFile, requireFilePart } from "../../custodians/parts.js";
 import { HsmError } from "../../errors.js";
 import { openKey, schemeOf, type PublicRecord, type Scheme } from "../../scheme/index.js";
-import type { SealedShare } from "../../streams/wire/deals.js";
-import { createSealingKey, sealShare, type SealingKey } from "../../streams/wire/sealing.js";
+import type { EncryptedShare } from "../../streams/wire/deals.js";
+import { createRecipientKey, encryptShare, type RecipientKey } from "../../streams/wire/sealing.js";
 
 /** The whole private key, in its scheme's encoding. The receiver must erase it. */
 export interface WholeKey {
@@ -19,17 +19,17 @@ export interface WholeKey {
 }
 
 export class GatheredKey {
-  readonly #oneTime: SealingKey;
+  readonly #oneTime: RecipientKey;
   /** By party number, or by zero-based custodian index. */
   readonly #secrets = new Map<number, Uint8Array>();
   #from: { readonly record: PublicRecord } | { readonly backup: BackupFile } | undefined;
 
-  private constructor(oneTime: SealingKey) {
+  private constructor(oneTime: RecipientKey) {
     this.#oneTime = oneTime;
   }
 
   static async open(): Promise<GatheredKey> {
-    return new GatheredKey(await createSealingKey());
+    return new GatheredKey(await createRecipientKey());
   }
 
   /** The public key, in base64url, to which shares and parts are encrypted. */
@@ -38,18 +38,18 @@ export class GatheredKey {
   }
 
   /** Re-encrypts a share to another one-time key. @throws HsmError `ERR_INVALID_KEY_SHARE` */
-  async pass(sealed: SealedShare, sealingKey: string): Promise<SealedShare> {
+  async pass(sealed: EncryptedShare, sealingKey: string): Promise<EncryptedShare> {
     const { enc: _enc, ciphertext: _ciphertext, ...to } = sealed;
     const secret = await this.#oneTime.open(sealed);
     try {
-      return await sealShare({ ...to, sealingKey }, secret);
+      return await encryptShare({ ...to, sealingKey }, secret);
     } finally {
       secret.fill(0);
     }
   }
 
   /** @throws HsmError `ERR_INVALID_KEY_SHARE` unless it is that party's share */
-  async takeShare(sealed: SealedShare, record: PublicRecord): Promise<void> {
+  async takeShare(sealed: EncryptedShare, record: PublicRecord): Promise<void> {
     const secret = await this.#oneTime.open(sealed);
     if (!(await openKey(record).isShareOf(sealed.party, secret))) {
       secret.fill(0);
@@ -68,7 +68,7 @@ export class GatheredKey {
    */
   async takePart(custodian: string, given: ReleasedPart, backup: BackupFile): Promise<boolean> {
     const index = backup.custodianKeys.indexOf(custodian);
-    const part = await this.#oneTime.openSealed(given, answerInfo(given.wish, custodian));
+    const part = await this.#oneTime.decrypt(given, answerInfo(given.wish, custodian));
     try {
       requireFilePart(backup, index, part);
     } catch (error) {

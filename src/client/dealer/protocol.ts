@@ -7,7 +7,7 @@ import type { ReleasedPart } from "../../custodians/restore-request.js";
 import type { HsmErrorCode } from "../../errors.js";
 import type { CustodianSet } from "../../keys/key-record.js";
 import type { PublicRecord, SchemeName } from "../../scheme/index.js";
-import type { SealedShare } from "../../streams/wire/deals.js";
+import type { EncryptedShare } from "../../streams/wire/deals.js";
 import type { Addressee } from "../../streams/wire/sealing.js";
 import type { ForeignKey, KeyFileOptions } from "../import/read-key.js";
 
@@ -38,9 +38,9 @@ export type ToDealer =
   /** Starts a reconstruction: creates the one-time key to which shares and backup parts are encrypted. */
   | { readonly op: "create-one-time-key"; readonly key: string }
   /** Re-encrypts a holder's share for another dealer process. */
-  | { readonly op: "re-encrypt"; readonly sealed: SealedShare; readonly sealingKey: string }
+  | { readonly op: "re-encrypt"; readonly sealed: EncryptedShare; readonly sealingKey: string }
   /** A holder's share, and the public record that it must match. */
-  | { readonly op: "take"; readonly sealed: SealedShare; readonly record: PublicRecord }
+  | { readonly op: "take"; readonly sealed: EncryptedShare; readonly record: PublicRecord }
   /** A custodian's part of a backup. */
   | {
       readonly op: "take-part";
@@ -63,7 +63,7 @@ export type FromDealer =
   /** `key` is absent if the file needs a passphrase. */
   | { readonly op: "read"; readonly key?: ForeignKey }
   | { readonly op: "dealt"; readonly record: PublicRecord }
-  | { readonly op: "sealed"; readonly sealed: SealedShare }
+  | { readonly op: "sealed"; readonly sealed: EncryptedShare }
   /** The party's one-time key is invalid. */
   | { readonly op: "unsealable"; readonly sealingKey: string }
   /** The encrypted backup file. */
@@ -74,7 +74,7 @@ export type FromDealer =
       readonly op: "passed";
       readonly key: string;
       readonly party: number;
-      readonly sealed?: SealedShare;
+      readonly sealed?: EncryptedShare;
       /** Why the share cannot be decrypted. */
       readonly fault?: string;
     }

@@ -4,7 +4,7 @@
  */
 import { HsmError } from "../../errors.js";
 import type { PublicRecord } from "../../scheme/index.js";
-import type { SealedShare } from "../../streams/wire/deals.js";
+import type { EncryptedShare } from "../../streams/wire/deals.js";
 import type { ReleasedPart } from "../../custodians/restore-request.js";
 import { laneOf } from "../changes/bulk.js";
 import type { PrivateFile, ToDealer } from "./protocol.js";
@@ -47,7 +47,11 @@ export class Redealer extends DealingProcess {
    * Re-encrypts a holder's share for the process that reconstructs the key. This process keeps no copy.
    * @throws HsmError `ERR_INVALID_KEY_SHARE`
    */
-  async pass(sealed: SealedShare, sealingKey: string, signal: AbortSignal): Promise<SealedShare> {
+  async pass(
+    sealed: EncryptedShare,
+    sealingKey: string,
+    signal: AbortSignal,
+  ): Promise<EncryptedShare> {
     const { key, party } = sealed;
     const message = { op: "re-encrypt", sealed, sealingKey } as const;
     const passed = await this.ask(message, signal, (answer) =>
@@ -58,7 +62,7 @@ export class Redealer extends DealingProcess {
   }
 
   /** Adds a holder's share. @throws HsmError `ERR_INVALID_KEY_SHARE` if the share is invalid */
-  async take(sealed: SealedShare, record: PublicRecord, signal: AbortSignal): Promise<void> {
+  async take(sealed: EncryptedShare, record: PublicRecord, signal: AbortSignal): Promise<void> {
     await this.#taken({ op: "take", sealed, record }, sealed.key, String(sealed.party), signal);
   }
 

@@ -18,10 +18,10 @@ import { formatVersion } from "../../streams/wire/fields.js";
 import type { ApprovedStatement, VetoedStatement } from "../api.js";
 import { requireCapability } from "../capabilities.js";
 import type { ChangeContext } from "../changes/driver.js";
-import { publishDecision, type Decision } from "../keys/decisions.js";
+import { publishDecision, type KeyDecision } from "../keys/decisions.js";
 import { requireBackupIfAtRisk } from "./draft.js";
 
-type Delivery = Extract<Decision, { text: string }>;
+type Delivery = Extract<KeyDecision, { text: string }>;
 
 /** @throws HsmError as `HsmClient.submitStatement` */
 export async function deliverApprovals(
@@ -151,7 +151,7 @@ function hasEffect(
 async function decide(
   { bus, client }: ChangeContext,
   record: KeyRecord,
-  decision: Decision,
+  decision: KeyDecision,
   signal: AbortSignal,
 ): Promise<void> {
   bus.keys.requireMayDecide(client, record);

@@ -7,7 +7,7 @@ import { sharesFromDealer } from "../changes/share-delivery.js";
 import { withoutRepeats } from "../changes/progress.js";
 import { maxEnrollmentMs } from "../config.js";
 import type { Dealer } from "../dealer/dealer.js";
-import { publishKeyEvent, type Decision } from "../keys/decisions.js";
+import { publishKeyEvent, type KeyDecision } from "../keys/decisions.js";
 import { decideAll, initialDecisions } from "../keys/key-updates.js";
 import { proposalOf, type NewKeyOptions, type ProposalTerms } from "./key-proposal.js";
 import { roundTagsField } from "../keys/round-tags.js";
@@ -66,7 +66,7 @@ function recordedTerms(terms: ProposalTerms): ProposalTerms {
 }
 
 /** The attributes that a new key gets before its activation. @throws as `isMadeUndestroyable` */
-export function decisionsOf(bus: Bus, options: NewKeyOptions): Decision[] {
+export function decisionsOf(bus: Bus, options: NewKeyOptions): KeyDecision[] {
   const decisions = initialDecisions(options.publicNames, options.bond);
   if (isMadeUndestroyable(bus, options)) decisions.push({ type: "undestroyable" });
   return decisions;

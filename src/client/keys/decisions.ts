@@ -15,7 +15,7 @@ import type { PublishLimits } from "../../streams/publish.js";
 import { keySubject, streamNames, type StreamName } from "../../streams/wire/subjects.js";
 import type { Bus } from "../bus.js";
 import type { Written } from "../../streams/wire/written.js";
-import type { SealedShare } from "../../streams/wire/deals.js";
+import type { EncryptedShare } from "../../streams/wire/deals.js";
 import type { TokenObjectEvent } from "../../streams/wire/objects.js";
 
 /** A key, and the hash of the message that a decision refers to: a proposal, or a redeal or refresh request. */
@@ -25,10 +25,12 @@ type Decided<T> = T extends unknown
   ? Omit<T, "version" | "key" | "client" | "proposal" | "time">
   : never;
 /** The events that a client can publish about an existing key, without their common fields. */
-export type Decision = Decided<Exclude<KeyEvent, StepEvent<"deal" | "request"> | { node: string }>>;
+export type KeyDecision = Decided<
+  Exclude<KeyEvent, StepEvent<"deal" | "request"> | { node: string }>
+>;
 
 type ClientKeyEvent = Exclude<KeyEvent, { node: string }>;
-type ClientMessage = ClientKeyEvent | TokenObjectEvent | SealedShare;
+type ClientMessage = ClientKeyEvent | TokenObjectEvent | EncryptedShare;
 
 /** Signs and publishes a message. Returns its hash once it is stored. */
 export async function publishSigned(
@@ -74,7 +76,7 @@ export async function publishDecision(
   bus: Bus,
   client: string,
   { keyId, hash, keptAt }: DecidedKey,
-  event: Decision,
+  event: KeyDecision,
   options?: PublishLimits,
 ): Promise<void> {
   const body: Written<ClientKeyEvent> = {

@@ -9,12 +9,15 @@ import { keyEventClass } from "../../streams/wire/keys.js";
 import { validated } from "../../validation/validate.js";
 import type { CallOptions, KeyBond, KeyHalf, Names } from "../api.js";
 import type { Bus } from "../bus.js";
-import { publishDecision, type DecidedKey, type Decision } from "./decisions.js";
+import { publishDecision, type DecidedKey, type KeyDecision } from "./decisions.js";
 import type { Fields } from "../../streams/wire/written.js";
 import type { Relabelling } from "../../streams/wire/key-attributes.js";
 
 /** The decisions to publish before a key is activated, so that no application sees the key without them. */
-export function initialDecisions(names: Names | undefined, bond: KeyBond | undefined): Decision[] {
+export function initialDecisions(
+  names: Names | undefined,
+  bond: KeyBond | undefined,
+): KeyDecision[] {
   const own = textsOf(names ?? {});
   return [
     ...(Object.keys(own).length === 0 ? [] : [{ type: "public-relabelled", ...own } as const]),
@@ -22,7 +25,7 @@ export function initialDecisions(names: Names | undefined, bond: KeyBond | undef
   ];
 }
 
-export function boundBy({ owner, ends }: KeyBond): Decision {
+export function boundBy({ owner, ends }: KeyBond): KeyDecision {
   return { type: "bound", owner, ends: ends.toISOString() };
 }
 
@@ -34,7 +37,7 @@ export async function decideAll(
   bus: Bus,
   client: string,
   record: KeyRecord,
-  decisions: readonly Decision[],
+  decisions: readonly KeyDecision[],
   options: CallOptions,
 ): Promise<void> {
   if (decisions.length === 0) return;
@@ -45,7 +48,7 @@ export async function decideAll(
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` */
 export function requireShape(
-  decisions: readonly Decision[],
+  decisions: readonly KeyDecision[],
   client: string,
   { keyId: key, hash: proposal }: DecidedKey,
 ): void {
@@ -64,7 +67,7 @@ export function relabelling(
   { label, id, publicNames }: KeyRecord,
   names: Names,
   half: KeyHalf | undefined,
-): Decision[] {
+): KeyDecision[] {
   const wanted = textsOf(names);
   const now = { label, id };
   const ofPublic: { label?: string; id?: string } = {};

@@ -3,7 +3,7 @@ import { HsmError, reasonOf } from "../../errors.js";
 import { fingerprintsOf } from "../../identity/approvals.js";
 import { presentBackup } from "../../keys/backups.js";
 import { requireDealer } from "../../keys/dealers.js";
-import type { SealedShare } from "../../streams/wire/deals.js";
+import type { EncryptedShare } from "../../streams/wire/deals.js";
 import { listenForShares } from "../../streams/share-channel.js";
 import type { RedealOptions, RedealResult, RedealWish } from "../api.js";
 import { custodianSetOf, requireBackup } from "../changes/backup.js";
@@ -132,7 +132,7 @@ class Holders implements KeySource {
     this.#subscription.unsubscribe();
   }
 
-  #take(share: SealedShare): void {
+  #take(share: EncryptedShare): void {
     const redeal = this.#run.open.get(share.proposal);
     if (redeal === undefined) return;
     const { keyId, dealing } = redeal.record;

@@ -6,7 +6,7 @@
 import { describeError, HsmError } from "../../errors.js";
 import type { Logger } from "../../log.js";
 import type { PublicRecord } from "../../scheme/index.js";
-import type { SealedShare } from "../../streams/wire/deals.js";
+import type { EncryptedShare } from "../../streams/wire/deals.js";
 import { Redealer } from "../dealer/redealer.js";
 
 export interface ReleasedSharesOptions {
@@ -22,7 +22,7 @@ export interface ReleasedSharesOptions {
 export class ReleasedShares {
   readonly #options: ReleasedSharesOptions;
   /** The first share from each node. */
-  readonly #given = new Map<string, SealedShare>();
+  readonly #given = new Map<string, EncryptedShare>();
   readonly #wrong = new Set<string>();
   #dealer: Redealer | undefined;
 
@@ -31,7 +31,7 @@ export class ReleasedShares {
   }
 
   /** Nodes resend their shares until the key is dealt. */
-  add(share: SealedShare): void {
+  add(share: EncryptedShare): void {
     if (!this.#given.has(share.node)) this.#given.set(share.node, share);
   }
 

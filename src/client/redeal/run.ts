@@ -19,7 +19,7 @@ import {
 import { dealingMs, sharesFromDealer } from "../changes/share-delivery.js";
 import { namesOf, withoutRepeats } from "../changes/progress.js";
 import { openReceipts } from "../changes/receipts.js";
-import { pause, waitFor, waitForEach } from "../changes/waiting.js";
+import { sleepOrThrow, waitFor, waitForEach } from "../changes/waiting.js";
 import { timerMs } from "../deadline.js";
 import { Redealers, type Redealer } from "../dealer/redealer.js";
 import { signKeyEvent } from "../keys/decisions.js";
@@ -268,7 +268,7 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
       const limits = [this.#woken.signal, AbortSignal.timeout(timerMs(waitMs))];
       await waitFor(bus, () => bus.keys.revision !== revision, this.signal, ...limits);
       // Otherwise each event would cost a look at every request.
-      await pause(open.length * perKeyMs.pause, this.signal);
+      await sleepOrThrow(open.length * perKeyMs.pause, this.signal);
     }
     return failures;
   }

@@ -7,7 +7,7 @@ import {
   preferNamed,
   type Choice,
 } from "../../custodians/current-backup.js";
-import type { KeyState } from "../../custodians/key-state.js";
+import type { SavedKeyState } from "../../custodians/key-state.js";
 import { readSavedKeys, type OnRemark, type OpenedBackup } from "../../custodians/saved-keys.js";
 import { envelopeMismatch } from "../../custodians/joint-backup.js";
 import { HsmError, reasonOf } from "../../errors.js";
@@ -20,7 +20,7 @@ import type { IndexedContext } from "./context.js";
 export interface ChosenBackup extends Choice {
   readonly record: KeyRecord | undefined;
   /** @see historyOf */
-  readonly states: readonly KeyState[];
+  readonly states: readonly SavedKeyState[];
   readonly formerIds: readonly string[];
 }
 

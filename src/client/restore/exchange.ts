@@ -20,7 +20,7 @@ import { groupKeys, listText } from "../../util/key-groups.js";
 import type { RedealProgress, RestoreOptions } from "../api.js";
 import type { Bus } from "../bus.js";
 import { inLanes } from "../changes/bulk.js";
-import { pause } from "../changes/waiting.js";
+import { sleepOrThrow } from "../changes/waiting.js";
 import type { Redealers } from "../dealer/redealer.js";
 import { mkdir, removePublicFile } from "../../process/files.js";
 
@@ -168,7 +168,7 @@ export class Exchange {
       }
       if (open.length === 0 || performance.now() >= endsMs) break;
       try {
-        await pause(exchangePollMs, signal);
+        await sleepOrThrow(exchangePollMs, signal);
       } catch (error) {
         // The caller must learn which keys are finished.
         if (results.size === 0) throw error;

@@ -1,10 +1,13 @@
 /** @module The names and protections that a key gets back when it is restored under a new id. Pure. */
 import { isDestroyed } from "../../custodians/current-backup.js";
-import { stateOf, type KeyState } from "../../custodians/key-state.js";
+import { stateOf, type SavedKeyState } from "../../custodians/key-state.js";
 import type { RestoreOptions } from "../api.js";
 import type { ChosenBackup } from "./choose.js";
 
-type Kept = Pick<KeyState, "token" | "label" | "id" | "undestroyable" | "locked" | "roundTags"> & {
+type Kept = Pick<
+  SavedKeyState,
+  "token" | "label" | "id" | "undestroyable" | "locked" | "roundTags"
+> & {
   readonly clients: readonly string[] | undefined;
   /** Undefined if nothing records it. */
   readonly threshold: number | undefined;
@@ -67,7 +70,7 @@ export function protectionsOf(
 
 function laterChange(
   { label, token, clients }: Kept,
-  later: readonly KeyState[],
+  later: readonly SavedKeyState[],
   given: Given,
 ): string | undefined {
   const moved = later.find((one) => one.token !== token);
@@ -81,7 +84,7 @@ function laterChange(
 }
 
 /** Undefined unless the state has a protection that the restored key would lack. */
-function droppedText(kept: Kept, state: KeyState, given: Given): string | undefined {
+function droppedText(kept: Kept, state: SavedKeyState, given: Given): string | undefined {
   const flags = [
     state.threshold > Math.max(kept.threshold ?? 0, given.threshold ?? 0) &&
       `--threshold ${state.threshold}`,

@@ -25,7 +25,7 @@ export class BackupEnvelopes {
   }
 
   /** Returns the envelope's hash, or undefined if the dealing has no custodians. @throws HsmError */
-  async seal(entry: KeyEntry): Promise<string | undefined> {
+  async encrypt(entry: KeyEntry): Promise<string | undefined> {
     const { node, key: identity, vault } = this.#options;
     const { record, dealing } = entry;
     const joint = jointBehind(record, dealing);

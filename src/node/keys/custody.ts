@@ -8,10 +8,10 @@ import { openJoints } from "../../keys/joint.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { openRefreshes } from "../../keys/refresh.js";
 import type { Delivery } from "../../streams/consume.js";
-import type { SealedShare } from "../../streams/wire/deals.js";
+import type { EncryptedShare } from "../../streams/wire/deals.js";
 import type { StoredMessage } from "../../streams/wire/envelope.js";
 import { listenForShares } from "../../streams/share-channel.js";
-import { readSealedShare, shareSubject } from "../../streams/wire/share-message.js";
+import { readEncryptedShare, shareSubject } from "../../streams/wire/share-message.js";
 import type { Vault } from "../vault/index.js";
 import type { Token } from "../../identity/cluster.js";
 import type { KeptShare } from "../../approvals/requests.js";
@@ -134,7 +134,7 @@ export class Custody {
 
   #listenForSubShares(): void {
     const { cluster, connection, node, ignored } = this.#options;
-    const receiverOf = (subShare: SealedShare): Refreshes | JointDealings | undefined =>
+    const receiverOf = (subShare: EncryptedShare): Refreshes | JointDealings | undefined =>
       [this.#refreshes, this.#joints].find((one) => one.awaits(subShare));
     listenForShares(
       { route: "sub-share", to: node },
@@ -169,7 +169,11 @@ export class Custody {
     const parts = { active, state, guardState, guardChecks, inventory, queues: new KeyQueues() };
     const confirmation = new StateConfirmation({ ...given, ...parts });
     await confirmation.start();
-    const options = { ...given, ...parts, guard: inDoubtWhileLost(given.guard, inventory) };
+    const options = {
+      ...given,
+      ...parts,
+      historyCheck: inDoubtWhileLost(given.historyCheck, inventory),
+    };
     const rosters = new Rosters(options);
     const guards = await Guards.open(guardState, options);
     const redeals = await Redeals.open({ ...options, vault, rosters });
@@ -266,20 +270,20 @@ export class Custody {
     if (await this.#confirmation.tick()) this.applyRoster();
   }
 
-  /** Handles a sealed share from the work queue. Acknowledges it unless a retry could help. */
+  /** Handles an encrypted share from the work queue. Acknowledges it unless a retry could help. */
   handle(delivery: Delivery): void {
     const { ignored, log } = this.#options;
-    let sealed: SealedShare;
+    let encrypted: EncryptedShare;
     try {
-      sealed = readSealedShare("dealt", delivery.message);
+      encrypted = readEncryptedShare("dealt", delivery.message);
     } catch (error) {
       ignored.count("ERR_INVALID_MESSAGE", describeError(error));
       delivery.ack();
       return;
     }
-    void this.#enqueue(sealed.key, async () => {
+    void this.#enqueue(encrypted.key, async () => {
       try {
-        await this.#dealings.receive(delivery.message, sealed);
+        await this.#dealings.receive(delivery.message, encrypted);
         delivery.ack();
       } catch (error) {
         if (error instanceof HsmError && isSendersFault(error.code)) {
@@ -287,7 +291,11 @@ export class Custody {
           delivery.ack();
         } else {
           log.warn(
-            { event: "cannot-take-a-key-share-now", key: sealed.key, error: describeError(error) },
+            {
+              event: "cannot-take-a-key-share-now",
+              key: encrypted.key,
+              error: describeError(error),
+            },
             "cannot process a dealt key share; retrying",
           );
           delivery.retry(1000);
@@ -370,9 +378,12 @@ export class Custody {
 
   /** Announces the node's settings, once for each roster, when the history is intact. */
   async #announce(): Promise<void> {
-    const { guard, cluster, directory, node } = this.#options;
+    const { historyCheck, cluster, directory, node } = this.#options;
     // The events of a new node count only after its roster.
-    if (!guard.isIntact || (directory.rosters.inForce ?? cluster).find("node", node) === undefined)
+    if (
+      !historyCheck.isIntact ||
+      (directory.rosters.inForce ?? cluster).find("node", node) === undefined
+    )
       return;
     if (this.#announced?.tokens !== cluster.tokens) {
       this.#announced = {
@@ -403,7 +414,7 @@ export class Custody {
   }
 
   /**
-   * Fetches a key's sealed share from THSM_DEAL, delivered or not. An invalid one is counted only on delivery.
+   * Fetches a key's encrypted share from THSM_DEAL, delivered or not. An invalid one is counted only on delivery.
    */
   async #lookUp(key: string): Promise<void> {
     const { node, dealt, log } = this.#options;
@@ -416,10 +427,10 @@ export class Custody {
     try {
       const message = await dealt(shareSubject("dealt", { node, key }));
       if (message === undefined) return;
-      const sealed = readSealedShare("dealt", message);
+      const encrypted = readEncryptedShare("dealt", message);
       void this.#enqueue(key, async () => {
-        if (this.#intake.isAwaited(sealed))
-          await this.#dealings.receive(message, sealed).catch(logFailure);
+        if (this.#intake.isAwaited(encrypted))
+          await this.#dealings.receive(message, encrypted).catch(logFailure);
       });
     } catch (error) {
       logFailure(error);
@@ -429,17 +440,18 @@ export class Custody {
 
 /** A node that has lost its own records cannot tell whether the history is intact, and takes no step that depends on it. */
 function inDoubtWhileLost(
-  guard: CustodyOptions["guard"],
+  historyCheck: CustodyOptions["historyCheck"],
   inventory: Inventory,
-): CustodyOptions["guard"] {
+): CustodyOptions["historyCheck"] {
   return {
     get isIntact() {
-      return guard.isIntact && inventory.refusal === undefined;
+      return historyCheck.isIntact && inventory.refusal === undefined;
     },
     get breach() {
       const { refusal } = inventory;
       return (
-        guard.breach ?? (refusal === undefined ? undefined : new HsmError("ERR_JOURNAL", refusal))
+        historyCheck.breach ??
+        (refusal === undefined ? undefined : new HsmError("ERR_JOURNAL", refusal))
       );
     },
     require() {

@@ -7,7 +7,7 @@ import { HsmError } from "../../errors.js";
 import { requireDealer } from "../../keys/dealers.js";
 import { isConfirmable, needsResharing, requiresRoundTags } from "../../keys/dealing.js";
 import { confirmationContext } from "../../keys/settlement.js";
-import type { SealedShare } from "../../streams/wire/deals.js";
+import type { EncryptedShare } from "../../streams/wire/deals.js";
 import type { StoredMessage } from "../../streams/wire/envelope.js";
 import { verifyShareSender } from "../../streams/wire/share-message.js";
 import type { NewShare, Vault } from "../vault/index.js";
@@ -27,7 +27,7 @@ export interface DealingsOptions extends Omit<ErasuresOptions, "vault"> {
   readonly erasures: Pick<Erasures, "handle">;
   /** Computes this node's new share in a refresh. */
   readonly refreshes: Pick<Refreshes, "renew">;
-  readonly envelopes: Pick<BackupEnvelopes, "seal" | "send">;
+  readonly envelopes: Pick<BackupEnvelopes, "encrypt" | "send">;
   readonly joints: Pick<JointDealings, "renew">;
 }
 
@@ -93,7 +93,7 @@ export class Dealings {
     if (entry.dealing.protocol === "joint") {
       if (entry.hasPublished("reject")) return false;
       try {
-        envelope = await envelopes.seal(entry);
+        envelope = await envelopes.encrypt(entry);
       } catch (error) {
         await this.#events.reject(entry, error);
         return false;
@@ -191,28 +191,28 @@ export class Dealings {
   }
 
   /** Stores a share from THSM_DEAL. */
-  async receive(message: StoredMessage, sealed: SealedShare): Promise<void> {
+  async receive(message: StoredMessage, encrypted: EncryptedShare): Promise<void> {
     const { cluster, directory, catchUp, store } = this.#options;
-    verifyShareSender("dealt", cluster, message, sealed);
-    if (directory.find(sealed.key, sealed.epoch) === undefined) await catchUp();
-    const entry = directory.find(sealed.key, sealed.epoch) ?? directory.find(sealed.key);
+    verifyShareSender("dealt", cluster, message, encrypted);
+    if (directory.find(encrypted.key, encrypted.epoch) === undefined) await catchUp();
+    const entry = directory.find(encrypted.key, encrypted.epoch) ?? directory.find(encrypted.key);
     if (entry === undefined)
       throw new HsmError("ERR_UNKNOWN_KEY", "received a share of an unknown key");
-    this.#intake.requireFor(entry, sealed);
+    this.#intake.requireFor(entry, encrypted);
     const isOver = entry.state !== "proposed" || this.#intake.isOver(entry);
     if (isOver || entry.hasPublished("reject") || store.has(entry.binding)) {
       // A redelivery after a crash, or an obsolete share. Publish any event that is still due.
       await this.advance(entry);
       return;
     }
-    const receiver = this.#intake.takeReceiver(sealed);
+    const receiver = this.#intake.takeReceiver(encrypted);
     let share: NewShare;
     try {
       // The roster may have changed since this node announced its one-time key.
-      requireDealer(cluster, sealed.client, "deal keys");
+      requireDealer(cluster, encrypted.client, "deal keys");
       await this.#requireSecret();
       await this.#options.guardChecks.admitShare(entry);
-      share = await receiver.open(entry, sealed);
+      share = await receiver.open(entry, encrypted);
     } catch (error) {
       await this.#events.reject(entry, error);
       return;

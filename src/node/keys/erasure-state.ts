@@ -12,7 +12,7 @@ import { IsBoolean, Matches } from "../../validation/validators.js";
 import { folderOf } from "../../approvals/mailbox.js";
 import { KeyFiles } from "./key-files.js";
 
-export class KeyState {
+export class KeyErasureState {
   /** Also set by `thsm node keep`. */
   @IsBoolean() readonly isUndestroyable: boolean = false;
   /** Causes for which this node never erases a share. */
@@ -21,16 +21,16 @@ export class KeyState {
   @Matches(/^[0-9a-f]{64} [0-9a-f]{64} \d{1,15}$/, { each: true }) readonly delays: string[] = [];
 }
 
-const none = new KeyState();
+const none = new KeyErasureState();
 
 /** Calls for one key must not overlap. */
 export class ErasureState {
   /** The time that has counted towards delays, over all runs of the node. One counter serves all keys. */
   countedMs: number;
   readonly #directory: string;
-  readonly files: KeyFiles<KeyState>;
+  readonly files: KeyFiles<KeyErasureState>;
 
-  private constructor(directory: string, files: KeyFiles<KeyState>, countedMs: number) {
+  private constructor(directory: string, files: KeyFiles<KeyErasureState>, countedMs: number) {
     this.#directory = directory;
     this.files = files;
     this.countedMs = countedMs;
@@ -40,7 +40,7 @@ export class ErasureState {
     const directory = folderOf(dataDir, "erasure");
     await mkdir(directory, { recursive: true, mode: 0o700 });
     const files = await KeyFiles.read(directory, (plain) =>
-      validated(KeyState, plain, "ERR_JOURNAL"),
+      validated(KeyErasureState, plain, "ERR_JOURNAL"),
     );
     for (const name of await readdir(directory)) {
       // The administrator may be writing an order just now.
@@ -108,11 +108,11 @@ export class ErasureState {
     await writeSecretFile(join(this.#directory, "counted"), String(Math.floor(this.countedMs)));
   }
 
-  #of(key: string): KeyState {
+  #of(key: string): KeyErasureState {
     return this.files.states.get(key) ?? none;
   }
 
-  async #update(key: string, change: Partial<KeyState>): Promise<void> {
+  async #update(key: string, change: Partial<KeyErasureState>): Promise<void> {
     const { isUndestroyable, closed, delays } = this.#of(key);
     const next = { isUndestroyable, closed, delays, ...change };
     await this.files.write(key, JSON.stringify(next), next);

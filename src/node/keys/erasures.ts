@@ -311,11 +311,11 @@ export class Erasures {
   }
 
   async #eraseIfSafe(entry: KeyEntry): Promise<void> {
-    const { guard, active } = this.#options;
+    const { historyCheck, active } = this.#options;
     const mayHaveSigned = !active.isUnused(entry.dealing.hash);
     const isSafe =
       !this.#isStillRequested(entry) &&
-      (mayHaveSigned ? await isCurrent(this.#options) : guard.isIntact);
+      (mayHaveSigned ? await isCurrent(this.#options) : historyCheck.isIntact);
     // Reading THSM_KEY to its end may have revealed a revival.
     if (isSafe && this.#isDue(entry, this.#erasureOf(entry))) await this.#erase(entry);
     else this.#postponed.add(entry);
@@ -482,7 +482,7 @@ export class Erasures {
 
   /** A recovery of the store brings their records back. */
   async #reviewUnrecorded(): Promise<void> {
-    if (this.#unrecorded.length === 0 || !this.#options.guard.isIntact) return;
+    if (this.#unrecorded.length === 0 || !this.#options.historyCheck.isIntact) return;
     const left = await this.#withoutRecord(this.#unrecorded);
     if (left.length < this.#unrecorded.length) this.#setUnrecorded(left);
   }
@@ -529,7 +529,7 @@ export class Erasures {
 
   /** While the history is in doubt, the shares that sign look unrecorded. The console must not offer them. */
   async #show(): Promise<void> {
-    if (this.#isShown || !this.#options.guard.isIntact) return;
+    if (this.#isShown || !this.#options.historyCheck.isIntact) return;
     this.#isShown = true;
     await this.#mailbox.show({ shares: this.kept }).catch((error: unknown) => {
       this.#isShown = false;

@@ -7,10 +7,15 @@ import { expiryOf } from "../../keys/change.js";
 import { JointRound } from "../../keys/joint-round.js";
 import { openJoints, participantsOf, viewOf } from "../../keys/joint.js";
 import { jointBehind, type JointRecord } from "../../keys/key-record.js";
-import type { SealedShare } from "../../streams/wire/deals.js";
+import type { EncryptedShare } from "../../streams/wire/deals.js";
 import { cutReason } from "../../streams/wire/fields.js";
 import { sendShare } from "../../streams/share-channel.js";
-import { Complaint, type JointParticipant, type NewShare, type Vault } from "../vault/index.js";
+import {
+  ParticipantError,
+  type JointParticipant,
+  type NewShare,
+  type Vault,
+} from "../vault/index.js";
 import { subShareTimeoutMs, turnMs, whyNotAdmitted } from "./admission.js";
 import { KeyEventPublisher } from "./event-publisher.js";
 import type { KeyEntry } from "./key-directory.js";
@@ -65,8 +70,7 @@ export class JointDealings {
     if (joint === undefined) return undefined;
     return await this.#orRefuse(joint, async (attempt) => {
       const { participant } = attempt;
-      if (!participant?.hasSealed || !participant.isReceiving || !this.#isIntact())
-        return undefined;
+      if (!participant?.hasDealt || !participant.isReceiving || !this.#isIntact()) return undefined;
       attempt.dueMs ??= performance.now();
       const { proposal } = entry.dealing;
       // The complaint must arrive before the client gives up, or it would suspect this node.
@@ -80,11 +84,11 @@ export class JointDealings {
     });
   }
 
-  awaits(subShare: SealedShare): boolean {
+  awaits(subShare: EncryptedShare): boolean {
     return this.#awaiting(subShare) !== undefined;
   }
 
-  receive(subShare: SealedShare): void {
+  receive(subShare: EncryptedShare): void {
     const joint = this.#awaiting(subShare);
     if (joint === undefined) return;
     this.#attemptOf(joint)?.participant?.receive(subShare);
@@ -105,7 +109,7 @@ export class JointDealings {
     if (participant === undefined) await this.#join(joint, attempt);
     else if (resends) this.#send(joint, participant);
     // A dealer that receives no share may find all receivers ready when it joins.
-    if (attempt.participant?.hasSealed === false) await this.#seal(joint, attempt.participant);
+    if (attempt.participant?.hasDealt === false) await this.#deal(joint, attempt.participant);
   }
 
   async #join(joint: JointRecord, attempt: Attempt): Promise<void> {
@@ -128,12 +132,12 @@ export class JointDealings {
     await this.#events.publishStep("joint-ready", request.key, hash, fields);
   }
 
-  async #seal(joint: JointRecord, participant: JointParticipant): Promise<void> {
+  async #deal(joint: JointRecord, participant: JointParticipant): Promise<void> {
     const view = viewOf(joint);
     if (view === undefined) return;
     // The administrator may have withdrawn the approval since this node joined.
     if (joint.purpose === "redeal") this.#admittedBase(joint);
-    const dealt = await participant.seal(joint, view);
+    const dealt = await participant.deal(joint, view);
     if (dealt !== undefined) {
       await this.#events.publishStep("joint-dealt", joint.request.key, joint.hash, dealt);
     }
@@ -153,7 +157,7 @@ export class JointDealings {
     throw new HsmError("ERR_REFUSED_BY_POLICY", reason);
   }
 
-  /** Sends the sealed messages to the receivers that have not yet accepted the new dealing. */
+  /** Sends the encrypted messages to the receivers that have not yet accepted the new dealing. */
   #send({ dealing = "", parties }: JointRecord, { outgoing }: JointParticipant): void {
     const { directory, connection } = this.#options;
     const accepted = directory.entryOf(dealing)?.dealing.accepted;
@@ -181,17 +185,17 @@ export class JointDealings {
         "ended an attempt to generate, refresh or reshare a key",
       );
       const blames =
-        error instanceof Complaint && error.blames.length > 0 ? error.blames : undefined;
+        error instanceof ParticipantError && error.blames.length > 0 ? error.blames : undefined;
       const reason = cutReason(reasonOf(error));
       await this.#events.publishStep("joint-refused", key, hash, { reason, blames });
       return undefined;
     }
   }
 
-  /** False while the guard is undecided. The next tick tries again, because waiting would block the key's queue. */
+  /** False while the history check is undecided. The next tick tries again, because waiting would block the key's queue. */
   #isIntact(): boolean {
-    this.#options.guard.require();
-    return this.#options.guard.isIntact;
+    this.#options.historyCheck.require();
+    return this.#options.historyCheck.isIntact;
   }
 
   #wake({ dealing = "" }: JointRecord): void {
@@ -206,7 +210,7 @@ export class JointDealings {
     return open.filter((one) => participantsOf(one).includes(node));
   }
 
-  #awaiting(subShare: SealedShare): JointRecord | undefined {
+  #awaiting(subShare: EncryptedShare): JointRecord | undefined {
     return this.#openOf(subShare.key).find((one) =>
       this.#attemptOf(one)?.participant?.awaits(subShare),
     );

@@ -1,7 +1,7 @@
 /**
  * @module This node's part in a redeal. It shows each request on its console, accepts its administrator's
  * decision only from there, and releases its share only when THSM_KEY records enough approvals of that same
- * request. The share is sealed to the dealer, and no stream stores it. A resharing releases no share.
+ * request. The share is encrypted to the dealer, and no stream stores it. A resharing releases no share.
  */
 import type { NatsConnection } from "nats";
 import { describeError } from "../../errors.js";
@@ -31,7 +31,7 @@ import type { Logger } from "../../log.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
 import { sendShare } from "../../streams/share-channel.js";
 import { unmetRequirement } from "../../streams/wire/capabilities.js";
-import type { HistoryGuard } from "../storage/history-guard.js";
+import type { HistoryCheck } from "../storage/history-check.js";
 import type { Vault } from "../vault/index.js";
 import type { NodeOutbox } from "../storage/outbox.js";
 import { identityFingerprint } from "../../identity/approvals.js";
@@ -40,7 +40,7 @@ import { Mailbox } from "../../approvals/mailbox.js";
 import {
   judgeRedeals,
   type Action,
-  type Judgement,
+  type VerdictEffect,
   spentVerdicts,
 } from "../../approvals/verdict.js";
 import type { KeyDirectory } from "./key-directory.js";
@@ -57,7 +57,7 @@ export interface RedealsOptions {
   readonly vault: Pick<Vault, "release">;
   readonly guardChecks: GuardChecks;
   readonly outbox: NodeOutbox;
-  readonly guard: Pick<HistoryGuard, "isIntact" | "require">;
+  readonly historyCheck: Pick<HistoryCheck, "isIntact" | "require">;
   readonly rosters: Pick<Rosters, "covers">;
   readonly dataDir: string;
   readonly log: Logger;
@@ -82,11 +82,11 @@ export class Redeals {
   readonly #mailbox: Mailbox<"redeal">;
   readonly #events: KeyEventPublisher;
   /** The requests that the console shows, by hash, each with what follows from the administrator's verdicts. */
-  #shown = new Map<string, Judgement>();
+  #shown = new Map<string, VerdictEffect>();
   /** Steps that are journaled, but perhaps not yet on the stream: `hash step`. */
   readonly #published = new Set<string>();
-  /** This node's sealed share by request hash. It is resent until the new dealing is recorded. */
-  readonly #sealed = new Map<string, SignedMessage>();
+  /** This node's encrypted share by request hash. It is resent until the new dealing is recorded. */
+  readonly #encrypted = new Map<string, SignedMessage>();
   #isUpdating = false;
   #ticksToSkip = 0;
   /** The console shows no request, and holds no verdict. */
@@ -133,7 +133,7 @@ export class Redeals {
         if (refusal !== undefined) this.#mailbox.refuse(one.hash, refusal);
         return Object.assign(one, refusal && { refusal });
       });
-      for (const hash of this.#sealed.keys()) if (!shown.has(hash)) this.#sealed.delete(hash);
+      for (const hash of this.#encrypted.keys()) if (!shown.has(hash)) this.#encrypted.delete(hash);
       const fingerprint = identityFingerprint(key.publicKey.text);
       await this.#mailbox.show({ version: 1, node, fingerprint, redeals });
       this.#shown = shown;
@@ -235,7 +235,7 @@ export class Redeals {
     // Count only the approvals on THSM_KEY, which all other members see too.
     const isApproved = approved.has(node) && approved.size >= needed;
     if (isApproved) await this.#publishOnce("redeal-released", request.key, hash);
-    if (released.has(node) && dealing === undefined && (resends || !this.#sealed.has(hash))) {
+    if (released.has(node) && dealing === undefined && (resends || !this.#encrypted.has(hash))) {
       await this.#send(baseOf(record, request), { hash, request });
     }
   }
@@ -282,16 +282,16 @@ export class Redeals {
   }
 
   async #send(base: DealingRecord, redeal: Release): Promise<void> {
-    const { connection, guard } = this.#options;
-    guard.require();
-    // The next tick tries again. Waiting for the guard would block the key's queue.
-    if (!guard.isIntact) return;
-    const message = this.#sealed.get(redeal.hash) ?? (await this.#seal(base, redeal));
-    this.#sealed.set(redeal.hash, message);
+    const { connection, historyCheck } = this.#options;
+    historyCheck.require();
+    // The next tick tries again. Waiting for the history check would block the key's queue.
+    if (!historyCheck.isIntact) return;
+    const message = this.#encrypted.get(redeal.hash) ?? (await this.#encrypt(base, redeal));
+    this.#encrypted.set(redeal.hash, message);
     sendShare(connection, message);
   }
 
-  async #seal({ epoch }: DealingRecord, { hash, request }: Release): Promise<SignedMessage> {
+  async #encrypt({ epoch }: DealingRecord, { hash, request }: Release): Promise<SignedMessage> {
     const { node, key, directory, vault } = this.#options;
     const entry = directory.find(request.key, epoch);
     if (entry === undefined) throw new TypeError(`no dealing ${epoch} of ${request.key}`);

@@ -12,14 +12,14 @@ import { refreshesOf, type KeyRecord, type RefreshRecord } from "../../keys/key-
 import { openRefreshes } from "../../keys/refresh.js";
 import type { Logger } from "../../log.js";
 import type { Refresh } from "../../scheme/index.js";
-import type { SealedShare } from "../../streams/wire/deals.js";
+import type { EncryptedShare } from "../../streams/wire/deals.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
 import { sendShare } from "../../streams/share-channel.js";
 import { cutReason } from "../../streams/wire/fields.js";
-import type { HistoryGuard } from "../storage/history-guard.js";
+import type { HistoryCheck } from "../storage/history-check.js";
 import type { IgnoredMessages } from "../monitoring/ignored.js";
 import { partySchemeOf } from "../../scheme/party-schemes.js";
-import { readSealedShare } from "../../streams/wire/share-message.js";
+import { readEncryptedShare } from "../../streams/wire/share-message.js";
 import {
   commitmentsOf,
   type NewShare,
@@ -43,7 +43,7 @@ export interface RefreshesOptions {
   readonly vault: Pick<Vault, "joinRefresh">;
   readonly guardChecks: GuardChecks;
   readonly outbox: NodeOutbox;
-  readonly guard: Pick<HistoryGuard, "isIntact" | "require" | "breach">;
+  readonly historyCheck: Pick<HistoryCheck, "isIntact" | "require" | "breach">;
   readonly ignored: IgnoredMessages;
   readonly log: Logger;
   readonly now: () => number;
@@ -55,8 +55,8 @@ export interface RefreshesOptions {
 interface RefreshAttempt {
   readonly keyId: string;
   readonly participant: RefreshParticipant;
-  /** The sealed sub-shares that this node has dealt, by recipient. Undefined until it deals. */
-  sealed: ReadonlyMap<number, SignedMessage> | undefined;
+  /** The encrypted sub-shares that this node has dealt, by recipient. Undefined until it deals. */
+  encrypted: ReadonlyMap<number, SignedMessage> | undefined;
   /**
    * When the next dealing was found to match the commitments, by the monotonic clock. Sub-shares are due from
    * then.
@@ -111,14 +111,14 @@ export class Refreshes {
    * @throws HsmError the reason to reject the dealing; a PieceError names the dealers at fault
    */
   async renew(entry: KeyEntry): Promise<NewShare | undefined> {
-    const { guard } = this.#options;
+    const { historyCheck } = this.#options;
     const { keyId, proposal } = entry.record;
     const refresh = refreshBehind(entry);
     const attempt = this.#attempts.get(refresh?.hash ?? "");
     if (refresh === undefined || attempt?.participant.isReceiving !== true) return undefined;
-    guard.require();
-    // The next tick tries again. Waiting for the guard would block the key's queue.
-    if (!guard.isIntact) return undefined;
+    historyCheck.require();
+    // The next tick tries again. Waiting for the history check would block the key's queue.
+    if (!historyCheck.isIntact) return undefined;
     const base = this.#baseOf(keyId, refresh);
     const math = base && refreshOf(base);
     if (base === undefined || math === undefined) return undefined;
@@ -144,7 +144,7 @@ export class Refreshes {
     const announced = ready.get(party);
     const attempt = this.#attempts.get(hash);
     attempt?.participant.erase();
-    if (attempt !== undefined) attempt.sealed = undefined;
+    if (attempt !== undefined) attempt.encrypted = undefined;
     const isForeignKey = announced !== undefined && announced !== attempt?.participant.publicKey;
     const isItsTurn = party > 0 && this.#overdueMs(refresh) >= party * turnMs;
     if (isForeignKey || isItsTurn) {
@@ -188,7 +188,7 @@ export class Refreshes {
     const isDealer = request.dealers.includes(base.party);
     if (
       isDealer &&
-      attempt.sealed === undefined &&
+      attempt.encrypted === undefined &&
       ready.size === base.record.dealing.parties.length
     ) {
       try {
@@ -200,17 +200,17 @@ export class Refreshes {
   }
 
   async #begin(record: KeyRecord, refresh: RefreshRecord, base: KeyEntry): Promise<void> {
-    const { guard } = this.#options;
+    const { historyCheck } = this.#options;
     const { hash } = refresh;
     const { keyId } = record;
-    if (!guard.isIntact && guard.breach === undefined) return;
-    const reason = guard.breach?.message ?? whyNotAdmitted(this.#options, refresh, base);
+    if (!historyCheck.isIntact && historyCheck.breach === undefined) return;
+    const reason = historyCheck.breach?.message ?? whyNotAdmitted(this.#options, refresh, base);
     if (reason !== undefined) {
       await this.#refuse(keyId, hash, reason);
       return;
     }
     const participant = await this.#options.vault.joinRefresh();
-    this.#attempts.set(hash, { keyId, participant, sealed: undefined, dueMs: undefined });
+    this.#attempts.set(hash, { keyId, participant, encrypted: undefined, dueMs: undefined });
     await this.#events.publishStep("refresh-ready", keyId, hash, {
       sealingKey: participant.publicKey,
     });
@@ -220,29 +220,29 @@ export class Refreshes {
     const { node, key } = this.#options;
     const math = refreshOf(base);
     if (math === undefined) return;
-    const { commitments, sealed } = await attempt.participant.deal(
+    const { commitments, encrypted } = await attempt.participant.deal(
       { base, math, refresh },
       node,
       key,
     );
-    const own = sealed.get(base.party);
+    const own = encrypted.get(base.party);
     if (own !== undefined)
-      attempt.participant.received.set(base.party, readSealedShare("sub-share", own));
-    sealed.delete(base.party);
-    attempt.sealed = sealed;
+      attempt.participant.received.set(base.party, readEncryptedShare("sub-share", own));
+    encrypted.delete(base.party);
+    attempt.encrypted = encrypted;
     await this.#events.publishStep("refresh-dealt", attempt.keyId, refresh.hash, { commitments });
     this.#send(attempt, undefined);
   }
 
   /** Sends the sub-shares to the parties that have not yet accepted the new dealing. */
-  #send({ sealed = new Map() }: RefreshAttempt, next: KeyEntry | undefined): void {
-    for (const [party, message] of sealed) {
+  #send({ encrypted = new Map() }: RefreshAttempt, next: KeyEntry | undefined): void {
+    for (const [party, message] of encrypted) {
       if (next?.dealing.accepted.has(party) !== true) sendShare(this.#options.connection, message);
     }
   }
 
   /** The party that dealt a sub-share, if this node awaits it. A dealer resends one whose attempt is not known yet. */
-  #dealerOf({ key, epoch, node, party, proposal, sealingKey }: SealedShare): number | undefined {
+  #dealerOf({ key, epoch, node, party, proposal, sealingKey }: EncryptedShare): number | undefined {
     const attempt = this.#attempts.get(proposal);
     if (attempt?.keyId !== key) return undefined;
     const { publicKey, isReceiving, received } = attempt.participant;
@@ -255,11 +255,11 @@ export class Refreshes {
     return isDealer && !received.has(dealer) ? dealer : undefined;
   }
 
-  awaits(subShare: SealedShare): boolean {
+  awaits(subShare: EncryptedShare): boolean {
     return this.#dealerOf(subShare) !== undefined;
   }
 
-  receive(subShare: SealedShare): void {
+  receive(subShare: EncryptedShare): void {
     const { directory, onProgress } = this.#options;
     const { key, proposal } = subShare;
     const dealer = this.#dealerOf(subShare);

@@ -14,7 +14,7 @@ import { hasExpired, isRejected, type OpenProposal } from "../../keys/roster-tra
 import type { Logger } from "../../log.js";
 import { signClusterEvent, type ClusterEventFields } from "../../streams/wire/cluster-events.js";
 import { storedSubject } from "../../streams/wire/subjects.js";
-import type { HistoryGuard } from "../storage/history-guard.js";
+import type { HistoryCheck } from "../storage/history-check.js";
 import { messageHeaders } from "../../streams/headers.js";
 import type { ShownProposal } from "../../approvals/requests.js";
 import { Mailbox } from "../../approvals/mailbox.js";
@@ -26,7 +26,7 @@ export interface RostersOptions extends OwnSettings {
   readonly key: IdentityKey;
   readonly connection: Pick<NatsConnection, "publish">;
   readonly directory: KeyDirectory;
-  readonly guard: Pick<HistoryGuard, "isIntact">;
+  readonly historyCheck: Pick<HistoryCheck, "isIntact">;
   readonly dataDir: string;
   readonly log: Logger;
 }
@@ -52,7 +52,7 @@ export class Rosters {
   constructor(options: RostersOptions) {
     this.#options = options;
     this.#mailbox = new Mailbox(options.dataDir, "roster", options.log);
-    this.#recent = new RecentReplacement(options.cluster, () => options.guard.isIntact);
+    this.#recent = new RecentReplacement(options.cluster, () => options.historyCheck.isIntact);
   }
 
   /** Whether the administrator has approved this request by approving the replacement of a node. */
@@ -63,7 +63,7 @@ export class Rosters {
 
   /** Call this every second. It never rejects. */
   async tick(): Promise<void> {
-    const { cluster, guard, log } = this.#options;
+    const { cluster, historyCheck, log } = this.#options;
     if (cluster.roster === undefined || this.#isBusy) return;
     this.#isBusy = true;
     try {
@@ -72,7 +72,7 @@ export class Rosters {
       this.#reportForgedApprovals();
       const open = this.#openProposals(roster);
       // A stream that is being replaced must receive nothing new.
-      if (guard.isIntact) this.#publish(this.#dueEvents(roster, open));
+      if (historyCheck.isIntact) this.#publish(this.#dueEvents(roster, open));
       await this.#mailbox.show({
         version: roster.version,
         fingerprint: rosterFingerprint(roster),

@@ -4,7 +4,7 @@
  */
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import type { SealedShare } from "../../streams/wire/deals.js";
+import type { EncryptedShare } from "../../streams/wire/deals.js";
 import { expiryOf } from "../../keys/change.js";
 import type { ShareReceiver, Vault, ShareIndex } from "../vault/index.js";
 import type { KeyEntry } from "./key-directory.js";
@@ -39,8 +39,8 @@ export class ShareIntake {
     return this.#receivers.has(record.dealing.hash);
   }
 
-  /** Whether the share is sealed to this node's current one-time key for the dealing. */
-  isAwaited({ proposal, sealingKey }: SealedShare): boolean {
+  /** Whether the share is encrypted to this node's current one-time key for the dealing. */
+  isAwaited({ proposal, sealingKey }: EncryptedShare): boolean {
     return this.#receivers.get(proposal)?.publicKey === sealingKey;
   }
 
@@ -115,31 +115,31 @@ export class ShareIntake {
    * @throws HsmError `ERR_UNKNOWN_SENDER`, `ERR_CONFLICT` unless the share comes from the proposer, and is for
    * this dealing and this node's party
    */
-  requireFor({ record, party }: KeyEntry, sealed: SealedShare): void {
+  requireFor({ record, party }: KeyEntry, encrypted: EncryptedShare): void {
     const { proposal, dealing } = record;
-    if (sealed.client !== proposal.client) {
+    if (encrypted.client !== proposal.client) {
       throw new HsmError(
         "ERR_UNKNOWN_SENDER",
-        `${sealed.client} is not the dealer of key ${sealed.key}`,
+        `${encrypted.client} is not the dealer of key ${encrypted.key}`,
       );
     }
     const isOurs =
-      sealed.proposal === dealing.hash &&
-      sealed.epoch === dealing.epoch &&
-      sealed.party === party &&
+      encrypted.proposal === dealing.hash &&
+      encrypted.epoch === dealing.epoch &&
+      encrypted.party === party &&
       party !== 0;
     if (!isOurs)
       throw new HsmError(
         "ERR_CONFLICT",
-        `the share belongs to another dealing of key ${sealed.key}`,
+        `the share belongs to another dealing of key ${encrypted.key}`,
       );
   }
 
   /**
-   * Removes and returns the one-time key of a sealed share. The caller erases it.
+   * Removes and returns the one-time key of an encrypted share. The caller erases it.
    * @throws HsmError `ERR_CONFLICT` for a key from an earlier run, which this process has replaced
    */
-  takeReceiver({ proposal, sealingKey }: SealedShare): ShareReceiver {
+  takeReceiver({ proposal, sealingKey }: EncryptedShare): ShareReceiver {
     const oneTime = this.#receivers.get(proposal);
     if (oneTime?.publicKey !== sealingKey) {
       throw new HsmError(

@@ -1,6 +1,6 @@
 /** @module When time counts towards a deletion delay or a guard's delay: only while an objection could reach this node. */
 import { HsmError } from "../../errors.js";
-import type { HistoryGuard } from "../storage/history-guard.js";
+import type { HistoryCheck } from "../storage/history-check.js";
 
 export const countEveryMs = 5000;
 /** A longer gap means that the process was frozen, and its administrator could not have stopped the delay. */
@@ -8,17 +8,21 @@ export const longestCountMs = 60_000;
 export const saveEveryMs = 300_000;
 
 export interface WaitOptions {
-  readonly guard: Pick<HistoryGuard, "isIntact">;
+  readonly historyCheck: Pick<HistoryCheck, "isIntact">;
   /** Reads THSM_KEY to its end. */
   readonly catchUp: () => Promise<void>;
-  /** Has the guard compare the streams with what this node has seen of them. */
+  /** Has the history check compare the streams with what this node has seen of them. */
   readonly requireHistory: () => Promise<void>;
   /** Default: `performance.now`. Delays never read the wall clock. */
   readonly monotonic?: () => number;
 }
 
 /** Whether the node has just read THSM_KEY to its end and found the history intact. */
-export async function isCurrent({ catchUp, requireHistory, guard }: WaitOptions): Promise<boolean> {
+export async function isCurrent({
+  catchUp,
+  requireHistory,
+  historyCheck,
+}: WaitOptions): Promise<boolean> {
   try {
     await catchUp();
     await requireHistory();
@@ -26,5 +30,5 @@ export async function isCurrent({ catchUp, requireHistory, guard }: WaitOptions)
     if (error instanceof HsmError) return false;
     throw error;
   }
-  return guard.isIntact;
+  return historyCheck.isIntact;
 }

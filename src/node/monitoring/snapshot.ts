@@ -14,7 +14,7 @@ import type { Custody } from "../keys/custody.js";
 import type { Fault } from "../../streams/wire/fault-line.js";
 import type { SigningPool } from "../vault/index.js";
 import type { Health } from "./health.js";
-import type { HistoryGuard } from "../storage/history-guard.js";
+import type { HistoryCheck } from "../storage/history-check.js";
 import type { IgnoredMessages } from "./ignored.js";
 import type { Journal } from "../storage/journal.js";
 import type { KeyDirectory } from "../keys/key-directory.js";
@@ -68,7 +68,7 @@ export interface NodeParts {
   readonly node: string;
   readonly connection: NatsConnection;
   readonly directory: Pick<KeyDirectory, "active">;
-  readonly guard: Pick<HistoryGuard, "breach" | "usage" | "isWriteOnce">;
+  readonly historyCheck: Pick<HistoryCheck, "breach" | "usage" | "isWriteOnce">;
   readonly custody: Pick<Custody, "keptCounts" | "pendingGuards">;
   readonly pool: Pick<SigningPool, "waiting" | "signed" | "signing">;
   readonly journal: Pick<Journal, "end">;
@@ -79,15 +79,16 @@ export interface NodeParts {
 }
 
 export function snapshotOf(parts: NodeParts): NodeSnapshot {
-  const { node, connection, directory, guard, pool, journal, outbox, handler, ignored } = parts;
+  const { node, connection, directory, historyCheck, pool, journal, outbox, handler, ignored } =
+    parts;
   const { active } = directory;
-  const withheld = [guard.isWriteOnce && "seats", !handler.takesParts && "multi-key"];
+  const withheld = [historyCheck.isWriteOnce && "seats", !handler.takesParts && "multi-key"];
   return {
     node,
     software: softwareVersion,
     skills: capabilities.filter((one) => !withheld.includes(one)),
     isConnected: isConnected(connection),
-    halted: guard.breach?.message,
+    halted: historyCheck.breach?.message,
     queued: pool.waiting,
     signed: pool.signed,
     activeKeys: keyCountOf(active),
@@ -99,7 +100,7 @@ export function snapshotOf(parts: NodeParts): NodeSnapshot {
     unpublished: journal.end.n - outbox.published,
     cannotPublish: outbox.isStuck,
     stages: { sign: pool.signing, journal: outbox.writing, publish: outbox.publishing },
-    streams: guard.usage,
+    streams: historyCheck.usage,
     health: parts.health,
   };
 }

@@ -12,7 +12,7 @@ import type { ShareMessage } from "../../streams/wire/shares.js";
 import type { GuardChecks } from "../keys/guard-checks.js";
 import type { KeyEntry } from "../keys/key-directory.js";
 import type { Checkpoints } from "../storage/checkpoints.js";
-import type { HistoryGuard } from "../storage/history-guard.js";
+import type { HistoryCheck } from "../storage/history-check.js";
 import type { ShareIndex, SigningKeys, PoolKey, ShareJob, SigningPool } from "../vault/index.js";
 import { requireAllowed, requireTimely, requireWithinLimits } from "./policy.js";
 import type { RateLimits } from "./rate-limits.js";
@@ -32,25 +32,25 @@ export interface DecisionOptions {
   readonly log: Logger;
   readonly maxRequestLifetimeMs: number;
   readonly clockToleranceMs: number;
-  readonly guard: Pick<HistoryGuard, "settled" | "require">;
+  readonly historyCheck: Pick<HistoryCheck, "settled" | "require">;
   readonly checkpoints: Pick<Checkpoints, "requireSigned">;
   readonly now: () => number;
 }
 
 /** The fields of an answer that do not identify the request. */
-export type Content = Pick<
+export type AnswerContent = Pick<
   ShareMessage,
   "kind" | "shares" | "heard" | "proofs" | "code" | "reason" | "missing"
 >;
 
-export class Decision {
+export class SigningDecision {
   readonly #message: StoredMessage;
   readonly request: SignRequest;
   readonly key: KeyEntry;
   readonly #options: DecisionOptions;
   /** Set for a part of a request. */
   readonly #place: RoundPlace | undefined;
-  #content: Content = internalRefusal;
+  #content: AnswerContent = internalRefusal;
 
   constructor(
     options: DecisionOptions,
@@ -80,7 +80,7 @@ export class Decision {
    * Call this in the turn in which the answer is signed. Since the first check, the key may have been destroyed, the
    * request may have expired, or the audit log may have been altered.
    */
-  conclude(): Content {
+  conclude(): AnswerContent {
     try {
       if (this.#content.shares !== undefined) this.#check();
       return this.#content;
@@ -91,10 +91,10 @@ export class Decision {
 
   readonly #check = (): void => {
     const [message, { request, key }] = [this.#message, this];
-    const { cluster, store, guard, guardChecks, checkpoints, now } = this.#options;
+    const { cluster, store, historyCheck, guardChecks, checkpoints, now } = this.#options;
     const { maxRequestLifetimeMs, clockToleranceMs } = this.#options;
     const storedAt = Date.parse(message.time);
-    guard.require();
+    historyCheck.require();
     requireTimely(request, { now: now(), storedAt, maxRequestLifetimeMs });
     requireAllowed(request, key, cluster);
     requireWithinLimits(request, key, { now: now(), toleranceMs: clockToleranceMs });
@@ -105,10 +105,10 @@ export class Decision {
     }
   };
 
-  async #shares(isNew: boolean): Promise<Content> {
+  async #shares(isNew: boolean): Promise<AnswerContent> {
     const [message, { request, key }] = [this.#message, this];
-    const { rates, guard } = this.#options;
-    await guard.settled();
+    const { rates, historyCheck } = this.#options;
+    await historyCheck.settled();
     this.#check();
     // The single test signature before activation does not count towards the rate limit.
     if (request.kind !== "test") await rates.take(key, request.inputs.length);
@@ -188,7 +188,7 @@ export class Decision {
     }
   }
 
-  #refusal(error: unknown): Content {
+  #refusal(error: unknown): AnswerContent {
     const [{ log }, { key }] = [this.#options, this.request];
     if (!(error instanceof HsmError)) {
       log.error({ event: "signing-failed", key, error: describeError(error) }, "signing failed");
@@ -211,7 +211,7 @@ export class Decision {
   }
 }
 
-const internalRefusal: Content = {
+const internalRefusal: AnswerContent = {
   kind: "refusal",
   code: "ERR_INTERNAL",
   reason: "signing failed; see the node's log",

@@ -19,8 +19,8 @@ import { answerSubject, streamNames } from "../../streams/wire/subjects.js";
 import { defined } from "../../util/lists.js";
 import { parseJson } from "../../validation/validate.js";
 import { requestName, type RememberedAnswer, type Answers } from "./answers.js";
-import { Decision, failureOf, type DecisionOptions } from "./decisions.js";
-import type { HistoryGuard } from "../storage/history-guard.js";
+import { SigningDecision, failureOf, type DecisionOptions } from "./decisions.js";
+import type { HistoryCheck } from "../storage/history-check.js";
 import type { IgnoredMessages } from "../monitoring/ignored.js";
 import { readEntry } from "../../streams/journal-segments.js";
 import type { KeyDirectory, KeyEntry } from "../keys/key-directory.js";
@@ -36,8 +36,8 @@ export interface RequestHandlerOptions extends DecisionOptions {
   readonly answers: Answers;
   readonly outbox: NodeOutbox;
   readonly ignored: IgnoredMessages;
-  readonly guard: Pick<
-    HistoryGuard,
+  readonly historyCheck: Pick<
+    HistoryCheck,
     "noteDelivered" | "noteVerified" | "settled" | "require" | "breach"
   >;
   /**
@@ -99,8 +99,8 @@ export class RequestHandler {
   }
 
   async #handle(message: StoredMessage): Promise<void> {
-    const { answers, guard, ignored } = this.#options;
-    guard.noteDelivered(message, this.#isSigned);
+    const { answers, historyCheck, ignored } = this.#options;
+    historyCheck.noteDelivered(message, this.#isSigned);
     let parts: Parts;
     try {
       const plain = parseJson(message.payload);
@@ -180,7 +180,7 @@ export class RequestHandler {
 
   /** Undefined if the request is ignored. */
   async #answer(message: StoredMessage, parts: Parts): Promise<JournaledMessage | undefined> {
-    const { cluster, catchUp, guard, ignored, outbox, node, rounds } = this.#options;
+    const { cluster, catchUp, historyCheck, ignored, outbox, node, rounds } = this.#options;
     // Only the fields that all parts have in common are used.
     const [{ body: request, message: first }] = parts;
     try {
@@ -190,21 +190,21 @@ export class RequestHandler {
       ignored.count(isOurs ? error.code : "ERR_INTERNAL", describeError(error));
       return undefined;
     }
-    const seen = guard.noteVerified(message);
+    const seen = historyCheck.noteVerified(message);
     if (seen === "copy") {
       // The original has been handled, so answering the copy could produce a second answer.
       ignored.count("ERR_CONFLICT", `request ${message.seq} is a duplicate of an earlier one`);
       return undefined;
     }
     // The keys' events may be stored but not yet applied here. That is irrelevant if the audit log was altered.
-    if (guard.breach === undefined && parts.some(({ body }) => this.#mayBeBehind(body)))
+    if (historyCheck.breach === undefined && parts.some(({ body }) => this.#mayBeBehind(body)))
       await catchUp();
     const sizes = parts.map(({ body }) => body.inputs.length);
     const round = first === message ? undefined : new SharedRound(rounds, message.hash, sizes);
     const decisions = defined(
       parts.map((part, index) => {
         const key = this.#askedKey(part.body);
-        return key && new Decision(this.#options, part, key, round?.place(index));
+        return key && new SigningDecision(this.#options, part, key, round?.place(index));
       }),
     );
     const [one, ...others] = decisions;
@@ -223,7 +223,7 @@ export class RequestHandler {
     }
     for (const { key } of decisions) key.noteRequest();
     await Promise.all(decisions.map((decision) => decision.compute(isNew)));
-    await guard.settled();
+    await historyCheck.settled();
     const time = new Date(this.#options.now()).toISOString();
     const bodies = mapParts(
       [one, ...others],
@@ -261,7 +261,9 @@ export class RequestHandler {
     return request.parties.includes(key.party) ? key : undefined;
   }
 
-  #bodyOf(decision: Decision): Omit<ShareMessage, "request" | "reqSeq" | "time" | "n" | "prev"> {
+  #bodyOf(
+    decision: SigningDecision,
+  ): Omit<ShareMessage, "request" | "reqSeq" | "time" | "n" | "prev"> {
     const { client, session, rid, key, epoch } = decision.request;
     const content = decision.conclude();
     this.answers.add(content.code ?? content.kind);

@@ -71,7 +71,7 @@ export class RequestPoll {
       }
       run = 0;
       const isHurried = performance.now() < (this.#found?.lastMs ?? -Infinity) + hurryMs;
-      await pause(leftMs > 0 ? leftMs : isHurried ? pollMs : untilGrid(quietMs));
+      await sleepUnreferenced(leftMs > 0 ? leftMs : isHurried ? pollMs : untilGrid(quietMs));
     }
   }
 
@@ -106,7 +106,7 @@ export class RequestPoll {
     this.#filters.add(filter);
     for (let after = this.#options.feed.newest; this.#isBehind && this.#mayPoll;) {
       const seq = await this.#take(filter, after);
-      if (seq === undefined) await pause(waitMs);
+      if (seq === undefined) await sleepUnreferenced(waitMs);
       else after = seq;
     }
     this.#filters.delete(filter);
@@ -129,6 +129,6 @@ export class RequestPoll {
   }
 }
 
-function pause(ms: number): Promise<void> {
+function sleepUnreferenced(ms: number): Promise<void> {
   return delay(ms, undefined, { ref: false });
 }

@@ -5,7 +5,7 @@ import { defined } from "../../util/lists.js";
 import type { ShareJob, SigningPool, Signed } from "../vault/index.js";
 import type { RoundCall, Rounds } from "./rounds.js";
 
-export interface SignedWithRound extends Omit<Signed, "openings"> {
+export interface SignedWithRound extends Omit<Signed, "roundStarts"> {
   /** The round messages that the shares depend on, in party order. */
   readonly heard: readonly SignedRoundMessage[];
 }

@@ -4,7 +4,7 @@ import type { Logger } from "../../log.js";
 import type { WrittenEntry } from "../../streams/journal-segments.js";
 import { allOf, type Journal } from "./journal.js";
 
-export interface Backlog {
+export interface JournalBacklog {
   /** The journal counts as published up to this message number. */
   readonly published: number;
   /** The later journal entries, until they are queued for publishing again. */
@@ -19,7 +19,11 @@ export async function readMarker(path: string): Promise<number | undefined> {
   return /^\d{1,15}$/.test(text) ? Number(text) : undefined;
 }
 
-export async function readBacklog(journal: Journal, path: string, log: Logger): Promise<Backlog> {
+export async function readBacklog(
+  journal: Journal,
+  path: string,
+  log: Logger,
+): Promise<JournalBacklog> {
   const last = journal.end.n;
   const marked = await readMarker(path);
   const isMarkerLost = last > 0 && (marked === undefined || marked > last);

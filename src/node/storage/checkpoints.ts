@@ -1,7 +1,7 @@
 /**
  * @module Periodically signs the Merkle root of all requests in THSM_REQ. Intervals follow the stream's
  * timestamps, so that all nodes sign the same tree sizes. If the stream changes, the node reports it and stops
- * signing checkpoints. Whether it still answers requests is decided by `HistoryGuard`, which trusts only signed
+ * signing checkpoints. Whether it still answers requests is decided by `HistoryCheck`, which trusts only signed
  * messages.
  */
 import {

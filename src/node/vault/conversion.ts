@@ -17,7 +17,7 @@ import {
   nextSuffix,
   type SecretFile,
   secretName,
-  type Protection,
+  type SealProtection,
   secretLost,
 } from "./node-secret.js";
 import { isShareFile, rewrapShareFile, shareFileName } from "./share-file.js";
@@ -30,7 +30,7 @@ export type OnProgress = (done: number, all: number) => void;
 export async function convert(
   dataDir: string,
   secret: Uint8Array | undefined,
-  protection: Protection | undefined,
+  protection: SealProtection | undefined,
   onProgress: OnProgress,
 ): Promise<void> {
   const directory = join(dataDir, "keys");

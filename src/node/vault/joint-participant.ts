@@ -10,17 +10,17 @@ import type { Announcement, JointRound } from "../../keys/joint-round.js";
 import type { JointRecord } from "../../keys/key-record.js";
 import type { Contribution } from "../../scheme/index.js";
 import type { JointContribution } from "../../scheme/joint.js";
-import type { SealedShare } from "../../streams/wire/deals.js";
+import type { EncryptedShare } from "../../streams/wire/deals.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
 import type { JointDealt, JointReady } from "../../streams/wire/joint.js";
-import { createSealingKey, type SealingKey } from "../../streams/wire/sealing.js";
+import { createRecipientKey, type RecipientKey } from "../../streams/wire/sealing.js";
 import { toBase64url } from "../../util/encoding.js";
-import { readSealedShare, shareMessage } from "../../streams/wire/share-message.js";
+import { readEncryptedShare, shareMessage } from "../../streams/wire/share-message.js";
 import { joinSecrets } from "../../native/secrets.js";
 import { lend, requireShareOf, type Admit, type Holding, type NewShare } from "./share.js";
 
 /** Other participants have sent something invalid, or nothing. */
-export class Complaint extends HsmError {
+export class ParticipantError extends HsmError {
   readonly blames: readonly string[];
 
   constructor(what: string, blames: readonly string[]) {
@@ -40,16 +40,16 @@ export interface ParticipantOptions {
 
 type Dealt = Pick<JointDealt, "view" | "commitments" | "proof">;
 
-/** A sealed message holds the length of the sub-share, the sub-share, and the subset keys. */
+/** An encrypted message holds the length of the sub-share, the sub-share, and the subset keys. */
 const lengthBytes = 2;
 
 export class JointParticipant {
-  /** What this node has sealed to other receivers, by name. Only they can open it. */
+  /** What this node has encrypted to other receivers, by name. Only they can open it. */
   readonly outgoing: Map<string, SignedMessage> = new Map();
   readonly #options: ParticipantOptions;
   /** By sender. */
-  readonly #incoming = new Map<string, SealedShare>();
-  #sealingKey: SealingKey | undefined;
+  readonly #incoming = new Map<string, EncryptedShare>();
+  #recipientKey: RecipientKey | undefined;
   #announced: Announcement | undefined;
   #subsetKeys: Contribution | undefined;
   #polynomial: JointContribution | undefined;
@@ -60,13 +60,13 @@ export class JointParticipant {
     this.#options = options;
   }
 
-  get hasSealed(): boolean {
+  get hasDealt(): boolean {
     return this.#view !== undefined;
   }
 
   /** Whether this node has yet to compute its new share. */
   get isReceiving(): boolean {
-    return this.#sealingKey !== undefined;
+    return this.#recipientKey !== undefined;
   }
 
   /** For a receiver: returns the fields of its `joint-ready`. */
@@ -74,10 +74,10 @@ export class JointParticipant {
     const { node, round } = this.#options;
     const { scheme, plan, provers } = round;
     const { base } = plan;
-    this.#sealingKey = await createSealingKey();
+    this.#recipientKey = await createRecipientKey();
     this.#subsetKeys = scheme.lead(plan, round.party(node));
     const subsetKeys = this.#subsetKeys.commitments.map(toBase64url);
-    const announced = { sealingKey: this.#sealingKey.publicKey, subsetKeys };
+    const announced = { sealingKey: this.#recipientKey.publicKey, subsetKeys };
     this.#announced = announced;
     if (base === undefined) {
       this.#polynomial = await scheme.contribute(plan, round.party(node));
@@ -92,11 +92,11 @@ export class JointParticipant {
   }
 
   /**
-   * Once all receivers are ready: seals this node's sub-shares and subset keys, and forgets them. For a dealer, returns
+   * Once all receivers are ready: encrypts this node's sub-shares and subset keys, and forgets them. For a dealer, returns
    * the fields of its `joint-dealt`.
    * @throws HsmError the reason to end the attempt
    */
-  async seal(joint: JointRecord, view: string): Promise<Dealt | undefined> {
+  async deal(joint: JointRecord, view: string): Promise<Dealt | undefined> {
     const { node, round } = this.#options;
     requireOwn(this.#announced, joint.ready.get(node)?.event);
     complainOf("an invalid announcement", round.wronglyReady(joint));
@@ -110,7 +110,7 @@ export class JointParticipant {
         this.#dealt = { ...dealt, proof: toBase64url(proof) };
       }
       if (sendersOf(joint).includes(node)) {
-        for (const { event } of joint.ready.values()) await this.#sealTo(joint, view, event);
+        for (const { event } of joint.ready.values()) await this.#encryptTo(joint, view, event);
       }
     } finally {
       this.#eraseDrawn();
@@ -119,7 +119,7 @@ export class JointParticipant {
     return this.#dealt;
   }
 
-  async #sealTo({ request }: JointRecord, view: string, ready: JointReady): Promise<void> {
+  async #encryptTo({ request }: JointRecord, view: string, ready: JointReady): Promise<void> {
     const { node, identity, round } = this.#options;
     const { node: to, sealingKey } = ready;
     const party = round.party(to);
@@ -132,7 +132,7 @@ export class JointParticipant {
     try {
       const addressee = { ...about, node, party, sealingKey, to };
       const message = await shareMessage("sub-share", identity, addressee, plain);
-      if (to === node) this.#incoming.set(node, readSealedShare("sub-share", message));
+      if (to === node) this.#incoming.set(node, readEncryptedShare("sub-share", message));
       else this.outgoing.set(to, message);
     } finally {
       for (const secret of [subShare, subsetKeys, plain]) secret.fill(0);
@@ -140,16 +140,16 @@ export class JointParticipant {
   }
 
   /** A sub-share may arrive before this node knows the view, so only its one-time key identifies the attempt. */
-  awaits({ node, sealingKey }: SealedShare): boolean {
-    return this.#sealingKey?.publicKey === sealingKey && !this.#incoming.has(node);
+  awaits({ node, sealingKey }: EncryptedShare): boolean {
+    return this.#recipientKey?.publicKey === sealingKey && !this.#incoming.has(node);
   }
 
   /** The sender's signature has been verified. */
-  receive(sealed: SealedShare): void {
-    if (this.awaits(sealed)) this.#incoming.set(sealed.node, sealed);
+  receive(encrypted: EncryptedShare): void {
+    if (this.awaits(encrypted)) this.#incoming.set(encrypted.node, encrypted);
   }
 
-  /** The participants whose sealed messages have not arrived. */
+  /** The participants whose encrypted messages have not arrived. */
   missing(joint: JointRecord): string[] {
     return sendersOf(joint).filter((node) => !this.#incoming.has(node));
   }
@@ -192,7 +192,7 @@ export class JointParticipant {
       if (result instanceof Uint8Array) return admit(next, await requireShareOf(next, result));
       const isWrong = (one: string): boolean =>
         result.dealers.includes(round.baseParty(one)) || result.leaders.includes(round.party(one));
-      throw new Complaint("an invalid sub-share", sendersOf(joint).filter(isWrong));
+      throw new ParticipantError("an invalid sub-share", sendersOf(joint).filter(isWrong));
     } finally {
       for (const plain of opened) plain.fill(0);
       // A leftover sub-share could be combined with the new share to reveal the old one.
@@ -201,18 +201,20 @@ export class JointParticipant {
   }
 
   async #open(sender: string): Promise<Uint8Array> {
-    const sealed = this.#incoming.get(sender);
-    const isMeant = sealed !== undefined && sealed.proposal === this.#view;
-    const plain = isMeant ? await this.#sealingKey?.open(sealed).catch(() => undefined) : undefined;
-    if (plain === undefined) throw new Complaint("an invalid sub-share", [sender]);
+    const encrypted = this.#incoming.get(sender);
+    const isMeant = encrypted !== undefined && encrypted.proposal === this.#view;
+    const plain = isMeant
+      ? await this.#recipientKey?.open(encrypted).catch(() => undefined)
+      : undefined;
+    if (plain === undefined) throw new ParticipantError("an invalid sub-share", [sender]);
     return plain;
   }
 
   /** Discards all secrets. `outgoing` stays. */
   erase(): void {
     this.#eraseDrawn();
-    this.#sealingKey?.erase();
-    this.#sealingKey = undefined;
+    this.#recipientKey?.erase();
+    this.#recipientKey = undefined;
     this.#incoming.clear();
   }
 
@@ -234,7 +236,7 @@ function sendersOf({ dealers, ready }: JointRecord): string[] {
 }
 
 function complainOf(what: string, nodes: readonly string[]): void {
-  if (nodes.length > 0) throw new Complaint(what, nodes);
+  if (nodes.length > 0) throw new ParticipantError(what, nodes);
 }
 
 /** The event in this node's name may come from an earlier run, or from a copy of its identity key. */

@@ -22,7 +22,7 @@ import { canFetch } from "./sealing-key.js";
 import {
   isShareFile,
   openShareFile,
-  sealShareFile,
+  encryptShareFile,
   type ShareBinding,
   shareFileName,
 } from "./share-file.js";
@@ -205,14 +205,14 @@ export class KeyStore {
 
   /** Stores a share durably and atomically. `share` is secret; the caller erases it. */
   async save(binding: ShareBinding, share: Uint8Array): Promise<void> {
-    const bytes = this.seal(binding, share);
+    const bytes = this.encrypt(binding, share);
     await writeSecretFile(this.#path(binding), bytes).finally(() => bytes.fill(0));
     if (!this.has(binding)) addFile(this.#present, binding.key, hashInName(binding));
   }
 
   /** The content of a share's file, which the caller erases. */
-  seal(binding: ShareBinding, share: Uint8Array): Uint8Array {
-    return sealShareFile(this.#secret, binding, share);
+  encrypt(binding: ShareBinding, share: Uint8Array): Uint8Array {
+    return encryptShareFile(this.#secret, binding, share);
   }
 
   /**

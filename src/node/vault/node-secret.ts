@@ -28,7 +28,10 @@ class SealedSecret {
 
 /** Either opens a sealed secret. */
 export type Opener = { readonly sealingKey: Uint8Array } | { readonly recoveryCode: string };
-export type Protection = Seal & { readonly sealingKey: Uint8Array; readonly recoveryCode: string };
+export type SealProtection = Seal & {
+  readonly sealingKey: Uint8Array;
+  readonly recoveryCode: string;
+};
 
 export class SecretFile {
   readonly path: string;
@@ -120,7 +123,7 @@ export class SecretFile {
 }
 
 /** Draws a secret, and returns it with the content of its file. The caller erases both. */
-export function newSecret(protection?: Protection): { secret: Uint8Array; file: Uint8Array } {
+export function newSecret(protection?: SealProtection): { secret: Uint8Array; file: Uint8Array } {
   const secret = randomBytes(secretLength);
   if (protection === undefined) return { secret, file: joinSecrets([secret]) };
   const { command, sealingKey, recoveryCode } = protection;

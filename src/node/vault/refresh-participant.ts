@@ -4,9 +4,9 @@ import { HsmError, PieceError } from "../../errors.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import type { RefreshRecord } from "../../keys/key-record.js";
 import type { Refresh } from "../../scheme/index.js";
-import type { SealedShare } from "../../streams/wire/deals.js";
+import type { EncryptedShare } from "../../streams/wire/deals.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
-import type { SealingKey } from "../../streams/wire/sealing.js";
+import type { RecipientKey } from "../../streams/wire/sealing.js";
 import { fromBase64url, toBase64url } from "../../util/encoding.js";
 import { joinSecrets } from "../../native/secrets.js";
 import { shareMessage } from "../../streams/wire/share-message.js";
@@ -22,22 +22,26 @@ export interface RefreshOf {
 export class RefreshParticipant {
   /** The public one-time key, base64url. */
   readonly publicKey: string;
-  /** The sealed sub-shares that this node has received, by dealer. */
-  readonly received: Map<number, SealedShare> = new Map();
+  /** The encrypted sub-shares that this node has received, by dealer. */
+  readonly received: Map<number, EncryptedShare> = new Map();
   readonly #load: (base: Holding) => Promise<Uint8Array>;
   readonly #admit: Admit;
-  #sealingKey: SealingKey | undefined;
+  #recipientKey: RecipientKey | undefined;
 
-  constructor(sealingKey: SealingKey, load: (base: Holding) => Promise<Uint8Array>, admit: Admit) {
-    this.publicKey = sealingKey.publicKey;
-    this.#sealingKey = sealingKey;
+  constructor(
+    recipientKey: RecipientKey,
+    load: (base: Holding) => Promise<Uint8Array>,
+    admit: Admit,
+  ) {
+    this.publicKey = recipientKey.publicKey;
+    this.#recipientKey = recipientKey;
     this.#load = load;
     this.#admit = admit;
   }
 
   /** Whether this node has yet to compute its new share. */
   get isReceiving(): boolean {
-    return this.#sealingKey !== undefined;
+    return this.#recipientKey !== undefined;
   }
 
   /** @see dealSubShares */
@@ -47,10 +51,10 @@ export class RefreshParticipant {
 
   /** @see addSubShares */
   async combine(of: RefreshOf, next: Holding, isLate: boolean): Promise<NewShare | undefined> {
-    const [sealingKey, { received }] = [this.#sealingKey, this];
-    if (sealingKey === undefined) return undefined;
+    const [recipientKey, { received }] = [this.#recipientKey, this];
+    if (recipientKey === undefined) return undefined;
     const share = await lend(await this.#load(of.base), (current) =>
-      addSubShares(of, next, current, { sealingKey, received, isLate }),
+      addSubShares(of, next, current, { recipientKey, received, isLate }),
     );
     if (share === undefined) return undefined;
     // A leftover sub-share could be combined with the new share to reveal the old one.
@@ -59,23 +63,23 @@ export class RefreshParticipant {
   }
 
   erase(): void {
-    this.#sealingKey?.erase();
-    this.#sealingKey = undefined;
+    this.#recipientKey?.erase();
+    this.#recipientKey = undefined;
     this.received.clear();
   }
 }
 
-/** Chooses a polynomial, and seals a sub-share to each party. Only ciphertexts remain afterwards. */
+/** Chooses a polynomial, and encrypts a sub-share to each party. Only ciphertexts remain afterwards. */
 async function dealSubShares(
   { base, math, refresh }: RefreshOf,
   node: string,
   identity: IdentityKey,
-): Promise<{ commitments: string[]; sealed: Map<number, SignedMessage> }> {
+): Promise<{ commitments: string[]; encrypted: Map<number, SignedMessage> }> {
   const { keyId: key, dealing } = base.record;
   const { hash: proposal, request, ready } = refresh;
   const about = { key, epoch: dealing.epoch, client: request.client, proposal, node };
   const contribution = await math.contribute(base.key());
-  const sealed = new Map<number, SignedMessage>();
+  const encrypted = new Map<number, SignedMessage>();
   const commitments = contribution.commitments.map(toBase64url);
   try {
     for (const [party, sealingKey] of ready) {
@@ -83,13 +87,13 @@ async function dealSubShares(
       const tagged = joinSecrets([commitmentTag(commitments), subShare]);
       subShare.fill(0);
       const addressee = { ...about, party, sealingKey, to: dealing.parties[party - 1] ?? "" };
-      const sealing = shareMessage("sub-share", identity, addressee, tagged);
-      sealed.set(party, await sealing.finally(() => tagged.fill(0)));
+      const encrypting = shareMessage("sub-share", identity, addressee, tagged);
+      encrypted.set(party, await encrypting.finally(() => tagged.fill(0)));
     }
   } finally {
     contribution.erase();
   }
-  return { commitments, sealed };
+  return { commitments, encrypted };
 }
 
 /** The dealers' commitments, in the order of the request. */
@@ -100,9 +104,9 @@ export function commitmentsOf({ request, dealt }: RefreshRecord): Uint8Array[][]
 }
 
 interface Inbox {
-  readonly sealingKey: SealingKey;
+  readonly recipientKey: RecipientKey;
   /** By dealer. A sub-share that belongs to other commitments is removed. */
-  readonly received: Map<number, SealedShare>;
+  readonly received: Map<number, EncryptedShare>;
   /** No further sub-share is awaited. */
   readonly isLate: boolean;
 }
@@ -116,7 +120,7 @@ async function addSubShares(
   { base, math, refresh }: RefreshOf,
   entry: Holding,
   current: Uint8Array,
-  { sealingKey, received, isLate }: Inbox,
+  { recipientKey, received, isLate }: Inbox,
 ): Promise<Uint8Array | undefined> {
   const { dealers } = refresh.request;
   const dealt = dealers.map((party) => refresh.dealt.get(party) ?? []);
@@ -124,7 +128,7 @@ async function addSubShares(
   const opened: (Uint8Array | undefined)[] = [];
   try {
     for (const [i, dealer] of dealers.entries()) {
-      opened.push(await openSubShare(sealingKey, received.get(dealer), dealt[i] ?? []));
+      opened.push(await openSubShare(recipientKey, received.get(dealer), dealt[i] ?? []));
     }
     const missing = dealers.filter((_, i) => opened[i] === undefined);
     // The matching sub-share may still arrive.
@@ -181,14 +185,14 @@ async function verifiedShare(
  * Undefined if it belongs to other commitments, because its dealer dealt it before a restart.
  */
 async function openSubShare(
-  sealingKey: SealingKey,
-  sealed: SealedShare | undefined,
+  recipientKey: RecipientKey,
+  encrypted: EncryptedShare | undefined,
   commitments: readonly string[],
 ): Promise<Uint8Array | undefined> {
-  if (sealed === undefined) return undefined;
+  if (encrypted === undefined) return undefined;
   let tagged: Uint8Array;
   try {
-    tagged = await sealingKey.open(sealed);
+    tagged = await recipientKey.open(encrypted);
   } catch (error) {
     if (error instanceof HsmError) return new Uint8Array();
     throw error;

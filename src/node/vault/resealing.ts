@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { HsmError } from "../../errors.js";
 import { lockDirectory } from "../../identity/process-lock.js";
 import { mkdir } from "../../process/files.js";
-import { SecretFile, type Protection } from "./node-secret.js";
+import { SecretFile, type SealProtection } from "./node-secret.js";
 import type { Fetch, Seal } from "./sealing-key.js";
 import { convert, settleConversion, type OnProgress } from "./conversion.js";
 import { KeyStore } from "./key-store.js";
@@ -44,7 +44,7 @@ export class Conversion {
 
   /** Call `unlock` first. Without `protection`, the new secret is not sealed. @throws HsmError `ERR_CONFLICT` if the node runs */
   async run(
-    protection: Protection | undefined,
+    protection: SealProtection | undefined,
     onProgress: OnProgress = () => undefined,
   ): Promise<void> {
     const dataDir = this.#dataDir;

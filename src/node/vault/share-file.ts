@@ -31,12 +31,12 @@ export function isShareFile(file: Uint8Array): boolean {
   return file.length >= headerLength + tagLength && (has(file, direct) || has(file, wrapped));
 }
 
-export function sealShareFile(
+export function encryptShareFile(
   secret: Uint8Array,
   binding: ShareBinding,
   share: Uint8Array,
 ): Uint8Array {
-  return sealed(direct, secret, binding.key, associatedData(binding), share);
+  return encryptedFile(direct, secret, binding.key, associatedData(binding), share);
 }
 
 /** @throws Error if the file is damaged, or belongs to another key, dealing or secret */
@@ -70,7 +70,7 @@ export function rewrapShareFile(
 ): Uint8Array {
   const content = keyAndFile(secret, key, file);
   try {
-    return sealed(wrapped, next, key, wrapped, content);
+    return encryptedFile(wrapped, next, key, wrapped, content);
   } finally {
     content.fill(0);
   }
@@ -86,7 +86,7 @@ function keyAndFile(secret: Uint8Array, key: string, file: Uint8Array): Uint8Arr
   }
 }
 
-function sealed(
+function encryptedFile(
   magic: Buffer,
   secret: Uint8Array,
   key: string,

@@ -18,7 +18,7 @@ import { openPartyKey } from "../../scheme/party-schemes.js";
 /** Everything a thread needs to sign with a key. */
 export interface KeyMaterial extends SignerOptions {
   readonly record: PublicRecord;
-  /** What the dealer sealed to this party. */
+  /** What the dealer encrypted to this party. */
   readonly share: Secret;
 }
 
@@ -43,7 +43,7 @@ export type WorkerTask =
 export interface Signed {
   readonly shares: readonly Uint8Array[];
   readonly proofs: readonly Uint8Array[];
-  readonly openings: readonly RoundOpening[];
+  readonly roundStarts: readonly RoundOpening[];
 }
 
 /** An HsmError as plain data, because errors lose their class between threads. */
@@ -77,15 +77,15 @@ export class Signers {
         return {
           shares: [],
           proofs: [],
-          openings: signer.open?.(encodedMessages, attempt, first) ?? [],
+          roundStarts: signer.open?.(encodedMessages, attempt, first) ?? [],
         };
       }
       const shares = signer.sign(encodedMessages, attempt, rounds, first);
-      if (proof === undefined) return { shares, proofs: [], openings: [] };
+      if (proof === undefined) return { shares, proofs: [], roundStarts: [] };
       const proofs = encodedMessages.flatMap(
         (message) => signer.prove?.(message, proof, attempt) ?? [],
       );
-      return { shares, proofs, openings: [] };
+      return { shares, proofs, roundStarts: [] };
     } catch (error) {
       if (!(error instanceof HsmError)) throw error;
       const { code, message } = error;

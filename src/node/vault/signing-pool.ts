@@ -189,14 +189,14 @@ export class SigningPool {
 
   /** Begins a round for each encoded message. @throws as `sign` */
   async open(job: ShareJob): Promise<OpenRound> {
-    const { openings } = await this.#run("open", job);
+    const { roundStarts } = await this.#run("open", job);
     let isUsed = false;
     return {
-      words: openings.map(({ word }) => word),
+      words: roundStarts.map(({ word }) => word),
       sign: (heard) => {
         if (isUsed) return Promise.reject(new HsmError("ERR_INTERNAL", "the round is over"));
         isUsed = true;
-        const rounds = openings.map(({ secret }, input) => ({
+        const rounds = roundStarts.map(({ secret }, input) => ({
           secret,
           words: heard.map((one) => one?.[input] ?? new Uint8Array()),
         }));
@@ -205,7 +205,7 @@ export class SigningPool {
       erase() {
         isUsed = true;
         // After a failure a thread may still be using these secrets, but its result is discarded.
-        for (const { secret } of openings) secret.fill(0);
+        for (const { secret } of roundStarts) secret.fill(0);
       },
     };
   }
@@ -351,7 +351,7 @@ export class SigningPool {
       job.resolve({
         shares: flattened(parts.map(({ shares }) => shares)),
         proofs: flattened(parts.map(({ proofs }) => proofs)),
-        openings: flattened(parts.map(({ openings }) => openings)),
+        roundStarts: flattened(parts.map(({ roundStarts }) => roundStarts)),
       });
     }
   }

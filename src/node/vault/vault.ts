@@ -2,16 +2,16 @@
  * @module The operations on this node's shares. None returns a share: a result is public, or encrypted to its receiver.
  * The vault checks arithmetic. Its callers decide whether an operation is permitted (docs/security/audit-scope.md).
  */
-import { sealEnvelope, type Envelope, type JointHead } from "../../custodians/joint-backup.js";
+import { encryptEnvelope, type Envelope, type JointHead } from "../../custodians/joint-backup.js";
 import { HsmError } from "../../errors.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import type { Logger } from "../../log.js";
 import { jointSchemeOf } from "../../scheme/party-schemes.js";
 import type { JointScheme } from "../../scheme/joint.js";
 import { shareMessage } from "../../streams/wire/share-message.js";
-import type { SealedShare } from "../../streams/wire/deals.js";
+import type { EncryptedShare } from "../../streams/wire/deals.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
-import { createSealingKey, type Addressee } from "../../streams/wire/sealing.js";
+import { createRecipientKey, type Addressee } from "../../streams/wire/sealing.js";
 import { JointParticipant, type ParticipantOptions } from "./joint-participant.js";
 import {
   KeyStore,
@@ -26,12 +26,12 @@ import { lend, requireShareOf, type Admit, type Holding, type NewShare } from ".
 import { SigningKeys } from "./signing-keys.js";
 import type { SigningPool } from "./signing-pool.js";
 
-/** The one-time key to which a client's dealer seals this node's share. */
+/** The one-time key to which a client's dealer encrypts this node's share. */
 export interface ShareReceiver {
   /** base64url. */
   readonly publicKey: string;
   /** @throws HsmError `ERR_INVALID_KEY_SHARE` unless it decrypts and is this party's share of the dealing */
-  open(of: Holding, sealed: SealedShare): Promise<NewShare>;
+  open(of: Holding, encrypted: EncryptedShare): Promise<NewShare>;
   erase(): void;
 }
 
@@ -138,18 +138,18 @@ export class Vault {
     const scheme = jointSchemeIn(of);
     return await lend(await this.#loadVerified(of), (share) =>
       lend(scheme.backupOf(of.key(), share), (content) =>
-        sealEnvelope(head, of.binding.party, content),
+        encryptEnvelope(head, of.binding.party, content),
       ),
     );
   }
 
   /** Prepares to receive a share from a client's dealer. */
   async receiver(): Promise<ShareReceiver> {
-    const oneTime = await createSealingKey();
+    const oneTime = await createRecipientKey();
     return {
       publicKey: oneTime.publicKey,
-      open: async (of, sealed) =>
-        this.#admit(of, await requireShareOf(of, await oneTime.open(sealed))),
+      open: async (of, encrypted) =>
+        this.#admit(of, await requireShareOf(of, await oneTime.open(encrypted))),
       erase: () => oneTime.erase(),
     };
   }
@@ -157,7 +157,7 @@ export class Vault {
   /** Begins this node's part in a refresh that is not a joint dealing. */
   async joinRefresh(): Promise<RefreshParticipant> {
     const load = ({ binding }: Holding): Promise<Uint8Array> => this.#store.load(binding);
-    return new RefreshParticipant(await createSealingKey(), load, this.#admit);
+    return new RefreshParticipant(await createRecipientKey(), load, this.#admit);
   }
 
   /** Begins this node's part in a joint dealing. In a generation, it has no share of `base`. */

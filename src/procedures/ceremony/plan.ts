@@ -9,7 +9,7 @@ import {
   contentFor,
   inceptionOffset,
   planCeremony,
-  type Role,
+  type KeyRole,
 } from "../../ceremony/plan.js";
 import { statementId } from "../../ceremony/statement-text.js";
 import type { KeyInfo } from "../../client/index.js";
@@ -42,18 +42,18 @@ export async function planWith(
 ): Promise<{ plan: KeyFile; signers: Signer[] }> {
   const start = request.blocks[0]?.time ?? 0;
   const keys: KeyInfo[] = [];
-  const resolve = async (role: Role<string>): Promise<Role> => {
+  const resolve = async (role: KeyRole<string>): Promise<KeyRole> => {
     const key = await findKey(role.key);
     keys.push(key);
     return { ...role, key: kskFor(key, request) };
   };
-  const resolveAnywhere = (role: Role<string>): Promise<Role> =>
+  const resolveAnywhere = (role: KeyRole<string>): Promise<KeyRole> =>
     resolve(role).catch(async (error: unknown) => {
       const isUnknown = error instanceof HsmError && error.code === "ERR_UNKNOWN_KEY";
       if (!isUnknown || !existsSync(role.key)) throw error;
       return { ...role, key: await readForeignKsk(role.key, request.zone) };
     });
-  const roles = (texts: readonly string[] = []): Role<string>[] =>
+  const roles = (texts: readonly string[] = []): KeyRole<string>[] =>
     texts.map((text) => parseRole(text, start));
   const plan = planCeremony(request, {
     sign: await Promise.all(roles(terms.sign).map(resolve)),

@@ -1,6 +1,6 @@
 /** @module The roles and times that `thsm ceremony plan` takes, and the KSKs that are held elsewhere. */
 import type { KeyFile } from "../../ceremony/key-file.js";
-import type { Role } from "../../ceremony/plan.js";
+import type { KeyRole } from "../../ceremony/plan.js";
 import { statementTime } from "../../ceremony/statement-text.js";
 import { statementAlgorithms } from "../../ceremony/statement.js";
 import { dnskeyIn, type Dnskey } from "../../dns/dnskey.js";
@@ -12,7 +12,7 @@ import { typedSeconds } from "../typed-duration.js";
 import { withFileName } from "./directory.js";
 import { day } from "../../reports/statement/format.js";
 
-export function parseRole(text: string, start: number): Role<string> {
+export function parseRole(text: string, start: number): KeyRole<string> {
   const [, key = text, first = "", last = ""] = /^(.+)@(.*)\.\.(.*)$/.exec(text) ?? [];
   const from = first === "" ? -Infinity : parseTime(first, start);
   const until = last === "" ? Infinity : parseTime(last, start);

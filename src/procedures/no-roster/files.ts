@@ -23,14 +23,16 @@ import { provisioner } from "../../deployment/nats-permissions.js";
 import type { PartRole, PublicPart } from "../../deployment/public-part.js";
 import { createAllMembers, type WholeClusterPlan } from "../../deployment/whole-cluster.js";
 import { parseCluster } from "../../identity/cluster.js";
-import type { Protection } from "../../identity/identity-file.js";
+import type { PinProtection } from "../../identity/identity-file.js";
 import { writeFile } from "../../process/files.js";
 import { natsConfig } from "./server-settings.js";
 
 const settings = { mode: settingsMode } as const;
 
 /** Also generates all keys. Returns the only copy of the client's PIN and recovery passphrase. */
-export async function createWholeCluster(whole: WholeClusterPlan): Promise<Required<Protection>> {
+export async function createWholeCluster(
+  whole: WholeClusterPlan,
+): Promise<Required<PinProtection>> {
   const { plan, parts, protection } = await createAllMembers(whole);
   await assembleCluster(plan, parts);
   return protection;

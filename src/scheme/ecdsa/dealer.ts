@@ -32,7 +32,7 @@ export interface EcdsaDealOptions {
 
 export interface DealtEcdsaKey {
   readonly group: EcdsaGroup;
-  /** Party i's secrets are at index i−1, in bytes: to be sealed and erased. */
+  /** Party i's secrets are at index i−1, in bytes: to be encrypted and erased. */
   readonly shares: readonly Uint8Array[];
 }
 

@@ -73,7 +73,7 @@ export function parsePoint(curve: EcdsaCurve, bytes: Uint8Array): Point | undefi
 }
 
 /** A public point and its integer factor, which may be negative. |factor| < 2^31. */
-export interface Term {
+export interface WeightedPoint {
   readonly factor: number;
   readonly point: Point;
 }
@@ -82,7 +82,7 @@ export interface Term {
  * Any public multiple of P as a term. OpenSSL computes long multiples, but returns only x. The x of k·P and of
  * (k+1)·P together determine the y of k·P, by the addition formula.
  */
-export function termOf(curve: EcdsaCurve, factor: bigint, point: Point): Term {
+export function termOf(curve: EcdsaCurve, factor: bigint, point: Point): WeightedPoint {
   const { order, fieldPrime, constantB } = curve;
   const k = modulo(factor, order);
   if (k < 2n ** 31n) return { factor: Number(k), point };
@@ -96,7 +96,7 @@ export function termOf(curve: EcdsaCurve, factor: bigint, point: Point): Term {
 /** Each list's sum, undefined for the point at infinity. All together cost one inversion. */
 export function sumsOf(
   curve: EcdsaCurve,
-  lists: readonly (readonly Term[])[],
+  lists: readonly (readonly WeightedPoint[])[],
 ): (Point | undefined)[] {
   const { fieldPrime } = curve;
   const found = lists.map((terms) => sumOf(fieldPrime, terms));
@@ -114,7 +114,7 @@ export function sumsOf(
 }
 
 /** Straus' method: all terms share one doubling per bit. */
-function sumOf(fieldPrime: bigint, terms: readonly Term[]): Jacobian {
+function sumOf(fieldPrime: bigint, terms: readonly WeightedPoint[]): Jacobian {
   const positive = terms.map(({ factor, point: { x, y } }) =>
     factor < 0 ? { factor: -factor, point: { x, y: -y } } : { factor, point: { x, y } },
   );

@@ -28,7 +28,7 @@ export function prssOn(curve: EcdsaCurve): Scheme {
       onPart();
       onPart();
       return await Promise.resolve((parties: number, threshold: number) =>
-        sealable(dealEcdsaKey(curve, { parties, threshold })),
+        asDealt(dealEcdsaKey(curve, { parties, threshold })),
       );
     },
     /** The private scalar, big-endian. */
@@ -44,12 +44,12 @@ export function prssOn(curve: EcdsaCurve): Scheme {
     recoverFromBackups: (key, backups) =>
       recoverScalar(ellipticGroupOf(curve), ecdsaKeyOf(curve, key).group.publicKey, backups),
     deal(whole, parties, threshold) {
-      return sealable(dealEcdsaKey(curve, { parties, threshold, secret: bytesToNumber(whole) }));
+      return asDealt(dealEcdsaKey(curve, { parties, threshold, secret: bytesToNumber(whole) }));
     },
   };
 }
 
-function sealable({ group, shares }: DealtEcdsaKey): Dealt {
+function asDealt({ group, shares }: DealtEcdsaKey): Dealt {
   return {
     record: new EcdsaKey(group).record,
     secretOf(party) {

@@ -72,7 +72,7 @@ export class EcdsaShare {
   }
 }
 
-/** The result is secret: seal it at once, and overwrite it. */
+/** The result is secret: encrypt it at once, and overwrite it. */
 export function serializeEcdsaShare(
   { magic }: EcdsaCurve,
   party: number,

@@ -15,7 +15,7 @@ import { hasTopBits, isSafePrime } from "./primes.js";
 import { secretLength } from "./sharing.js";
 import { type GroupKey, publicExponent, type RandomSource } from "../types.js";
 
-/** A freshly dealt key. The shares are secret: erase them once they are sealed. */
+/** A freshly dealt key. The shares are secret: erase them once they are encrypted. */
 export interface DealtKey {
   readonly group: GroupKey;
   /** Party i's share is at index i-1. */

@@ -75,7 +75,7 @@ const magic = Uint8Array.of(0x54, 0x48, 0x4b, 0x53, 1);
 /**
  * `"THKS" ‖ version 1 ‖ index (1 byte) ‖ L (2) ‖ s_i (L bytes)`, where L is the length of N, or over the integers that
  * of the longest s_i.
- * Secret: to be sealed or encrypted at once, and overwritten.
+ * Secret: to be encrypted at once, and overwritten.
  */
 export function serializeKeyShare(share: KeyShare, group: GroupKey): Uint8Array {
   const secret = numberToBytes(share.secret, secretLength(group));

@@ -10,7 +10,7 @@ import { parseKeyShare } from "./key-share.js";
 import { interpolation } from "../math/polynomial.js";
 import { factorsBy } from "./factors.js";
 import { multiplierOf } from "./sharing.js";
-import { recoverFromShares, ShoupKey, sealable, type RsaScheme } from "./shoup.js";
+import { recoverFromShares, ShoupKey, asDealt, type RsaScheme } from "./shoup.js";
 import type { RsaPrivateKey } from "../types.js";
 import { rsaKeyOf, groupIn, shoupParty } from "./party.js";
 
@@ -43,7 +43,7 @@ export const shoupIntegers: RsaScheme = {
   primesOf: privateKeyOf,
   canDeal: (key, parties) => isExponent(rsaKeyOf(key).publicExponent, parties),
   deal(whole, parties, threshold) {
-    return sealable(dealOverIntegers({ ...privateKeyOf(whole), parties, threshold }));
+    return asDealt(dealOverIntegers({ ...privateKeyOf(whole), parties, threshold }));
   },
 };
 

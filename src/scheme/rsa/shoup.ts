@@ -30,7 +30,7 @@ export const shoup: RsaScheme = {
       return prime;
     };
     const [p, q] = await Promise.all([find(Math.ceil(size / 2)), find(Math.floor(size / 2))]);
-    return (parties, threshold) => sealable(dealKey({ p, q, parties, threshold }));
+    return (parties, threshold) => asDealt(dealKey({ p, q, parties, threshold }));
   },
   recover(key, secrets) {
     const group = rsaKeyOf(key);
@@ -44,8 +44,7 @@ export const shoup: RsaScheme = {
     }
   },
   recoverFromBackups: (key, backups) => recoverFromShares(shoup, key, backups),
-  deal: (whole, parties, threshold) =>
-    sealable(dealKey({ ...primesOf(whole), parties, threshold })),
+  deal: (whole, parties, threshold) => asDealt(dealKey({ ...primesOf(whole), parties, threshold })),
   primesOf,
 };
 
@@ -56,7 +55,7 @@ function primesOf(whole: Uint8Array): { p: bigint; q: bigint } {
 }
 
 /** Adapts a dealt RSA key to the scheme-independent interface. */
-export function sealable({ group, shares }: DealtKey): Dealt {
+export function asDealt({ group, shares }: DealtKey): Dealt {
   return {
     record: recordOf(group),
     secretOf(party) {

@@ -12,7 +12,7 @@ export const IsCustodianNames = (): PropertyDecorator => IsDistinct(memberName, 
 /** The keys must be distinct, so that no custodian counts twice. */
 export const IsCustodianKeys = (): PropertyDecorator => IsDistinct(custodianKey, 86);
 /** The custodian threshold. It is at least 2, so that no custodian can open a backup alone. */
-export const IsOpening = (): PropertyDecorator => (target, key) => {
+export const IsCustodianThreshold = (): PropertyDecorator => (target, key) => {
   for (const decorate of [IsInt(), Min(2), Max(maxCustodians)]) decorate(target, key);
 };
 
@@ -24,7 +24,7 @@ function IsDistinct(pattern: RegExp, longest: number): PropertyDecorator {
 }
 
 /**
- * The dealer has sealed the key to custodians. `proposal` names a dealing that is not active yet. The backup
+ * The dealer has encrypted the key to custodians. `proposal` names a dealing that is not active yet. The backup
  * file is written once it is.
  */
 export class KeyBackedUp extends ClientEvent {
@@ -32,7 +32,7 @@ export class KeyBackedUp extends ClientEvent {
   /** SHA-256 of the file. */
   @IsMessageHash() readonly backup!: string;
   /** The custodian threshold. */
-  @IsOpening() readonly opening!: number;
+  @IsCustodianThreshold() readonly opening!: number;
   @IsCustodianNames() readonly custodians!: string[];
   /** Their public keys, in the same order. */
   @IsCustodianKeys() readonly custodianKeys!: string[];

@@ -1,5 +1,5 @@
 /**
- * @module THSM_DEAL carries sealed shares from the dealer to one node, on `thsm.v1.deal.<node>.<keyid>`. It is
+ * @module THSM_DEAL carries encrypted shares from the dealer to one node, on `thsm.v1.deal.<node>.<keyid>`. It is
  * a work queue, so a share is removed once the node has acknowledged it.
  */
 import { Matches, MaxLength } from "../../validation/validators.js";
@@ -15,8 +15,8 @@ import {
   IsX25519Key,
 } from "./fields.js";
 
-/** A key share, HPKE-sealed (RFC 9180) to the one-time key of the node's `ready`. */
-export class SealedShare {
+/** A key share, HPKE-encrypted (RFC 9180) to the one-time key of the node's `ready`. */
+export class EncryptedShare {
   @IsVersion() readonly version: number = formatVersion;
   @IsKeyId() readonly key!: string;
   @IsCount() readonly epoch!: number;
@@ -25,7 +25,7 @@ export class SealedShare {
   @IsParty() readonly party!: number;
   /** Hash of the dealing. For a released share or a sub-share, hash of the request, or the view of a joint dealing. */
   @IsMessageHash() readonly proposal!: string;
-  /** The one-time key it is sealed to, base64url. */
+  /** The one-time key it is encrypted to, base64url. */
   @IsX25519Key() readonly sealingKey!: string;
   /** HPKE's encapsulated key, base64url. */
   @IsX25519Key() readonly enc!: string;
@@ -33,8 +33,8 @@ export class SealedShare {
   @Matches(canonical) @MaxLength(65536) readonly ciphertext!: string;
 }
 
-/** HPKE's `info`: binds a sealed share to its dealing and its receiver. Public. */
-export function sealingInfo(share: {
+/** HPKE's `info`: binds an encrypted share to its dealing and its receiver. Public. */
+export function shareInfo(share: {
   key: string;
   epoch: number;
   node: string;

@@ -81,12 +81,12 @@ export const IsBytes = (most: number): Decorator =>
 export const IsNumber = (): Decorator => all(Matches(canonical), MaxLength(maxNumberLength));
 /** An X25519 public key: 32 bytes, base64url. */
 export const IsX25519Key = (): Decorator => all(Matches(canonical), Length(43, 43));
-/** An X25519 key that is not of low order. Other members could not seal to a low-order key. */
-export const IsSealingKey = (): Decorator =>
+/** An X25519 key that is not of low order. Other members could not encrypt to a low-order key. */
+export const IsRecipientKey = (): Decorator =>
   all(
     IsX25519Key(),
     ValidateBy({
-      name: "isSealingKey",
+      name: "isRecipientKey",
       validator: {
         validate: (value) => typeof value === "string" && !isOfLowOrder(value),
         defaultMessage: () => "$property must be an X25519 key that is not a low-order point",

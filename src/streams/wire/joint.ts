@@ -1,7 +1,7 @@
 /** @module The formats of the THSM_KEY events that only joint dealings have. */
 import { maxParties } from "../../util/threshold.js";
 import { Equals, IsIn } from "../../validation/validators.js";
-import { IsCustodianKeys, IsCustodianNames, IsOpening } from "./backups.js";
+import { IsCustodianKeys, IsCustodianNames, IsCustodianThreshold } from "./backups.js";
 import {
   canonical,
   IsAbsentUnless,
@@ -12,7 +12,7 @@ import {
   IsNumber,
   IsPartyList,
   IsReason,
-  IsSealingKey,
+  IsRecipientKey,
   IsTime,
   MayBeAbsent,
 } from "./fields.js";
@@ -20,7 +20,7 @@ import { ClientEvent, NodeEvent, PartyEvent, Proposal } from "./key-event.js";
 
 const purposes = ["generation", "redeal", "refresh"] as const;
 /** What a dealing is for. A joint redeal is called a resharing. */
-export type Purpose = (typeof purposes)[number];
+export type JointPurpose = (typeof purposes)[number];
 
 const maxProofBytes = 2048;
 /** An ECDSA key of nine nodes has 126 subset keys. */
@@ -41,7 +41,7 @@ export class JointProposed extends ClientEvent {
   @MayBeAbsent() @IsMessageHash() readonly guard?: string;
   @IsAbsentUnless("custodianKeys") @IsCustodianNames() readonly custodians?: string[];
   @IsAbsentUnless("opening") @IsCustodianKeys() readonly custodianKeys?: string[];
-  @IsAbsentUnless("custodians") @IsOpening() readonly opening?: number;
+  @IsAbsentUnless("custodians") @IsCustodianThreshold() readonly opening?: number;
   /** The participants end the attempt at this time. */
   @IsTime() readonly expires!: string;
 }
@@ -49,7 +49,7 @@ export class JointProposed extends ClientEvent {
 /** A receiver takes part. */
 export class JointReady extends NodeEvent {
   /** Its one-time X25519 key, for all sub-shares. */
-  @IsSealingKey() readonly sealingKey!: string;
+  @IsRecipientKey() readonly sealingKey!: string;
   /** For ECDSA: commitments to the subset keys that it leads. */
   @IsList(canonical, 0, maxSubsetKeys, 43) readonly subsetKeys!: string[];
   /** In a generation: the hash of its commitments, so that it cannot choose them after seeing the others'. */
@@ -58,7 +58,7 @@ export class JointReady extends NodeEvent {
   @MayBeAbsent() @IsBytes(maxProofBytes) readonly proof?: string;
 }
 
-/** A dealer has chosen its polynomial, and is sending the sealed sub-shares. */
+/** A dealer has chosen its polynomial, and is sending the encrypted sub-shares. */
 export class JointDealt extends NodeEvent {
   /** Hash of the attempt and of all its `joint-ready` events. */
   @IsMessageHash() readonly view!: string;
@@ -76,7 +76,7 @@ export class JointRefused extends NodeEvent {
 /** The new dealing. Anyone can compute its public values from the commitments, and receivers reject any others. */
 export class JointRecorded extends Proposal {
   @Equals("joint-recorded") readonly type = "joint-recorded";
-  @IsIn(purposes) readonly purpose!: Purpose;
+  @IsIn(purposes) readonly purpose!: JointPurpose;
   /** Hash of the `joint-proposed` event. */
   @IsMessageHash() readonly joint!: string;
   /** Hash of all `joint-dealt` events. */

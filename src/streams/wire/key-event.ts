@@ -129,7 +129,7 @@ export class PartyEvent extends NodeEvent {
 
 /** A party is ready for its share. */
 export class ReadyEvent extends PartyEvent {
-  /** The one-time X25519 key to seal it to: 32 bytes, base64url. */
+  /** The one-time X25519 key to encrypt it to: 32 bytes, base64url. */
   @IsX25519Key() readonly sealingKey!: string;
 }
 

@@ -1,6 +1,6 @@
 /** @module The formats of the THSM_KEY events that only redeals and restores have. */
 import { custodianKey } from "../../identity/custodian.js";
-import { IsCustodianKeys, IsCustodianNames, IsOpening } from "./backups.js";
+import { IsCustodianKeys, IsCustodianNames, IsCustodianThreshold } from "./backups.js";
 import {
   IsAbsentUnless,
   IsList,
@@ -36,7 +36,7 @@ class RedealRequestEvent extends ClientEvent {
 
 export class RedealProposed extends RedealRequestEvent {
   @Equals("redeal-proposed") readonly type = "redeal-proposed";
-  /** The dealer's one-time X25519 key, to which the shares are sealed. */
+  /** The dealer's one-time X25519 key, to which the shares are encrypted. */
   @IsX25519Key() readonly sealingKey!: string;
 }
 
@@ -47,7 +47,7 @@ class RequestWithOptions extends RedealRequestEvent {
   /** Their public keys, in the same order. */
   @IsAbsentUnless("opening") @IsCustodianKeys() readonly custodianKeys?: string[];
   /** The custodian threshold m. */
-  @IsAbsentUnless("custodians") @IsOpening() readonly opening?: number;
+  @IsAbsentUnless("custodians") @IsCustodianThreshold() readonly opening?: number;
   /** The clients that may sign from then on. All holders must approve that. Release 0.2.0 refuses the field. */
   @MayBeAbsent() @IsNameList() readonly clients?: string[];
 }

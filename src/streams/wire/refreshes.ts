@@ -8,7 +8,7 @@ import {
   IsNumber,
   IsPartyList,
   IsReason,
-  IsSealingKey,
+  IsRecipientKey,
   IsTime,
   MayBeAbsent,
 } from "./fields.js";
@@ -27,7 +27,7 @@ export class RefreshProposed extends ClientEvent {
 export class RefreshReady extends NodeEvent {
   @Equals("refresh-ready") readonly type = "refresh-ready";
   /** Its one-time X25519 key, for the sub-shares of all dealers. */
-  @IsSealingKey() readonly sealingKey!: string;
+  @IsRecipientKey() readonly sealingKey!: string;
 }
 
 /**
@@ -39,7 +39,7 @@ export class RefreshRefused extends NodeEvent {
   @IsReason() readonly reason!: string;
 }
 
-/** A dealer has chosen its polynomial, and is sending the sealed sub-shares. */
+/** A dealer has chosen its polynomial, and is sending the encrypted sub-shares. */
 export class RefreshDealt extends NodeEvent {
   @Equals("refresh-dealt") readonly type = "refresh-dealt";
   /** Commitments to the coefficients of degree 1 and higher, in the scheme's encoding, base64url. */

@@ -1,13 +1,13 @@
 /**
- * @module The signed messages that carry sealed shares. The three routes differ only in the subject and the sender's role.
+ * @module The signed messages that carry encrypted shares. The three routes differ only in the subject and the sender's role.
  */
 import type { Cluster } from "../../identity/cluster.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import { parseJson, validated } from "../../validation/validate.js";
-import { SealedShare } from "./deals.js";
+import { EncryptedShare } from "./deals.js";
 import { signAs, type SignedMessage } from "./envelope.js";
 import { requireAgreement, subjectOf, verifySender } from "./open.js";
-import { sealShare, type Addressee } from "./sealing.js";
+import { encryptShare, type Addressee } from "./sealing.js";
 import { formatSubject, streamNames } from "./subjects.js";
 
 export type ShareRoute = "dealt" | "released" | "sub-share";
@@ -25,30 +25,35 @@ const routes = {
 /** `to` is the receiving node, which only a sub-share does not name itself. */
 export function shareSubject(
   route: ShareRoute,
-  { node, key }: Pick<SealedShare, "node" | "key">,
+  { node, key }: Pick<EncryptedShare, "node" | "key">,
   to: string = node,
 ): string {
   return formatSubject({ kind: routes[route].kind, node, key, to });
 }
 
-/** Seals and signs a share. `share` is secret; the caller erases it. */
+/** Encrypts and signs a share. `share` is secret; the caller erases it. */
 export async function shareMessage(
   route: ShareRoute,
   sender: IdentityKey,
   { to, ...addressee }: Addressee & { readonly to?: string },
   share: Uint8Array,
 ): Promise<SignedMessage> {
-  const sealed = await sealShare(addressee, share);
-  return signAs<SealedShare>(sender, routes[route].stream, shareSubject(route, sealed, to), sealed);
+  const encrypted = await encryptShare(addressee, share);
+  return signAs<EncryptedShare>(
+    sender,
+    routes[route].stream,
+    shareSubject(route, encrypted, to),
+    encrypted,
+  );
 }
 
 /**
  * Checks the format and the subject. The caller must then call `verifyShareSender`.
  * @throws HsmError `ERR_INVALID_MESSAGE`
  */
-export function readSealedShare(route: ShareRoute, message: SignedMessage): SealedShare {
+export function readEncryptedShare(route: ShareRoute, message: SignedMessage): EncryptedShare {
   const { kind, repeated } = routes[route];
-  const body = validated(SealedShare, parseJson(message.payload), "ERR_INVALID_MESSAGE");
+  const body = validated(EncryptedShare, parseJson(message.payload), "ERR_INVALID_MESSAGE");
   const subject = subjectOf(message, kind);
   const routing = repeated.map((field) => [field, Reflect.get(subject, field)]);
   requireAgreement(message, Object.fromEntries(routing), body);
@@ -60,7 +65,7 @@ export function verifyShareSender(
   route: ShareRoute,
   cluster: Cluster,
   message: SignedMessage,
-  share: SealedShare,
+  share: EncryptedShare,
 ): void {
   verifySender(cluster, message, share, routes[route].sender);
 }

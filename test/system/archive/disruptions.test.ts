@@ -2,7 +2,7 @@
 import { mkdir, rm } from "node:fs/promises";
 import { expect } from "chai";
 import { runArchive, type ArchiveRun } from "../../../src/audit/index.js";
-import { acceptHistory } from "../../../src/node/storage/history-guard.js";
+import { acceptHistory } from "../../../src/node/storage/history-check.js";
 import { provision } from "../../../src/streams/provision.js";
 import { handOverSubject } from "../../../src/streams/receipts.js";
 import { limitsFor } from "../../../src/streams/settings.js";

@@ -10,7 +10,7 @@ import { expect } from "chai";
 import { bundleTypes, cdsDataOf, signedDataOf } from "../../../src/ceremony/bundle.js";
 import { expiryOf, keysOf, signersOf } from "../../../src/ceremony/key-file.js";
 import type { Block, KeyFile } from "../../../src/ceremony/key-file.js";
-import { draftPlan, type Role } from "../../../src/ceremony/plan.js";
+import { draftPlan, type KeyRole } from "../../../src/ceremony/plan.js";
 import { statementKeyOf, type StatementKey } from "../../../src/ceremony/statement.js";
 import { breakOf } from "../../../src/ceremony/timeline.js";
 import { dataOf, dsOf, keyTagOf, type Dnskey } from "../../../src/dns/dnskey.js";
@@ -46,7 +46,7 @@ function randomPlan(chance: Chance): KeyFile {
   const at = (count: number): number => start + count * hour;
   const near = (time: number): number => time + (chance.once(6) ? chance.pick([-hour, hour]) : 0);
   const wait = (): number => hour * chance.pick([-1, 0, 1, 2, 2, 3, 3, 3]);
-  const role = (key: Key, from = -Infinity, until = Infinity): Role => ({ key, from, until });
+  const role = (key: Key, from = -Infinity, until = Infinity): KeyRole => ({ key, from, until });
   const isNewAlgorithm = chance.once(2);
   const ksk = isNewAlgorithm ? edKsk : nextKsk;
   const signs = at(2 + chance.below(3));

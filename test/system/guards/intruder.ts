@@ -7,7 +7,7 @@ import { readKeys } from "../../../src/diagnosis/cluster/key-state.js";
 import { readIdentityFile } from "../../../src/identity/identity-file.js";
 import type { KeyRecord } from "../../../src/keys/key-record.js";
 import { openMember, type OpenMember } from "../../../src/members/member.js";
-import { acceptHistory } from "../../../src/node/storage/history-guard.js";
+import { acceptHistory } from "../../../src/node/storage/history-check.js";
 import type { SignRequest } from "../../../src/streams/wire/requests.js";
 import type { ShareMessage } from "../../../src/streams/wire/shares.js";
 import { streamNames } from "../../../src/streams/wire/subjects.js";

@@ -19,7 +19,7 @@ import type { KeyRecord } from "../../../src/keys/key-record.js";
 import type { CustodianKey } from "../../../src/custodians/custodian-key.js";
 import {
   jointBackupBytes,
-  sealEnvelope,
+  encryptEnvelope,
   readBackupFile,
   type JointBackup,
 } from "../../../src/custodians/joint-backup.js";
@@ -259,7 +259,7 @@ describe("backups without a dealer", function () {
         const forged = envelopes
           .slice(0, count)
           .map(({ party }) =>
-            sealEnvelope(
+            encryptEnvelope(
               party === 1 ? { ...head, label: "another" } : head,
               party,
               Buffer.alloc(32, 1),
@@ -400,10 +400,10 @@ describe("backups without a dealer", function () {
       });
       const who = custodians.map((one, i): CustodianKey =>
         Object.assign({}, one, {
-          openSealed: async (...[sealed, info]: Parameters<CustodianKey["openSealed"]>) => {
+          decrypt: async (...[sealed, info]: Parameters<CustodianKey["decrypt"]>) => {
             if (i === 2) await isAsked;
             const omits = omitted[i]?.some(({ parts }) => parts[i]?.enc === sealed.enc) === true;
-            return await one.openSealed(sealed, omits ? new Uint8Array() : info);
+            return await one.decrypt(sealed, omits ? new Uint8Array() : info);
           },
         }),
       );

@@ -13,7 +13,7 @@ import { silentLogger } from "../../../src/log.js";
 import { connectNats } from "../../../src/streams/connection.js";
 import { signMessage } from "../../../src/streams/wire/envelope.js";
 import type { RefreshReady } from "../../../src/streams/wire/refreshes.js";
-import { sealShare } from "../../../src/streams/wire/sealing.js";
+import { encryptShare } from "../../../src/streams/wire/sealing.js";
 import { formatSubject } from "../../../src/streams/wire/subjects.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { auditOf } from "../../support/history.js";
@@ -155,7 +155,7 @@ describe("a key whose shares are refreshed", function () {
       const { proposal, sealingKey } = ready;
       const { epoch } = await now();
       const about = { key: key.keyId, epoch, client: client.name, proposal, sealingKey };
-      const piece = await sealShare({ ...about, node: "n1", party: 4 }, new Uint8Array(200));
+      const piece = await encryptShare({ ...about, node: "n1", party: 4 }, new Uint8Array(200));
       const identity = await identityOf("n1");
       const subject = formatSubject({ kind: "piece", node: "n1", to: "n4" });
       const message = signMessage(identity, "", subject, piece);

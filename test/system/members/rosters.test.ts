@@ -14,7 +14,7 @@ import {
 } from "../../../src/client/index.js";
 import { readCluster, type Cluster, type Role } from "../../../src/identity/cluster.js";
 import { codeOfHash, proposalFor, proposalHash } from "../../../src/identity/roster-change.js";
-import { acceptHistory } from "../../../src/node/storage/history-guard.js";
+import { acceptHistory } from "../../../src/node/storage/history-check.js";
 import { signClusterEvent } from "../../../src/streams/wire/cluster-events.js";
 import { signMessage, type SignedMessage } from "../../../src/streams/wire/envelope.js";
 import { provision } from "../../../src/streams/provision.js";

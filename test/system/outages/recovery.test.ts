@@ -10,7 +10,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import type { RecoveredKeys } from "../../../src/audit/index.js";
 import type { HsmClient, KeyInfo, SigningSession } from "../../../src/client/index.js";
 import { describeError } from "../../../src/errors.js";
-import { acceptHistory } from "../../../src/node/storage/history-guard.js";
+import { acceptHistory } from "../../../src/node/storage/history-check.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { Knot, zone } from "../../support/knot.js";
 import { procedure } from "../../support/steps.js";

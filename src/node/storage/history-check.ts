@@ -46,7 +46,7 @@ type Remembered = Pick<StoredMessage, "seq" | "hash">;
 
 type HistoryReader = Pick<StreamReader, "state" | "at">;
 
-export interface HistoryGuardOptions {
+export interface HistoryCheckOptions {
   readonly dataDir: string;
   readonly log: Logger;
   /** Default 10 s. */
@@ -68,13 +68,13 @@ export async function acceptHistory(dataDir: string): Promise<void> {
   await forgetCheckpoints(dataDir);
 }
 
-export class HistoryGuard {
+export class HistoryCheck {
   /** The usage of each stream at the last comparison. */
   readonly usage: Map<string, StreamUsage> = new Map<string, StreamUsage>();
   /** Whether THSM_REQ allows only one message per subject. */
   isWriteOnce: boolean = true;
   damage: string | undefined;
-  readonly #options: HistoryGuardOptions;
+  readonly #options: HistoryCheckOptions;
   readonly #marks: Map<StreamName, Mark>;
   readonly #requests = new Map<number, string>();
   /** Hash → first sequence number, also for requests from before the start. Anyone can replay a request. */
@@ -101,7 +101,7 @@ export class HistoryGuard {
   /** `save` may come during a comparison, and older marks must not replace newer ones. */
   #writing: Promise<void> = Promise.resolve();
 
-  private constructor(options: HistoryGuardOptions, marks: Map<StreamName, Mark>) {
+  private constructor(options: HistoryCheckOptions, marks: Map<StreamName, Mark>) {
     this.#options = options;
     this.#marks = marks;
   }
@@ -110,17 +110,17 @@ export class HistoryGuard {
    * Loads the positions that an earlier run has saved. A damaged file counts as absent, and is reported in `damage`.
    * @throws what reading throws
    */
-  static async open(options: HistoryGuardOptions): Promise<HistoryGuard> {
+  static async open(options: HistoryCheckOptions): Promise<HistoryCheck> {
     const path = fileIn(options.dataDir);
     const bytes = await readIfPresent(path);
     const marks = bytes && unlessRefused(() => parseMarks(bytes));
-    const guard = new HistoryGuard(options, marks ?? new Map());
-    guard.#written = bytes?.toString("utf8") ?? "";
-    guard.#isRolledBack = marks !== undefined && guard.#written.includes(rolledBack);
-    guard.#isMarkStored = !guard.#written.includes(markRemoved);
+    const historyCheck = new HistoryCheck(options, marks ?? new Map());
+    historyCheck.#written = bytes?.toString("utf8") ?? "";
+    historyCheck.#isRolledBack = marks !== undefined && historyCheck.#written.includes(rolledBack);
+    historyCheck.#isMarkStored = !historyCheck.#written.includes(markRemoved);
     if (bytes !== undefined && marks === undefined)
-      guard.damage = `${path} was damaged, so a rollback of the streams before this start could go unnoticed`;
-    return guard;
+      historyCheck.damage = `${path} was damaged, so a rollback of the streams before this start could go unnoticed`;
+    return historyCheck;
   }
 
   /** Why this node refuses to sign. Undefined unless a mismatch is confirmed. */

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setImmediate as turn } from "node:timers/promises";
 import { silentLogger } from "../../src/log.js";
-import { acceptHistory, HistoryGuard } from "../../src/node/storage/history-guard.js";
+import { acceptHistory, HistoryCheck } from "../../src/node/storage/history-check.js";
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";
 import { ReadDenied } from "../../src/streams/questions.js";
 import type { Entry, StreamReader, StreamState } from "../../src/streams/read.js";
@@ -54,27 +54,29 @@ describe("the guard of history", () => {
       return Promise.resolve(text === undefined ? undefined : { seq, message: message(seq, text) });
     },
   };
-  const open = (recheckMs = 0): Promise<HistoryGuard> =>
-    HistoryGuard.open({ dataDir, log: silentLogger, recheckMs });
+  const open = (recheckMs = 0): Promise<HistoryCheck> =>
+    HistoryCheck.open({ dataDir, log: silentLogger, recheckMs });
 
   /** What it says after a change, in the same life and in the next. */
   async function breaches(change: () => void): Promise<(string | undefined)[]> {
-    const guard = await open();
-    guard.noteVerified(message(5, "a request"));
-    await guard.compare(reader, newest);
-    expect(guard.breach).to.equal(undefined);
+    const historyCheck = await open();
+    historyCheck.noteVerified(message(5, "a request"));
+    await historyCheck.compare(reader, newest);
+    expect(historyCheck.breach).to.equal(undefined);
     change();
-    await guard.compare(reader, newest);
-    await guard.settled();
+    await historyCheck.compare(reader, newest);
+    await historyCheck.settled();
     const next = await open();
     await next.compare(reader, undefined);
     await next.settled();
-    return [guard.breach?.message, next.breach?.message];
+    return [historyCheck.breach?.message, next.breach?.message];
   }
 
   it("saves its positions so that they survive a power cut", async () => {
-    const guard = await open();
-    expect(await filesSyncedBy(dataDir, () => guard.compare(reader, newest))).to.include("seen");
+    const historyCheck = await open();
+    expect(await filesSyncedBy(dataDir, () => historyCheck.compare(reader, newest))).to.include(
+      "seen",
+    );
   });
 
   it("sees a stream that was made anew", async () => {
@@ -87,10 +89,10 @@ describe("the guard of history", () => {
   });
 
   /** The guard's breach after one comparison. */
-  async function verdict(guard: HistoryGuard, by = reader): Promise<string | undefined> {
-    await guard.compare(by, newest);
-    await guard.settled();
-    return guard.breach?.message;
+  async function verdict(historyCheck: HistoryCheck, by = reader): Promise<string | undefined> {
+    await historyCheck.compare(by, newest);
+    await historyCheck.settled();
+    return historyCheck.breach?.message;
   }
   const redate = (first = 1): void => {
     states["THSM_REQ"] = { created: "now", first, last: 7 };
@@ -126,33 +128,39 @@ describe("the guard of history", () => {
 
   for (const stream of ["THSM_REQ", "THSM_KEY"]) {
     it(`refuses an empty new ${stream} whose messages were read after the last comparison`, async () => {
-      const guard = await open();
-      await guard.compare(reader, undefined);
-      guard.noteVerified(message(5, "a request"));
+      const historyCheck = await open();
+      await historyCheck.compare(reader, undefined);
+      historyCheck.noteVerified(message(5, "a request"));
       states[stream] = { created: "now", first: 0, last: 0 };
       const text = `${stream} was replaced: its creation time changed from then to now`;
-      expect([await verdict(guard), await verdict(guard)]).to.deep.equal([text, text]);
+      expect([await verdict(historyCheck), await verdict(historyCheck)]).to.deep.equal([
+        text,
+        text,
+      ]);
     });
   }
 
   it("keeps refusing when other requests refill a stream that was rolled back", async () => {
     await breaches(() => void (states["THSM_REQ"] = { created: "then", first: 1, last: 4 }));
-    const guard = await open();
-    expect(await verdict(guard)).to.equal(
+    const historyCheck = await open();
+    expect(await verdict(historyCheck)).to.equal(
       "THSM_REQ was truncated: it ends at message 4, but had reached message 5",
     );
     for (const seq of [5, 6]) {
       requests.set(seq, `refused ${seq}`);
-      guard.noteVerified(message(seq, `refused ${seq}`));
+      historyCheck.noteVerified(message(seq, `refused ${seq}`));
     }
     states["THSM_REQ"] = { created: "then", first: 1, last: 6 };
     const text = "message 5 of THSM_REQ has changed since this node read it";
-    expect([await verdict(guard), await verdict(await open())]).to.deep.equal([text, text]);
+    expect([await verdict(historyCheck), await verdict(await open())]).to.deep.equal([text, text]);
 
     // The right store is back. Requests of the wrong one must not be expected in it.
     requests = new Map([[5, "a request"]]);
     states["THSM_REQ"] = { created: "then", first: 1, last: 5 };
-    expect([await verdict(guard), await verdict(guard)]).to.deep.equal([undefined, undefined]);
+    expect([await verdict(historyCheck), await verdict(historyCheck)]).to.deep.equal([
+      undefined,
+      undefined,
+    ]);
   });
 
   const evicting = (first: number, last: number): void => {
@@ -172,16 +180,16 @@ describe("the guard of history", () => {
 
   it("keeps refusing when eviction removes the evidence of a rollback", async () => {
     await breaches(() => evicting(1, 4));
-    const guard = await open();
+    const historyCheck = await open();
     evicting(90, 99);
     const text = "message 5 of THSM_REQ has changed since this node read it";
-    expect([await verdict(guard), await verdict(await open())]).to.deep.equal([text, text]);
+    expect([await verdict(historyCheck), await verdict(await open())]).to.deep.equal([text, text]);
 
     // The right store is back, and later evicts.
     evicting(1, 7);
-    expect(await verdict(guard)).to.equal(undefined);
+    expect(await verdict(historyCheck)).to.equal(undefined);
     evicting(90, 99);
-    expect([await verdict(guard), await verdict(await open())]).to.deep.equal([
+    expect([await verdict(historyCheck), await verdict(await open())]).to.deep.equal([
       undefined,
       undefined,
     ]);
@@ -189,36 +197,41 @@ describe("the guard of history", () => {
 
   it("accepts the right store again, although it has long evicted the remembered request", async () => {
     await breaches(() => evicting(90, 99));
-    const guard = await open();
+    const historyCheck = await open();
     evicting(1, 2);
-    expect(await verdict(guard)).to.include("truncated");
+    expect(await verdict(historyCheck)).to.include("truncated");
     evicting(90, 99);
-    expect(await verdict(guard)).to.equal(undefined);
+    expect(await verdict(historyCheck)).to.equal(undefined);
   });
 
   it("takes a request as new although another client's later one was read ahead", async () => {
-    const guard = await open();
-    const seen = [100_000, 80_000, 80_000].map((seq) => guard.noteVerified(message(seq, `${seq}`)));
+    const historyCheck = await open();
+    const seen = [100_000, 80_000, 80_000].map((seq) =>
+      historyCheck.noteVerified(message(seq, `${seq}`)),
+    );
     expect(seen).to.deep.equal(["new", "new", "again"]);
   });
 
   it("forgets a request that the wrong store delivered before the mismatch was found", async () => {
     await breaches(() => {});
-    const guard = await open();
+    const historyCheck = await open();
     requests.set(5, "other");
-    guard.noteVerified(message(9, "of the wrong store"));
-    expect(await verdict(guard)).to.equal(
+    historyCheck.noteVerified(message(9, "of the wrong store"));
+    expect(await verdict(historyCheck)).to.equal(
       "message 5 of THSM_REQ has changed since this node read it",
     );
     requests.set(5, "a request");
-    expect([await verdict(guard), await verdict(guard)]).to.deep.equal([undefined, undefined]);
+    expect([await verdict(historyCheck), await verdict(historyCheck)]).to.deep.equal([
+      undefined,
+      undefined,
+    ]);
   });
 
   it("remembers a request that came between the last comparison and the stop", async () => {
-    const guard = await open();
-    await guard.compare(reader, newest);
-    guard.noteVerified(message(5, "a request"));
-    await guard.save();
+    const historyCheck = await open();
+    await historyCheck.compare(reader, newest);
+    historyCheck.noteVerified(message(5, "a request"));
+    await historyCheck.save();
     states["THSM_REQ"] = { created: "then", first: 1, last: 4 };
     expect(await verdict(await open())).to.equal(
       "THSM_REQ was truncated: it ends at message 4, but had reached message 5",
@@ -243,10 +256,10 @@ describe("the guard of history", () => {
         return Promise.reject(new ReadDenied("$JS.API.DIRECT.GET.THSM_REQ"));
       },
     };
-    const guard = await open();
-    expect(await verdict(guard, restricted)).to.equal(undefined);
+    const historyCheck = await open();
+    expect(await verdict(historyCheck, restricted)).to.equal(undefined);
     redate();
-    expect(await verdict(guard, restricted)).to.match(/^THSM_REQ was replaced: .* to now$/);
+    expect(await verdict(historyCheck, restricted)).to.match(/^THSM_REQ was replaced: .* to now$/);
     expect(denials).to.equal(1);
   });
 
@@ -308,32 +321,32 @@ describe("the guard of history", () => {
 
   it("sees two requests under one number, until the next start", async () => {
     const change = (): void => {};
-    const guard = await open();
-    expect(guard.noteVerified(message(5, "one"))).to.equal("new");
-    expect(guard.noteVerified(message(5, "one"))).to.equal("again");
-    guard.noteVerified(message(6, "two"));
-    expect(guard.breach).to.equal(undefined);
-    guard.noteVerified(message(5, "three"));
-    expect(() => guard.require()).to.throw(
+    const historyCheck = await open();
+    expect(historyCheck.noteVerified(message(5, "one"))).to.equal("new");
+    expect(historyCheck.noteVerified(message(5, "one"))).to.equal("again");
+    historyCheck.noteVerified(message(6, "two"));
+    expect(historyCheck.breach).to.equal(undefined);
+    historyCheck.noteVerified(message(5, "three"));
+    expect(() => historyCheck.require()).to.throw(
       "THSM_REQ delivered two different requests as message 5",
     );
-    await guard.compare(reader, newest);
-    expect(guard.breach?.code).to.equal("ERR_AUDIT_MISMATCH");
+    await historyCheck.compare(reader, newest);
+    expect(historyCheck.breach?.code).to.equal("ERR_AUDIT_MISMATCH");
     expect(await breaches(change)).to.deep.equal([undefined, undefined]);
   });
 
   it("knows a request again that came long ago", async () => {
-    const guard = await open();
-    for (let seq = 1; seq <= 20_000; seq++) guard.noteVerified(message(seq, `${seq}`));
+    const historyCheck = await open();
+    for (let seq = 1; seq <= 20_000; seq++) historyCheck.noteVerified(message(seq, `${seq}`));
     for (const seq of [1, 19_999]) {
-      expect(guard.noteVerified(message(seq, `${seq}`))).to.equal("again");
+      expect(historyCheck.noteVerified(message(seq, `${seq}`))).to.equal("again");
     }
-    expect(guard.noteVerified(message(20_001, "new"))).to.equal("new");
+    expect(historyCheck.noteVerified(message(20_001, "new"))).to.equal("new");
   });
 
   it("knows a request again that the server shows under another number", async () => {
-    const guard = await open();
-    const seen = [5, 6, 5].map((seq) => guard.noteVerified(message(seq, "one")));
+    const historyCheck = await open();
+    const seen = [5, 6, 5].map((seq) => historyCheck.noteVerified(message(seq, "one")));
     expect(seen).to.deep.equal(["new", "copy", "again"]);
     const next = await open();
     next.recall(5, hashOf("one"));
@@ -341,19 +354,19 @@ describe("the guard of history", () => {
       "copy",
       "again",
     ]);
-    expect(guard.breach).to.equal(undefined);
+    expect(historyCheck.breach).to.equal(undefined);
   });
 
   it("trusts again what is whole again, and what its operator accepts", async () => {
     const right = states["THSM_REQ"];
     await breaches(() => void (states["THSM_REQ"] = { created: "then", first: 1, last: 4 }));
-    const guard = await open();
-    await guard.compare(reader, newest);
-    await guard.settled();
-    expect(guard.breach).not.to.equal(undefined);
+    const historyCheck = await open();
+    await historyCheck.compare(reader, newest);
+    await historyCheck.settled();
+    expect(historyCheck.breach).not.to.equal(undefined);
     states["THSM_REQ"] = right;
-    await guard.compare(reader, newest);
-    expect(guard.breach).to.equal(undefined);
+    await historyCheck.compare(reader, newest);
+    expect(historyCheck.breach).to.equal(undefined);
     states["THSM_REQ"] = { created: "now", first: 1, last: 0 };
     await acceptHistory(dataDir);
     const next = await open();
@@ -363,25 +376,25 @@ describe("the guard of history", () => {
 
   it("takes no server's word at once, and lets answers wait until it is sure", async () => {
     clock.install();
-    const guard = await open(5000);
-    guard.noteVerified(message(5, "a request"));
-    await guard.compare(reader, newest);
+    const historyCheck = await open(5000);
+    historyCheck.noteVerified(message(5, "a request"));
+    await historyCheck.compare(reader, newest);
     const right = states["THSM_REQ"];
     // A leader of yesterday, which has not heard of the others yet.
     states["THSM_REQ"] = { created: "then", first: 1, last: 4 };
-    await guard.compare(reader, newest);
+    await historyCheck.compare(reader, newest);
     let isSure = false;
-    const sure = guard.settled().then(() => (isSure = true));
+    const sure = historyCheck.settled().then(() => (isSure = true));
     await clock.advance(2000);
-    expect([isSure, guard.breach]).to.deep.equal([false, undefined]);
+    expect([isSure, historyCheck.breach]).to.deep.equal([false, undefined]);
     states["THSM_REQ"] = right;
     await clock.advance(500);
     await sure;
-    expect(guard.breach).to.equal(undefined);
+    expect(historyCheck.breach).to.equal(undefined);
   });
 
   it("compares one at a time", async () => {
-    const guard = await open();
+    const historyCheck = await open();
     let [most, now] = [0, 0];
     const slow: typeof reader = {
       ...reader,
@@ -392,7 +405,7 @@ describe("the guard of history", () => {
         return await reader.state(stream);
       },
     };
-    await Promise.all([1, 2, 3].map(() => guard.compare(slow, newest)));
+    await Promise.all([1, 2, 3].map(() => historyCheck.compare(slow, newest)));
     expect(most).to.equal(1);
   });
 
