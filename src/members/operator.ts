@@ -9,8 +9,6 @@ import { Publisher, type Stored } from "../streams/publish.js";
 import { StreamReader } from "../streams/read.js";
 import { formatSubject, streamNames, type Subject } from "../streams/wire/subjects.js";
 import { openMember } from "./member.js";
-import type { Written } from "../streams/wire/written.js";
-import type { NodeCleared, Rotated } from "../streams/wire/audit-events.js";
 
 /** An operator's connection to the cluster. */
 export interface Operator {
@@ -19,7 +17,7 @@ export interface Operator {
   readonly connection: NatsConnection;
   readonly reader: StreamReader;
   /** Signs `body` and stores it in THSM_AUDIT. */
-  readonly say: (subject: Subject, body: Written<NodeCleared | Rotated>) => Promise<Stored>;
+  readonly say: (subject: Subject, body: object) => Promise<Stored>;
   /** Signs a cluster event and stores it in THSM_KEY. */
   readonly announce: (event: ClusterEventFields) => Promise<Stored>;
 }
@@ -50,14 +48,10 @@ export async function withOperator<T>(
         connection,
         reader,
         announce: (event) => publisher.publish(signClusterEvent(identity, event)),
+        // The public API accepts any body, so the callers give theirs a type.
         say: (subject, body) =>
           publisher.publish(
-            signAs<NodeCleared | Rotated>(
-              identity,
-              streamNames.audit,
-              formatSubject(subject),
-              body,
-            ),
+            signAs<object>(identity, streamNames.audit, formatSubject(subject), body),
           ),
       });
     } finally {

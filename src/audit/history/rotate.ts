@@ -90,7 +90,9 @@ async function record(operator: Operator, letGo: string[], manifest: string): Pr
   };
   const recorded = await findRecorded(operator, formatSubject(subject), body);
   if (recorded !== undefined) return recorded;
-  return (await say(subject, { ...body, time: new Date().toISOString() })).seq;
+  return (
+    await say(subject, { ...body, time: new Date().toISOString() } satisfies Written<Rotated>)
+  ).seq;
 }
 
 /** The sequence number of the operator's newest event, if it records the same rotation. */
