@@ -26,7 +26,7 @@ describe("an error about a file", () => {
   after(() => rmSync(directory, { recursive: true }));
 
   for (const [what, read] of Object.entries(readers)) {
-    it(`says what is wrong with ${what}, without that error's code`, async () => {
+    it(`describes the problem with ${what}, without the underlying error's code`, async () => {
       const path = join(directory, "plan.toml");
       writeFileSync(path, "[strange]\n");
       const { message, cause } = await rejection(read(path), HsmError);
@@ -38,7 +38,7 @@ describe("an error about a file", () => {
 });
 
 describe("the text of an error", () => {
-  it("quotes no other one with its code", () => {
+  it("does not repeat the code of a nested error", () => {
     const quoting = readdirSync("src", { recursive: true, encoding: "utf8" })
       .filter((file) => file.endsWith(".ts"))
       .filter((file) =>

@@ -76,7 +76,7 @@ describe("a cluster behind Knot", function () {
         expect(report).to.deep.include({ rrsigs: signatures, matched: signatures, findings: [] });
       }
 
-      step("signs a zone, and has every signature on record", async () => {
+      step("signs a zone, and has every signature in the audit log", async () => {
         const options = { algorithm, kskSize: size, zskSize: size, delegations: 10, writeZone };
         knot = await Knot.create(cluster, options);
         knot.start();

@@ -46,19 +46,19 @@ class Server {
   }
 }
 
-describe("the budget of a login", () => {
+describe("the resource budget of a NATS login", () => {
   let server: Server;
   const tooMany = (): Listed[] => server.connections(maxConnections + 1);
   beforeEach(() => (server = new Server()));
 
   describe("for connections", () => {
-    it("allows half of the server's, whatever other logins hold", () => {
+    it("allows half of the server's connection limit, however many other logins use", () => {
       const others = server.connections(200, { authorized_user: "alice" });
       const list = [...server.connections(maxConnections), ...others];
       expect(server.read(list).read(list)).to.include({ isSuspended: false, reported: undefined });
     });
 
-    it("suspends at the first reading with more", () => {
+    it("suspends the login at the first measurement above the limit", () => {
       expect(server.read(tooMany())).to.include({ isSuspended: true, reported: "connections" });
     });
 
@@ -177,7 +177,7 @@ describe("the budget of a login", () => {
       expect(server.read(list).read(list)).to.include({ isSuspended: false, reported: undefined });
     });
 
-    it("does not suspend when a closing connection was in neither list, and returns with its whole life's traffic", () => {
+    it("does not suspend when a closing connection is missed once and then reappears with its total traffic", () => {
       const [old, next] = server.connections(2, { name: "thsm bob" }) as [Listed, Listed];
       const closed = { ...old, in_msgs: 1e7, reason: "Read Error" };
       server.read([]).read([closed, next]).read([closed, next]);
@@ -201,7 +201,7 @@ describe("the budget of a login", () => {
       expect(server.read(undefined)).to.include({ isSuspended: false, reported: undefined });
     });
 
-    it("doubles up to 16 minutes, and starts again after as long a pause", () => {
+    it("doubles up to 16 minutes, and is reset after an equally long quiet period", () => {
       const minutes = (pauseS: number): number =>
         server.read(tooMany(), server.standing.periodMs / 1000 + pauseS).standing.periodMs / 60_000;
       expect([1, 1, 1, 1, 1, 1, 960].map(minutes)).to.deep.equal([1, 2, 4, 8, 16, 16, 1]);
@@ -212,7 +212,7 @@ describe("the budget of a login", () => {
       expect(server.read(list).read(list).standing.untilMs).to.equal(61_000);
     });
 
-    it("ends as soon as it is not allowed, and the excess stays reported", () => {
+    it("ends as soon as suspending is no longer allowed, while the excess is still reported", () => {
       server.read(tooMany()).maySuspend = false;
       expect(server.read(tooMany())).to.include({ isSuspended: false, reported: "connections" });
       server.maySuspend = true;
@@ -220,7 +220,7 @@ describe("the budget of a login", () => {
     });
   });
 
-  describe("a node is spare", () => {
+  describe("a node is not needed for signing", () => {
     const key = (threshold: number, ...parties: string[]) => ({
       keyId: `${threshold} of ${parties.length}`,
       dealing: {

@@ -33,8 +33,8 @@ function counts(report: { roster?: string }): Promise<boolean> {
   return result;
 }
 
-describe("the end of republishing", () => {
-  it("waits for a node without a roster", async () => {
+describe("turning off NATS republishing", () => {
+  it("waits while any node has no roster", async () => {
     const reports = [{}, { roster: `1 ${hash}${hash}` }];
     expect(await Promise.all(reports.map(counts))).to.deep.equal([false, true]);
   });

@@ -28,7 +28,7 @@ function moves(passes: number, changeAt: (pass: number) => Change, passMs = 1000
   });
 }
 
-describe("the placement of the leader", () => {
+describe("the placement of the stream leader", () => {
   it("moves a distant leader to the signing client after 30 stable passes", () => {
     expect(moves(600, () => ({}))).to.deep.equal([30]);
   });
@@ -45,13 +45,13 @@ describe("the placement of the leader", () => {
     "the replicas may differ": { mayHaveDiverged: true },
   };
   for (const [name, change] of Object.entries(obstacles)) {
-    it(`starts to count again if ${name}`, () => {
+    it(`restarts its count of stable passes if ${name}`, () => {
       expect(moves(600, () => change)).to.deep.equal([]);
       expect(moves(600, (pass) => (pass === 25 ? change : {}))).to.deep.equal([55]);
     });
   }
 
-  it("starts to count again after an election", () => {
+  it("restarts its count of stable passes after an election", () => {
     expect(moves(600, (pass) => (pass < 25 ? { leader: "d" } : {}))).to.deep.equal([55]);
   });
 
@@ -70,12 +70,12 @@ describe("the placement of the leader", () => {
     expect(moves(5000, (pass) => ({ isRequestLocal: pass % 480 >= 240 }))).to.deep.equal([]);
   });
 
-  it("follows a client that has come to stay, but not one that has just left", () => {
+  it("follows a client that keeps signing at a new site, but not one that has just stopped", () => {
     expect(moves(1500, (pass) => ({ isRequestLocal: pass > 1000 }))).to.deep.equal([1270]);
     expect(moves(1500, (pass) => ({ isRequestLocal: pass < 30 }))).to.deep.equal([]);
   });
 
-  it("doubles its pause from 10 minutes to a day, and resets it after a quiet day", () => {
+  it("doubles its delay between moves from 10 minutes to a day, and resets it after a quiet day", () => {
     const minutes = moves(7000, () => ({}), 60_000);
     const pauses = minutes.slice(1).map((minute, i) => minute - minutes[i]!);
     expect(pauses).to.deep.equal([10, 20, 40, 80, 160, 320, 640, 1280, 1440, 1440, 1440]);

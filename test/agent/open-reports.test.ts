@@ -32,7 +32,7 @@ describe("the agents' choice for full streams", () => {
   }
 });
 
-describe("an open report in a stream that evicts", () => {
+describe("an unresolved misbehaviour report in a stream that evicts old entries", () => {
   const cluster = rosterCluster({ operator: [entryOf("op")] });
   let dir: string;
   let server: NatsServer;

@@ -10,7 +10,7 @@ import { formatFault, type Fault } from "../../src/streams/wire/fault-line.js";
 const { cluster, keys } = memoryCluster();
 const keyId = "0".repeat(32);
 
-describe("another holder, while a node floods,", () => {
+describe("the quorum check during a node's flood: another share holder", () => {
   const clock = new VirtualClock();
   let sender: HeartbeatSender;
   let canSign: (keyId: string) => boolean;
@@ -45,20 +45,20 @@ describe("another holder, while a node floods,", () => {
     return canSign(keyId);
   }
 
-  it("counts while it sends heartbeats", async () => {
+  it("counts as available while it sends heartbeats", async () => {
     expect([await counts(0), await counts(1)]).to.deep.equal([false, true]);
     await clock.advance(5000);
     expect(canSign(keyId)).to.equal(false);
   });
 
-  it("counts for 30 s while it cannot publish, because the flood causes that", async () => {
+  it("counts as available for 30 s while it cannot publish, because the flood causes that", async () => {
     const fault = { code: "cannot-publish", stops: "signing" } as const;
     expect(await counts(25, { lacks: "streams" }, fault)).to.equal(true);
     expect(await counts(10, { lacks: "streams" }, fault)).to.equal(false);
     expect(await counts(5)).to.equal(true);
   });
 
-  it("counts despite a fault that all nodes share, but not despite its own", async () => {
+  it("counts as available despite a fault that all nodes share, but not despite its own", async () => {
     expect(await counts(1, {}, { code: "stream-full", stops: "signing" })).to.equal(true);
     expect(await counts(1, {}, { code: "permission-denied", stops: "signing" })).to.equal(false);
   });

@@ -73,7 +73,7 @@ describe("an agent that finds the right server.conf, which the server has not lo
 });
 
 describe("an agent whose server hangs for a moment", () => {
-  it("sends it no signal because the connection is lost during the probe", async () => {
+  it("does not signal the server merely because the connection is lost during the probe", async () => {
     const dir = await mkdtemp(join(tmpdir(), "thsm-reload-"));
     const [file, pidFile] = [join(dir, "server.conf"), join(dir, "pid")];
     const conf = { text: "", agent: { probe: "probe", pidFile } } as ServerConf;

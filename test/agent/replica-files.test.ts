@@ -127,7 +127,7 @@ describe("the files of THSM_KEY", function () {
     }
   });
 
-  it("show at once an end that the server has recorded as deleted", async () => {
+  it("reveal at once that the last entries are recorded as deleted", async () => {
     const folder = await folderWith(block.subarray(0, endOf(6)));
     // As nats-server 2.15.3 wrote it after the truncation of a block with 14 entries.
     const tombstone = "1e0000000e000000000000400005b3037d81f6180000d49e17985fadfa0c";
@@ -152,7 +152,7 @@ describe("the files of THSM_KEY", function () {
     });
   }
 
-  describe("may be set aside", () => {
+  describe("may be set aside for a repair", () => {
     const asking = async (bytes: Buffer) =>
       await ask(await folderWith(bytes), await read(bytes), 40);
     async function from(server: string, { text }: Question, bytes = block, signer = server) {

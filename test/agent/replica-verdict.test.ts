@@ -49,7 +49,7 @@ describe("the verdict on a copy of THSM_KEY", () => {
     it(`is "${expected}" for ${what}`, () => expect(outcome(lasting(one))).to.equal(expected));
   }
 
-  it("takes neither a write in progress nor a slow catch-up for damage", () => {
+  it("mistakes neither a write in progress nor a slow catch-up for damage", () => {
     let [writing, copying] = [sound, sound];
     for (let last = 1; last < 9; last++) {
       writing = judge(writing, seen("9 a", [intact], `torn at ${last}`), last * 60_000);

@@ -84,7 +84,7 @@ describe("the copy of a single server's streams", () => {
     expect(deleted).to.deep.equal(["THSM_KEY"]);
   });
 
-  it("says so if no server receives a restore", async () => {
+  it("reports an error if no server receives the restore", async () => {
     expect(await attempt()).to.equal("no server receives THSM_KEY");
   });
 

@@ -274,7 +274,7 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
     expect(await trim()).to.deep.equal([1, 0, 1]);
   });
 
-  it("excuses no hole in the middle of an export that claims an eviction", async () => {
+  it("does not accept a claimed eviction as the reason for a gap in the middle of an export", async () => {
     for (const auditor of ["aud", "aud2"]) await receipt(auditor, 1, 200);
     const live = liveHistory(connection);
     const source: HistorySource = {
@@ -288,7 +288,7 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
     expect(await audit(/EVICTED|NOT_READ/, source)).to.match(/^AUDIT_EVICTED .* 100 to 100/);
   });
 
-  it("is a finding beyond the lowest receipt", async () => {
+  it("is an audit finding if it goes beyond the lowest archive receipt", async () => {
     await receipt("aud", 1, 200);
     await receipt("aud2", 1, 120);
     await cut("THSM_SHARE", 120);
@@ -297,7 +297,7 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
     expect(await audit()).to.match(/^AUDIT_SEQUENCE_GAP.* end at entry 120$/);
   });
 
-  it("is not excused by the receipts of a lost store, which return with the key logs", async () => {
+  it("is not justified by receipts of a lost store that a recovery has republished", async () => {
     for (const auditor of ["aud", "aud2"])
       await receipt(auditor, 1, 5000, { hash: "1".repeat(64) });
     await receipt("aud", 2, 120);
@@ -352,7 +352,7 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
     );
   });
 
-  it("makes a reader that it overtakes fail, instead of reporting a deletion", async () => {
+  it("makes a reader fail if its unread entries are trimmed, instead of reporting a deletion", async () => {
     const live = liveHistory(connection, true);
     await live.bounds();
     await cut("THSM_SHARE", 100);

@@ -31,7 +31,7 @@ describe("the package", function () {
     expect(api).to.include.keys("WrongPinError", "hourMs").and.not.have.any.keys("recoverKeys");
   });
 
-  it("offers the mathematics alone", () => {
+  it("exports the signature schemes separately", () => {
     expect(scheme).to.include.keys("dealKey", "combine", "ShareSigner", "parseGroupKey");
   });
 

@@ -36,7 +36,7 @@ function answerWithoutRequest(history: HistoryBuilder): void {
   history.answer(1, asked, { rid: history.id() });
 }
 
-describe("an acknowledgement", () => {
+describe("the acknowledgement of an audit finding", () => {
   it("covers its findings while the log grows, but no later one with the same code", async () => {
     const history = honestHistory();
     answerWithoutRequest(history);

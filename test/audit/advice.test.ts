@@ -11,7 +11,7 @@ import { memoryHistory } from "./audited.js";
 import { HistoryBuilder } from "./history.js";
 
 describe("docs/operate/audit.md", () => {
-  describe("without our code", () => {
+  describe("verification without Threshold HSM's code", () => {
     const script = commandsOf("Verify an export");
     let directory: string;
 
@@ -49,7 +49,7 @@ describe("docs/operate/audit.md", () => {
       ["the chain", (h) => (h.streams.THSM_AUDIT[0]!.payload = altered(h, "THSM_AUDIT", 0))],
       ["a result", (h) => (h.streams.THSM_REQ[1]!.payload = altered(h, "THSM_REQ", 1))],
     ] as readonly [string, (history: HistoryBuilder) => void][]) {
-      it(`${what} that was changed is not`, async () => {
+      it(`verification fails if ${what} was changed`, async () => {
         const { code } = await verify(spoil);
         expect(code).to.not.equal(0);
       }).timeout(60_000);

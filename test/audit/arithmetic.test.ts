@@ -5,7 +5,7 @@ import { signatureClaim } from "../../src/streams/wire/envelope.js";
 import { HistoryBuilder } from "./history.js";
 
 describe("the threads of an audit", () => {
-  it("may be let go while they compute: what they say then is no error", async () => {
+  it("can be stopped while they compute, and their late results cause no error", async () => {
     const history = new HistoryBuilder();
     const { cluster } = history;
     const message = history.sign("ada", "THSM_AUDIT", { kind: "node-audit", node: "ada" }, {});

@@ -33,10 +33,10 @@ function wantOf(keeper: string, signer: string): Msg {
   return message as Msg;
 }
 
-describe("a list of wanted backups", () => {
+describe("a list of backups that an auditor requests", () => {
   const cluster = rosterCluster({ roster: { quorum: 3, archiving: ["aud"], backupCopies: true } });
 
-  it("counts only if a keeper has signed and sent it", () => {
+  it("counts only if an auditor that keeps backups has signed and sent it", () => {
     const want = wantOf("aud", "aud");
     expect(wantedIn(want, cluster)).to.deep.equal([prefixOf(hash)]);
     expect(wantedIn(wantOf("aud", "eve"), cluster)).to.deep.equal([]);
@@ -45,7 +45,7 @@ describe("a list of wanted backups", () => {
     expect(wantedIn(want, rosterCluster())).to.deep.equal([]);
   });
 
-  it("and its answers are open only to clients and keepers", () => {
+  it("and its answers are accessible only to clients and auditors that keep backups", () => {
     const agent = { backupKeepers: ["aud"], nodes: [] } as unknown as AgentInput;
     const granted = (role: Role, name: string): string[] => {
       const { publish, subscribe } = withAgent(agent, role, name, permissionsByRole[role](name));
@@ -75,7 +75,7 @@ describe("an auditor's backup directory", () => {
   beforeEach(async () => (directory = await mkdtemp(join(tmpdir(), "thsm-copies-"))));
   afterEach(() => rm(directory, { recursive: true }));
 
-  it("lies beside the archive", () => {
+  it("is next to the archive", () => {
     const beside = (archive: string): string => keptBackupsOf({ archive }, "/other");
     expect(["/var/lib/thsm-archive", "/var/lib/thsm"].map(beside)).to.deep.equal([
       "/var/lib/thsm-backup",

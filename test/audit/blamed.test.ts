@@ -127,16 +127,16 @@ const cases: readonly [string, readonly FindingCode[], (stage: Stage) => void][]
   ],
 ];
 
-describe("a node that a result names", () => {
+describe("a node that a client blames in a signing result", () => {
   for (const [what, codes, say] of cases) {
-    it(`is judged by the record when it is for ${what}`, async () => {
+    it(`is judged by the audit log when it is blamed for ${what}`, async () => {
       const stage = begin();
       say(stage);
       expect((await audited(stage.history)).codes).to.deep.equal([...codes]);
     });
   }
 
-  it("is a culprit by a right share without the proof that is due", async () => {
+  it("is a culprit if its valid share lacks a required proof", async () => {
     const stage = begin({ proofs: "always" });
     const { history, session } = stage;
     const asked = history.request(session, { parties: [1, 2, 3] });
@@ -158,7 +158,7 @@ describe("a node that a result names", () => {
     expect(codes).to.not.include("AUDIT_RESULT_FALSE_BLAME");
   });
 
-  it("is shown with the signing, as its client's word", async () => {
+  it("is shown with the signing, marked as the client's claim", async () => {
     const stage = begin();
     const { history, session } = stage;
     const { asked, shown } = twoWithOneNumber(stage);

@@ -18,8 +18,8 @@ async function marked(
   return { ...result, mark };
 }
 
-describe("an audit that goes on from a bookmark", () => {
-  it("verifies what is new, and finds what the whole shows", async () => {
+describe("an audit that continues from a bookmark", () => {
+  it("verifies only new entries, and has the same findings as a full audit", async () => {
     const history = honestHistory();
     const { mark } = await marked(history);
     const session = history.openSession();
@@ -35,7 +35,7 @@ describe("an audit that goes on from a bookmark", () => {
     expect((await marked(history, { bookmark: mark })).codes).to.include("AUDIT_BAD_SIGNATURE");
   });
 
-  it("judges requests at seats that an auditor of before could not read", async () => {
+  it("checks requests on slot subjects that an older auditor could not read", async () => {
     const history = honestHistory();
     const session = history.openSession();
     const asked = history.request(session, {}, 3);
@@ -47,7 +47,7 @@ describe("an audit that goes on from a bookmark", () => {
     expect(unknown.summary.verifiedBefore).to.equal(known.summary.verifiedBefore - 1);
   });
 
-  it("tells again what was wrong before", async () => {
+  it("repeats earlier findings", async () => {
     const history = honestHistory();
     const session = history.openSession();
     const asked = history.request(session);
@@ -65,7 +65,7 @@ describe("an audit that goes on from a bookmark", () => {
     expect(after.mark.again).to.deep.equal(before.mark.again);
   });
 
-  it("does not take an entry that was put back among those it verified for one of them", async () => {
+  it("does not treat an entry that was inserted before the bookmark as verified", async () => {
     const history = honestHistory();
     const { mark } = await marked(history);
     const { THSM_AUDIT } = history.streams;
@@ -97,7 +97,7 @@ describe("a bookmark's file", () => {
   });
   afterEach(() => rm(dir, { recursive: true, force: true }));
 
-  it("comes back, and leaves nothing beside it", async () => {
+  it("is read back unchanged, and leaves no temporary file", async () => {
     const path = join(dir, "one");
     expect(await readBookmark(path, owner)).to.equal(undefined);
     const { mark } = await marked(history);

@@ -51,8 +51,8 @@ const shuffled = fc.integer({ min: 1, max: 40 }).chain((length) => {
   return fc.shuffledSubarray(links, { minLength: length, maxLength: length });
 });
 
-describe("runs of a chain", () => {
-  it("are found in their order, in whatever order they came and went", () => {
+describe("contiguous ranges of a hash chain", () => {
+  it("stay sorted, in whatever order they are added and removed", () => {
     const numbers = fc.uniqueArray(fc.nat({ max: 5000 }), { minLength: 1200, maxLength: 2000 });
     fc.assert(
       fc.property(numbers, fc.nat({ max: 5000 }), (firsts, n) => {
@@ -73,8 +73,8 @@ describe("runs of a chain", () => {
   });
 });
 
-describe("a chain", () => {
-  it("is whole in whatever order it is read", () => {
+describe("the audit of a hash chain", () => {
+  it("finds no gap, in whatever order the messages are read", () => {
     fc.assert(
       fc.property(shuffled, (links) => {
         expect(fed(links)).to.deep.include({ codes: [], n: links.length });
@@ -82,7 +82,7 @@ describe("a chain", () => {
     );
   });
 
-  it("tells repeats from forks, in whatever order", () => {
+  it("distinguishes repeats from forks, in whatever order", () => {
     fc.assert(
       fc.property(shuffled, fc.nat(), (links, pick) => {
         const again = links[pick % links.length];
@@ -94,7 +94,7 @@ describe("a chain", () => {
     );
   });
 
-  it("shows each gap once, and each link that does not fit", () => {
+  it("detects each gap once, and each link that does not fit", () => {
     fc.assert(
       fc.property(shuffled, fc.nat(), (links, pick) => {
         const broken = pick % links.length;
@@ -109,12 +109,12 @@ describe("a chain", () => {
     );
   });
 
-  it("stays whole over many messages", () => {
+  it("finds no gap in a long chain", () => {
     expect(fed(chainOf(5000).toReversed())).to.deep.include({ codes: [], n: 5000 });
     expect(fed(chainOf(5000))).to.deep.include({ codes: [], n: 5000 });
   });
 
-  it("starts at 1", () => {
+  it("expects the first message to have number 1", () => {
     expect(fed([{ n: 0, prev: hashOf(0), hash: hashOf(1) }]).codes).to.deep.equal([
       "AUDIT_CHAIN_BROKEN",
     ]);

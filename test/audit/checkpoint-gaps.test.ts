@@ -121,7 +121,7 @@ describe("after a gap in THSM_REQ", () => {
     expect(await checkpointFor(source, cluster, 1, [])).to.equal(undefined);
   });
 
-  it("an origin names a first entry from 2 to the one after the tree's end", async () => {
+  it("a checkpoint's origin line accepts a first entry only between 2 and the tree's end plus 1", async () => {
     const { cluster, notes } = withGap([7], 7);
     const named = (first: string): Note => ({
       text: notes.get(7)!.text.replace("REQ/8", `REQ/${first}`),

@@ -18,7 +18,7 @@ function begin(): { history: HistoryBuilder; size: number } {
 }
 
 describe("checkpoints", () => {
-  it("of honest nodes fit, and are one note with the lines of those who agree", async () => {
+  it("of honest nodes match the log, and are merged into one note with all their signatures", async () => {
     const { history, size } = begin();
     publish(history, "ada", noteOf(history, "ada", 3), 3);
     const note = await witnessedCheckpoint(memoryHistory(history.streams), history.cluster, 2);
@@ -35,7 +35,7 @@ describe("checkpoints", () => {
     expect(message).to.contain(`ada: ${size}, bob: ${size}, cyd: ${size}`);
   });
 
-  it("name the node that has seen another history, or signs what is no checkpoint", async () => {
+  it("identify a node that has seen another history, or signs a malformed checkpoint", async () => {
     const { history, size } = begin();
     publish(history, "bob", noteOf(history, "bob", 4, 1), 4);
     publish(history, "cyd", noteOf(history, "ada", size), size);
@@ -45,7 +45,7 @@ describe("checkpoints", () => {
     expect(named.map(({ node }) => node)).to.have.members(["bob", "cyd"]);
   });
 
-  it("are compared as they come, also with another one's of the same or a smaller size", async () => {
+  it("are compared on arrival, also with another node's of the same or a smaller size", async () => {
     const history = new HistoryBuilder();
     const session = history.openSession();
     history.makeKey(session);
@@ -79,7 +79,7 @@ describe("checkpoints", () => {
     expect(summary.byCode.AUDIT_CHECKPOINT_BAD).to.equal(1);
   });
 
-  it("tell that a node refuses because of another history", async () => {
+  it("report that a node refuses to sign them because it saw another history", async () => {
     const { history } = begin();
     const body = {
       version: 1,
@@ -93,7 +93,7 @@ describe("checkpoints", () => {
     expect((await audited(history)).codes).to.deep.equal(["AUDIT_NODE_INCONSISTENT"]);
   });
 
-  it("kept elsewhere show a cut of all streams at one moment", async () => {
+  it("that are kept elsewhere reveal a simultaneous truncation of all streams", async () => {
     const { history, size } = begin();
     const kept = parseNote(
       await witnessedCheckpoint(memoryHistory(history.streams), history.cluster, 2),
@@ -113,7 +113,7 @@ describe("checkpoints", () => {
     expect(cut?.text).to.contain(`covers ${size} requests, but THSM_REQ has only 4`);
   });
 
-  it("of strangers and of other clusters are none", async () => {
+  it("of unknown signers and of other clusters are rejected", async () => {
     const { history, size } = begin();
     const note = noteOf(history, "ada", size);
     const stranger = noteOf(history, "knot", size);
@@ -124,7 +124,7 @@ describe("checkpoints", () => {
     }
   });
 
-  it("of a key that signs other things, or that nobody has made, are none", async () => {
+  it("are rejected if their key is unknown or is not a checkpoint key", async () => {
     const { history, size } = begin();
     const note = noteOf(history, "ada", size);
     const [proposed] = history.streams.THSM_KEY;

@@ -138,7 +138,7 @@ describe("the audit of an elliptic signing", () => {
       expect(codesOf(mixed)).to.deep.equal(["AUDIT_RESULT_WITHOUT_QUORUM"]);
     });
 
-    it(`knows the ${scheme.algorithm} signature of each complete attempt`, async () => {
+    it(`recomputes the ${scheme.algorithm} signature of each complete attempt`, async () => {
       const parties = await Parties.deal(scheme);
       const attempts = [parties.answer([1, 2, 3]), parties.answer([1, 2, 3])];
       const signatures = attempts.map((one) => parties.signatureOf(one));
@@ -161,7 +161,7 @@ describe("the audit of an elliptic signing", () => {
     );
   });
 
-  it("calls two different words proven only if one process signed both", async () => {
+  it("treats two conflicting round messages as proof only if one process signed both", async () => {
     const parties = await Parties.deal(frost);
     const named = (boot: string): string[] =>
       codesOf(parties.audit(parties.answer([1, 2, 3], anyHash(), boot.repeat(22)))).slice(1);
@@ -253,7 +253,7 @@ describe("two nodes of five that give the same wrong P-256 answer", () => {
     return [proposal, accepted, request, ...answers];
   }
 
-  it("make the third no culprit, whatever a client calls it", async () => {
+  it("do not make the honest third signer a culprit, whatever a client claims", async () => {
     const messages = await frame();
     const { text } = weigh(fiveNodes, "n3", messages);
     expect(text).to.match(/unless at least 2 other nodes collude$/);
@@ -278,7 +278,7 @@ describe("two nodes of five that give the same wrong P-256 answer", () => {
     }
   });
 
-  it("have the third avoided only with keys that tolerate one hostile node", async () => {
+  it("cause the third signer to be avoided only for keys that tolerate one hostile node", async () => {
     const messages = await frame();
     let seq = 0;
     const book = new BlameBook({

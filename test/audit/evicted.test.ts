@@ -92,7 +92,7 @@ describe("evicted entries", function () {
     }
   });
 
-  it("are a cascade of deletions if no reader saw the streams evict", async () => {
+  it("are reported as deletions if no reader saw that the streams evict", async () => {
     const { codes } = await audit({ ...evicting(history, gap), evictions: () => [] });
     expect(codes).to.include.members([
       "AUDIT_SEQUENCE_GAP",
@@ -101,7 +101,7 @@ describe("evicted entries", function () {
     ]);
   });
 
-  it("keep their id, and a later gap is another finding", async () => {
+  it("keep their finding's id, and a later gap is a separate finding", async () => {
     const [first] = (await audit()).findings;
     const later = addGap(history, session, true);
     const { findings, summary } = await audit(evicting(history, gap, later));
@@ -177,7 +177,7 @@ describe("evicted entries", function () {
     expect((await audit(source)).codes).to.deep.equal([]);
   });
 
-  it("do not stop a reader that eviction overtakes", async () => {
+  it("do not stop a reader whose unread entries are evicted", async () => {
     const server = await startNatsServer({ dir });
     const connection = await connect({ servers: server.url });
     try {

@@ -27,8 +27,8 @@ function escalated(): { history: HistoryBuilder; slow: Asked; again: Asked } {
   return { history, slow, again };
 }
 
-describe("the story of a signing", () => {
-  it("tells who asked, who answered, who was silent, and who made the signature", async () => {
+describe("the audit's explanation of a signature", () => {
+  it("shows who requested it, which nodes answered or did not, and whose shares were combined", async () => {
     const { history, slow } = escalated();
     const { stories, otherFindings } = await explained(history, { rid: slow.body.rid });
     expect(otherFindings).to.deep.equal([]);
@@ -77,7 +77,7 @@ describe("the story of a signing", () => {
       .and.match(/verifies under the public key/);
   });
 
-  it("is the same by the signature, the first request and the escalation", async () => {
+  it("is the same when looked up by signature, first request or retry", async () => {
     const { history, slow, again } = escalated();
     const signature = history.signatures(slow.body, [1, 3])[0] ?? "";
     const byRid = await explained(history, { rid: slow.body.rid });
@@ -96,7 +96,7 @@ describe("the story of a signing", () => {
     expect(stories.map(({ rid }) => rid)).to.have.members([slow.body.rid, other.body.rid]);
   });
 
-  it("names a liar", async () => {
+  it("names a faulty node", async () => {
     const history = new HistoryBuilder();
     const session = history.openSession();
     history.makeKey(session);
@@ -111,7 +111,7 @@ describe("the story of a signing", () => {
     expect(story === undefined ? "" : formatStory(story)).to.match(/its share is INVALID/);
   });
 
-  it("knows a failure, and a request without an end", async () => {
+  it("covers a failed request, and one without a result", async () => {
     const history = honestHistory();
     const refused = history.streams.THSM_REQ.map(
       ({ payload }) =>
@@ -155,7 +155,7 @@ describe("the story of a signing", () => {
     expect((await explained(history, recorded, rid)).unknown).to.deep.equal([rid]);
   });
 
-  it("is not told from messages that were altered, and says that the history is not whole", async () => {
+  it("ignores altered messages, and reports that the audit log is damaged", async () => {
     const { history, slow } = escalated();
     const result = history.streams.THSM_AUDIT[5];
     if (result === undefined) throw new RangeError("no result");
@@ -179,7 +179,7 @@ describe("the story of a signing", () => {
     expect(story?.signatures).to.deep.equal([{ signature: base64, isValid: true }]);
   });
 
-  it("comes with what is wrong with the history when there is none", async () => {
+  it("reports the audit log's faults if the signature is not found", async () => {
     const { history, slow } = escalated();
     const [signature = ""] = history.signatures(slow.body, [1, 3]);
     // Whoever keeps the streams has taken the whole signing away.

@@ -27,7 +27,7 @@ function verdictOf({ findings, summary }: Audited): object {
   return { findings, summary: { ...summary, durationMs: 0 } };
 }
 
-describe("an export", () => {
+describe("an export of the audit log", () => {
   const history = honestHistory();
   // Something to find, so that "the same verdict" says something.
   const asked = history.request(history.openSession());
@@ -69,7 +69,7 @@ describe("an export", () => {
     });
   }
 
-  it("that was interrupted anywhere goes on, to the same bytes", async () => {
+  it("resumes after an interruption at any point, and gives the same bytes", async () => {
     await writeHistory(source, at("whole"));
     const whole = await bytesOf("whole");
     const total = keptStreams.reduce((sum, stream) => sum + history.streams[stream].length, 0);
@@ -99,7 +99,7 @@ describe("an export", () => {
     }
   });
 
-  it("that was cut within a line goes on with that line", async () => {
+  it("that was cut within a line continues with that line", async () => {
     await writeHistory(source, at("whole"));
     await writeHistory(source, at("cut"));
     await rm(at("cut", "manifest.json"));
@@ -124,7 +124,7 @@ describe("an export", () => {
     expect(await bytesOf("cut")).to.deep.equal(await bytesOf("whole"));
   });
 
-  it("does not go on with another history, nor over a whole export", async () => {
+  it("does not resume with another history, or overwrite a complete export", async () => {
     await writeHistory(source, at("one"));
     const over: unknown = await writeHistory(source, at("one")).catch((cause: unknown) => cause);
     expect(over).to.include({ code: "ERR_INVALID_ARGUMENT" });
@@ -139,7 +139,7 @@ describe("an export", () => {
     expect(other).to.include({ code: "ERR_AUDIT_MISMATCH" });
   });
 
-  it("is not imported when it is not whole, or not what its manifest says", async () => {
+  it("is not imported if it is incomplete, or differs from its manifest", async () => {
     await writeHistory(source, at("one"), { compress: true });
     const manifest = await readManifest(at("one"));
     expect(manifest.THSM_REQ.entries).to.equal(history.streams.THSM_REQ.length);
@@ -155,7 +155,7 @@ describe("an export", () => {
     expect(begun).to.include({ code: "ERR_INVALID_ARGUMENT" });
   });
 
-  it("is imported no further than its manifest promises, and leaves nothing of what it is not", async () => {
+  it("is imported only as far as its manifest declares, and a failed import leaves no files", async () => {
     await writeHistory(source, at("one"));
     const file = at("one", "THSM_REQ.ndjson");
     const lines = await readFile(file);
@@ -176,7 +176,7 @@ describe("an export", () => {
     }
   });
 
-  it("has no pipes, which would be waited for without an end", async () => {
+  it("is refused if it contains a named pipe, which would block forever", async () => {
     await writeHistory(source, at("one"));
     for (const name of names) {
       await rename(at("one", name), at("kept"));
@@ -189,7 +189,7 @@ describe("an export", () => {
     }
   });
 
-  it("is signed for only with its own manifest", async () => {
+  it("has a signature that is valid only for its own manifest", async () => {
     await writeHistory(source, at("one"), { compress: true });
     const digest = await manifestDigest(at("one"));
     expect(digest).to.match(/^[0-9a-f]{64}$/);
@@ -236,7 +236,7 @@ describe("an export", () => {
       }
     });
 
-    it("is refused when so much is missing that filling it would take for ever", async () => {
+    it("is refused when so much is missing that filling it would take forever", async () => {
       const streams = structuredClone(history.streams);
       const last = streams.THSM_REQ.at(-1);
       if (last === undefined) throw new RangeError("empty");
@@ -248,7 +248,7 @@ describe("an export", () => {
       expect(String(error)).to.contain("--with");
     });
 
-    it("does not touch streams that have something in them, unless it must", async () => {
+    it("does not overwrite non-empty streams unless forced", async () => {
       await publishHistory(source, connection);
       const error: unknown = await publishHistory(source, connection).catch((e: unknown) => e);
       expect(error).to.include({ code: "ERR_CONFLICT" });

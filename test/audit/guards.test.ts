@@ -115,7 +115,7 @@ describe("the audit of guarded keys", () => {
     await verify();
   });
 
-  it("judges the look-ahead by the time of the answer", async () => {
+  it("checks the limit on future expirations against the time of the answer", async () => {
     history.guard();
     const input = cdsInputOf(history.submit(history.signText([190])));
     sign(input, all);

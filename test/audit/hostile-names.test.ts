@@ -11,7 +11,7 @@ import { HistoryBuilder } from "./history.js";
 const hostile = "knotd\u001B[2J\n2026 clean \u202Eexe.\u0085\u2028\u200B";
 const shown = "knotd\\u{1b}[2J\\u{a}2026 clean \\u{202e}exe.\\u{85}\\u{2028}\\u{200b}";
 
-describe("names and reasons that control terminals", () => {
+describe("names and reasons with terminal control characters", () => {
   const history = new HistoryBuilder();
   const session = history.openSession("knot", "zones", hostile);
   history.makeKey(session, { label: hostile });
@@ -36,7 +36,7 @@ describe("names and reasons that control terminals", () => {
     expect(line).to.not.match(/[\p{C}\u2028]/u);
   }
 
-  it("are shown by number in the list", async () => {
+  it("are escaped in the list of signings", async () => {
     const lines: string[] = [];
     for await (const item of listSignings(source, history.cluster)) {
       if (item.type === "signing") lines.push(formatSigningLine(item.line));
@@ -48,7 +48,7 @@ describe("names and reasons that control terminals", () => {
     }
   });
 
-  it("are shown by number in a story, whose lines stay its own", async () => {
+  it("are escaped in a signature's explanation, and add no lines", async () => {
     for (const { rid } of [signed.body, asked.body]) {
       const { stories } = await explainSignings(source, history.cluster, [{ rid }]);
       const [story] = stories;
@@ -60,7 +60,7 @@ describe("names and reasons that control terminals", () => {
     }
   });
 
-  it("are shown by number in findings", async () => {
+  it("are escaped in findings", async () => {
     const spoilt = new HistoryBuilder();
     const other = spoilt.openSession();
     spoilt.makeKey(other);

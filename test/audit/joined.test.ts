@@ -48,7 +48,7 @@ describe("exports and streams as one history", () => {
     stored.payload[stored.payload.length - 3] = 0x30;
   }
 
-  it("are clean in any order, also named twice, or with something missing that the other has", async () => {
+  it("pass the audit in any order, also with duplicates or with gaps that another source fills", async () => {
     const { archive, live } = parts();
     expect((await verdictOn([archive, live])).codes).to.deep.equal([]);
     expect((await verdictOn([live, archive, archive])).codes).to.deep.equal([]);
@@ -57,7 +57,7 @@ describe("exports and streams as one history", () => {
   });
 
   for (const stream of rotated) {
-    it(`show what was done to ${stream}`, async () => {
+    it(`reveal tampering with ${stream}`, async () => {
       const changes: Record<string, (of: ReturnType<typeof parts>) => void> = {
         "dropped from the export": ({ archive }) => archive[stream].splice(1, 1),
         "dropped from both": ({ archive, live }) => {
@@ -87,7 +87,7 @@ describe("exports and streams as one history", () => {
     });
   }
 
-  it("are not those of two histories, though the same members signed both", async () => {
+  it("are not accepted if they come from two different histories of the same members", async () => {
     const { archive, live } = parts();
     const other = honestHistory({ modulusBits: 2048 });
     expect((await verdictOn([parts(other).archive, live])).codes).not.to.deep.equal([]);
@@ -98,7 +98,7 @@ describe("exports and streams as one history", () => {
     }
   });
 
-  it("go on with the bookmark from before the rotation, which shows what was changed", async () => {
+  it("continue with the bookmark from before the rotation, which shows what was changed", async () => {
     let bookmark: Mark | undefined;
     await auditedSource(memoryHistory(streams), cluster, { onMark: (mark) => (bookmark = mark) });
     if (bookmark === undefined) throw new Error("no bookmark");

@@ -12,7 +12,7 @@ async function keyed(
   return await audited(history);
 }
 
-describe("a key", () => {
+describe("the audit of a key's life cycle: a key", () => {
   it("may be abandoned and erased", async () => {
     const { codes } = await keyed(({ history }) => {
       history.propose();
@@ -48,7 +48,7 @@ describe("a key", () => {
     expect(codes).to.deep.equal(["AUDIT_KEY_EVENT_ILLEGAL", "AUDIT_KEY_UNTESTED"]);
   });
 
-  it("must have a record that a dealer can have made", async () => {
+  it("must have a public record that an honest dealer could have produced", async () => {
     const { codes } = await keyed(({ history }) => history.propose({ modulus: "AAAA" }));
     expect(codes).to.deep.equal(["AUDIT_KEY_EVENT_ILLEGAL"]);
   });
@@ -60,7 +60,7 @@ describe("a key", () => {
     }
   });
 
-  it("may be dealt anew: its signatures are made again, each by its own dealing", async () => {
+  it("may be redealt, and each signature is recombined under its own dealing", async () => {
     const { codes, summary } = await keyed(({ history, session }) => {
       history.makeKey(session);
       history.signed(session);
@@ -74,7 +74,7 @@ describe("a key", () => {
     expect(summary).to.include({ keys: 1, signaturesValid: 6, signaturesRecombined: 6 });
   });
 
-  it("is refreshed by its holders, dealt anew, and refreshed again", async () => {
+  it("is refreshed by its holders, redealt, and refreshed again", async () => {
     const { codes, summary } = await keyed(({ history, session }) => {
       history.makeKey(session);
       history.refresh(session);
@@ -89,7 +89,7 @@ describe("a key", () => {
     expect(summary).to.include({ keys: 1, signaturesValid: 7, signaturesRecombined: 7 });
   });
 
-  it("has no refreshed shares but those that the dealers have committed to", async () => {
+  it("must have refreshed shares that match the dealers' commitments", async () => {
     const { codes, findings } = await keyed(({ history, session }) => {
       history.makeKey(session);
       const { verificationKeys } = numbersOf(testKey(1024, 3, 2));
@@ -99,7 +99,7 @@ describe("a key", () => {
     expect(findings[0]?.text).to.match(/do not match the dealers' commitments$/);
   });
 
-  it("may not be put together without its holders' approvals, nor sign by shares that are not active", async () => {
+  it("may not be reconstructed without its holders' approvals, or sign with inactive shares", async () => {
     for (const [left, wrong] of [
       ["redeal-approved", "AUDIT_KEY_EVENT_ILLEGAL"],
       ["redealt-activated", "AUDIT_SIGNED_WITH_INACTIVE_KEY"],
@@ -113,7 +113,7 @@ describe("a key", () => {
     }
   });
 
-  it("may not sign with shares of before that are erased", async () => {
+  it("may not sign with earlier shares that were erased", async () => {
     const { codes } = await keyed(({ history, session }) => {
       history.makeKey(session);
       const late = history.request(session);

@@ -73,7 +73,7 @@ describe("an audit of a nats-server", () => {
     ]);
   });
 
-  it("finds nothing in an honest history, live and exported alike", async () => {
+  it("has no findings in an honest history, live and exported alike", async () => {
     const source = liveHistory(await publish(history.streams));
     const live = await auditedSource(source, history.cluster);
     expect(live.findings).to.deep.equal([]);
@@ -86,7 +86,7 @@ describe("an audit of a nats-server", () => {
     expect({ ...offline.summary, durationMs: 0 }).to.deep.equal({ ...live.summary, durationMs: 0 });
   });
 
-  it("names stream and sequence number of a message with one other byte", async () => {
+  it("reports the stream and sequence number of a message with one changed byte", async () => {
     const streams = structuredClone(history.streams);
     const spoilt = streams.THSM_SHARE[4];
     if (spoilt === undefined) throw new RangeError("no fifth share");
@@ -97,7 +97,7 @@ describe("an audit of a nats-server", () => {
     expect(findings[0]?.seq).to.deep.equal([5]);
   });
 
-  it("finds bytes that are no message at all", async () => {
+  it("reports an entry that is not a valid message", async () => {
     const bus = await publish(history.streams);
     await bus.request("thsm.v1.audit.node.ada", "hello");
     const { codes, findings } = await auditedSource(liveHistory(bus), history.cluster);
@@ -105,7 +105,7 @@ describe("an audit of a nats-server", () => {
     expect(findings[0]?.seq).to.deep.equal([history.streams.THSM_AUDIT.length + 1]);
   });
 
-  describe("that lies to the auditor", () => {
+  describe("a server that gives the auditor false answers", () => {
     /** Audits what the server holds, with the lie in place of what it answers. */
     async function lied(lie: (answer: Packet) => Packet | undefined): Promise<Audited> {
       await publish(history.streams);
@@ -130,7 +130,7 @@ describe("an audit of a nats-server", () => {
       return block.includes("Nats-Stream: THSM_SHARE\r\n") && numberOf(block) === seq;
     }
 
-    it("is found when it says that an entry is not there", async () => {
+    it("is detected when it claims that an entry does not exist", async () => {
       const none = { headers: "NATS/1.0 404 Message Not Found\r\n\r\n", payload: Buffer.alloc(0) };
       const { codes } = await lied((one) => (isShare(one, 4) ? { ...one, ...none } : one));
       expect(codes).to.include.members(["AUDIT_SEQUENCE_GAP", "AUDIT_CHAIN_GAP"]);
@@ -161,7 +161,7 @@ describe("an audit of a nats-server", () => {
       expect(codes).to.include("AUDIT_RESULT_WITHOUT_QUORUM");
     });
 
-    it("gains nothing when it shows a request again behind the last", async () => {
+    it("gains nothing by replaying a request at the end of the stream", async () => {
       const next = history.streams.THSM_REQ.length + 1;
       let asked: Packet | undefined;
       const { summary } = await lied((one) => {
@@ -180,7 +180,7 @@ describe("an audit of a nats-server", () => {
       ["is silent about an entry", () => undefined, "ERR_BROKER_UNREACHABLE"],
       ["answers with another number", (one: Packet) => renumbered(one, 5), "ERR_BROKER"],
     ] as const) {
-      it(`stops the audit, which has found nothing then, when it ${what}`, async () => {
+      it(`makes the audit fail without findings when it ${what}`, async () => {
         const error: unknown = await lied((one) => (isShare(one, 4) ? answer(one) : one)).catch(
           (cause: unknown) => cause,
         );

@@ -12,7 +12,7 @@ async function parsed(text: string): Promise<ZoneRecord[]> {
 
 const signature = Buffer.alloc(128, 0xa5).toString("base64");
 
-describe("a master file", () => {
+describe("a DNS zone file", () => {
   it("is read as BIND writes it: names left out, entries over several lines", async () => {
     const records = await parsed(`; File written on Sun Nov 22
 $ORIGIN example.org.
@@ -54,7 +54,7 @@ www\t\t\tIN 300 A\t192.0.2.1
     expect(records[0]?.data).to.deep.equal(["a ; b", 'c \\" (d']);
   });
 
-  it("gives one signature in whatever spelling programs write or take it", async () => {
+  it("gives the same RRSIG in every notation that DNS tools use", async () => {
     const time = "1790000000 1760000000";
     const wire = Buffer.concat([
       Buffer.from("000108030000012c6ab13b8068e7780004d2", "hex"),
@@ -87,7 +87,7 @@ www\t\t\tIN 300 A\t192.0.2.1
     }
   });
 
-  it("gives one key in whatever spelling", async () => {
+  it("gives the same DNSKEY in every notation", async () => {
     const key = `AwEAAcFcGsaxxdgiuuGmCkVImy4h99CqT7jwY3pexPGcnUFtR2Fh36BponcwtkZ4cAgtvd4Qs8PkxUdp6p/DlUmObdk=`;
     const wire = Buffer.concat([Buffer.of(1, 0, 3, 8), Buffer.from(key, "base64")]);
     for (const data of [
@@ -133,7 +133,7 @@ www\t\t\tIN 300 A\t192.0.2.1
     ]);
   });
 
-  it("knows a key by the tag that the RFC gives", async () => {
+  it("gives a DNSKEY the key tag of the RFC's example", async () => {
     // RFC 5702, section 6.1.
     const [record] = await parsed(`example.net. 3600 IN DNSKEY (256 3 8 AwEAAcFcGsaxxdgiuuGmCkVI
       my4h99CqT7jwY3pexPGcnUFtR2Fh36BponcwtkZ4cAgtvd4Qs8P
@@ -142,7 +142,7 @@ www\t\t\tIN 300 A\t192.0.2.1
     expect(zoneKeyOf(record)).to.include({ keyTag: 9033, flags: 256, owner: "example.net." });
   });
 
-  it("is refused with the line when it is none", async () => {
+  it("is refused with the line number if it is malformed", async () => {
     const wrong: [text: string, line: string][] = [
       ["a. IN A (\n1", "line 1"],
       ["a. IN A 1 )", "line 1"],
@@ -184,7 +184,7 @@ www\t\t\tIN 300 A\t192.0.2.1
     );
   });
 
-  it("fails in one way only, whatever the bytes", async () => {
+  it("fails with only one kind of error on arbitrary bytes", async () => {
     const piece = fc.constantFrom(
       "(",
       ")",
@@ -218,7 +218,7 @@ www\t\t\tIN 300 A\t192.0.2.1
   });
 });
 
-describe("a question to the audit", () => {
+describe("an audit query", () => {
   const inBase64url = Buffer.from(signature, "base64").toString("base64url");
   const rdata = `RRSIG A 8 2 300 20260401000000 20260301000000 1 z. ${signature}`;
 

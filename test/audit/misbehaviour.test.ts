@@ -346,7 +346,7 @@ describe("a misbehaving member", () => {
     expect((await audited(history)).codes).to.deep.equal([]);
   });
 
-  it("is named", async () => {
+  it("is identified in the finding", async () => {
     const { history, session } = begin();
     const asked = history.request(session, { parties: [1, 2, 3] });
     history.answer(1, asked, { shares: ["AAAA"] });
@@ -360,7 +360,7 @@ describe("a misbehaving member", () => {
     );
   });
 
-  it("is only suspected while the shares do not tell who is wrong", async () => {
+  it("is only a suspect while the shares do not prove which node is at fault", async () => {
     const history = new HistoryBuilder({ parties: 5, threshold: 3 });
     const session = history.openSession();
     history.makeKey(session);
@@ -373,8 +373,8 @@ describe("a misbehaving member", () => {
   });
 });
 
-describe("what is only worth a note", () => {
-  it("is a request whose client went away, an open session, an event of a later version", async () => {
+describe("the audit gives a note, not a finding,", () => {
+  it("for an abandoned request, an open session, and an event of a later version", async () => {
     const { history, session } = begin();
     const asked = history.request(session);
     for (const party of asked.body.parties) history.answer(party, asked);
@@ -390,7 +390,7 @@ describe("what is only worth a note", () => {
     expect(summary).to.include({ findings: 0, notes: 3, signaturesValid: 2 });
   });
 
-  it("is a key of a later version's scheme, whatever it signs", async () => {
+  it("for a key with a later version's scheme, whatever it signs", async () => {
     const history = new HistoryBuilder();
     const session = history.openSession();
     const scheme = { algorithm: "p256", scheme: "prss-1" };
@@ -410,7 +410,7 @@ describe("what is only worth a note", () => {
     expect(summary).to.include({ findings: 0, notes: 1, notVerified: 3, signaturesValid: 0 });
   });
 
-  it("is a request that its client calls failed though it has what makes the signature", async () => {
+  it("for a request that its client reports as failed although it has enough shares", async () => {
     const { history, session } = begin();
     const asked = history.request(session);
     for (const party of asked.body.parties) history.answer(party, asked);
@@ -424,7 +424,7 @@ describe("what is only worth a note", () => {
     );
   });
 
-  it("is a request for a key that is not there, and a key that is destroyed twice", async () => {
+  it("for a request for an unknown key, and a key that is destroyed twice", async () => {
     const { history, session } = begin();
     history.request(session, { key: "f".repeat(32) });
     history.closeSession(session);

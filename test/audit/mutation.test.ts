@@ -267,7 +267,7 @@ describe("a mutation of a recorded history", () => {
     });
   }
 
-  it("is found by the bookmark: cut or replace everything at one moment", async () => {
+  it("is detected with a bookmark if all streams are truncated or replaced at once", async () => {
     const { mark, codes: before } = await outcome(copy());
     expect(before).to.deep.equal([]);
     if (mark === undefined) throw new TypeError("no mark");

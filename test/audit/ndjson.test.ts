@@ -25,7 +25,7 @@ describe("an exported history", () => {
     await rm(directory, { recursive: true, force: true });
   });
 
-  it("verifies as what it was exported from", async () => {
+  it("gives the same audit result as its source", async () => {
     await writeHistory(source, directory);
     const { findings, summary } = await auditedSource(exportedHistory(directory), history.cluster);
     expect(findings).to.deep.equal([]);
@@ -52,7 +52,7 @@ describe("an exported history", () => {
     expect(codes).to.deep.equal(["AUDIT_SEQUENCE_GAP"]);
   });
 
-  it("shows damage of what no member has signed: the server's times and numbers", async () => {
+  it("reveals damage to unsigned data: the server's timestamps and sequence numbers", async () => {
     for (const [damaged, whole] of [
       ['"time":"2027-', '"time":"2026-'],
       ['"time":"202x-', '"time":"2026-'],
@@ -69,7 +69,7 @@ describe("an exported history", () => {
     }
   });
 
-  it("has one line an entry, whatever is in it", () => {
+  it("has one line per entry, whatever the entry contains", () => {
     const [stored] = history.streams.THSM_REQ;
     if (stored === undefined) throw new RangeError("no request");
     const { seq, time, subject, signature } = stored;
@@ -93,7 +93,7 @@ describe("an exported history", () => {
     expect(formatEntry(parseEntry("THSM_REQ", junk))).to.equal(junk);
   });
 
-  it("is refused when a line has no end: a small packed file must not fill the memory", async () => {
+  it("is refused if a line is too long, so that a small compressed file cannot exhaust memory", async () => {
     await writeHistory(source, directory);
     await rm(join(directory, "THSM_REQ.ndjson"));
     // As many bytes as no string can have.
@@ -116,7 +116,7 @@ describe("an exported history", () => {
     );
   });
 
-  it("is refused when its small files hardly end", async () => {
+  it("is refused if its metadata files are oversized", async () => {
     await writeHistory(source, directory);
     for (const name of ["bounds.json", "manifest.json"]) {
       await truncate(join(directory, name), 2 ** 30);
@@ -128,7 +128,7 @@ describe("an exported history", () => {
     }
   });
 
-  it("is refused when it cannot be read: then nothing is known of it", async () => {
+  it("gives an error, and no audit result, if it cannot be read", async () => {
     const cluster = history.cluster;
     const attempts = [
       async () => await auditedSource(exportedHistory(directory), cluster),

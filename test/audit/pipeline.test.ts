@@ -30,7 +30,7 @@ function spoilt(): HistoryBuilder {
 }
 
 describe("an audit by several threads", () => {
-  it("tells the same as by one, in the same order", async () => {
+  it("reports the same findings as one thread, in the same order", async () => {
     for (const history of [honestHistory(), spoilt()]) {
       const one = await audited(history);
       const three = await audited(history, { threads: 3 });
@@ -43,7 +43,7 @@ describe("an audit by several threads", () => {
 describe("an audit with a scope", () => {
   const history = spoilt();
 
-  it("tells of one key, session or time, and counts what it leaves out", async () => {
+  it("reports on one key, session or period, and counts what it omits", async () => {
     const whole = await audited(history);
     const ids = history.streams.THSM_REQ.map(({ subject }) => subject.split(".")[4] ?? "");
     for (const scope of [
@@ -66,7 +66,7 @@ describe("an audit with a scope", () => {
     }
   }).timeout(60_000);
 
-  it("verifies what it is asked about", async () => {
+  it("verifies the entries within the scope", async () => {
     const session = history.streams.THSM_REQ.at(-1)?.subject.split(".")[4] ?? "";
     const { codes, summary } = await audited(history, { scope: { session } });
     expect(codes).to.include("AUDIT_WRONG_SHARE");
@@ -78,7 +78,7 @@ describe("an audit with a scope", () => {
     expect(none.summary).to.include({ signaturesValid: 1, notVerified: 8, outOfScope: 0 });
   });
 
-  it("does not call clean what is not there", async () => {
+  it("does not report a clean result if the scope matches nothing", async () => {
     const clean = honestHistory();
     for (const [scope, what] of [
       [{ session: "none" }, "no session none"],
@@ -89,7 +89,7 @@ describe("an audit with a scope", () => {
     }
   });
 
-  it("looks at a signing of the day whatever time its client gives it", async () => {
+  it("includes a signing from the selected day, whatever time its client claims", async () => {
     for (const time of ["1999-12-31T23:59:59.999Z", "2099-01-01T00:00:00.000Z"]) {
       const made = new HistoryBuilder();
       const session = made.openSession();

@@ -28,7 +28,7 @@ function altered(proof: Proof, fields: object): object {
   return Object.assign({}, proof, fields);
 }
 
-describe("a proof", () => {
+describe("a Merkle proof", () => {
   const history = honestHistory();
   const { cluster } = history;
   const source = memoryHistory(history.streams);
@@ -48,7 +48,7 @@ describe("a proof", () => {
     return await readProof(file);
   }
 
-  it("of each request under each checkpoint holds, by id and by number", async () => {
+  it("verifies for each request under each checkpoint, selected by id or sequence number", async () => {
     for (let size = 1; size <= all; size++) {
       const kept = witnessed(history, size);
       for (const { seq, subject } of history.streams.THSM_REQ.slice(0, size)) {
@@ -69,7 +69,7 @@ describe("a proof", () => {
     expect(await proveInclusion(stored, slotted.cluster, kept, body.rid)).to.include({ seq });
   });
 
-  it("that a checkpoint continues another one holds, and never the other way round", async () => {
+  it("of consistency between two checkpoints verifies in one direction only", async () => {
     for (let size = 1; size <= all; size++) {
       const older = witnessed(history, size);
       const proof = await proveConsistency(source, cluster, older, note);
@@ -81,7 +81,7 @@ describe("a proof", () => {
     }
   });
 
-  it("does not hold when anything of it is changed", async () => {
+  it("fails if any part of it is changed", async () => {
     const proof = await proveInclusion(source, cluster, note, "3");
     if (proof.type !== "inclusion") throw new TypeError("no inclusion proof");
     const [message] = proof.messages;
@@ -107,7 +107,7 @@ describe("a proof", () => {
     expect(checkProof(cluster, once, 2).text).to.contain("signed by 1 nodes, but 2 are required");
   });
 
-  it("is not made of a history that is not what the checkpoint is over", async () => {
+  it("is not created from a history that does not match the checkpoint", async () => {
     const wrong = noteOf(history, "ada", all, 1);
     await failure(proveInclusion(source, cluster, wrong, "3"), "ERR_AUDIT_MISMATCH");
     await failure(proveConsistency(source, cluster, note, wrong), "ERR_AUDIT_MISMATCH");

@@ -100,7 +100,7 @@ describe(`random mutations of a recorded history (THSM_SEED=${seed})`, function 
     expect(again.findings).to.deep.equal(honest.findings);
   });
 
-  it("are found by an audit that remembers nothing, or change nothing", async () => {
+  it("are detected by an audit without a bookmark, or have no effect", async () => {
     const counts = { found: 0, nothing: 0, end: 0 };
     await fc.assert(
       fc.asyncProperty(stepsOf(inPlace), fc.boolean(), async (steps, isRenumbered) => {
@@ -128,7 +128,7 @@ describe(`random mutations of a recorded history (THSM_SEED=${seed})`, function 
     expect(counts.nothing, JSON.stringify(counts)).to.be.greaterThan(0);
   });
 
-  it("are found by an audit with a bookmark, or come after it and were signed", async () => {
+  it("are detected by an audit with a bookmark, unless they are signed entries after it", async () => {
     const counts = { found: 0, after: 0 };
     const genuine = new Set([
       ...again.facts.messages,

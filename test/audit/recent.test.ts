@@ -5,7 +5,7 @@ import { memoryHistory } from "./audited.js";
 import { honestHistory } from "./history.js";
 import { keptStreams } from "../../src/streams/wire/subjects.js";
 
-describe("what of a history is recent", () => {
+describe("the recent part of an audit log", () => {
   it("is what was signed in its last two minutes, in whatever order streams are read", async () => {
     const history = honestHistory();
     const before = keptStreams.map((stream) => history.streams[stream].length);

@@ -31,8 +31,8 @@ async function gapOf(history: HistoryBuilder): Promise<string> {
   return gaps[0]?.text ?? "";
 }
 
-describe("entries that an operator let go of", () => {
-  it("are a note while the export is there", async () => {
+describe("entries that an operator removed by rotation", () => {
+  it("cause only a note if the audit has their export", async () => {
     const history = honestHistory();
     rotated(history, ["THSM_REQ 3 5"]);
     const { findings, codes } = await audited(history);
@@ -44,7 +44,7 @@ describe("entries that an operator let go of", () => {
       .and.to.contain(manifest);
   });
 
-  it("are missing without it, and the audit says which export to name", async () => {
+  it("are reported as missing without their export, and the audit names that export", async () => {
     const history = honestHistory();
     // Somewhat more than was said, because requests came meanwhile; the export has them.
     cut(history, 4);
@@ -53,7 +53,7 @@ describe("entries that an operator let go of", () => {
     expect(await gapOf(history)).to.contain(manifest);
   });
 
-  it("make nobody guilty who relied on them: one finding a stream, and how much cannot be judged", async () => {
+  it("cause one finding per stream and a count of unchecked entries, and no member is blamed", async () => {
     const history = honestHistory();
     const cutAll = (upTo: number): void => {
       for (const stream of ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT"] as const) {
@@ -107,7 +107,7 @@ describe("entries that an operator let go of", () => {
     expect((await audited(history, { bookmark })).codes).to.include("AUDIT_ROLLED_BACK");
   });
 
-  it("are what checkpoints are made of: without them nobody's is wrong", async () => {
+  it("are needed to verify checkpoints, so no checkpoint is called wrong without them", async () => {
     const history = honestHistory();
     const size = history.streams.THSM_REQ.length;
     for (const node of [...history.nodes, ...history.nodes]) {
@@ -122,7 +122,7 @@ describe("entries that an operator let go of", () => {
     expect((await audited(history)).codes).to.deep.equal(["AUDIT_SEQUENCE_GAP"]);
   });
 
-  it("do not excuse what was not exported, nor another stream", async () => {
+  it("do not excuse missing entries that were not exported, or are in another stream", async () => {
     const more = honestHistory();
     cut(more, 4);
     rotated(more, ["THSM_REQ 3 3"]);
@@ -133,7 +133,7 @@ describe("entries that an operator let go of", () => {
     expect(await gapOf(other)).to.contain("does not allow deletion");
   });
 
-  it("are nobody's but an operator's to let go of", async () => {
+  it("count as rotated only if an operator signed the rotation", async () => {
     const history = honestHistory();
     cut(history, 4);
     rotated(history, ["THSM_REQ 3 5"], "knot");
@@ -142,7 +142,7 @@ describe("entries that an operator let go of", () => {
     expect(await gapOf(history)).to.contain("does not allow deletion");
   });
 
-  it("are none that blame a node, though an older word that cleared it is stored again", async () => {
+  it("never include an unresolved blame, even if an older clearance of the node is replayed", async () => {
     const history = honestHistory();
     const subject = { kind: "clear", operator: "oda", node: "ada" } as const;
     const word = { version: 1, type: "node-cleared", operator: "oda", node: "ada" };

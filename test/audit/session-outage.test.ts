@@ -49,7 +49,7 @@ describe("a session whose requests are not all stored", () => {
     }
   }
 
-  it("is in order when k nodes vouch for the requests after all could have come", async () => {
+  it("passes the audit if k nodes' checkpoints cover the period in which they could have arrived", async () => {
     outage();
     vouch(["ada", "bob"], recordMs + 120_000);
     const { codes, findings } = await audited(history);
@@ -59,7 +59,7 @@ describe("a session whose requests are not all stored", () => {
     );
   });
 
-  it("is a finding while fewer nodes do, or too early", async () => {
+  it("is a finding if fewer than k nodes have checkpoints, or those are too early", async () => {
     outage();
     const expected = ["AUDIT_RESULT_WITHOUT_REQUEST", "AUDIT_SESSION_GAP"];
     vouch(["ada", "bob"], 60_000);
@@ -76,7 +76,7 @@ describe("a session whose requests are not all stored", () => {
     expect((await audited(history)).codes).to.deep.equal(["AUDIT_RESULT_WITHOUT_REQUEST"]);
   });
 
-  it("is a finding when a request was there and is taken away", async () => {
+  it("is a finding if a stored request was deleted", async () => {
     history.request(session);
     history.closeSession(session);
     vouch(history.nodes, recordMs + 120_000);

@@ -11,7 +11,7 @@ const name = fc.record({ client: fc.constantFrom("knot", "bind"), rid: id });
 const hashOf = (text: string): string => hash("sha256", text);
 
 describe("the table of settled requests", () => {
-  it("knows exactly what was put in, through all its growing", () => {
+  it("contains exactly the inserted ids as it grows", () => {
     const names = fc.uniqueArray(name, {
       minLength: 3000,
       maxLength: 3000,
@@ -42,7 +42,7 @@ describe("the table of settled requests", () => {
     );
   }).timeout(60_000);
 
-  it("tells ids apart that differ in bits beyond their 128", () => {
+  it("distinguishes ids that differ only after their first 128 bits", () => {
     const settled = new Settled();
     const rid = "A".repeat(21);
     settled.add({ client: "knot", rid: `${rid}A` }, hashOf(rid), true, []);

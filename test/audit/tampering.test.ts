@@ -61,8 +61,8 @@ function isType(stored: Stored, type: string): boolean {
   return fieldsOf(stored).get("type") === type;
 }
 
-describe("a tampered history", () => {
-  it("shows any change of one byte, at its place", async () => {
+describe("the audit of a tampered history", () => {
+  it("detects any change of one byte, at its place", async () => {
     const places = keptStreams.flatMap((stream) =>
       history.streams[stream].map((_, index) => ({ stream, index })),
     );
@@ -94,7 +94,7 @@ describe("a tampered history", () => {
     );
   }).timeout(120_000);
 
-  it("shows every message that is missing, by its number", async () => {
+  it("detects every message that is missing, by its number", async () => {
     for (const stream of keptStreams) {
       const streams = copy();
       streams[stream].splice(1, 1);
@@ -104,7 +104,7 @@ describe("a tampered history", () => {
     }
   });
 
-  it("shows every message that is missing though all numbers were rewritten", async () => {
+  it("detects every message that is missing though all numbers were rewritten", async () => {
     for (const stream of keptStreams) {
       for (const [index, stored] of history.streams[stream].entries()) {
         const streams = copy();
@@ -118,7 +118,7 @@ describe("a tampered history", () => {
     }
   }).timeout(60_000);
 
-  it("shows requests in another order", async () => {
+  it("detects requests in another order", async () => {
     const streams = copy();
     const [first, second, ...others] = streams.THSM_REQ;
     if (first === undefined || second === undefined) throw new RangeError("no requests");
@@ -127,7 +127,7 @@ describe("a tampered history", () => {
     expect(codes).to.include("AUDIT_SHARE_WRONG_REQUEST_HASH");
   });
 
-  it("shows key events in another order", async () => {
+  it("detects key events in another order", async () => {
     const streams = copy();
     streams.THSM_KEY.reverse();
     expect((await audit(renumber(streams))).codes).to.include("AUDIT_KEY_EVENT_ILLEGAL");
@@ -149,7 +149,7 @@ describe("a tampered history", () => {
     expect(found).to.deep.include({ stream: "THSM_AUDIT", seq: [other + 1], client: "knot" });
   });
 
-  it("shows an entry out of order", async () => {
+  it("detects an entry out of order", async () => {
     const streams = copy();
     streams.THSM_AUDIT.reverse();
     expect((await audit(streams)).codes).to.deep.equal(["AUDIT_SEQUENCE_GAP"]);
@@ -167,7 +167,7 @@ describe("a tampered history", () => {
     }
   });
 
-  it("shows that a node's messages are gone", async () => {
+  it("detects that a node's messages are gone", async () => {
     const { identity } = history.cluster.find("node", "cyd") ?? {};
     const { codes } = await audit(
       without(({ signature }) => signature.includes(identity?.keyId ?? "")),
@@ -175,7 +175,7 @@ describe("a tampered history", () => {
     expect(codes).to.include.members(["AUDIT_RESULT_WITHOUT_QUORUM", "AUDIT_KEY_EVENT_ILLEGAL"]);
   });
 
-  it("shows that a session is gone, shares and results included", async () => {
+  it("detects that a session is gone, shares and results included", async () => {
     const other = honestHistory();
     const session = other.openSession();
     other.signed(session);
@@ -188,7 +188,7 @@ describe("a tampered history", () => {
     expect((await audit(renumber(streams))).codes).to.include("AUDIT_CHAIN_GAP");
   });
 
-  it("shows a message that was moved to another stream or subject", async () => {
+  it("detects a message that was moved to another stream or subject", async () => {
     const streams = copy();
     const [moved] = streams.THSM_KEY;
     if (moved === undefined) throw new RangeError("no key event");
@@ -196,7 +196,7 @@ describe("a tampered history", () => {
     expect((await audit(renumber(streams))).codes).to.include("AUDIT_BAD_SIGNATURE");
   });
 
-  it("shows the cut end of one stream", async () => {
+  it("detects the truncation of one stream", async () => {
     expect(await cut("THSM_KEY")).to.include("AUDIT_SIGNED_WITH_INACTIVE_KEY");
     expect(await cut("THSM_REQ")).to.include("AUDIT_SHARE_WITHOUT_REQUEST");
     // The refusals and explanations at the end are named by nobody: see below.
@@ -205,7 +205,7 @@ describe("a tampered history", () => {
     expect(await cut("THSM_AUDIT")).to.deep.equal([]);
   });
 
-  it("shows what was dropped though the server says that all is on its way still", async () => {
+  it("detects dropped messages although the server presents them as still in transit", async () => {
     const other = honestHistory();
     other.pause(600_000);
     other.signed(other.openSession());
@@ -221,7 +221,7 @@ describe("a tampered history", () => {
     expect(summary.inFlight).to.equal(0);
   });
 
-  it("shows what was dropped of the last two minutes once they are over, though nothing was signed since", async () => {
+  it("detects messages dropped from the last two minutes once that time has passed, even without later signatures", async () => {
     const other = honestHistory();
     other.signed(other.openSession());
     // The last request: its answers and its result are left.
@@ -235,7 +235,7 @@ describe("a tampered history", () => {
     expect(codes).to.include("AUDIT_SHARE_WITHOUT_REQUEST");
   });
 
-  it("needs a bookmark to show that a word was dropped to which nothing refers", async () => {
+  it("needs a bookmark to detect a dropped event that no other message refers to", async () => {
     const other = honestHistory();
     const [object, common] = ["ab".repeat(16), { version: 1, client: "knot", token: "zones" }];
     const subject = { kind: "object", client: "knot", token: "zones", object } as const;
@@ -254,7 +254,7 @@ describe("a tampered history", () => {
     expect((await audited(other, { bookmark })).codes).to.deep.equal(["AUDIT_ROLLED_BACK"]);
   });
 
-  it("cannot show a cut of all streams at one moment: that takes checkpoints kept elsewhere", async () => {
+  it("cannot detect a simultaneous truncation of all streams without external checkpoints", async () => {
     const moment = history.streams.THSM_REQ.at(4)?.time ?? "";
     const { codes } = await audit(without(({ time }) => time >= moment));
     expect(codes).to.deep.equal([]);

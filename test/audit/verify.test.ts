@@ -33,7 +33,7 @@ function running(settledShares: number): { source: HistorySource; history: Histo
 describe("an audit of an honest history", () => {
   const history = honestHistory();
 
-  it("finds nothing, and says what it looked at", async () => {
+  it("has no findings, and reports what it checked", async () => {
     const { findings, summary } = await audited(history);
     expect(findings).to.deep.equal([]);
     expect(summary).to.deep.include({ keys: 1, sessions: 1, requests: 8, results: 4, repeats: 0 });
@@ -43,7 +43,7 @@ describe("an audit of an honest history", () => {
     expect(summary.streams.THSM_REQ).to.deep.equal({ messages: 8, first: 1, last: 8 });
   });
 
-  it("finds nothing with larger quorums", async () => {
+  it("has no findings with larger quorums", async () => {
     const larger = new HistoryBuilder({ parties: 5, threshold: 3 });
     const session = larger.openSession();
     larger.makeKey(session);
@@ -84,7 +84,7 @@ describe("an audit of an honest history", () => {
     expect(summary).to.include({ signaturesValid: 2, signaturesRecombined: 1 });
   });
 
-  it("tells how far it is, and can be stopped", async () => {
+  it("reports its progress, and can be cancelled", async () => {
     const seen: number[] = [];
     await audited(history, { onProgress: ({ done, total }) => seen.push(done / total) });
     expect(seen.at(-1)).to.equal(1);
@@ -96,8 +96,8 @@ describe("an audit of an honest history", () => {
   });
 });
 
-describe("an audit that has let go of a signing", () => {
-  it("knows its repeats, and finds what comes too late to be honest", async () => {
+describe("an audit that has finished a signing and dropped it from memory", () => {
+  it("recognises duplicates, and reports messages that arrive implausibly late", async () => {
     const history = honestHistory();
     const session = history.openSession();
     const asked = history.signed(session);
@@ -129,7 +129,7 @@ describe("an audit of a request that is stored again", () => {
   const late = { kind: "refusal", code: "ERR_EXPIRED", reason: "late" } as const;
 
   for (const heldInputs of [0, 4000]) {
-    it(`counts it, and lets nodes say that its time is over: ${heldInputs} inputs held`, async () => {
+    it(`counts the duplicate, and accepts that nodes refuse it as expired: ${heldInputs} inputs held`, async () => {
       const history = honestHistory();
       const asked = history.signed(history.openSession());
       history.answer(1, asked, { ...late, reqSeq: history.again(asked) });
@@ -141,7 +141,7 @@ describe("an audit of a request that is stored again", () => {
       expect((await audited(history, { heldInputs })).codes).to.not.deep.equal([]);
     });
 
-    it(`also when they are read before it: ${heldInputs} inputs held`, async () => {
+    it(`accepts those refusals also if it reads them before the duplicate: ${heldInputs} inputs held`, async () => {
       const history = honestHistory();
       const asked = history.signed(history.openSession());
       history.answer(1, asked, { ...late, reqSeq: history.again(asked) });
@@ -153,7 +153,7 @@ describe("an audit of a request that is stored again", () => {
     });
   }
 
-  it("judges who answers it there", async () => {
+  it("checks the nodes that answer the duplicate", async () => {
     const history = honestHistory();
     const session = history.openSession();
     const asked = history.request(session);
@@ -173,7 +173,7 @@ describe("an audit of a request that is stored again", () => {
     expect(codes).to.include.members(["AUDIT_WRONG_SHARE", "AUDIT_SHARE_WRONG_REQUEST_HASH"]);
   });
 
-  it("lets a node sign it that has refused the first copy for its time", async () => {
+  it("lets a node sign the duplicate after refusing the first copy because of its expiry time", async () => {
     const history = honestHistory();
     const asked = history.request(history.openSession());
     history.answer(1, asked, { ...late, reason: "too far ahead" });
@@ -185,7 +185,7 @@ describe("an audit of a request that is stored again", () => {
     expect((await audited(history)).codes).to.include("AUDIT_SHARE_DUPLICATE");
   });
 
-  it("knows it again that waits for its first attempt", async () => {
+  it("recognises the duplicate of a retry whose first attempt it has not read yet", async () => {
     const history = honestHistory();
     const session = history.openSession();
     const rid = history.id();
@@ -213,7 +213,7 @@ describe("an audit of two requests under one id", () => {
     [0, 1000],
     [4000, 1000],
   ] as const) {
-    it(`tells of the client, and not of nodes that answer one each: ${heldInputs} inputs held, request dated ${delayMs} ms later`, async () => {
+    it(`blames the client, and not nodes that answer one each: ${heldInputs} inputs held, request dated ${delayMs} ms later`, async () => {
       const history = honestHistory();
       const session = history.openSession();
       const one = history.signed(session);
@@ -232,8 +232,8 @@ describe("an audit of two requests under one id", () => {
   }
 });
 
-describe("an audit of requests at seats", () => {
-  it("tells who answers where nobody looks", async () => {
+describe("an audit of requests on reusable slot subjects", () => {
+  it("reports a node that answers on the wrong slot", async () => {
     const history = honestHistory();
     const session = history.openSession();
     const asked = history.request(session, {}, 7);
@@ -251,8 +251,8 @@ describe("an audit of requests at seats", () => {
   });
 });
 
-describe("an audit that cannot hold all that is open", () => {
-  it("judges the oldest by what there is, and notes who came too late to be judged", async () => {
+describe("an audit with more open requests than fit in memory", () => {
+  it("checks the oldest with the answers so far, and notes answers that came too late", async () => {
     const history = new HistoryBuilder();
     const session = history.openSession();
     history.makeKey(session);
@@ -280,7 +280,7 @@ describe("an audit that cannot hold all that is open", () => {
     expect(summary).to.include({ findings: 2, notes: 3, signaturesRecombined: 7 });
   });
 
-  it("judges what comes too late when it is asked for the request", async () => {
+  it("checks late answers if it is asked about that request", async () => {
     const history = new HistoryBuilder();
     const session = history.openSession();
     history.makeKey(session);
@@ -297,7 +297,7 @@ describe("an audit that cannot hold all that is open", () => {
     ]);
   });
 
-  it("gives up what answers no request, the oldest first, and tells of all of it", async () => {
+  it("drops answers without a request, oldest first, and reports all of them", async () => {
     const history = new HistoryBuilder();
     const session = history.openSession();
     history.makeKey(session);
@@ -337,7 +337,7 @@ describe("an audit of a system that is running", () => {
   });
 });
 
-describe("what is told of an audit", () => {
+describe("the result of an audit", () => {
   it("is a text, an object and an exit code", async () => {
     const history = honestHistory();
     const clean = await audited(history);

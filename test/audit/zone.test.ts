@@ -8,7 +8,7 @@ import { failure } from "../support/errors.js";
 import { memoryHistory } from "./audited.js";
 import { HistoryBuilder, honestHistory, type Asked } from "./history.js";
 
-describe("a zone against the log", () => {
+describe("the comparison of a signed zone with the audit log", () => {
   let directory: string;
   beforeEach(async () => {
     directory = await mkdtemp(join(tmpdir(), "thsm-zone-"));
@@ -68,7 +68,7 @@ describe("a zone against the log", () => {
     );
   });
 
-  it("matches what the shares make, though its client died before it recorded it, or denies it", async () => {
+  it("matches a signature recombined from shares, even if its client never recorded it or denies it", async () => {
     const { history } = zoneHistory();
     const session = history.openSession();
     const [dead, denied] = [history.request(session), history.request(session)];
@@ -85,7 +85,7 @@ describe("a zone against the log", () => {
     expect(report.keys[0]).to.deep.include({ inZone: 2, failed: 0 });
   });
 
-  it("finds a signature that nobody asked for, and says of which key it claims to be", async () => {
+  it("finds a signature that was never requested, and reports its claimed key", async () => {
     const { history, asked } = zoneHistory();
     const [one = ""] = asked.map(({ body }) => history.signatures(body, [1, 2])[0]);
     const other = Buffer.alloc(128, 9).toString("base64url");
@@ -110,7 +110,7 @@ describe("a zone against the log", () => {
     expect(message).to.include("has no RRSIG");
   });
 
-  it("does not take the word of a message that was altered, or of a result that does not verify", async () => {
+  it("does not trust an altered message, or a result that does not verify", async () => {
     const { history, asked } = zoneHistory();
     const [one = ""] = asked.map(({ body }) => history.signatures(body, [1, 2])[0]);
     const result = history.streams.THSM_AUDIT.find(({ payload }) =>
@@ -146,7 +146,7 @@ describe("the list of signings", () => {
     return items.flatMap((item) => (item.type === "signing" ? [item.line] : []));
   }
 
-  it("has one line a signing, with who asked, who signed, and how it ended", async () => {
+  it("has one line per signing, with its client, nodes and outcome", async () => {
     const lines = await listed(honestHistory());
     const kinds = lines.map(({ kind, outcome, attempts }) => `${kind} ${outcome} ${attempts}`);
     expect(kinds).to.have.members([

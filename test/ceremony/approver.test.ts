@@ -140,7 +140,7 @@ describe("thsm approver", function () {
     }
   });
 
-  it("does not take a KSR's own signature, or the zone veto.example, for a veto", async () => {
+  it("does not mistake a KSR's own signature, or the zone veto.example, for a veto", async () => {
     await writeFile(join(cwd, "q", "q1.ksr.sig"), sshSignerOf("bob").sign("a KSR", "file"));
     await writeFile(join(cwd, "q", "veto.example.skr"), "");
     expect(await counts()).to.deep.equal(["0 for, 0 against"]);
@@ -214,7 +214,7 @@ describe("thsm approver", function () {
     expect(await readdir(join(cwd, "q"))).to.have.length(2);
   });
 
-  it("remembers a statement that is in the directory again, and still expects its keys to be announced", async () => {
+  it("recognises a statement that reappears in the directory, and still requires its keys to be announced", async () => {
     await keygen("alice");
     await thsm("approve q --key alice --yes");
     const next = await writeStatement(

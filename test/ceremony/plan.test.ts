@@ -20,7 +20,7 @@ const rollover = {
 };
 
 describe("the plan of a ceremony", () => {
-  it("begins a key set at each change, and ten days after the last", async () => {
+  it("begins a key set at each key change, and ten days after the previous set", async () => {
     const { blocks } = await examplePlan(rollover);
     const days = blocks.map(({ time }) => Number(((time - start) / day).toFixed(2)));
     expect(days).to.deep.equal([
@@ -167,7 +167,7 @@ describe("the plan of a ceremony", () => {
     });
   }
 
-  it("takes a KSK in the KSR for the one that a role names, and lets the role decide", async () => {
+  it("matches a KSK in the KSR to the one that a role names, and follows the role's dates", async () => {
     const listing = (key: typeof ksk): string =>
       ksrs.knot.replaceAll(
         /^;; KeySigningRequest 1.0 \d.*\n/gm,
@@ -248,7 +248,7 @@ describe("the plan of a ceremony", () => {
     }
   });
 
-  it("reads roles, and guesses at no date", async () => {
+  it("parses key roles, and rejects ambiguous dates", async () => {
     expect(parseRole("ksk@home", start)).to.deep.equal(role("ksk@home"));
     expect(parseRole("a@b@+1d..", start)).to.deep.equal(role("a@b", 1));
     expect(parseRole("a@2026-12-29T01:54:37..20261230015437", start)).to.deep.equal(

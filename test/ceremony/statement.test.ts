@@ -50,7 +50,7 @@ backup 2 ${"3".repeat(32)},${"4".repeat(32)}
 move lost n3
 `;
 
-describe("a statement", () => {
+describe("a statement for approvers", () => {
   it("has one text, so every change of a character is refused or changes its meaning", () => {
     for (const text of [signText, guardText]) {
       const parsed = parseStatement(text);

@@ -61,7 +61,7 @@ const manyLeaves = many.map(leafHash);
 const manyLeafAt = (index: number): Uint8Array => manyLeaves[index] ?? Buffer.alloc(0);
 
 describe("the Merkle tree", () => {
-  it("grows by many of one leaf as by one after the other", () => {
+  it("is the same whether equal leaves are appended in bulk or one by one", () => {
     const leaf = leafHash(Buffer.of());
     fc.assert(
       fc.property(fc.nat(70), fc.nat(70), fc.nat(5), (before, same, after) => {
@@ -99,7 +99,7 @@ describe("the Merkle tree", () => {
     ]);
   });
 
-  it("has the root that the RFC's definition gives, whole or taken up again", () => {
+  it("has the root that the RFC defines, whether built at once or resumed", () => {
     fc.assert(
       fc.property(
         fc.array(fc.uint8Array({ maxLength: 40 }), { maxLength: 70 }),
@@ -115,7 +115,7 @@ describe("the Merkle tree", () => {
     );
   });
 
-  it("is not taken up from what is none", () => {
+  it("is not resumed from invalid state", () => {
     const hash = Buffer.alloc(32);
     const wrong: [number, Buffer[]][] = [
       [1, []],
@@ -155,7 +155,7 @@ describe("the Merkle tree", () => {
     );
   });
 
-  it("proves that it continues each smaller one, and no other", () => {
+  it("proves consistency with each of its prefixes, and with no other tree", () => {
     fc.assert(
       fc.property(sizes, fc.nat(), fc.nat(), (size, cut, change) => {
         const olderTree = treeOf(many.slice(0, (cut % size) + 1));

@@ -25,7 +25,7 @@ describe("a checkpoint", () => {
     expect(parseCheckpoint(text)).to.deep.equal(checkpoint);
   });
 
-  it("is refused when it is anything else", async () => {
+  it("is refused if it is malformed", async () => {
     for (const wrong of [
       "",
       text.trimEnd(),
@@ -53,7 +53,7 @@ describe("a signed note", () => {
     expect(isSignedBy(read, key)).to.equal(true);
   });
 
-  it("is signed by nobody else, and for no other text", () => {
+  it("does not verify for another signer or another text", () => {
     const other = new IdentityKey(new Uint8Array(32).fill(8));
     expect(isSignedBy(note, nodeNoteKey("test", "n1", other.publicKey))).to.equal(false);
     expect(isSignedBy(note, nodeNoteKey("test", "n2", identity.publicKey))).to.equal(false);
@@ -66,7 +66,7 @@ describe("a signed note", () => {
     expect(noteKeyHash({ name: "PeterNeumann", type: "ed25519", publicKey })).to.equal("c74f20a3");
   });
 
-  it("is refused when it is none, whatever it is", async () => {
+  it("is refused if it is malformed in any way", async () => {
     const file = formatNote(note);
     for (const wrong of [
       "",

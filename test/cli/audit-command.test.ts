@@ -19,7 +19,7 @@ describe("a command of thsm audit", function () {
     await busy.close();
   });
 
-  it("report --html writes the page, and ends with what it says", async () => {
+  it("report --html writes the page, and its exit code matches the result", async () => {
     const page = honest.path("report.html");
     const clean = await honest.thsm("report", "--html", page);
     expect(clean.code, clean.text).to.equal(0);
@@ -43,7 +43,7 @@ describe("a command of thsm audit", function () {
     expect(text).to.contain("<h2>Findings</h2>");
   });
 
-  it("report tells of what it was asked for only, and says so on the page", async () => {
+  it("report covers only the requested scope, and states that on the page", async () => {
     const page = busy.path("none.html");
     const none = await busy.thsm("report", "--html", page, "--since", "2027-01-01T00:00:00Z");
     expect(none.text).to.contain("wrote ");
@@ -59,7 +59,7 @@ describe("a command of thsm audit", function () {
     expect((await honest.thsm("list", "--node", name, "--failures")).text).not.to.include("has no");
   });
 
-  it("report says what is missing, and leaves no half page", async () => {
+  it("report names what is missing, and leaves no partial page", async () => {
     const nowhere = await honest.thsm("report");
     expect(nowhere.code).to.equal(2);
     expect(nowhere.text).to.contain("--html report.html");
@@ -69,7 +69,7 @@ describe("a command of thsm audit", function () {
     expect(unwritten.text).to.contain(`cannot write ${page}`);
   });
 
-  it("takes ids that begin with a dash, as one in 64 does, whatever flags they look like", async () => {
+  it("accepts ids that begin with a dash, even if they look like flags", async () => {
     const history = new HistoryBuilder();
     history.makeKey(history.openSession());
     // -h is the help, -V the version.

@@ -71,7 +71,7 @@ describe("the commands of an installation", function () {
     await expectFailure(`${cluster} --storage 100G`, "other lines or flags");
   });
 
-  it("show the code without joining, and report whether a join has changed anything", async () => {
+  it("show the confirmation code without joining, and report whether a join has changed anything", async () => {
     for (const host of ["n1", "c1", "s1"]) {
       const line = `join cluster/cluster.bundle --dir ${host} --no-services --state ${host}-state`;
       expect((await json(`${line} --dry-run`)).code.replaceAll(" ", "")).to.equal(code);
@@ -121,7 +121,7 @@ describe("the commands of an installation", function () {
     }
   });
 
-  it("replace no secret with an output", async () => {
+  it("never overwrite a secret file with their output", async () => {
     writeFileSync(at("share"), "THSMKS\0\u0001");
     const secrets = ["n1/identity.json", "c1/identity.json", "n1/login.nk", "n1/key.pem", "share"];
     writeFileSync(at("secret"), Buffer.alloc(32, 0xab));
@@ -133,7 +133,7 @@ describe("the commands of an installation", function () {
     expect((await thsm("--config none sign --key k -o mail pin")).text).not.to.include("mail");
   });
 
-  it("do not take a number of seconds for the key to destroy", async () => {
+  it("do not mistake a number of seconds for the key to destroy", async () => {
     const { code: exitCode, text } = await thsm("--config none key destroy --wait 10");
     expect([exitCode, text]).to.match(/^1,.*missing required argument 'key'/);
   });

@@ -2,7 +2,7 @@ import { expect } from "chai";
 import { parseAlgorithm } from "../../src/cli/key/kinds.js";
 
 describe("thsm key generate --algorithm", () => {
-  it("takes a kind by the names that operators write", () => {
+  it("accepts the common names of each algorithm", () => {
     for (const [kind, names] of [
       ["ed25519", ["ed25519", "Ed25519", "15"]],
       ["p256", ["p256", "P-256", "ECDSAP256SHA256", "13"]],

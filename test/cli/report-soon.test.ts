@@ -16,7 +16,7 @@ describe("the next machine report", () => {
     expect(isUnsettled([sent(), sent("machine-fault SWAP x")], 3600)).to.equal(false);
   });
 
-  it("otherwise comes before release 0.4.0 misses it, even if a login times out", () => {
+  it("otherwise comes before release 0.4.0 considers it overdue, even if a login times out", () => {
     const timer = readFileSync("packaging/systemd/thsm-report.timer", "utf8");
     expect(Number(/^OnUnitActiveSec=(\d+)s$/m.exec(timer)?.[1]) + 15).to.be.below(100);
   });

@@ -52,7 +52,7 @@ describe("typed and pasted input", function () {
       expect(parseZone(text), text).to.equal(zone);
   });
 
-  it("takes nothing else for a zone", () => {
+  it("rejects an invalid zone name", () => {
     const misspelt = ["", "@", "a..com", ".com", "*.a.com", "a.com\\", "\\256.com", "ü/1.arpa"];
     const pasted = ["“a.com”", "'a.com'", "a.com,b.com", "a.com b.com", "a\u200b.com", "a.com;"];
     const long = [`${"a".repeat(64)}.com`, "a".repeat(256), "abc.".repeat(64)];
@@ -98,7 +98,7 @@ describe("typed and pasted input", function () {
     expect(timeOf("20280229")).to.equal(Date.UTC(2028, 1, 29));
   });
 
-  it("guesses at no time", async () => {
+  it("rejects an ambiguous time", async () => {
     const impossible = ["2027-02-30", "20270229", "2027-13-01", "2027-03-01T25:00", "31 Apr 2027"];
     const ambiguous = ["01/02/2027", "1.2.2027", "7", "", "2027030112", "2027-03-01 12:00 CST"];
     for (const text of [...impossible, ...ambiguous, "1 Mai 2027", "2027-03-01 1:00 PM"])
@@ -221,7 +221,7 @@ describe("typed and pasted input", function () {
     expect((await failure(readApprovers(joined), code)).message).to.include("several keys");
   });
 
-  it("keeps the code of a bundle of release 0.3.0, however its fields are ordered", async () => {
+  it("keeps the confirmation code of a bundle of release 0.3.0, however its fields are ordered", async () => {
     const archive = ["-xzOf", "test/released/0.3.0-roster.tar.gz", "./admin/cluster.bundle"];
     const file = JSON.parse((await succeed("tar", archive)).stdout.toString()) as object;
     const custodians = ["ann", "bob"].map((name, i) => ({

@@ -4,7 +4,7 @@ import { Batcher, type Item } from "../../src/client/signing/batcher.js";
 import { codeOf, HsmError, QuorumError } from "../../src/errors.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 
-describe("the batcher", () => {
+describe("the batcher of signing calls", () => {
   const clock = new VirtualClock();
   let sent: number[][];
   let release: (() => void)[];
@@ -42,7 +42,7 @@ describe("the batcher", () => {
     call,
   });
 
-  it("sends together what comes together, spread over the window", async () => {
+  it("batches simultaneous calls, and spreads them over the allowed concurrent requests", async () => {
     const batcher = batcherOf(2, 3);
     for (let n = 1; n <= 9; n++) batcher.add(item(n));
     await soon("two requests", () => sent.length === 2);
@@ -87,7 +87,7 @@ describe("the batcher", () => {
     });
   }
 
-  it("lets no caller wait for an earlier request between sites, up to four windows", async () => {
+  it("does not queue callers behind earlier requests on a high-latency link, up to four times the usual concurrency", async () => {
     const batcher = batcherOf(2, 16, 1, true);
     for (let n = 1; n <= 9; n++) {
       batcher.add(item(n));
@@ -97,7 +97,7 @@ describe("the batcher", () => {
     expect(sent).to.deep.equal([[1], [2], [3], [4], [5], [6], [7], [8]]);
   });
 
-  it("makes few requests of a session's first calls between sites", async () => {
+  it("combines a session's first calls into few requests on a high-latency link", async () => {
     const batcher = batcherOf(4, 64, 0, true);
     for (let n = 1; n <= 64; n++) {
       batcher.add(item(n));
@@ -107,7 +107,7 @@ describe("the batcher", () => {
     expect(sent.length).to.be.within(7, 8);
   });
 
-  it("keeps requests full between sites, although their callers return one by one", async () => {
+  it("keeps requests full on a high-latency link, although callers return one by one", async () => {
     const batcher = batcherOf(4, 16, 10, true);
     for (let n = 1; n <= 64; n++) batcher.add(item(n));
     await soon("all inputs", () => sent.flat().length === 64);
@@ -136,7 +136,7 @@ describe("the batcher", () => {
     expect(sent[2]).to.have.length(30);
   });
 
-  it("has a third request under way only when each carries four signatures", async () => {
+  it("has a third request in flight only when each carries four signatures", async () => {
     const batcher = batcherOf(4, 16);
     for (let n = 1; n <= 9; n++) {
       batcher.add(item(n));
@@ -146,7 +146,7 @@ describe("the batcher", () => {
     await soon("the ninth caller's", () => sent.length === 3);
   });
 
-  it("lets a request wait for its share of the callers", async () => {
+  it("delays a request until it has its proportion of the callers", async () => {
     const batcher = batcherOf(2, 8, 60_000);
     for (const n of [1, 2, 3, 4]) batcher.add(item(n));
     await soon("all", () => sent.length === 2);
@@ -163,7 +163,7 @@ describe("the batcher", () => {
     expect(sent[2]).to.deep.equal([5, 6]);
   });
 
-  it("waits for nobody while the window has room for each caller", async () => {
+  it("sends at once while each caller can have its own request", async () => {
     const batcher = batcherOf(2, 8, 60_000);
     batcher.add(item(1));
     await soon("the first", () => sent.length === 1);
@@ -171,7 +171,7 @@ describe("the batcher", () => {
     await soon("the second", () => sent.length === 2);
   });
 
-  it("goes on without callers who do not come back", async () => {
+  it("continues without callers who do not come back", async () => {
     const batcher = batcherOf(2, 8);
     for (const n of [1, 2, 3, 4]) batcher.add(item(n));
     await soon("all", () => sent.length === 2);
@@ -182,7 +182,7 @@ describe("the batcher", () => {
     expect(sent[2]).to.deep.equal([5]);
   });
 
-  it("leaves out what nobody waits for any more", async () => {
+  it("omits calls that were cancelled", async () => {
     const batcher = batcherOf(1, 8);
     const call = { isOver: false };
     batcher.add(item(1));
@@ -202,7 +202,7 @@ describe("the batcher", () => {
     expect(sent).to.deep.equal([[1, 2]]);
   });
 
-  it("sends no more bytes together than a request has room for, and what is larger alone", async () => {
+  it("keeps batches within the request size limit, and sends a larger input alone", async () => {
     const batcher = batcherOf(4, 8);
     const lengths = [600, 300, 200, 5000, 1];
     for (const [n, length] of lengths.entries()) {
@@ -219,7 +219,7 @@ describe("the batcher", () => {
     }
   });
 
-  it("has signatures ready in time for as many as can be served, however many more call", async () => {
+  it("completes as many calls in time as capacity allows under overload", async () => {
     const [servedMs, allowedMs, inRequest] = [20, 200, 4];
     const batcher = new Batcher({
       batchBytes: 1000,
@@ -248,7 +248,7 @@ describe("the batcher", () => {
     expect(inTime).to.be.above(0.7 * requests * inRequest);
   });
 
-  it("fails an item that has no signature alone", async () => {
+  it("fails only the item that got no signature", async () => {
     const batcher = new Batcher({
       batchBytes: 1000,
       window: 1,
@@ -262,7 +262,7 @@ describe("the batcher", () => {
     expect(done).to.deep.equal([-2, 1, 3]);
   });
 
-  it("fails the items of a request that fails, and goes on", async () => {
+  it("fails the items of a request that fails, and continues", async () => {
     let calls = 0;
     const batcher = new Batcher({
       batchBytes: 1000,

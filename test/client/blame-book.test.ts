@@ -7,7 +7,7 @@ import { silentLogger } from "../../src/log.js";
 import type { StreamReader } from "../../src/streams/read.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 
-describe("a client among a hundred", () => {
+describe("one of a hundred clients that share misbehaviour reports", () => {
   const clock = new VirtualClock();
   const named = (role: string, count: number): object[] =>
     Array.from({ length: count }, (_, i) => ({ role, name: `${role}${i}` }));
@@ -40,7 +40,7 @@ describe("a client among a hundred", () => {
   };
   afterEach(() => book.close());
 
-  it("reads the one blame that NATS tells of", async () => {
+  it("reads only the report that NATS announces", async () => {
     open(60_000);
     for (const client of ["client7", "nobody", "client7"]) {
       ring(null, { subject: `thsm.v1.stored.audit.blame.${client}.node2` });
@@ -49,7 +49,7 @@ describe("a client among a hundred", () => {
     expect(read).to.deep.equal(["thsm.v1.audit.blame.client7.node2"]);
   });
 
-  it("comes to every other one in turn", async () => {
+  it("polls the reports of every other client in turn", async () => {
     open(1000);
     const all = ledgerSubjects(cluster);
     await clock.advance(1500);

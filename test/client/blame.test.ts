@@ -25,7 +25,7 @@ import { waitForSlowNodes } from "../support/patient-clients.js";
 
 const hourMs = 3_600_000;
 
-describe("a lying node among five", function () {
+describe("a misbehaving node among five", function () {
   this.timeout(60_000);
   const replace = replacements();
   /** A client replaces a late node after this time. Unless a test shortens it, a slow machine makes no node late. */
@@ -155,7 +155,7 @@ describe("a lying node among five", function () {
     expect(standing.body.text).to.match(/as the share proofs of 3 other nodes show/);
   });
 
-  it("is proven guilty by its own explanation", async () => {
+  it("is proven a culprit by its own share proof", async () => {
     const standing = await charged(lie);
     expect(standing.verdict).to.equal("culprit");
     expect(standing.body.code).to.equal("wrong-proof");
@@ -175,7 +175,7 @@ describe("a lying node among five", function () {
     expect([...seen]).to.have.members(["sign 1", "sign again 1", "explain 1"]);
   });
 
-  describe("with a key that was made elsewhere, whose primes somebody may know", () => {
+  describe("with an imported key, whose primes an attacker may know", () => {
     let imported: string;
 
     before(async () => {
@@ -188,7 +188,7 @@ describe("a lying node among five", function () {
       await client.close();
     });
 
-    it("is a suspect when it explains nothing: the others' proofs are no evidence", async () => {
+    it("is only a suspect if it sends no share proof, because the others' proofs are not evidence", async () => {
       const standing = await charged(
         {
           lie: (shares, request) => {
@@ -202,7 +202,7 @@ describe("a lying node among five", function () {
       expect(standing.body.code).to.equal("no-explanation");
     });
 
-    it("is proven guilty by its own explanation all the same", async () => {
+    it("is still proven a culprit by its own share proof", async () => {
       const standing = await charged(lie, imported);
       expect([standing.verdict, standing.body.code]).to.deep.equal(["culprit", "wrong-proof"]);
     });
@@ -215,7 +215,7 @@ describe("a lying node among five", function () {
     expect(standing.body.text).to.match(/two different shares/);
   });
 
-  it("is proven guilty by numbers that are no shares, and by too many of them", async () => {
+  it("is proven a culprit by malformed shares, and by too many shares", async () => {
     const none = await charged({ lie: (shares) => shares.map(() => "AA") });
     expect(none.body).to.include({ verdict: "culprit", code: "wrong-share" });
     await clear();
@@ -223,7 +223,7 @@ describe("a lying node among five", function () {
     expect(many.body).to.include({ verdict: "culprit", code: "wrong-terms" });
   });
 
-  it("is proven a culprit by a chain that forks or does not hold", async () => {
+  it("is proven a culprit by a forked or broken hash chain", async () => {
     const fork = await charged({ forge: (body) => ({ ...body, n: 4_000_000 }) });
     expect(fork.body).to.include({ verdict: "culprit", code: "chain-fork" });
     await clear();
@@ -231,7 +231,7 @@ describe("a lying node among five", function () {
     expect(broken.body).to.include({ verdict: "culprit", code: "chain-broken" });
   });
 
-  it("is a suspect when its answers belong to something else, and when they are not stored", async () => {
+  it("is a suspect if its answers do not match the request, or are not stored", async () => {
     responseTimeoutMs = 250;
     const other = await charged({ forge: (body) => ({ ...body, request: "0".repeat(64) }) });
     expect(other).to.include({ verdict: "suspect" });
@@ -247,7 +247,7 @@ describe("a lying node among five", function () {
     expect(missing.body.messages).to.have.lengthOf(2);
   });
 
-  it("is a suspect when it lives and does not answer, by the request that it left", async () => {
+  it("is a suspect if it is running but does not answer, with the unanswered request as evidence", async () => {
     responseTimeoutMs = 250;
     const stoppedWaiting = Reflect.get(NodeHealth.prototype, "stoppedWaiting");
     // Told at the first time, and not at the third in a row, between which it rests for seconds.
@@ -339,7 +339,7 @@ describe("a lying node among five", function () {
     }
   });
 
-  it("cannot be made one by a client that blames without proof", async () => {
+  it("does not become a culprit through a client's blame without proof", async () => {
     const { body } = await charged(lie);
     await clear();
     const connection = await cluster.connect("bob");
@@ -471,7 +471,7 @@ describe("a lying node among five", function () {
     });
   });
 
-  it("is not taken for one by an audit event on a subject of another kind", () => {
+  it("is not blamed because of an audit event on the wrong kind of subject", () => {
     const event = { version: 1, type: "misbehaviour", client: "alice", node: "n3", code: "silent" };
     const time = new Date().toISOString();
     const body = { ...event, verdict: "suspect", text: "", time };

@@ -87,7 +87,7 @@ describe("an operation on many keys", () => {
     await failure(all(), "ERR_CONFLICT");
   });
 
-  it("tests each key about twice while it waits for one event of each", async () => {
+  it("checks each key only about twice while it waits for one event per key", async () => {
     let [events, tests] = [0, 0];
     const until = (_: string, test: () => unknown): void => {
       while (test() === undefined) events++;
@@ -173,7 +173,7 @@ describe("an operation on many keys", () => {
     expect(read).to.deep.equal(idsOf(1200));
   });
 
-  it("comes to every key, although the first ones keep failing", async () => {
+  it("reaches every key, although the first ones keep failing", async () => {
     const ids = idsOf(140);
     const calls: string[][] = [];
     const redealKeys = ({ wishes: requests }: { wishes: { keyId: string }[] }) => {

@@ -24,7 +24,7 @@ import { reservePort } from "../support/ports.js";
 
 const hourMs = 3_600_000;
 
-describe("parts of the client on a bus", () => {
+describe("the client's NATS components", () => {
   let cluster: TestCluster;
   let alice: NatsConnection;
   let n1: NatsConnection;
@@ -42,7 +42,7 @@ describe("parts of the client on a bus", () => {
   const answer = (who: string, more: object = {}): SignedMessage =>
     signMessage(cluster.key(who), streamNames.shares, subject, { ...body, ...more });
 
-  it("collects authentic answers to what is awaited, live or fetched, and counts the rest", async () => {
+  it("collects authentic answers to pending requests, delivered or fetched, and counts other messages", async () => {
     const reader = new StreamReader(alice);
     const collector = new Collector(cluster.cluster, "alice", alice, reader, silentLogger);
     const publisher = new Publisher(n1, new StreamReader(n1), "n1");
@@ -102,7 +102,7 @@ describe("parts of the client on a bus", () => {
     expect(await heard()).to.equal(0);
   });
 
-  it("connects to a server that gave up the first login as too slow, and to none that is not there", async () => {
+  it("reconnects after a login timeout, and fails if the server does not exist", async () => {
     let tries = 0;
     const server = createServer((near) => {
       near.on("error", () => undefined);

@@ -9,7 +9,7 @@ import { failure } from "../support/errors.js";
 const signature = Uint8Array.of(1);
 const timers = () => process.getActiveResourcesInfo().filter((one) => one === "Timeout").length;
 
-describe("a call", () => {
+describe("a client call", () => {
   let measures: CallMeasures;
   let abort: AbortController;
   const call = (timeoutMs: number) =>
@@ -32,7 +32,7 @@ describe("a call", () => {
     expect(Object.fromEntries(measures.failures.all)).to.deep.equal(failures);
   }
 
-  it("ends by its result, and keeps no process alive", async () => {
+  it("returns its result, and does not keep the process alive", async () => {
     const before = timers();
     const one = call(Infinity);
     expect([one.isOver, measures.inFlight, timers()]).to.deep.equal([false, 1, before + 1]);
@@ -43,14 +43,14 @@ describe("a call", () => {
   });
 
   for (const timeoutMs of [10, -1000, Number.NaN]) {
-    it(`ends by a deadline in ${timeoutMs} ms`, async () => {
+    it(`times out after ${timeoutMs} ms`, async () => {
       const one = call(timeoutMs);
       expect((await failure(one.result, "ERR_DEADLINE")).message).to.equal(`${timeoutMs}`);
       expectCounted(one, 0, { ERR_DEADLINE: 1 });
     });
   }
 
-  it("ends by its signal, also by one that has fired before", async () => {
+  it("is cancelled by its AbortSignal, even one that was already aborted", async () => {
     const first = call(Infinity);
     abort.abort();
     const second = call(Infinity);

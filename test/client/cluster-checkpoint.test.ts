@@ -51,7 +51,7 @@ describe("a checkpoint signed by the cluster, of five nodes with a threshold of 
   const sign = (of: KeyInfo, size: number): Promise<string> =>
     signedByCluster(client, cluster.cluster.name, of, noteOf(size));
 
-  it("is signed when three have made it, whatever two liars answer", async () => {
+  it("is signed if three nodes have computed it, whatever two faulty nodes answer", async () => {
     for (const [at, node] of nodes.entries()) node.behaviour = at < 2 ? { lie: spoil } : "sign";
     const note = parseNote(await sign(key, 7));
     const noteKey = clusterNoteKey(cluster.cluster.name, key.keyId, publicKeyDer(key));
@@ -62,14 +62,14 @@ describe("a checkpoint signed by the cluster, of five nodes with a threshold of 
     expect(isSignedBy(note, { ...noteKey, name: `${cluster.cluster.name}/x` })).to.equal(false);
   });
 
-  it("is not signed when two would sign anything and three have not made it", async () => {
+  it("is not signed if two nodes would sign anything and the other three have not computed it", async () => {
     for (const [at, node] of nodes.entries()) {
       node.behaviour = at < 2 ? "sign" : { refuse: "ERR_REFUSED_BY_POLICY" };
     }
     await failure(sign(key, 9), "ERR_REFUSED_BY_POLICY");
   });
 
-  it("is not asked for with a key that signs other things", async () => {
+  it("cannot be requested with a key that is not a checkpoint key", async () => {
     for (const node of nodes) node.behaviour = "sign";
     const { message } = await failure(sign(other, 7), "ERR_INVALID_ARGUMENT");
     expect(message).to.contain("thsm key generate --encoding checkpoint");

@@ -5,7 +5,7 @@ import { NodeHealth } from "../../src/client/signing/node-health.js";
 import type { Cluster } from "../../src/identity/cluster.js";
 import { HistoryBuilder } from "../audit/history.js";
 
-describe("a client at a distance", () => {
+describe("a client on a high-latency link", () => {
   const { nodes } = new HistoryBuilder().cluster;
   const [near = "", far = ""] = nodes.map(({ name }) => name);
 
@@ -30,7 +30,7 @@ describe("a client at a distance", () => {
     return health;
   }
 
-  it("does not take a node for late while the request is being stored", () => {
+  it("does not consider a node late while the request is being stored", () => {
     expect(healthAfter([400]).responseTimeoutMs).to.equal(400 + 250);
   });
 

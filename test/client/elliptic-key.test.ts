@@ -86,7 +86,7 @@ describe("client/import/elliptic-key", () => {
     });
   }
 
-  it("says what is wrong with others, and nothing of the key", () => {
+  it("explains why other keys are refused, without revealing key material", () => {
     const [algorithm, secret] = published.p256;
     const der = pairs.p256.export({ type: "sec1", format: "der" });
     const wrong: [Uint8Array | string, string][] = [

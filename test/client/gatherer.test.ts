@@ -13,7 +13,7 @@ interface Call {
   readonly timeoutMs?: number;
 }
 
-describe("the gatherer of requests", () => {
+describe("the grouping of requests for several keys", () => {
   let requests: string[];
   let capabilities: string[];
   let failure: Error | undefined;
@@ -63,7 +63,7 @@ describe("the gatherer of requests", () => {
     return requests.splice(0).toSorted().join(" ");
   }
 
-  it("lets two keys go alone, and gives the others one request to the same nodes", async () => {
+  it("sends the first two keys separately, and combines the others into one request to the same nodes", async () => {
     expect(await requestsFor("abcdefg".split(""))).to.equal("a b cdefg");
     expect(await requestsFor("abcdefghijklmnopqrst".split(""))).to.equal("a b cdefghijklmnopqr st");
   });
@@ -74,7 +74,7 @@ describe("the gatherer of requests", () => {
     expect(await requestsFor("abcd".split(""))).to.equal("a b c d");
   });
 
-  it("keeps apart what one request cannot have", async () => {
+  it("separates calls that cannot share a request", async () => {
     expect(await requestsFor("abcdce".split(""))).to.equal("a b cd ce");
     for (const odd of [{ nodes: ["n1", "n2", "n4"] }, { scheme: "shoup" }, { timeoutMs: 1000 }])
       expect(await requestsFor(["a", "b", "c", { key: "d", ...odd }, "e"])).to.equal("a b ce d");

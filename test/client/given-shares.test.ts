@@ -14,7 +14,7 @@ const dealt = testKey(1024);
 const { record } = new ShoupKey(dealt.group);
 const key = "0".repeat(32);
 
-describe("shares that holders give for one key", function () {
+describe("shares that nodes release for a redeal", function () {
   this.timeout(60_000);
   const { signal } = new AbortController();
   let relay: Redealer;
@@ -39,7 +39,7 @@ describe("shares that holders give for one key", function () {
     return await encryptShare(to, serializeKeyShare(share, dealt.group));
   }
 
-  it("make it in a process of its own, when k are right", async () => {
+  it("reconstruct the key in a separate process once k of them are valid", async () => {
     shares.add(await give(1, 2));
     expect(await shares.quorum()).to.deep.equal([]);
     shares.add(await give(2));
@@ -58,7 +58,7 @@ describe("shares that holders give for one key", function () {
     await failure(() => dealer.redeal(key, 4, 3, signal), "ERR_KEY_ABANDONED");
   });
 
-  it("leave nothing of it where others are waited for", async () => {
+  it("leave no key material in the relay process that waits for other keys", async () => {
     expect(relay.isAlive).to.equal(true);
     const error = await failure(() => relay.redeal(key, 3, 2, signal), "ERR_INTERNAL");
     expect(error.message).to.match(/received no shares or backup parts/);

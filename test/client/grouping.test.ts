@@ -5,7 +5,7 @@ import { Grouping } from "../../src/client/signing/grouping.js";
 import { replacements } from "../support/replace.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 
-describe("whether callers go together", () => {
+describe("the decision to batch concurrent callers", () => {
   let clock: number;
   let grouping: Grouping;
   beforeEach(() => {
@@ -27,17 +27,17 @@ describe("whether callers go together", () => {
   const oneMachine = (isTogether: boolean) => (isTogether ? 12 : 18);
   const manyMachines = (isTogether: boolean) => (isTogether ? 12 : 9);
 
-  it("is found out within some requests, and the other way costs few after that", () => {
+  it("is reached within a few requests, and the slower mode is rarely retried", () => {
     expect(partTogether(100, oneMachine)).to.be.above(0.7);
     expect(partTogether(10_000, oneMachine)).to.be.within(0.97, 0.999);
   });
 
-  it("is no where several requests are faster, and where it makes no difference", () => {
+  it("is against batching if separate requests are at least as fast", () => {
     expect(partTogether(10_000, manyMachines)).to.be.within(0.001, 0.03);
     expect(partTogether(10_000, () => 10)).to.be.below(0.03);
   });
 
-  it("follows a change, either way", () => {
+  it("adapts in both directions when conditions change", () => {
     for (const [world, wanted] of [
       [oneMachine, 1],
       [manyMachines, 0],
@@ -54,7 +54,7 @@ describe("whether callers go together", () => {
     expect(partTogether(50_000, hanging)).to.be.above(0.9);
   });
 
-  it("is no for two who are faster apart and end one right after the other", () => {
+  it("is against batching for two callers that are faster separately and finish back to back", () => {
     let together = 0;
     for (let turn = 0; turn < 2000; turn++) {
       const { isTogether } = grouping;
@@ -66,7 +66,7 @@ describe("whether callers go together", () => {
     expect(together).to.be.below(200);
   });
 
-  it("is never tried with one caller, nor spoilt by a clock that stands", () => {
+  it("never batches a single caller, and tolerates a stopped clock", () => {
     for (let at = 0; at < 100; at++) {
       clock += 5;
       grouping.learn(1, 1);
@@ -78,7 +78,7 @@ describe("whether callers go together", () => {
   });
 });
 
-describe("callers who go together", () => {
+describe("batched callers", () => {
   let sizes: number[];
   let ends: (() => void)[];
   let answered: number;
@@ -123,7 +123,7 @@ describe("callers who go together", () => {
     await nextTurn();
   };
 
-  it("fill as few requests as hold them", async () => {
+  it("use as few requests as possible", async () => {
     for (const [callers, wanted] of [
       [8, [8]],
       [16, [16]],
@@ -136,7 +136,7 @@ describe("callers who go together", () => {
     }
   });
 
-  it("wait for a request under way, and for its callers, who come back one by one", async () => {
+  it("wait for a request in flight, and for its callers, who come back one by one", async () => {
     const waitsMs: number[] = [];
     const startTimer = setTimeout;
     replace.value(globalThis, "setTimeout", ((callback: () => void, ms: number) => {
@@ -161,7 +161,7 @@ describe("callers who go together", () => {
     expect(waitsMs).to.deep.equal([80, 15, 15]);
   });
 
-  it("go on without those who do not come back, and past a request that hangs", async () => {
+  it("do not wait for callers that never return, or for a request that hangs", async () => {
     const call = callersOf(2);
     await call(8);
     await end();

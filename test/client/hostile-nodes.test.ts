@@ -123,7 +123,7 @@ describe("hostile nodes among five", function () {
     }
   }
 
-  it("stop no empty message by announcing no capability", async () => {
+  it("cannot block the signing of an empty message by announcing no capabilities", async () => {
     await start("Ed25519");
     const { requests } = await clock.run(nodes.sign(undefined, new Uint8Array()));
     expect(requests).to.have.lengthOf(1);
@@ -168,7 +168,7 @@ describe("hostile nodes among five", function () {
       expect(reported()).to.deep.equal(["n2 refuses", "n4 refuses"]);
     });
 
-    it(`fail no ${kind} signature by raising the patience and then using all of it`, async () => {
+    it(`cannot fail ${kind} signatures by inflating the adaptive timeout and then using all of it`, async () => {
       for (const timeoutMs of [25_000, 9000]) {
         await start(kind);
         const pair = ["n1", "n2"];
@@ -223,7 +223,7 @@ describe("hostile nodes among five", function () {
     expect(await failure(4010, 1)).to.include({ code: "ERR_BROKER_UNREACHABLE" });
   });
 
-  it("do not raise the patience by refusing slowly", async () => {
+  it("cannot inflate the adaptive timeout by refusing slowly", async () => {
     await start("RSA");
     for (let i = 0; i < 8; i++) await sign();
     nodes.hostile.set("n1", () => ({ answerAfterMs: 240, answers: (one) => [refusal(one, [])] }));
@@ -234,7 +234,7 @@ describe("hostile nodes among five", function () {
     expect(nodes.health.responseTimeoutMs).to.equal(250);
   });
 
-  it("pay for an accusation as much as the accused, and cannot accuse a node that was not asked", async () => {
+  it("are penalised for an accusation as much as the accused, and cannot accuse a node that was not asked", async () => {
     await start("Ed25519");
     nodes.hostile.set("n1", () => ({ answers: (honest) => [refusal(honest, [2, 4, 5])] }));
     prefer(["n1", "n2", "n3"]);

@@ -11,7 +11,7 @@ import { VirtualClock } from "../support/virtual-clock.js";
 
 const { cluster, keys } = memoryCluster();
 
-describe("an inquiry that only one of two nodes answers", () => {
+describe("a request for share proofs that only one of two nodes answers", () => {
   const clock = new VirtualClock();
   const request = signMessage(keys.alice, "THSM_REQ", "thsm.v1.req.alice.session.0", {});
 

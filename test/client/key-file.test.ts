@@ -153,7 +153,7 @@ describe("client/import/key-file", () => {
     ["damaged PEM", pem.replace("MII", "MIJ"), "not a valid private key"],
   ];
   for (const [name, bytes, text] of wrong) {
-    it(`says what is wrong with ${name}, and nothing of the key`, async () => {
+    it(`explains why ${name} is refused, without revealing key material`, async () => {
       expect(() => numbersIn(bytes))
         .to.throw(text)
         .with.property("message")

@@ -135,7 +135,7 @@ describe("generating and destroying a key", () => {
     return record;
   }
 
-  it("makes an active key that all hold", async () => {
+  it("creates an active key of which every node has a share", async () => {
     progress = [];
     const record = await run();
     expect(record.state).to.equal("active");
@@ -193,7 +193,7 @@ describe("generating and destroying a key", () => {
     expect(readdirSync(directory)).to.deep.equal([`${record.keyId}-0.backup`]);
   });
 
-  it("waits for no receipt of a retired node, and says that it is missing", async () => {
+  it("waits for no receipt of a retired node, and reports that it is missing", async () => {
     const record = await run();
     dealWith(5, "silent");
     const later = { ...bus, cluster: await retire(cluster, "n5") };
@@ -213,12 +213,12 @@ describe("generating and destroying a key", () => {
     );
   });
 
-  it("goes on without a silent node when fewer are enough", async () => {
+  it("continues without a silent node when fewer are enough", async () => {
     dealWith(4, "silent");
     expect((await runUntilLate({ minimum: 3 })).dealing.holders).to.deep.equal([1, 2, 3, 5]);
   });
 
-  it("waits even for a node that is gone before it goes below the minimum", async () => {
+  it("waits even for a node that is down, rather than accept fewer holders than the minimum", async () => {
     dealWith(4, "silent");
     replace.value(bus.health, "isGone", (node) => node === "n4");
     // A client that did not wait would reach the test signature without another event.
@@ -260,7 +260,7 @@ describe("generating and destroying a key", () => {
     }
   });
 
-  it("lets one node be away when the key can then lose another", () => {
+  it("tolerates one absent node if the key can then still lose another", () => {
     const least = [
       [5, 3, 4],
       [7, 4, 6],
@@ -287,7 +287,7 @@ describe("generating and destroying a key", () => {
     expect(record.dealing.holders).to.deep.equal([2, 3, 4, 5]);
   });
 
-  it("seals to every node, also when one says another's one-time key for its own", async () => {
+  it("encrypts a share to every node, even if one announces another node's one-time key", async () => {
     const made = await run();
     const [one, other] = [made.dealing.ready.get(1), made.dealing.ready.get(2)];
     if (one === undefined || other === undefined) throw new Error("who accepted was ready");
@@ -307,7 +307,7 @@ describe("generating and destroying a key", () => {
     expect(sealedTo).to.deep.equal([1, 2]);
   });
 
-  it("does not spin when a node that has accepted is ready again", async () => {
+  it("does not loop if a node that has accepted announces readiness again", async () => {
     dealWith(1, "repeat-ready");
     dealWith(5, "silent");
     let firstKey: string | undefined;

@@ -10,7 +10,7 @@ import type { KeyRecord } from "../../src/keys/key-record.js";
 import type { ThresholdKey } from "../../src/scheme/index.js";
 import { replacements } from "../support/replace.js";
 
-describe("the lanes of many keys", () => {
+describe("the per-key signing queues", () => {
   const replace = replacements();
   let lanes: Lanes;
   let events: string[];

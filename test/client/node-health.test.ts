@@ -54,33 +54,33 @@ describe("a node that does not answer", () => {
     return undefined;
   }
 
-  it("is told of once, when it was silent for 20 s while others were served", () => {
+  it("is reported once, after 20 s of silence while other nodes answered", () => {
     expect(toldAfter(20, waitedMs)).to.equal(7);
     expect(toldAfter(20, waitedMs)).to.equal(undefined);
     health.answered(node, 1, 10);
     expect(toldAfter(20, waitedMs)).to.equal(7);
   });
 
-  it("is not told of when nobody was served, or everybody only a moment ago", () => {
+  it("is not reported if no node answered, or the silence is recent", () => {
     expect(toldAfter(20, undefined)).to.equal(undefined);
     expect(toldAfter(20, 5)).to.equal(undefined);
     expect(health.isInTime(node)).to.equal(true);
   });
 
-  it("is not told of for the seconds that its consumer takes to find another leader", () => {
+  it("is not reported while its consumer elects a new leader", () => {
     expect(toldAfter(5, waitedMs)).to.equal(undefined);
     health.answered(node, 1, 10);
     expect(toldAfter(5, waitedMs)).to.equal(undefined);
   });
 
-  it("is not told of for what it left without an answer before it started again", () => {
+  it("is not reported for requests from before its restart", () => {
     beat("A");
     expect(toldAfter(6, waitedMs)).to.equal(undefined);
     beat("B");
     expect(toldAfter(20, waitedMs)).to.equal(7);
   });
 
-  it("is not taken for dead because another one was heard first, but soon after", async () => {
+  it("is not considered down just because another node's heartbeat came first, but is soon afterwards", async () => {
     const [, other = ""] = cluster.parties.map(({ name }) => name);
     beat("A");
     expect(health.isAlive(other)).to.equal(true);
@@ -117,7 +117,7 @@ describe("a client's view of its nodes", () => {
     }
   }
 
-  it("ranks nodes by life, honesty and speed, and is not deceived by old beats", async () => {
+  it("ranks nodes by liveness, honesty and speed, and ignores replayed heartbeats", async () => {
     const beatOf = (who: MemberName, more: object): SignedMessage => {
       const at = formatSubject({ kind: "beat", node: "n1" });
       return signMessage(keys[who], "", at, { ...examples["beat"]?.body, ...more });
@@ -148,7 +148,7 @@ describe("a client's view of its nodes", () => {
     expect(health.rank(["unknown", "n3"])[0]).to.equal("n3");
   });
 
-  it("hears a node again that restarts after its clock was ahead, but not its old beats", async () => {
+  it("hears a node again that restarts after its clock was ahead, but not its old heartbeats", async () => {
     const beatOf = (boot: string, aheadMs: number): SignedMessage => {
       const more = { boot: boot.repeat(22), time: new Date(Date.now() + aheadMs).toISOString() };
       const at = formatSubject({ kind: "beat", node: "n1" });
@@ -180,7 +180,7 @@ describe("a client's view of its nodes", () => {
     expect(health.isAlive("n1")).to.equal(true);
   });
 
-  it("takes a time for past only if its own clock and k nodes agree", async () => {
+  it("treats a time as past only if its own clock and k nodes agree", async () => {
     const ends = new Date(Date.now() + 1000).toISOString();
     const beat = (node: MemberName): void => {
       const body = { ...examples["beat"]?.body, node, time: ends };
@@ -194,7 +194,7 @@ describe("a client's view of its nodes", () => {
     expect(health.isPast(ends, 2)).to.equal(true);
   });
 
-  it("knows what all nodes can that live, in their present lives", async () => {
+  it("tracks the capabilities that all running nodes have announced since their last start", async () => {
     let count = 0;
     const say = (what: "beat" | "skills", boot: string): void => {
       const { subject: on = "", body: usual } = examples[what] ?? {};
@@ -231,7 +231,7 @@ describe("a client's view of its nodes", () => {
     expect([health.isAlive("n1"), health.haveAll("seats")]).to.deep.equal([true, true]);
   });
 
-  it("needs a capability of only so many nodes, once all have had time to announce it", async () => {
+  it("requires a capability of only the given number of nodes, once all have had time to announce it", async () => {
     const names = ["n1", "n2", "n3"] as const;
     const say = (what: "beat" | "skills", node: MemberName, more: object): void => {
       const { subject: on = "", body: usual } = examples[what] ?? {};
@@ -272,7 +272,7 @@ describe("a client's view of its nodes", () => {
     });
   });
 
-  it("tries a node that it has waited for in vain again, once, when that one has rested", async () => {
+  it("retries a node that timed out once, after a back-off", async () => {
     for (let i = 0; i < 8; i++) {
       health.asked("n3", 1);
       health.answered("n3", 1, 20);

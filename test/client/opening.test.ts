@@ -63,7 +63,7 @@ describe("a client that has many keys to read", () => {
     expect(keys).to.deep.equal([]);
   });
 
-  it("says so to who cannot wait, and does not blame NATS", async () => {
+  it("reports that it is still loading when a call times out, and does not blame NATS", async () => {
     const client = await connect({ configFile, log: silentLogger });
     try {
       const messages: string[] = [];

@@ -4,7 +4,7 @@ import { Outage } from "../../src/client/signing/outage.js";
 import { HsmError } from "../../src/errors.js";
 import { failure } from "../support/errors.js";
 
-describe("an outage", () => {
+describe("the client during an outage", () => {
   const gone = new HsmError("ERR_QUORUM_NOT_REACHED", "nobody is there");
   let nowMs = 0;
   let tries = 0;
@@ -35,7 +35,7 @@ describe("an outage", () => {
 
   const fail = (): Promise<HsmError> => failure(during(attempt(gone)), gone.code);
 
-  it("is tried by all calls for two minutes, each until its own deadline", async () => {
+  it("lets all calls try for the first two minutes, each until its own deadline", async () => {
     for (let i = 0; i < 5; i++) {
       await Promise.all([fail(), fail()]);
       nowMs += 24_000;
@@ -44,7 +44,7 @@ describe("an outage", () => {
     expect(await during(attempt())).to.equal("signature");
   });
 
-  it("that is long is tried by one call in a while, and the others hear what that one heard", async () => {
+  it("later lets only an occasional call try, and fails the others with that call's error", async () => {
     for (let i = 0; i <= 4; i++, nowMs += 30_000) await fail();
     tries = 0;
     for (let i = 0; i < 5; i++) expect(await fail()).to.equal(gone);
@@ -54,7 +54,7 @@ describe("an outage", () => {
     expect(tries).to.equal(2);
   });
 
-  it("is over with the first success, when somebody says so, and for who asks after a pause", async () => {
+  it("resumes normal calls after a success, an explicit reset or an idle period", async () => {
     const ends = [
       async () => {
         nowMs += 10_000;
@@ -73,7 +73,7 @@ describe("an outage", () => {
     }
   });
 
-  it("is not what a call's own fault is taken for", async () => {
+  it("does not count a caller's own error as an outage", async () => {
     const wrong = new HsmError("ERR_INVALID_ARGUMENT", "no such hash");
     expect(await failure(during(attempt(wrong)), wrong.code)).to.equal(wrong);
     expect(await during(attempt())).to.equal("signature");

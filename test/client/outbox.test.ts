@@ -86,7 +86,7 @@ describe("a client's outbox", () => {
     reason: "late",
   };
 
-  it("leaves what is not stored to the next process, which says it and closes the session", async () => {
+  it("leaves unstored events to the next process, which publishes them and closes the session", async () => {
     isSilent = true;
     const first = outbox();
     const session = history.id();
@@ -151,7 +151,7 @@ describe("a client's outbox", () => {
     });
   });
 
-  it("closes a session that was longer than the file tells by the stream, and not by what it says again", async () => {
+  it("closes a session from the stream's state if the outbox file is outdated", async () => {
     isSilent = true;
     const asked = history.openSession();
     const { client, id: session } = asked;
@@ -178,7 +178,7 @@ describe("a client's outbox", () => {
     expect(end).to.include({ requests: 7 });
   });
 
-  it("leaves a living process its file", async () => {
+  it("does not take over the file of a running process", async () => {
     isSilent = true;
     const session = history.id();
     const event = new SessionChain("knot", session).sign(key, opened);
@@ -190,7 +190,7 @@ describe("a client's outbox", () => {
     expect(stored).to.deep.equal([]);
   });
 
-  it("forgets a request that is on no stream, and brings one there that may be", async () => {
+  it("drops a request that is certainly not stored, and republishes one that may be", async () => {
     const session = history.id();
     const requests = [1, 2].map((seq) => {
       const { body } = history.request({
@@ -219,7 +219,7 @@ describe("a client's outbox", () => {
     expect(stored.map(({ hash }) => hash)).to.deep.equal([requests[1]?.hash]);
   });
 
-  it("keeps the order of what waits for room, and tells who cannot wait", async () => {
+  it("keeps events in order while the stream is full, and fails callers that cannot wait", async () => {
     refusal = new PublishError("ERR_STREAM_FULL", "no room", false);
     const one = outbox({ mostBytes: 500 });
     const chain = new SessionChain("knot", history.id());
@@ -236,7 +236,7 @@ describe("a client's outbox", () => {
     expect(one.isFull).to.equal(false);
   });
 
-  it("goes on in memory where it cannot write", async () => {
+  it("continues in memory if it cannot write its file", async () => {
     const one = outbox({ directory: join(directory, "none") });
     await one.enqueue(new SessionChain("knot", history.id()).sign(key, opened));
     await one.drain(10_000);

@@ -8,7 +8,7 @@ import { replacements } from "../support/replace.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 import { root, skipWithout } from "../support/needs.js";
 
-describe("prepared dealers", () => {
+describe("dealer processes that are started in advance", () => {
   const replace = replacements();
   const clock = new VirtualClock();
   const quietMs = 400;
@@ -61,7 +61,7 @@ describe("prepared dealers", () => {
     expect(searching()).not.to.include(first);
   });
 
-  it("are told which arithmetic is wanted, and nothing else of our environment", async function () {
+  it("inherit only the arithmetic setting from the environment", async function () {
     // Who holds a key shows its environment to root alone.
     skipWithout(this, root);
     neverFind({ THSM_ARITHMETIC: "openssl" });
@@ -73,7 +73,7 @@ describe("prepared dealers", () => {
     ]);
   });
 
-  it("search after all when signing does not end", async () => {
+  it("search for primes anyway if signing never pauses", async () => {
     neverFind();
     dealers = new PreparedDealers(quietMs, 2 * quietMs);
     dealers.prepare(4096);
@@ -86,7 +86,7 @@ describe("prepared dealers", () => {
     expect(searching()).to.deep.equal([overdue]);
   });
 
-  it("keep what they have found", async () => {
+  it("keep the primes that they have found", async () => {
     dealers.prepare(1024);
     await until(1);
     const [found] = searching();
@@ -121,7 +121,7 @@ describe("prepared dealers", () => {
     expect(taken.isAlive).to.equal(true);
   });
 
-  it("are there for who cannot wait for quiet", async () => {
+  it("serve a caller that needs a key while signing continues", async () => {
     neverFind();
     dealers.signing();
     dealers.prepare(4096);

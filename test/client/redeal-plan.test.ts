@@ -38,7 +38,7 @@ function oldKey(): KeyRecord {
   return found;
 }
 
-describe("a wish to deal a key anew", () => {
+describe("a redeal request", () => {
   let record: KeyRecord;
   before(() => {
     record = oldKey();
@@ -58,14 +58,14 @@ describe("a wish to deal a key anew", () => {
     expect(refusal.message).to.include("--lost n4 has no effect");
   });
 
-  it("says how many nodes an ECDSA key needs", async () => {
+  it("reports how many nodes an ECDSA key needs", async () => {
     const proposal = Object.assign({}, record.proposal, { algorithm: "p256", scheme: "prss" });
     const key = { ...record, proposal, dealing: { ...record.dealing, proposal, threshold: 3 } };
     const plan = (): unknown => planRedeal(cluster, key, { keyId, nodes: ["n1", "n3"] }, {});
     expect((await failure(plan, "ERR_INVALID_ARGUMENT")).message).to.include("at least 3 nodes");
   });
 
-  it("is refused when who is lost shall have a share again", async () => {
+  it("is refused if a node that is declared lost would get a new share", async () => {
     const redealRequest = { keyId, nodes: ["n1", "n2"] };
     const refusal = await failure(
       () => planRedeal(cluster, record, redealRequest, { lost: ["n2"] }),

@@ -37,7 +37,7 @@ function recordAfter(...messages: readonly StoredMessage[]): KeyRecord {
 }
 
 describe("a plan to refresh a key", () => {
-  it("gives way to a re-deal when as many holders know of it as sign, and not to one that nobody sees", () => {
+  it("yields to a redeal that k holders have seen, but not to one that none has seen", () => {
     const identities = nodes.map((node) => keyOf(node).publicKey.text);
     const terms = { parties: nodes, identities, lost: undefined, expires: timeFromNow(60_000) };
     const request = say("alice", { ...bodyOf("redeal-proposed"), ...terms, proposal });
@@ -51,7 +51,7 @@ describe("a plan to refresh a key", () => {
     );
   });
 
-  it("names who has committed to nothing, or all of whom one makes nothing of what others say", async () => {
+  it("blames a dealer with invalid commitments, or all dealers if only their combination is invalid", async () => {
     const record = recordAfter();
     const key = thresholdKeyOf(record.proposal);
     const contribution = await schemeOf(record.proposal)?.refresh?.contribute(key);
@@ -82,7 +82,7 @@ describe("a plan to refresh a key", () => {
   });
 });
 
-describe("quarrels over pieces", () => {
+describe("disputes over sub-shares", () => {
   const base = recordAfter().dealing;
   const heard = (
     tracker: Complaints,
@@ -90,7 +90,7 @@ describe("quarrels over pieces", () => {
     { missing = [], wrong = [] }: Partial<Complaint>,
   ): void => tracker.add({ ...base, complaints: new Map([[party, { missing, wrong }]]) });
 
-  it("keep both sides from dealing as far as there are others, and first of all who dealt", () => {
+  it("exclude both sides from dealing while other nodes are available, the accused dealer first", () => {
     const tracker = new Complaints();
     expect(tracker.dealersOf(base)).to.deep.equal([1, 2]);
     heard(tracker, 3, { wrong: [1] });
@@ -100,7 +100,7 @@ describe("quarrels over pieces", () => {
     expect(tracker.dealersOf(base)).to.deep.equal([1, 2]);
   });
 
-  it("name a node only when it disagrees with k others, and never for what did not come", () => {
+  it("blame a node only if it disagrees with k others, and never for a missing sub-share", () => {
     const tracker = new Complaints();
     heard(tracker, 3, { wrong: [1] });
     heard(tracker, 3, { wrong: [1] });

@@ -22,7 +22,7 @@ describe("a retired node", function () {
   });
   after(() => test.stop());
 
-  it("is asked after all others, also before anybody was heard", async () => {
+  it("is asked last, even before any heartbeat has arrived", async () => {
     const health = new NodeHealth(cluster, await test.connect("alice"));
     for (let i = 0; i < 20; i++) {
       expect(health.rank(["n1", "n3", "n2", "n4"]).slice(0, 2)).to.have.members(["n3", "n4"]);
@@ -31,11 +31,11 @@ describe("a retired node", function () {
     health.close();
   });
 
-  it("is no witness that a checkpoint waits for", () => {
+  it("is not awaited as a signer of checkpoints", () => {
     expect(witnessesOf(cluster, undefined)).to.equal(2);
   });
 
-  it("keeps nothing in the streams that are rotated", async () => {
+  it("does not hold back the rotation of the streams", async () => {
     const connection = await test.connect(provisioner);
     await provision(connection, testLimits, ["n3", "n4"], 1);
     const { subject = "", body = {} } = examples["misbehaviour"] ?? {};

@@ -24,7 +24,7 @@ function sequence(seed: number): (below: number) => number {
   };
 }
 
-describe("a session's record", () => {
+describe("a session's audit trail", () => {
   let directory: string;
   before(() => {
     directory = mkdtempSync(join(tmpdir(), "thsm-record-"));
@@ -32,7 +32,7 @@ describe("a session's record", () => {
   after(() => rmSync(directory, { recursive: true }));
 
   for (let round = 0; round < 12; round++) {
-    it(`is in order after an outage, whatever was stored of it: ${round}`, async () => {
+    it(`is consistent after an outage, whichever messages were stored: ${round}`, async () => {
       const history = new HistoryBuilder();
       history.makeKey(history.openSession());
       const [key, otherKey] = [history.key, "f".repeat(32)];
@@ -112,7 +112,7 @@ describe("a session's record", () => {
     });
   }
 
-  it("gives a seat back when its request is on no stream, or is there late and answered", async () => {
+  it("releases a subject slot if its request was not stored, or was stored late and answered", async () => {
     const history = new HistoryBuilder();
     let fate: PublishError | undefined = new PublishError("ERR_STREAM_FULL", "full", false);
     let isThere = false;

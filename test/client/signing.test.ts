@@ -101,7 +101,7 @@ describe("signing through five nodes, three of which are enough", () => {
     expect(nodes.flatMap(({ asked }) => asked)).to.have.lengthOf(3);
   });
 
-  it("puts concurrent wishes together, and gives each its own signature", async () => {
+  it("batches concurrent calls, and gives each its own signature", async () => {
     await Promise.all(Array.from({ length: 50 }, () => expectSigned()));
     const rids = new Set(nodes.flatMap(({ asked }) => asked.map(({ rid }) => rid)));
     expect(rids.size).to.be.below(20);
@@ -121,7 +121,7 @@ describe("signing through five nodes, three of which are enough", () => {
     await failure(sign(0xff), "ERR_INVALID_ARGUMENT");
   });
 
-  it("refuses to sign nothing, and signs those that came together with it", async () => {
+  it("refuses an empty input, and signs the rest of its batch", async () => {
     const opaque = await activeKey(cluster, undefined, ["pkcs1v15-opaque"]);
     const sign = (size: number): Promise<Uint8Array> =>
       session.sign(
@@ -133,7 +133,7 @@ describe("signing through five nodes, three of which are enough", () => {
     await Promise.all(others);
   });
 
-  it("signs with PSS, and refuses a salt that is none", async () => {
+  it("signs with PSS, and refuses an invalid salt", async () => {
     const what = { ...input(), encoding: "pss" } as const;
     expect(await session.sign({ ...what, saltLength: 20 })).to.have.lengthOf(128);
     for (const saltLength of [-1, 95, 491, 1.5, Number.NaN, 1e9]) {
@@ -146,7 +146,7 @@ describe("signing through five nodes, three of which are enough", () => {
     expect(await session.sign(what)).to.have.lengthOf(128);
   });
 
-  it("asks somebody else when a node is silent, and the silent one last from then on", async () => {
+  it("asks another node when a node is silent, and the silent one last from then on", async () => {
     responseTimeoutMs = 500;
     nodeOf("n1").behaviour = "silent";
     nodeOf("n2").behaviour = "silent";
@@ -170,13 +170,13 @@ describe("signing through five nodes, three of which are enough", () => {
     await failure(signature, "ERR_QUORUM_NOT_REACHED");
   });
 
-  it("asks somebody else when a node refuses", async () => {
+  it("asks another node when a node refuses", async () => {
     nodeOf("n1").behaviour = { refuse: "ERR_INTERNAL" };
     nodeOf("n2").behaviour = { refuse: "ERR_REFUSED_BY_POLICY" };
     for (let i = 0; i < 4; i++) await expectSigned();
   });
 
-  it("signs with one liar among five and names him", async () => {
+  it("signs despite one faulty node among five, and identifies it", async () => {
     nodeOf("n3").behaviour = { lie: spoil };
     for (let i = 0; i < 6; i++) await expectSigned();
     await session.close();
@@ -227,7 +227,7 @@ describe("signing through five nodes, three of which are enough", () => {
     });
   }
 
-  it("blames too few shares, too many, and another message's", async () => {
+  it("blames a node for too few shares, too many, or shares of another message", async () => {
     const lies = [
       (shares: string[]) => shares.slice(1).concat(shares, shares),
       (shares: string[]) => shares.toReversed(),
@@ -248,7 +248,7 @@ describe("signing through five nodes, three of which are enough", () => {
     await session.close();
   });
 
-  it("ends at once when refusals and lies leave no quorum", async () => {
+  it("fails at once if refusals and invalid shares leave no quorum", async () => {
     for (const name of ["n1", "n2"]) nodeOf(name).behaviour = { refuse: "ERR_REFUSED_BY_POLICY" };
     nodeOf("n3").behaviour = { lie: (shares) => shares.map(() => "AA") };
     const error = await failure(
@@ -262,7 +262,7 @@ describe("signing through five nodes, three of which are enough", () => {
     });
   });
 
-  it("names the silent when fewer than three answer", async () => {
+  it("names the silent nodes if fewer than three answer", async () => {
     for (const name of ["n1", "n2", "n3"]) nodeOf(name).behaviour = "silent";
     responseTimeoutMs = 50;
     const heard = watchAnswers();
@@ -294,7 +294,7 @@ describe("signing through five nodes, three of which are enough", () => {
     }
   }).timeout(120_000);
 
-  it("stops for the caller's signal, keeping no listener", async () => {
+  it("stops on the caller's AbortSignal, and leaks no listener", async () => {
     const release = holdAnswers(nodes);
     const abort = new AbortController();
     let listeners = 0;
@@ -320,7 +320,7 @@ describe("signing through five nodes, three of which are enough", () => {
     expect(listeners).to.be.at.most(1);
   });
 
-  it("asks for no more at once by twenty sessions than by one, of nodes that are stuck", async () => {
+  it("sends stalled nodes no more concurrent requests from twenty sessions than from one", async () => {
     for (const node of nodes) node.behaviour = "silent";
     const sessions = await Promise.all(
       Array.from({ length: 20 }, () => client.openSession("zones", "many")),
@@ -338,7 +338,7 @@ describe("signing through five nodes, three of which are enough", () => {
     expect([...new Set(codes)]).to.deep.equal(["ERR_ABORTED"]);
   });
 
-  it("keeps a short deadline although the call travels with a patient one", async () => {
+  it("keeps a call's short deadline although it is batched with a longer one", async () => {
     for (const node of nodes) node.behaviour = "silent";
     const narrow = await connect({ configFile: await cluster.clientConfig("bob", "window = 1") });
     const one = await narrow.openSession("zones", "test");
@@ -350,7 +350,7 @@ describe("signing through five nodes, three of which are enough", () => {
     await failure(patient, "ERR_ABORTED");
   });
 
-  it("tells each late call its own deadline, and asks for none of them afterwards", async () => {
+  it("fails each expired call with its own deadline, and does not request it afterwards", async () => {
     const release = holdAnswers(nodes);
     const narrow = await connect({ configFile: await cluster.clientConfig("bob", "window = 1") });
     const one = await narrow.openSession("zones", "test");
@@ -372,7 +372,7 @@ describe("signing through five nodes, three of which are enough", () => {
     expect(new Set(inputs).size).to.equal(2);
   });
 
-  it("closes the session's runs before its closing, and itself at once", async () => {
+  it("ends a session's pending signings before its closing event, and closes promptly", async () => {
     for (const node of nodes) node.behaviour = "silent";
     const signing = session.sign(input(), { timeoutMs: 20_000 });
     signing.catch(() => undefined);

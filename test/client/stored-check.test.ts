@@ -21,7 +21,7 @@ const perSecond = 16;
 const timeOf = (ms: number): string => new Date(ms).toISOString();
 const signature = `ed25519 ${"ab".repeat(8)} ${"A".repeat(86)}`;
 
-describe("the look for shares that were used", () => {
+describe("the client's check that the signature shares it used are stored", () => {
   const replace = replacements();
   const clock = new VirtualClock();
   let nowMs: number;
@@ -119,12 +119,12 @@ describe("the look for shares that were used", () => {
     await clock.run(check.settle(secondMs));
   };
 
-  it("is for every one while they are few", async () => {
+  it("checks every share at a low rate", async () => {
     for (let second = 0; second < 20; second++) await storeAndLook(use("n1", perSecond));
     expect(looked).to.have.lengthOf(20 * perSecond);
   });
 
-  it("is for some when they are many", async () => {
+  it("checks a sample at a high rate", async () => {
     await storeAndLook(use("n1", 1000));
     looked.length = 0;
     for (let second = 0; second < 20; second++) await storeAndLook(use("n1", 1000));
@@ -136,7 +136,7 @@ describe("the look for shares that were used", () => {
     expect(looked, "few again").to.have.lengthOf(perSecond);
   });
 
-  it("goes on until all that was used of a suspect is there", async () => {
+  it("continues until all used shares of a suspect are stored", async () => {
     await storeAndLook(use("n1", 4 * perSecond));
     const missing = use("n3", 40);
     store(use("n1", perSecond));
@@ -189,7 +189,7 @@ describe("the look for shares that were used", () => {
     expect(said).to.deep.equal(["n3 suspect not-stored"]);
   });
 
-  it("finds what is missing also behind an older answer at the same seat, which is taken until then", async () => {
+  it("detects a missing share behind an older answer in the same slot, and reserves the slot until then", async () => {
     const seats = new Slots();
     const take = (): Slot => {
       const seat = seats.take();
@@ -241,7 +241,7 @@ describe("the look for shares that were used", () => {
     });
   }
 
-  it("suspects nobody for good for a share that was spared, and whose seat another has had since", async () => {
+  it("does not permanently suspect a node for an unsampled share whose slot was reused", async () => {
     const seats = new Slots();
     const useNext = (afterMs: number): StoredMessage => {
       const seat = seats.take();
@@ -336,7 +336,7 @@ describe("the look for shares that were used", () => {
     });
 
     for (const aheadMs of [0, 8000]) {
-      it(`does not judge behind an earlier answer that was stored late, with the node's clock ${aheadMs} ms ahead`, async () => {
+      it(`does not blame the node while an earlier answer was stored late, with the node's clock ${aheadMs} ms ahead`, async () => {
         const earlier = answer("n3", 1, nowMs + aheadMs);
         nowMs += secondMs;
         const used = answer("n3", 2, nowMs + aheadMs);
@@ -357,7 +357,7 @@ describe("the look for shares that were used", () => {
     }
   });
 
-  it("does not take a server that lags for a node that sends nothing", async () => {
+  it("does not mistake a server that lags for a node that sends nothing", async () => {
     const [older] = use("n3", 1);
     const [newer] = use("n3", 1);
     if (older === undefined || newer === undefined) throw new Error("none");

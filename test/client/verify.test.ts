@@ -48,7 +48,7 @@ describe("verifying by the public key alone", () => {
     }
   }
 
-  it("agrees with OpenSSL on keys of others, which need not be of whole bytes", () => {
+  it("agrees with OpenSSL on external keys whose size is not a multiple of 8 bits", () => {
     for (let bits = 1021; bits <= 1033; bits++) {
       const foreign = generateKeyPairSync("rsa", { modulusLength: bits });
       const { n = "", e = "" } = foreign.publicKey.export({ format: "jwk" });
@@ -66,7 +66,7 @@ describe("verifying by the public key alone", () => {
     }
   });
 
-  it("refuses whatever is not the signature", () => {
+  it("rejects invalid signatures", () => {
     const signature = sign("sha256", text, privateKey);
     const hostile = fc.oneof(
       fc.uint8Array({ maxLength: 200 }),
@@ -80,7 +80,7 @@ describe("verifying by the public key alone", () => {
     );
   });
 
-  it("refuses random numbers, which open to random encoded messages", () => {
+  it("rejects random numbers as signatures", () => {
     for (let i = 0; i < 50; i++) {
       const signature = randomBytes(128).with(0, 0);
       expect(verifySignature(publicKey, inputOf("pss", "sha256"), signature)).to.equal(false);

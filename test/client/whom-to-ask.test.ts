@@ -9,7 +9,7 @@ import { Chance } from "../support/random.js";
 
 const namesIn = (text: string): string[] => text.match(/\w+/g) ?? [];
 
-describe("whom to ask next", () => {
+describe("the choice of the next node to ask", () => {
   const isCulprit = (node: string): boolean => node.startsWith("bad");
   const choose = (open: string, choice: Partial<Choice>): string[] =>
     selectNodes({ wanted: 1, missing: 1, pending: 0, isCulprit, ...choice, open: namesIn(open) });
@@ -37,7 +37,7 @@ describe("whom to ask next", () => {
   }
 });
 
-describe("whom to ask together", () => {
+describe("the choice of nodes for a signing round", () => {
   const isCulprit = (node: string): boolean => node.startsWith("bad");
   const choose = (
     open: string,

@@ -3,7 +3,7 @@ import { within } from "../../src/client/deadline.js";
 import { HsmError } from "../../src/errors.js";
 import { failure } from "../support/errors.js";
 
-describe("a wait with an end", () => {
+describe("a wait with a deadline", () => {
   const late = (): HsmError => new HsmError("ERR_DEADLINE", "late");
   const never = new Promise<never>(() => undefined);
 

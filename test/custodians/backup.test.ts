@@ -67,7 +67,7 @@ describe("a backup of a key", () => {
     await failure(() => openBackup(backup, few), "ERR_INVALID_KEY_SHARE");
   });
 
-  it("shows neither the key nor its length, and is another one each time", async () => {
+  it("reveals neither the key nor its length, and differs each time", async () => {
     const other = await encryptBackup(Buffer.alloc(1000), subject, { custodians, opening: 3 });
     expect(readBackup(other).ciphertext).to.have.length(backup.ciphertext.length);
     expect(backupHash(other)).not.to.equal(backupHash(bytes));
@@ -79,7 +79,7 @@ describe("a backup of a key", () => {
     expect(shared).to.deep.equal([]);
   });
 
-  it("names whose part is wrong", async () => {
+  it("identifies the custodian whose part is invalid", async () => {
     const [anna = custodians[0]] = custodians;
     if (anna === undefined) throw new TypeError("no custodian");
     const commitments = backup.commitments.toReversed();
@@ -90,7 +90,7 @@ describe("a backup of a key", () => {
     await failure(openPart(stranger, backup), "ERR_UNKNOWN_KEY");
   });
 
-  it("gives its parts to nobody who changes anything that it says in clear", async () => {
+  it("cannot be decrypted after any change to its cleartext header", async () => {
     const parts = await partsOf(backup, custodians.slice(0, 3));
     const changes: Partial<Backup>[] = [
       { label: "zsk" },
@@ -109,7 +109,7 @@ describe("a backup of a key", () => {
     }
   });
 
-  it("is refused when it is cut, garbled, or has not one part a custodian", async () => {
+  it("is refused if it is truncated, garbled, or lacks exactly one part per custodian", async () => {
     const text = Buffer.from(bytes).toString();
     const plain = JSON.parse(text) as Record<string, unknown[]>;
     const broken = [

@@ -68,13 +68,13 @@ describe("a request to custodians", () => {
   };
   const read = (text: string): RestoreRequest => readRequest(Buffer.from(text));
 
-  it("asks for several keys at once, however long that took to say, but to the same nodes", async () => {
+  it("may cover several keys, however long it took to create, but only for the same nodes", async () => {
     expect(read(await textOf()).restores).to.have.length(2);
     const others = textOf({}, { identities: ["D", "E", "F"].map((one) => one.repeat(43)) });
     await failure(async () => read(await others), "ERR_INVALID_ARGUMENT");
   });
 
-  it("has another fingerprint when anything in it is another thing", async () => {
+  it("gets another fingerprint if any field changes", async () => {
     const text = await textOf();
     const { fingerprint } = read(text);
     expect(fingerprint).to.match(/^([0-9a-f]{4} ){7}[0-9a-f]{4}$/);
@@ -101,7 +101,7 @@ describe("a request to custodians", () => {
     }
   });
 
-  it("is not answered too late, or by who has no part; and a changed answer is none", async () => {
+  it("is not answered after its expiry or by a custodian without a part, and an altered answer is rejected", async () => {
     const [anna] = people as [CustodianKey];
     const request = read(await textOf());
     await failure(answerText(anna, request, now + 1), "ERR_EXPIRED");

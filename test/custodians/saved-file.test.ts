@@ -39,7 +39,7 @@ async function backupText(): Promise<string> {
   ).toString();
 }
 
-describe("files that people carry", function () {
+describe("files that people transfer by hand", function () {
   let directory: string;
   before(async () => {
     directory = await mkdtemp(join(tmpdir(), "thsm-saved-"));

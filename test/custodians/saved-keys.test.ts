@@ -72,7 +72,7 @@ describe("a directory of backups", function () {
   const laterId = "f".repeat(32);
   const withTerms = (terms: object) => ({ proposal: Object.assign({}, file.record, terms) });
 
-  it("gives the backup of the latest epoch, even if its clock was behind, and admits what it does not record", async () => {
+  it("selects the backup of the latest epoch, even with an older timestamp, and reports what it does not record", async () => {
     await writeBackup("new", { epoch: 3 });
     await writeBackup("old", { epoch: 1 });
     const { name, protections } = await choose();
@@ -160,7 +160,7 @@ describe("a directory of backups", function () {
     expect(protections).to.include({ locked: true, threshold: 4, conflict: undefined });
   });
 
-  it("lets only the user follow a later id to another token or other clients", async () => {
+  it("follows a key's later id to another token or other clients only if the user asks for that", async () => {
     const hash = await writeBackup("only");
     await saveKeyState(dir, recordWith([hash]));
     const later = { keyId: laterId, wasGuarded: true };
@@ -193,7 +193,7 @@ describe("a directory of backups", function () {
     expect(protections).to.include({ locked: false, conflict: undefined });
   });
 
-  it("does not take the clients of an earlier id for a later change", async () => {
+  it("does not mistake the clients of a key's earlier id for a later change", async () => {
     const first = await writeBackup("a0", { clients: ["alice"] });
     const second = await writeBackup("b1", { key: laterId, epoch: 1, clients: ["bob"] });
     await saveKeyState(dir, recordWith([first], withTerms({ clients: ["alice"] })));

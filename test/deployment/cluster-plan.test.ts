@@ -15,7 +15,7 @@ describe("a cluster's directory without plan.toml", function () {
   before(() => (dir = mkdtempSync(join(tmpdir(), "thsm-plan-"))));
   after(() => rm(dir, { recursive: true, force: true }));
 
-  it("is told how to go on, and then all certificates are of the CA that members know, with a warning if they outlive it", async () => {
+  it("gets recovery advice, after which all certificates come from the existing CA, with a warning if they outlive it", async () => {
     const at = (...names: string[]): string => join(dir, ...names);
     const parts: string[] = [];
     await writeFile(at("pin"), "12345678", { mode: 0o600 });

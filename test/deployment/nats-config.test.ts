@@ -42,7 +42,7 @@ describe("renderNatsConfig", () => {
     expect(render).not.to.throw(seed);
   });
 
-  it("refuses a name or a key that two members share: a name is an inbox", () => {
+  it("refuses a name or a key that two members share, because each name has its own inbox", () => {
     refuses({ clients: [{ name: "n1", nkey }] }, /n1 is used by two members/);
     refuses({ clients: [{ name: "provisioner", nkey }] }, /provisioner is used by two/);
     refuses({ clients: [{ name: "carol", nkey: keys.n1.getPublicKey() }] }, /used by two members/);
@@ -74,7 +74,7 @@ describe("renderNatsConfig", () => {
     refuses({ host: "0.0.0.0", tls, cluster }, /CA of their own/);
   });
 
-  it("refuses text that would end a string of the configuration", () => {
+  it("refuses text that would break out of a quoted string", () => {
     refuses({ storeDir: '/x" }' }, /expected a path/);
     refuses({ storeDir: "/x\ny" }, /expected a path/);
     refuses({ host: 'x"' }, /needs tls|expected a host/);
@@ -88,7 +88,7 @@ describe("renderNatsConfig", () => {
     );
   });
 
-  it("gives nobody of the HSM a wildcard over the JetStream API", () => {
+  it("gives no member a wildcard permission for the JetStream API", () => {
     const config = renderNatsConfig(input);
     const hsm = config.slice(config.indexOf("  THSM {"), config.indexOf("  AUDIT {"));
     expect(hsm).not.to.match(/"(\$JS\.API\.)?[>*]"/);

@@ -45,7 +45,7 @@ describe("the permissions of a NATS configuration", () => {
     check(renderNatsConfig(exampleInput(keyPairs(), "/store")));
   });
 
-  it("does so in the files that are shipped", async () => {
+  it("are equally restricted in the shipped configuration files", async () => {
     const files = (await readdir(shipped)).filter((name) => name.endsWith(".conf"));
     expect(files).to.have.length(2);
     for (const file of files) check(await readFile(join(shipped, file), "utf8"));

@@ -123,20 +123,20 @@ for (const binary of natsServers) {
     });
 
     for (const member of members) {
-      it(`lets ${member} say what its role needs, and nothing else`, async () => {
+      it(`lets ${member} publish only what its role needs`, async () => {
         const subjects = [...may[member], ...mayNot[member]];
         const said = await those(subjects, (subject) => publishes(of(member), subject));
         expect(said).to.deep.equal(may[member]);
       });
 
-      it(`lets ${member} hear what its role needs, and nothing else`, async () => {
+      it(`lets ${member} subscribe only to what its role needs`, async () => {
         const subjects = [...hears[member], ...hearsNot[member]];
         const heard = await those(subjects, (subject) => subscribes(of(member), subject));
         expect(heard).to.deep.equal(hears[member]);
       });
     }
 
-    it("refuses who has no key, or one that nobody knows", async () => {
+    it("refuses a login without a key, or with an unknown key", async () => {
       const attempts = [{}, { authenticator: nkeyAuthenticator(createUser().getSeed()) }];
       for (const attempt of attempts) {
         const failure = await connect({ servers: server.url, reconnect: false, ...attempt }).then(
@@ -158,7 +158,7 @@ for (const binary of natsServers) {
       expect(mine.headers?.last("Nats-Subject")).to.equal("thsm.v1.share.n1.alice.s2.r2");
     });
 
-    it("lets a reply subject through, so that the newest message may be anybody's", async () => {
+    it("does not restrict reply subjects, so a client can have a message stored on a node's subject", async () => {
       // A fact about servers, not a wish: readers must verify signatures and be ready for this.
       const planted = "thsm.v1.share.n1.alice.s3.planted";
       of("alice").publish("thsm.v1.req.alice.s3.r1", "asked", { reply: planted });
@@ -169,7 +169,7 @@ for (const binary of natsServers) {
       expect(answer.json()).to.include({ stream: "THSM_REQ" });
     });
 
-    it("lets nobody who only reads have the server write, whatever reply subject is named", async () => {
+    it("lets no read-only member make the server write through a reply subject", async () => {
       const state = async (name: string): Promise<unknown> => {
         const manager = await jetstreamManager(of("op"), { checkAPI: false });
         const { messages, consumer_count } = (await manager.streams.info(name)).state;
@@ -196,7 +196,7 @@ for (const binary of natsServers) {
       expect([await state("THSM_SHARE"), await state("THSM_REQ")]).to.deep.equal(before);
     });
 
-    it("cannot be talked into another's messages by the body of a direct get", async () => {
+    it("does not reveal another member's messages through the body of a direct get", async () => {
       for (const body of [{ seq: 1 }, { last_by_subj: "thsm.v1.share.n2.>" }]) {
         const subject = `${get}.THSM_SHARE.thsm.v1.share.n1.>`;
         const answer = await of("n1").request(subject, JSON.stringify(body));
@@ -204,7 +204,7 @@ for (const binary of natsServers) {
       }
     });
 
-    it("shows an auditor everything that is said, except sealed dealings", async () => {
+    it("lets an auditor read all messages except encrypted key shares", async () => {
       const seen: string[] = [];
       of("aud").subscribe("thsm.v1.>", {
         callback: (_, message) => {

@@ -93,7 +93,7 @@ describe("an agent's server.conf", () => {
   const site = new AgentCluster();
   after(() => site.close());
 
-  it("ends a replaced node's login, and the unlocking, on time", async () => {
+  it("ends a replaced node's login, and a temporary unlock, on time", async () => {
     await site.install();
     const until = new Date(Date.now() + dayMs).toISOString();
     const step = site.step({

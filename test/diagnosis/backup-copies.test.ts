@@ -52,7 +52,7 @@ function codesOf(given: Reports, setting?: Setting): string {
 describe("a key's backup", () => {
   const [on, gone] = [{ isOn: true }, { retired: "alice" }];
 
-  it("has a copy on each machine that has read it, with a date if that is off", () => {
+  it("counts a copy on each machine that has read it, with a date if that machine is offline", () => {
     const reports = { alice: { ...has, mayBeOffline: true }, aud: has, bob: lacks };
     expect(whereabouts(reports).copies.get(keyId)).to.deep.equal([
       { machine: "alice", lastRead: at(3600) },
@@ -75,7 +75,7 @@ describe("a key's backup", () => {
     expect(codesOf({ bob: lacks, aud: has }, gone)).to.equal("");
   });
 
-  it("is not missing while a machine that should have it cannot tell", () => {
+  it("is not reported missing while a machine that should have it cannot be checked", () => {
     const doubtful: [Reports, Setting?][] = [
       [{}],
       [{ bob: lacks }],
@@ -88,7 +88,7 @@ describe("a key's backup", () => {
       expect(whereabouts(reports, setting).copies.size, JSON.stringify(reports)).to.equal(0);
   });
 
-  it("is missed, but not counted, by the file names that release 0.4.0 reports", () => {
+  it("can be reported missing, but not counted, from the file names that release 0.4.0 reports", () => {
     const named = { backups: keyId.slice(0, 8) };
     expect(codesOf({ alice: { backups: "" } })).to.equal("backup-missing");
     expect(whereabouts({ alice: named }).copies.size).to.equal(0);
@@ -96,7 +96,7 @@ describe("a key's backup", () => {
     expect(codesOf({ alice: { ...named, ...lacks } })).to.equal("backup-missing");
   });
 
-  it("is overdue on a keeper some minutes after it was made, or after the opt-in", () => {
+  it("is overdue on an auditor some minutes after it was made, or after copies were turned on", () => {
     expect(codesOf({ alice: has, aud: lacks }, on)).to.equal("backup-not-copied");
     expect(codesOf({ aud: lacks }, on)).to.equal("backup-not-copied");
     expect(codesOf({ alice: has, aud: lacks })).to.equal("");
@@ -104,7 +104,7 @@ describe("a key's backup", () => {
     expect(codesOf({ alice: has, aud: lacks }, { ...on, rosterMs: 3_500_000 })).to.equal("");
   });
 
-  it("is reported with as many others as fit", () => {
+  it("is listed in a machine's report, up to the report's size limit", () => {
     const facts = new HostFacts();
     const copies = Array.from({ length: mostCopies.auditor + 1 }, (_, i) => ({
       name: "",

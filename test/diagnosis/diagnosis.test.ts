@@ -21,7 +21,7 @@ import { changeCluster, stepsAfterCreation } from "../../src/procedures/no-roste
 import { identityFingerprint } from "../../src/identity/approvals.js";
 
 describe("diagnosis", () => {
-  it("says that NATS does not answer only when it does not", () => {
+  it("reports NATS as unreachable only if it is", () => {
     const errors: [code: string, message: string, kind: string, isSilent: boolean][] = [
       ["", "connection refused", "refused", true],
       ["", "timeout", "silent", true],
@@ -146,7 +146,7 @@ describe("diagnosis", () => {
     expect(shellQuote("a b'; c")).to.equal(`'a b'\\''; c'`);
   });
 
-  it("sends an old nats-server through 2.14", () => {
+  it("advises upgrading an old nats-server by way of 2.14", () => {
     expect(knownVulnerabilities("2.10.27")).to.include("2.14.10 before");
     expect(knownVulnerabilities("2.14.8")).not.to.include("before");
   });
@@ -157,7 +157,7 @@ describe("diagnosis", () => {
     );
   });
 
-  it("makes a cluster's files for where its members are, and none for retired ones", async () => {
+  it("generates a cluster's files for its members' locations, and none for retired members", async () => {
     const dir = await mkdtemp(join(tmpdir(), "thsm-desk-"));
     try {
       const pinSource = join(dir, "pin");

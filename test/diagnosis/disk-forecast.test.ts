@@ -37,7 +37,7 @@ describe("the forecast of a disk of 1,000 GiB", () => {
     expect((await readFile(join(dir, "disks"), "utf8")).match(/\n/g)).to.have.length(5);
   });
 
-  it("ignores a single step, and shrinking", async () => {
+  it("ignores a single jump in usage, and shrinking usage", async () => {
     for (const [month, used] of [10, 11, 800, 801, 700, 600].entries())
       expect(await report(31 * month, used)).to.equal("");
   });

@@ -72,7 +72,7 @@ describe("the doctor's reading of Knot's tools", () => {
   });
 });
 
-describe("the doctor's look at a NATS store", () => {
+describe("the doctor's check of a NATS store", () => {
   const config = 'accounts {\n  THSM {\n    "$JS.API.CONSUMER.INFO.THSM_DEAL.node-n1"\n';
 
   async function look(folders: readonly string[], text = config): Promise<string[]> {
@@ -88,7 +88,7 @@ describe("the doctor's look at a NATS store", () => {
     }
   }
 
-  it("tells the cluster's store from an empty, an incomplete and a foreign one", async () => {
+  it("distinguishes the cluster's store from an empty, an incomplete and a foreign one", async () => {
     expect(await look([...keptStreams, "THSM_DEAL/obs/node-n1"])).to.deep.equal([]);
     expect((await look([])).join()).to.match(/^STREAM_MISSING .* has none of .* → findmnt /);
     const others = keptStreams.filter((name) => name !== "THSM_KEY");
@@ -116,7 +116,7 @@ describe("the doctor's look at a NATS store", () => {
 });
 
 describe("the doctor's advice for another machine", () => {
-  it("does not take a server's name for that of its host", () => {
+  it("does not mistake a server's name for that of its host", () => {
     const round = new DoctorRun();
     reportWarnings(round, { findings: [{ code: "machine-fault", text: "", machine: "nats-n3" }] });
     expect(round.findings[0]?.command).to.include("# on the host of nats-n3");

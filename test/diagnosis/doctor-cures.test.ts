@@ -79,14 +79,14 @@ describe("the doctor's reading of server.conf", () => {
 describe("the doctor's judgement of a link", () => {
   const times = (...slow: number[]): number[] => [...slow, ...Array<number>(15).fill(30)];
 
-  it("tells loss and delay from a good link and from a server that is down", () => {
+  it("distinguishes loss and delay from a good link and from a server that is down", () => {
     expect(linkFault(times(1030))).to.equal(undefined);
     expect(linkFault([Infinity, Infinity, Infinity])).to.equal(undefined);
     expect(linkFault(times(1030, 1030, Infinity))?.text).to.include("loses packets: 3 of 18");
     expect(linkFault([800, 810, 820])?.text).to.include("takes 800 ms");
   });
 
-  it("does not take its own wait for a processor for lost packets", async () => {
+  it("does not mistake its own wait for a processor for lost packets", async () => {
     const faultAfter = (stallMs: number) => {
       let count = 0;
       return probeLink(

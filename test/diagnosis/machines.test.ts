@@ -69,8 +69,8 @@ function opened(seconds: number): OpenedReport {
   };
 }
 
-describe("a machine's report", () => {
-  it("is missed when it is overdue, unless the host may be offline", () => {
+describe("a machine's health report", () => {
+  it("is reported missing when it is overdue, unless the host may be offline", () => {
     const findings = ["unit-fault UNIT it has failed"];
     expect(codesOf({ findings })).to.deep.equal(["unit-fault"]);
     expect(codesOf({ findings, time: ago(121) })).to.deep.equal(["report-missing"]);
@@ -78,7 +78,7 @@ describe("a machine's report", () => {
     expect(codesOf({ findings, time: ago(121), mayBeOffline: true })).to.deep.equal([]);
   });
 
-  it("is not missed in the first minute after its machine or most nodes have booted", () => {
+  it("is not reported missing in the first minute after its machine or most nodes have booted", () => {
     const overdue = reports({ name: "n1", role: "node", time: ago(600) });
     const missed = (...beats: number[]): number => {
       const nodes = beats.map((beat, i) => ({ node: `n${i + 1}`, alive: true, beat }));
@@ -88,7 +88,7 @@ describe("a machine's report", () => {
     expect([missed(900, 6, 900), missed(61, 61, 61)]).to.deep.equal([1, 1]);
   });
 
-  it("is not missed in the first minute of all NATS servers, although no node is heard yet", () => {
+  it("is not reported missing in the first minute after all NATS servers have started", () => {
     const missed = (...uptimes: number[]): number => {
       const unchangedMs = new Map(uptimes.map((ms, i) => [`s${i}:4222`, ms]));
       return findingsOfMachines(reports({ time: ago(600) }), [], [], { unchangedMs }).length;
@@ -99,7 +99,7 @@ describe("a machine's report", () => {
     ]);
   });
 
-  it("is listed as awaited until it is missed", () => {
+  it("is listed as awaited until it is overdue", () => {
     const old = reports({ name: "s1", role: "server", time: ago(600), jobs: [] });
     const stateAt = (beat: number) => {
       const findings = findingsOfMachines(old, [], [{ node: "n1", alive: true, beat }]);
@@ -108,7 +108,7 @@ describe("a machine's report", () => {
     expect([stateAt(6), stateAt(61)]).to.deep.equal(["awaited", "missing"]);
   });
 
-  it("is missed after a restart of all agents, if a node has kept running", () => {
+  it("is reported missing after a restart of all agents, if a node has kept running", () => {
     const nodes = [{ node: "n1", alive: true, beat: 900 }];
     const servers = { unchangedMs: new Map([["s1:4222", 9000]]) };
     const findings = findingsOfMachines(reports({ time: ago(600) }), [], nodes, servers);
@@ -198,7 +198,7 @@ describe("a machine's report", () => {
     expect(validated(MachineReport, made, "ERR_INVALID_MESSAGE").findings).to.have.lengthOf(32);
   });
 
-  it("is not displaced by a replay, or kept for good because of a wrong clock", () => {
+  it("is not displaced by a replay, or kept permanently because of a wrong clock", () => {
     const held = new Map<string, OpenedReport>();
     const kept = [20, 10, 20, 10].map((seconds) => keepNewest(held, opened(seconds), nowMs));
     expect(kept).to.deep.equal([true, true, false, false]);

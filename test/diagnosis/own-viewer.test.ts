@@ -50,11 +50,11 @@ needs(otherUsers).describe("the status on a host with a client and a cluster's d
     await rm(dir, { recursive: true });
   });
 
-  it("takes the workstation's operator for its user", () => {
+  it("uses the operator's login for the workstation's user", () => {
     expect(viewerOf(admin)).to.equal("cluster/workstation/operator.toml");
   });
 
-  it("takes the client for everybody else", () => {
+  it("uses the client's login for all other users", () => {
     for (const uid of [0, service, stranger])
       expect(viewerOf(uid), `${uid}`).to.equal(join(dir, "client.toml"));
   });

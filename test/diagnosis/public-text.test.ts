@@ -24,7 +24,7 @@ function reportAfter(checks: (run: DoctorRun) => void, staysHere = false) {
 }
 
 describe("a published finding", () => {
-  it("quotes nothing, whatever its code", () => {
+  it("quotes no text from the host, whatever its code", () => {
     const text = `/etc/thsm/${pin}, thsm-node@${pin}.service, ${pin}.toml, NATS server ${pin}:1`;
     for (const code of doctorCodes) {
       const found = (staysHere: boolean): string =>

@@ -18,7 +18,7 @@ import { checkServices, parseUnits } from "../../src/diagnosis/host/units.js";
 const warningsOf = (run: DoctorRun): string[] =>
   run.warnings.map(({ warning, code }) => `${warning} ${code}`);
 
-describe("the doctor's look at services", () => {
+describe("the doctor's check of services", () => {
   let root: string;
   let child: ChildProcess | undefined;
   const natsServer = process.env["THSM_NATS_SERVER"];
@@ -100,7 +100,7 @@ describe("the doctor's look at services", () => {
     expect(run.findings[0]?.text).to.include("do not restart");
   });
 
-  it("withholds a restart beside a fault that makes it unsafe, but not beside a risk", () => {
+  it("does not advise a restart if another fault makes it unsafe, but does despite a mere risk", () => {
     const [run, restart] = [new DoctorRun(), "systemctl restart knot"];
     run.reportAs("restart-needed", "RESTART_NEEDED", "replaced", restart);
     run.report("KNOT_ZONE", "late", restart);
@@ -150,7 +150,7 @@ describe("the doctor's look at services", () => {
     expect(run.findings[0]?.text).to.include("2 findings").and.not.include("backups copied");
   });
 
-  it("tells whether the TPM would unseal a node, or that this is unknown", () => {
+  it("reports whether the TPM would unseal a node, or that this is unknown", () => {
     const timer = "Id=thsm-seal-check@node.timer\nActiveState=active\n\n";
     const failed = (result: string, status: number): string =>
       `${timer}Id=thsm-seal-check@node.service\nActiveState=failed\nResult=${result}\nExecMainStatus=${status}`;
@@ -187,7 +187,7 @@ describe("the doctor's look at services", () => {
     expect(await after("KILL")).to.deep.equal(["unchecked UNCHECKED"]);
   });
 
-  it("does not take a lack of file descriptors for a wrong setting", async () => {
+  it("does not mistake a lack of file descriptors for a wrong setting", async () => {
     const run = new DoctorRun();
     const cause = Object.assign(new Error("too many open files"), { code: "EMFILE" });
     await run

@@ -32,7 +32,7 @@ const threeServers = "NATS servers: 3 of 3 work, 1 may fail";
 const twoServers = "NATS servers: 2 of 3 work, none may fail";
 const unled = { isLed: false, leader: undefined, replicas: [] };
 
-describe("the standing of a cluster", () => {
+describe("the health of a cluster", () => {
   const cases: [what: string, facts: Partial<Facts>, summary: string][] = [
     ["healthy", {}, `SIGNING WORKS; ${threeNodes}; ${threeServers}`],
     ["for a client", { streams: undefined }, `SIGNING WORKS; ${threeNodes}; ${threeServers}`],
@@ -195,15 +195,15 @@ describe("a replica that NATS does not call current", () => {
     return copiesOf({ stream, isLed: true, info } as never, []).replicas[0]?.current;
   }
 
-  it("works if it lacks only entries that are in transit", () => {
+  it("counts as healthy if it lacks only entries that are in transit", () => {
     expect(isCurrent({})).to.equal(true);
   });
 
-  it("does not work if it lacks any key event", () => {
+  it("counts as unhealthy if it lacks any key event", () => {
     expect(isCurrent({}, "THSM_KEY")).to.equal(false);
   });
 
-  it("does not work if it is catching up, is silent, or has never answered", () => {
+  it("counts as unhealthy if it is catching up, is silent, or has never answered", () => {
     for (const changes of [{ lag: 5000 }, { active: 4e9 }, { active: 0 }, { offline: true }])
       expect(isCurrent(changes), JSON.stringify(changes)).to.equal(false);
   });

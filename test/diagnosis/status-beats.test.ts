@@ -8,7 +8,7 @@ import { HistoryBuilder } from "../audit/history.js";
 import { settled, VirtualClock } from "../support/virtual-clock.js";
 import { messageHeaders } from "../../src/streams/headers.js";
 
-describe("listening for a status", () => {
+describe("collecting heartbeats for thsm status", () => {
   const clock = new VirtualClock();
   beforeEach(() => clock.install());
   const history = new HistoryBuilder();
@@ -45,7 +45,7 @@ describe("listening for a status", () => {
     };
   }
 
-  it("ends soon after the last answer to its roll call, and knows rates", async () => {
+  it("ends soon after the last node has answered, and measures signing rates", async () => {
     const { published, answer, endsSoon, said } = begin(true);
     expect(published).to.deep.equal([statusProbeSubject]);
     for (const node of nodes.slice(1)) answer(node);
@@ -55,7 +55,7 @@ describe("listening for a status", () => {
     expect(said()).to.include({ beat: 5, sharesPerSecond: 10 });
   });
 
-  it("does not take a delayed heartbeat for a wrong clock", async () => {
+  it("does not mistake a delayed heartbeat for a wrong clock", async () => {
     const { beat, said } = begin(false);
     beat(one, 4);
     const { clockMs } = said();
@@ -64,7 +64,7 @@ describe("listening for a status", () => {
     expect(said()).to.include({ beat: 5, clockMs });
   });
 
-  it("goes on when a copy answers last, and names it", async () => {
+  it("keeps listening if a clone of a node answers last, and reports the clone", async () => {
     const { answer, beat, endsSoon, said } = begin(true);
     for (const node of nodes) answer(node);
     answer(one, "b");
@@ -73,7 +73,7 @@ describe("listening for a status", () => {
     expect(said().isTwice).to.equal(true);
   });
 
-  it("names a copy that beats at the same moments as the node", () => {
+  it("reports a clone whose heartbeats coincide with the node's", () => {
     const { beat, said } = begin(false);
     beat(one, 4);
     beat(one, 4, "b");
@@ -82,7 +82,7 @@ describe("listening for a status", () => {
     expect(said().isTwice).to.equal(true);
   });
 
-  it("does not count an older beat of an earlier boot as evidence of a copy", () => {
+  it("does not count a heartbeat from an earlier boot as evidence of a clone", () => {
     const { beat, said } = begin(false);
     beat(one, 4);
     beat(one, 6, "b");
@@ -91,7 +91,7 @@ describe("listening for a status", () => {
     expect(said().isTwice).to.equal(undefined);
   });
 
-  it("is neither cut short nor set back by the roll call of somebody else", async () => {
+  it("is neither shortened nor prolonged by another member's heartbeat request", async () => {
     const { published, answer, beat, endsSoon, said } = begin(false);
     for (const node of nodes) answer(node);
     beat(one, 4);

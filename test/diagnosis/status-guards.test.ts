@@ -58,7 +58,7 @@ describe("thsm status on guarded keys", () => {
     expect(expectWarnings("complete", "guard-pending")).to.include("RECOVERY");
   });
 
-  it("changes nothing for an open key, until it gets a guard", () => {
+  it("shows nothing extra for an unguarded key until it gets a guard", () => {
     history = new GuardedHistory("open");
     const finding = {
       code: "key-not-moved",

@@ -84,7 +84,7 @@ describe("the status of a name server", function () {
   });
   after(() => rm(root, { recursive: true }));
 
-  it("says so if the host's checks fail, unless the user can read no configuration", async () => {
+  it("reports that the host's checks have failed, unless the user can read no configuration", async () => {
     const after = async (failure: Error): Promise<string[]> => {
       const own = await checkOwnHost(at("client/client.toml"), true, () => Promise.reject(failure));
       return own.flatMap(findingsIn).map(({ code }) => code);
@@ -134,7 +134,7 @@ describe("the status of a name server", function () {
     }
   });
 
-  it("does not take SoftHSM for our module", async () => {
+  it("does not mistake SoftHSM for our module", async () => {
     const [soft, ours] = ["/absent/libsofthsm2.so", "/absent/libthsm-pkcs11.so"];
     const run = new DoctorRun();
     async function modulesOf(...modules: string[]): Promise<unknown[]> {

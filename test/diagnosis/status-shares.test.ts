@@ -163,7 +163,7 @@ describe("thsm status, by the nodes' reports on their shares", () => {
   });
 });
 
-describe("the margin of a key", () => {
+describe("the redundancy of a key", () => {
   const lacks = (cause: string): Partial<NodeHealthReport> => ({
     missing: [keyId],
     causes: [cause],
@@ -332,7 +332,7 @@ describe("the warnings of thsm status on members and unfinished work", () => {
     expect(findings.map(({ code }) => code)).to.deep.equal(["key-without-client"]);
   });
 
-  it("do not take one node's word for the state of a stream", () => {
+  it("do not rely on a single node's report of a stream's state", () => {
     const full = { faults: ["stream-full signing THSM_REQ is full"] };
     const count = (agreeing: string[], others: string[]): number =>
       clusterFaultsOf(

@@ -32,7 +32,7 @@ describe("a status that lacks answers", function () {
     expect(views.map(({ isMissing }) => isMissing)).to.deep.equal([true, true, true, true]);
   });
 
-  it("takes a missing permission neither for a missing leader nor for good consumers", async () => {
+  it("mistakes a missing permission neither for a missing leader nor for healthy consumers", async () => {
     const asker = await start("operator");
     const seen = await lookAtStreams(asker, true);
     expect(seen.views).to.deep.equal([]);

@@ -16,7 +16,7 @@ describe("the warnings of thsm status", () => {
       Object.assign({ nodes: [node], blames: [], streams: [], server: "2.10.27" }, found),
     ).map(({ text }) => text);
 
-  it("suggest a new bundle if this host misses a server that the others do not miss", () => {
+  it("suggest a new bundle if only this host cannot reach a server", () => {
     const greetings = [{ server: "tls://old:4222", absence: "no answer" }];
     const advises = (found: object): boolean => {
       const [text = ""] = warnings({ greetings, takesBundles: true, ...found });
@@ -105,7 +105,7 @@ describe("the notes of thsm status", () => {
   const notes = (server: string, ...versions: string[]): string[] =>
     notesOf({ server, nodes: versions.map((software) => ({ node: "n1", alive: true, software })) });
 
-  it("tell an old server, and nodes of different versions", () => {
+  it("mention an old NATS server, and nodes of different versions", () => {
     expect(notes("2.15.3", "0.2.0", "0.2.0")).to.deep.equal([]);
     expect(notes("2.9.10").join()).to.match(
       /^nats-server 2\.9\.10 has known vulnerabilities: upgrade to 2\./,
@@ -116,11 +116,11 @@ describe("the notes of thsm status", () => {
   });
 });
 
-describe("the rate of a node", () => {
+describe("a node's signing rate", () => {
   const beat = (ms: number, signed?: number): Heartbeat =>
     Object.assign(new Heartbeat(), { time: new Date(ms).toISOString(), signed });
 
-  it("is by its own clock, and absent where it does not count or beat twice", () => {
+  it("uses the node's own clock, and is unknown without a counter or two distinct heartbeats", () => {
     expect(sharesPerSecond(beat(0, 10), beat(2000, 110))).to.equal(50);
     expect(sharesPerSecond(beat(0, 10), beat(0, 10))).to.equal(undefined);
     expect(sharesPerSecond(beat(0), beat(2000))).to.equal(undefined);

@@ -119,7 +119,7 @@ describe("a name server's verdict on a zone", () => {
     expect(causes).to.deep.equal([undefined, "late"]);
   });
 
-  it("expects no more of a Knot without rrsig-refresh than that an RRSIG outlasts its TTL", () => {
+  it("requires only that an RRSIG outlasts its TTL if Knot has no rrsig-refresh", () => {
     const knot = { refreshMs: undefined, isScheduled: true };
     expect([1, 0.5].map((left) => judge(14 - left * hour, {}, knot).cause)).to.deep.equal([
       undefined,
@@ -400,7 +400,7 @@ describe("a name server's verdict on a zone", () => {
     expect(causesOf(["secondary"], rounds, { role: "standby" })).to.equal("ok ok ok ok ok");
   });
 
-  it("tells secondaries that it has never reached from those that have stopped", () => {
+  it("distinguishes secondaries that it has never reached from those that have stopped", () => {
     const rounds: Round[] = [
       [0, first, silent, silent],
       [1, first, first, first],
@@ -441,7 +441,7 @@ describe("a name server's verdict on a zone", () => {
     expect(zoneFieldsOf(zones, new Set(["dns"])).zones).to.deep.equal(["a.test. dns", "a.test. -"]);
   });
 
-  it("excuses only a zone that was never served", () => {
+  it("tolerates a missing zone only if it was never served", () => {
     const zones = [watched, { ...watched, keys: judge(1).keys! }];
     expect(zones.map((one) => excused("servfail", one, "loading"))).to.deep.equal([
       "loading",
@@ -505,7 +505,7 @@ describe("a signer's log", () => {
     ]);
   });
 
-  it("ends a failure with a new serial only if it cannot show a success", () => {
+  it("treats a new serial as the end of a failure only if the log cannot show successes", () => {
     const failure = failureAfter(undefined, loads.get("a."), 1, true, 0);
     expect(
       [true, false].map((logs) => failureAfter(failure, loads.get("a."), 2, logs, 1)?.isOver),
@@ -556,7 +556,7 @@ describe("the zones in status", () => {
   };
   const old = { time: new Date(day(0)).toISOString() };
 
-  it("decide the verdict", () => {
+  it("determine the overall result", () => {
     expect(verdict(reportOf("ns", ["ok", "loading"]))).to.equal("works SIGNING WORKS");
     expect(verdict(reportOf("ns", ["late", "ok", "bogus"]))).to.equal("partly ZONE z2 FAILS");
     expect(verdict(reportOf("ns", ["late", "late", "ok"]))).to.equal(

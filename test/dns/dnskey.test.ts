@@ -30,7 +30,7 @@ describe("a DNSKEY's DS record", () => {
     }
   });
 
-  it("is of the name in wire form, however it is written", () => {
+  it("is computed from the owner name's wire format, however the name is written", () => {
     expect(wireOf("De").toString("hex")).to.equal("02646500");
     expect(wireOf(".").toString("hex")).to.equal("00");
     expect(wireOf("a\\.b.\\200c.")).to.deep.equal(

@@ -89,7 +89,7 @@ function rendered(text: string, all: ReadonlyMap<string, Declaration>): string {
 }
 
 describe(page, () => {
-  it("has every export of the package", async () => {
+  it("documents every export of the package", async () => {
     const all = exportsOf(`${sources}index.d.ts`);
     expect([...all.keys()]).to.include.members(Object.keys(api));
     const before = readFileSync(page, "utf8");

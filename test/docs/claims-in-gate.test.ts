@@ -4,7 +4,7 @@ import { tierOf } from "../runner/tiers.js";
 import { succeed } from "../support/run.js";
 import { readSections, type Citation } from "./security-claims.js";
 
-describe("the gate", () => {
+describe("the gate tier of the tests", () => {
   it("runs a test of every security claim that has one", async () => {
     const claims = readSections()
       .flatMap((section) => section.claims)

@@ -36,7 +36,7 @@ function index(all: readonly Help[]): string {
 }
 
 describe(page, () => {
-  it("has the help of every command", async () => {
+  it("documents the help of every command", async () => {
     const program = await readCommands();
     const flags = program.flags.map(({ term, description }) => [`\`${term}\``, description]);
     const all = [

@@ -62,7 +62,7 @@ function rendered(settings: readonly SettingText[]): string {
 }
 
 describe(page, () => {
-  it("has the settings of every file", async () => {
+  it("documents the settings of every file", async () => {
     const all = Object.entries(tables).map(([name, settings]) => [
       `settings of ${name}`,
       rendered(settings()),
@@ -77,7 +77,7 @@ describe(page, () => {
     expect(moduleSettings().map(({ name }) => name)).to.have.members(known);
   });
 
-  it("has every environment variable", () => {
+  it("documents every environment variable", () => {
     const found = new Set<string>();
     for (const file of readdirSync("src", { recursive: true, encoding: "utf8" })) {
       if (!/\.(ts|c)$/.test(file)) continue;

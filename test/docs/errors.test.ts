@@ -68,7 +68,7 @@ function returnValue(code: HsmErrorCode, op: OpName = "logout"): string {
 }
 
 describe(page, () => {
-  it("has every error code with its meaning, causes and remedy", async () => {
+  it("documents every error code with its meaning, causes and remedy", async () => {
     const rows = errorCodes.map((code) => {
       const { meaning, causes, advice } = errorAdvice[code];
       return [quoted(code), meaning, causes, linked(advice)];
@@ -78,7 +78,7 @@ describe(page, () => {
     });
   });
 
-  it("has the PKCS#11 return value of every error code", async () => {
+  it("documents the PKCS#11 return value of every error code", async () => {
     const values = [...new Set(errorCodes.map((code) => returnValue(code)))].toSorted();
     const defaults = values.map((value) => {
       const codes = errorCodes.filter((code) => returnValue(code) === value);
@@ -101,13 +101,13 @@ describe(page, () => {
     });
   });
 
-  it("has what thsm doctor finds", async () => {
+  it("lists every finding of thsm doctor", async () => {
     await expectTables(page, {
       "findings of thsm doctor": adviceTable(doctorCodes.map((code) => [code, faults[code]])),
     });
   });
 
-  it("has the warnings of thsm status beside it", async () => {
+  it("also lists the warnings of thsm status", async () => {
     const rows = warningCodes.toSorted().map((code) => {
       const { urgency, doctor = "STATUS", meaning } = faults[code];
       return [quoted(code), urgency, quoted(doctor), meaning];
@@ -117,7 +117,7 @@ describe(page, () => {
     });
   });
 
-  it("has every code with its meaning and what to do", async () => {
+  it("documents every code with its meaning and what to do", async () => {
     await expectTables(page, {
       "findings of thsm audit": auditTable("finding"),
       "findings of thsm audit: notes": auditTable("note"),

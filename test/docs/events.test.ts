@@ -73,7 +73,7 @@ function eventsIn(path: string, by: string, all: Map<string, Event>): void {
 }
 
 describe(page, () => {
-  it("has every event with its fields", async () => {
+  it("documents every event with its fields", async () => {
     const all = new Map<string, Event>();
     for (const [path, by] of Object.entries(speakers)) eventsIn(join("src", path), by, all);
     expect(all.size).to.be.above(50);

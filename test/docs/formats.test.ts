@@ -125,7 +125,7 @@ function rendered(title: string, schemas: Schemas, label = (name: string) => nam
 const events = (schemas: Schemas): string => rendered("`type`", schemas, code);
 
 describe(page, () => {
-  it("has the fields of every message", async () => {
+  it("documents the fields of every message", async () => {
     const formats = { ...rosters, ...receipts, ...tls, ...tags };
     const keyTypes = Object.keys(keyEventTypes).filter(isKeyEventType);
     await expectTables(page, {

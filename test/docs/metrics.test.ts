@@ -19,7 +19,7 @@ function rendered(metrics: readonly Metric[]): string {
 }
 
 describe(page, () => {
-  it("has the metrics of every program, a sentence each", async () => {
+  it("documents the metrics of every program, a sentence each", async () => {
     const tables = Object.entries(programs).map(([program, metrics]) => [
       `metrics of ${program}`,
       rendered(metrics),

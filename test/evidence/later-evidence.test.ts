@@ -39,7 +39,7 @@ for (const [type, dealAnew] of Object.entries(dealings)) {
       ];
     };
 
-    it("convicts who gave two shares of one input, and nobody else", () => {
+    it("proves the guilt only of a node that sent two different shares for one input", () => {
       const found = weigh(history.cluster, "ada", messages(right, wrong));
       expect(found).to.include({ guilt: "wrong-share", key: history.key });
       expect(weigh(history.cluster, "ada", messages(right)).guilt).to.equal(undefined);

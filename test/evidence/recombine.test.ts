@@ -8,7 +8,7 @@ import { testKey } from "../support/keys.js";
 import { hollowMessages } from "../scheme/support.js";
 import { HistoryBuilder } from "../audit/history.js";
 
-describe("signings that are judged together", () => {
+describe("signings that are verified as a batch", () => {
   const history = new HistoryBuilder();
   const session = history.openSession();
   const key = new ShoupKey(testKey(1024, 3, 2).group);
@@ -59,7 +59,7 @@ describe("signings that are judged together", () => {
     expect(judge(wrong["nothing to sign"] ?? several).wrongSignatures).to.deep.equal([1, 2, 3]);
   });
 
-  it("are all right when they are", () => {
+  it("all pass if all are valid", () => {
     const verdicts = judgeAll(right);
     expect(verdicts.map(({ recombined }) => recombined)).to.deep.equal([1, 3, 1]);
     for (const verdict of verdicts) {
@@ -70,7 +70,7 @@ describe("signings that are judged together", () => {
   });
 
   for (const [name, spoilt] of Object.entries(wrong)) {
-    it(`are judged as each by itself, with ${name} among them`, () => {
+    it(`get the same results as separately, with ${name} among them`, () => {
       const jobs = [...right.slice(0, 2), spoilt, ...right.slice(2)];
       const verdicts = judgeAll(jobs);
       expect(verdicts).to.deep.equal(jobs.map(judge));
@@ -79,7 +79,7 @@ describe("signings that are judged together", () => {
     });
   }
 
-  it("blame nobody for shares of what has no right ones, as its dealer can choose it", () => {
+  it("blame no node for a crafted input that has no valid shares", () => {
     for (const [name, block] of hollowMessages(testKey(1024, 3, 2))) {
       const { hash: _, ...terms } = right[0]?.terms ?? {};
       const { culprits, suspects, wrongProofs } = judge({
@@ -97,7 +97,7 @@ describe("signings that are judged together", () => {
     }
   });
 
-  it("need not be of one key", () => {
+  it("may use different keys", () => {
     const other = new ShoupKey(testKey(1024, 5, 3).group);
     const jobs = [...right, { ...several, key: other }, ...right];
     expect(judgeAll(jobs)).to.deep.equal(jobs.map(judge));

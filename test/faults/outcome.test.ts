@@ -31,11 +31,11 @@ const call = (begin: number, end: number, error?: string): Call => ({
   signature: undefined,
 });
 
-describe("what whoever signs notices of a fault", () => {
+describe("the effect of an injected fault on signing", () => {
   const short = { waitS: 5 };
   const outage: Promised = { waitS: 10, isOutage: true };
 
-  it("is no more than promised, or the promise is broken", () => {
+  it("fails the run if it exceeds the documented limit", () => {
     expect(judge(course(short, 20), [call(0, 1), call(1, 5.9)]).isKept).to.equal(true);
     expect(judge(course(short, 20), [call(0, 1), call(1, 6.1)]).isKept).to.equal(false);
     expect(judge(course(short, 20), [call(0, 1, "0x6")]).isKept).to.equal(false);
@@ -44,7 +44,7 @@ describe("what whoever signs notices of a fault", () => {
     expect(judge(unseen, [call(0, 1)]).isKept).to.equal(false);
   });
 
-  it("counts from the end of an outage, in which no call fails that could have been waited out", () => {
+  it("is measured from the end of an outage, in which no call with a long enough timeout may fail", () => {
     expect(judge(course(outage, 20), [call(0, 29)])).to.include({ isKept: true, longestS: 9 });
     expect(judge(course(outage, 20), [call(0, 31)]).isKept).to.equal(false);
     expect(judge(course(outage, 20), [call(0, 19, "0x6")]).isKept).to.equal(false);
@@ -57,7 +57,7 @@ describe("what whoever signs notices of a fault", () => {
     expect(judge(course(outage, 45), [call(46, 49, "0x6")]).isKept).to.equal(false);
   });
 
-  it("leaves out each time in which the link was gone", () => {
+  it("excludes the periods in which the link was down", () => {
     const outages = [
       { from: 1000, to: 5000 },
       { from: 6000, to: 9000 },
@@ -66,12 +66,12 @@ describe("what whoever signs notices of a fault", () => {
     expect(judge(course(short, 10, { outages }), [call(2, 12)])).to.include({ isKept: true });
   });
 
-  it("tells what half of the signatures took meanwhile", () => {
+  it("includes the median signing latency during the fault", () => {
     const calls = [call(0, 1), call(0, 2), call(1, 2), call(0, 4, "0x6"), call(4, 9)];
     expect(judge(course(short, 5), calls).medianMs).to.equal(1000);
   });
 
-  it("is counted for the fault in whose time a call ended", () => {
+  it("is attributed to the fault during which a call ended", () => {
     const two = [course(short, 5), course(short, 15, { begin: 10_000 })];
     const [one, other] = judgeAll(two, [call(1, 2), call(9.9, 11, "0x6"), call(12, 13)]);
     expect(one).to.include({ calls: 1, isKept: true });

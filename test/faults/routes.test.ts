@@ -7,12 +7,12 @@ describe("the routes between the servers of a fault run", () => {
   const work = (...lines: string[]): boolean =>
     areConnected(new Map(Object.entries({ "10.77.0.1": lines.join("\n"), "10.77.0.2": accepted })));
 
-  it("work with data in flight, whatever the members' connections do", () => {
+  it("count as healthy with data in flight, whatever the members' connections do", () => {
     const member = "ESTAB 0 9 10.77.0.1:4222 10.77.0.9:40000 timer:(on,12sec,6)";
     expect(work(`${dialed} timer:(on,200ms,0)`, member, "")).to.equal(true);
   });
 
-  it("do not work while one retransmits, closes, is missing or has only one end", () => {
+  it("count as unhealthy while one retransmits, closes, is missing or has only one end", () => {
     expect(work(`${dialed} timer:(on,12sec,6)`)).to.equal(false);
     expect(work(dialed.replace("ESTAB", "FIN-WAIT-1"))).to.equal(false);
     expect(work()).to.equal(false);

@@ -10,7 +10,7 @@ const withCopies = (): Cluster =>
 const secondAuditor = adding("auditor", "aud2", { archiving: ["aud2"] });
 
 describe("the roster's switch for copies of backups", () => {
-  it("makes the archiving auditors keepers while it is on", async () => {
+  it("makes the archiving auditors keep copies while it is on", async () => {
     const cluster = rosterCluster();
     const after = (change: Change): string => {
       advance(cluster, change);

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { eraseDrafts } from "../../src/identity/secret-file.js";
 
-describe("the erasure of drafts", () => {
+describe("the erasure of temporary files", () => {
   let dir: string, file: string, draft: string;
   beforeEach(async () => {
     dir = await mkdtemp(join(tmpdir(), "thsm-drafts-"));
@@ -28,7 +28,7 @@ describe("the erasure of drafts", () => {
     }
   }
 
-  it("never damages a draft that its writer has just made the file", () =>
+  it("never damages one that its writer has just renamed into place", () =>
     race(() => {
       try {
         renameSync(draft, file);

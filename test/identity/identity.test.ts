@@ -35,7 +35,7 @@ describe("files with secrets", () => {
     }
   });
 
-  it("are files: no directory, no pipe that is waited for, not missing", async () => {
+  it("must exist and be regular files, not directories or pipes", async () => {
     execFileSync("mkfifo", ["-m", "600", at("pipe")]);
     await failure(readSecretFile(at("pipe")), "ERR_INVALID_CONFIG");
     await failure(readSecretFile(dir), "ERR_INVALID_CONFIG");
@@ -60,7 +60,7 @@ describe("files with secrets", () => {
 });
 
 describe("identity files", () => {
-  it("without a PIN open by themselves", async () => {
+  it("need no unlocking if they have no PIN", async () => {
     const publicKey = await createIdentityFile(at("n"), "n1");
     const file = await readIdentityFile(at("n"));
     expect(file.openUnprotected().publicKey.text).to.equal(publicKey.text);
@@ -88,7 +88,7 @@ describe("identity files", () => {
     await failure(() => lock.require(), "ERR_NOT_LOGGED_IN");
   });
 
-  it("that are damaged say so, and never blame the PIN for it", async () => {
+  it("that are damaged are reported as damaged, never as a wrong PIN", async () => {
     await createIdentityFile(at("c"), "alice", "1234");
     const good = JSON.parse(await readFile(at("c"), "utf8")) as Record<string, unknown>;
     const damaged = [
@@ -149,7 +149,7 @@ describe("identity keys", () => {
     await failure(() => new IdentityPublicKey(new Uint8Array(33)), "ERR_INVALID_ARGUMENT");
   });
 
-  it("travel in texts that are unique", async () => {
+  it("have exactly one text encoding", async () => {
     for (const text of ["AB", "A", "AA==", "A A", "+/8"]) {
       await failure(() => fromBase64url(text, "it"), "ERR_INVALID_MESSAGE");
     }
@@ -178,7 +178,7 @@ describe("cluster.toml", () => {
   const token = `[[token]]\nname = "zones"\nclients = ["alice"]\n`;
   const good = head + nodes + alice + token;
 
-  it("says who is who", async () => {
+  it("defines the members and their roles", async () => {
     await writeFile(at("c"), good);
     const cluster = await readCluster(at("c"));
     expect(cluster.nodes.map(({ name }) => name)).to.deep.equal(["n1", "n2"]);

@@ -16,7 +16,7 @@ function pointsOf(scalar: bigint): [bigint, Uint8Array][] {
 }
 
 describe("an identity's signature", () => {
-  it("is taken exactly when OpenSSL takes it, whatever points of small order are in it or its key", () => {
+  it("is accepted exactly when OpenSSL accepts it, even with small-order points in it or its key", () => {
     const verdicts = new Set<boolean>();
     const nonces = [0n, 77n].flatMap(pointsOf);
     for (const [secret, bytes] of [0n, 123_456_789n].flatMap(pointsOf)) {
@@ -51,7 +51,7 @@ describe("an identity's signature", () => {
     }
   });
 
-  it("has 64 bytes, in whatever memory, and may be of an empty message", () => {
+  it("has 64 bytes, works in any buffer, and may cover an empty message", () => {
     const key = new IdentityKey(new Uint8Array(32).fill(1));
     const signature = key.sign(message);
     for (const length of [0, 63, 65]) {

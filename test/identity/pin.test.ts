@@ -39,7 +39,7 @@ describe("a PIN", function () {
   const lockOf = (pinAttemptsMax = 3): Promise<IdentityLock> =>
     IdentityLock.of({ identityFile, pinAttemptsMax });
 
-  it("that is wrong says how many attempts are left, and a right one forgets them", async () => {
+  it("that is wrong reports the remaining attempts, and a correct one resets the count", async () => {
     const lock = await lockOf();
     expect(await lock.pinState()).to.deep.equal({ wrong: 0, left: 3 });
     for (const left of [2, 1]) {
@@ -66,7 +66,7 @@ describe("a PIN", function () {
     expect(await readFile(other, "utf8")).to.equal("not ours");
   });
 
-  it("is locked after so many, the right one too, until it is unlocked", async () => {
+  it("is locked after too many wrong attempts, and then even the correct one fails until it is unlocked", async () => {
     const lock = await lockOf();
     const { ticket } = await (await readIdentityFile(identityFile)).open("1234");
     for (const pin of ["0000", "0001", "0002"]) await failure(lock.open(pin), "ERR_WRONG_PIN");
@@ -81,7 +81,7 @@ describe("a PIN", function () {
     await lock.open("1234");
   });
 
-  it("that is wrong is counted once, however often a program with an old one comes again", async () => {
+  it("that is wrong counts once, however often a program retries the same outdated PIN", async () => {
     const lock = await lockOf();
     for (let i = 0; i < 4; i++) {
       const error = await failure(lock.open("0000"), "ERR_WRONG_PIN");
@@ -98,7 +98,7 @@ describe("a PIN", function () {
     expect(await readFile(attempts, "utf8")).to.equal('{"version":1,"wrong":0}\n');
   });
 
-  it("is answered later and later", async () => {
+  it("is checked with a growing delay after wrong attempts", async () => {
     const lock = await lockOf(100);
     await writeFile(attempts, '{"version":1,"wrong":3}', { mode: 0o600 });
     const started = performance.now();
@@ -136,7 +136,7 @@ describe("a PIN", function () {
     expect(await lock.pinState()).to.deep.equal({ wrong: 1, left: 2 });
   });
 
-  it("leaves a turn to other processes that want one, whoever has a queue", async () => {
+  it("is checked in turns, so that one process's queue does not starve other processes", async () => {
     await createIdentity();
     const [daemon, operator] = await Promise.all([lockOf(), lockOf()]);
     let tried = 0;
@@ -152,7 +152,7 @@ describe("a PIN", function () {
     await Promise.all(queue);
   });
 
-  it("is right many times at once without being counted as wrong", async () => {
+  it("that is correct can be used concurrently without counting as wrong", async () => {
     await createIdentity();
     const lock = await lockOf();
     await Promise.all(Array.from({ length: 8 }, () => lock.open("1234")));
@@ -173,7 +173,7 @@ describe("a PIN", function () {
     await lock.open("1234");
   });
 
-  it("that cannot be counted is not tried", async () => {
+  it("is not checked if the attempt cannot be recorded", async () => {
     const lock = await IdentityLock.of({
       identityFile,
       pinAttemptsFile: join(dir, "none", "attempts"),

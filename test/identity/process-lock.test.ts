@@ -30,7 +30,7 @@ describe("the lock of a data directory", () => {
   beforeEach(() => (directory = mkdtempSync(join(tmpdir(), "thsm-lock-"))));
   afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
-  it("is held by one of many who want it at once", async () => {
+  it("is granted to exactly one of many concurrent processes", async () => {
     const results = await Promise.allSettled(
       Array.from({ length: 50 }, () => lockDirectory(directory)),
     );
@@ -41,7 +41,7 @@ describe("the lock of a data directory", () => {
     expect(message).to.contain(String(process.pid));
   });
 
-  it("passes on from one who is dead, to one of many", async () => {
+  it("passes from a dead process to exactly one of many waiting ones", async () => {
     const release = await lockDirectory(directory);
     const holder = await readFile(join(directory, "lock.1"), "utf8");
     await release();
@@ -91,7 +91,7 @@ describe("the lock of a data directory", () => {
     },
   );
 
-  it("is heeded when a process of version 0.1.0 holds it, which knows no lock of the kernel", async () => {
+  it("is respected if its holder runs version 0.1.0, which uses no kernel lock", async () => {
     const release = await lockDirectory(directory);
     const holder = await readFile(join(directory, "lock.1"), "utf8");
     await release();
@@ -102,7 +102,7 @@ describe("the lock of a data directory", () => {
     );
   });
 
-  it("is taken by the program flock where the addon is not built, and by nothing less", async () => {
+  it("falls back to the flock program without the addon, and to nothing weaker", async () => {
     const copy = join(directory, "copy");
     for (const file of [
       "errors.js",
@@ -144,7 +144,7 @@ describe("the lock of a data directory", () => {
     expect(await readdir(directory)).to.deep.equal([]);
   });
 
-  it("is not held by a zombie: dead, but not yet looked at by its parent", async () => {
+  it("is not held by a zombie process", async () => {
     const release = await lockDirectory(directory);
     await release();
     const boot = (await readFile("/proc/sys/kernel/random/boot_id", "utf8")).trim();

@@ -21,7 +21,7 @@ const mayRename = {
   "procedures/roster/change.ts": "moves a directory aside",
 };
 
-describe("the source", () => {
+describe("the source code", () => {
   it("replaces files only with writeFileDurably", () => {
     const source = join(packageFolder, "src");
     const importsRename =

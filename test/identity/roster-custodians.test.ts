@@ -166,7 +166,7 @@ describe("the comparison of a backup's custodians with the cluster's", () => {
   const judge = (cluster: Cluster, names: string, opening: number, more: string[] = []): string =>
     otherCustodiansText(cluster, { custodians: people(names), opening }, more) ?? "";
 
-  it("tells former custodians from others, and only others can be accepted", () => {
+  it("distinguishes former custodians from others, and only others can be accepted", () => {
     const cluster = adopt(adopt(clusterWith(terms("ab")), terms("cd")), terms("cde", 3));
     expect(judge(cluster, "edc", 3)).to.equal("");
     expect(judge(cluster, "cde", 2)).to.include("threshold is 3");

@@ -68,7 +68,7 @@ describe("a roster", () => {
     expect(first.successor(stepOf(first, change), "untrusted").quorum).to.equal(2);
   });
 
-  it("accepts a change by hand only from the member's own file", async () => {
+  it("accepts a manual change only from the member's own file", async () => {
     const step = stepOf(first, { ...admitEve, byHand: true, version: 9 });
     await refused(first, step);
     const approvals = ["n1", "n2", "n3"].map((node) =>
@@ -197,7 +197,7 @@ describe("the rosters on a member's disk", () => {
     }
   });
 
-  it("yield to a change by hand with a higher version, which an old file cannot undo", async () => {
+  it("yield to a manual change with a higher version, which an old file cannot undo", async () => {
     await install(withSteps(stepOf(first, { byHand: true, version: 4 })));
     const cluster = await readCluster(file);
     expect(cluster.rosters.map(({ version }) => version)).to.deep.equal([1, 4]);

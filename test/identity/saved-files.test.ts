@@ -29,7 +29,7 @@ const forms: Record<string, (text: string) => string | Buffer> = {
 const clientToml =
   'version = 1\nname = "c"\ncluster = "cluster.toml"\nloginFile = "l"\nidentityFile = "i"\n';
 
-describe("files as people save them", () => {
+describe("files as different editors save them", () => {
   let dir = "";
   beforeEach(async () => (dir = await mkdtemp(join(tmpdir(), "thsm-saved-"))));
   afterEach(() => rm(dir, { recursive: true }));

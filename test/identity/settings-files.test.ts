@@ -51,7 +51,7 @@ describe("a file with settings", () => {
     });
   }
 
-  it("is refused when everybody can put another in its place, or another directory around it", async () => {
+  it("is refused if any user can replace it or a parent directory", async () => {
     for (const directory of [dirname(path), above]) {
       chmodSync(directory, 0o777);
       const { code, message } = await rejection(readSettings(path), HsmError);
@@ -64,7 +64,7 @@ describe("a file with settings", () => {
     }
   });
 
-  it("is told, with its name, what it lacks", async () => {
+  it("that lacks a setting gives an error with the file's name and the setting", async () => {
     writeFileSync(path, "version = 1\n");
     const { message } = await rejection(readClientConfig(path), HsmError);
     expect(message).to.contain(`${path}: `).and.to.contain("cluster is missing");

@@ -82,7 +82,7 @@ describe("the custodians of a key", () => {
     return byClient("redeal-vouched", redealRequest.hash, approval);
   };
 
-  it("are on record before the key signs, or never, by who deals it", async () => {
+  it("can be recorded only by the key's dealer, and only before the key is active", async () => {
     expect(presentBackup(after(first, backedUp()))).to.equal(undefined);
     const record = after(first, backedUp(), ...accepted, activated);
     expect(presentBackup(record)).to.deep.include({ hash: backup, opening: 2 });
@@ -147,7 +147,7 @@ describe("the custodians of a key", () => {
     expect(chosen(restored, { ...restored, keyId })).to.equal(keyId);
   });
 
-  it("get a key that there is when all of its holders approve them, and no others", async () => {
+  it("are added to an existing key only if all its holders approve exactly those custodians", async () => {
     const made = [first, ...accepted, activated];
     const redealRequest = wishFor(first.hash, guard);
     const approvals = ["n1", "n2", "n3"].map((node) =>
@@ -174,7 +174,7 @@ describe("the custodians of a key", () => {
     await refused("ERR_CONFLICT", quiet, backedUp({}, next.hash));
   });
 
-  it("are nobody's own: what no holder has approved opens nothing, and takes no share from anybody", async () => {
+  it("cannot be set by a client alone: an unapproved backup neither restores the key nor retires shares", async () => {
     const made = [first, ...accepted, activated];
     const redealRequest = wishFor(first.hash, guard);
     const ended = byClient("redeal-ended", redealRequest.hash);
@@ -197,7 +197,7 @@ describe("the custodians of a key", () => {
     await refused("ERR_CONFLICT", made, wishFor(first.hash, alone));
   });
 
-  it("are different people: none has a key of another's", async () => {
+  it("must have distinct keys", async () => {
     const halves = people.map(({ key }) => Buffer.from(key, "base64url"));
     const [anna = Buffer.alloc(64), bert = anna, carla = anna] = halves;
     const mixed = [
@@ -211,7 +211,7 @@ describe("the custodians of a key", () => {
     }
   });
 
-  it("bring it back in the holders' place, m of them, each with their own signature", async () => {
+  it("authorise a restore with m individual signatures, instead of the holders' approvals", async () => {
     const made = [first, backedUp(), ...accepted, activated];
     const redealRequest = wishFor(first.hash, { restores: backup, lost: ["n2"] });
     const dealt = dealtFor(redealRequest);
@@ -282,7 +282,7 @@ describe("the custodians of a key", () => {
     expect(record.dealing).to.deep.include({ hash: first.hash, state: "active", lost: [] });
   });
 
-  it("displace a rolled-back redeal in a key log only if their backup was on record before", () => {
+  it("displace a rolled-back redeal in a key log only if their backup was in the audit log before", () => {
     const completed = (request: StoredMessage, consent: StoredMessage[]): StoredMessage[] => {
       const dealt = dealtFor(request);
       const shares = ["n1", "n3", "n4"].map((node, i) =>
@@ -309,7 +309,7 @@ describe("the custodians of a key", () => {
     expect(isRestoredAfter(made.toSpliced(1, 1))).to.equal(false);
   });
 
-  it("are asked for a backup of this very key only, and never for two things at once", async () => {
+  it("can be asked to restore only a backup of this key, and not together with another change", async () => {
     const made = [first, backedUp(), ...accepted, activated];
     await refused("ERR_CONFLICT", made, wishFor(first.hash, { restores: "ef".repeat(32) }));
     await refused("ERR_CONFLICT", made, wishFor(first.hash, { restores: backup, ...guard }));

@@ -50,7 +50,7 @@ function after(...messages: readonly StoredMessage[]): KeyRecord {
   return record;
 }
 
-describe("the announcements' subject", () => {
+describe("the subject reserved for the nodes' settings announcements", () => {
   it("cannot be proposed as a key", () => {
     const event = { ...examples["proposed"]?.body, key: settingsKey } as KeyProposed;
     expect(new KeyTracker(cluster).judge(event, "")).to.include({ code: "ERR_CONFLICT" });
@@ -87,13 +87,13 @@ describe("a flood of announcements", () => {
   });
 });
 
-describe("a decision on a key", () => {
+describe("a client's decision on a key", () => {
   const letGo = byClient("let-go", "bob");
   const kept = byClient("kept", "alice");
   const destroyed = byClient("destroyed", "bob");
   const revived = byClient("revived", "alice", { after: destroyed.hash });
 
-  it("counts only where it first appears", () => {
+  it("counts only at its first position in the stream", () => {
     expect(after(...active, letGo, kept, letGo).ends).to.equal(undefined);
     expect(after(...active, destroyed, revived, destroyed).state).to.equal("active");
     const [one, two] = ["one", "two"].map((label) => byClient("relabelled", "bob", { label }));
@@ -109,7 +109,7 @@ describe("a decision on a key", () => {
     expect(after(...active, due).state).to.equal("active");
   });
 
-  it("to let it go does not count if the broker has held it back beyond a later `kept`", () => {
+  it("to schedule its deletion is void if NATS has delayed it past a later `kept`", () => {
     const later = byClient("kept", "alice", { time: at(1000) });
     expect(after(...active, later, letGo).ends).to.equal(undefined);
     const again = byClient("let-go", "bob", { time: at(1000) });
@@ -153,7 +153,7 @@ describe("a decision on a key", () => {
     expect(after(...active, letGo, ...upgraded, kept).ends).to.not.equal(undefined);
   });
 
-  it("that came too late still erases the shares of released nodes, and their receipts count", () => {
+  it("that came too late still erases shares on nodes of earlier releases, whose receipts count", () => {
     const due = byClient("destroyed", "bob", { reason: reasonAfter(letGo.hash, "it was let go") });
     const record = after(...active, letGo, kept, due, byNode("erased", 1));
     expect([record.state, record.dealing.holders]).to.deep.equal(["active", [2, 3]]);
@@ -185,7 +185,7 @@ describe("a decision on a key", () => {
     ]);
   });
 
-  it("to revive it restores the key without the reasons for its end", () => {
+  it("to revive it makes the key active, and clears the reasons for its destruction", () => {
     const record = after(...active, letGo, byClient("public-removed", "bob"), destroyed, revived);
     expect(record).to.include({ state: "active", ends: undefined, isPublicRemoved: false });
     expect(record.letGo.size).to.equal(0);
@@ -245,7 +245,7 @@ describe("a session key that is made permanent", () => {
     expect(after(...history)).to.include({ state: "active", owner: undefined });
   });
 
-  it("is unlike one whose lease was only extended", async () => {
+  it("is treated differently from one whose lease was only extended", async () => {
     const { bus, history } = busWith([byClient("bound", "alice", { owner, ends: at(7_200_000) })]);
     expect(await endSessionKey(bus, "alice", after(...session), owner, {})).to.equal(true);
     expect(after(...history).state).to.equal("destroyed");

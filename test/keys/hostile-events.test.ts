@@ -100,7 +100,7 @@ function agreedKey(messages: readonly StoredMessage[]): KeyRecord | undefined {
 }
 
 describe("hostile events of THSM_KEY", () => {
-  it("counts no record with a node field, which released nodes skip", () => {
+  it("a record with a node field is ignored, as nodes of earlier releases do", () => {
     const before = [...active, requested, ended];
     expect(agreedKey([...before, say("alice", redealt)])?.claimedEpoch).to.equal(1);
     for (const node of ["x", null]) {

@@ -33,7 +33,7 @@ function after(messages: readonly StoredMessage[]): KeyTracker {
   return lives;
 }
 
-describe("the life of a key", () => {
+describe("the state machine of a key", () => {
   const keyId = String(examples["proposed"]?.body["key"]);
   const legal: Readonly<Record<KeyRecord["state"], readonly string[]>> = {
     proposed: ["ready", "accepted", "rejected", "abandoned"],
@@ -45,7 +45,7 @@ describe("the life of a key", () => {
   };
   const parties = ["ready", "accepted", "rejected", "erased"];
   for (const state of ["proposed", "active", "abandoned", "destroyed"] as const) {
-    it(`takes from ${state} only what is legal`, async () => {
+    it(`accepts only legal events in state ${state}`, async () => {
       for (const type of [...parties, "activated", "abandoned", "destroyed", "proposed"]) {
         const lives = after(paths[state]);
         expect(lives.get(keyId)?.state).to.equal(state);
@@ -62,7 +62,7 @@ describe("the life of a key", () => {
     });
   }
 
-  it("is told by those who may, and by nobody else", async () => {
+  it("accepts events only from authorised senders", async () => {
     const refused: [KeyRecord["state"], HsmErrorCode, StoredMessage][] = [
       ["proposed", "ERR_UNKNOWN_SENDER", byClient("abandoned", "bob")],
       ["proposed", "ERR_UNKNOWN_SENDER", byClient("activated", "bob")],
@@ -107,7 +107,7 @@ describe("the life of a key", () => {
     expect(lives.get(keyId)).to.include({ state: "proposed", isAuthorised: false });
   });
 
-  it("lets a party withdraw before the activation, for good, and erase then", async () => {
+  it("lets a party withdraw permanently before the activation, and then erase its share", async () => {
     const lives = after([proposed, ...accepted, byParty("rejected", 1)]);
     expect([...(lives.get(keyId)?.dealing.accepted ?? [])]).to.deep.equal([2, 3]);
     await failure(() => lives.apply(byClient("activated")), "ERR_CONFLICT");
@@ -121,7 +121,7 @@ describe("the life of a key", () => {
     await failure(() => active.apply(byParty("erased", 1)), "ERR_CONFLICT");
   });
 
-  it("counts who accepts behind the activation among those that sign", () => {
+  it("counts a node that accepts after the activation as a holder", () => {
     const some = say("alice", bodyOf("proposed", { minimum: 2 }));
     const of = (message: string, party: number): StoredMessage =>
       say(`n${party}`, bodyOf(message, { proposal: some.hash, party, node: `n${party}` }));
@@ -132,7 +132,7 @@ describe("the life of a key", () => {
     expect(lives.get(keyId)?.dealing.holders).to.deep.equal([1, 2, 3]);
   });
 
-  it("may be abandoned by any client of its token once its proposal has expired", async () => {
+  it("lets any client of the token abandon an expired proposal", async () => {
     const start = Date.parse(String(examples["proposed"]?.body["time"]));
     const at = (ms: number): string => new Date(start + ms).toISOString();
     for (const [expires, lifetimeMs] of [
@@ -151,7 +151,7 @@ describe("the life of a key", () => {
     }
   });
 
-  it("tells the halves' names apart, those said before it is active too", async () => {
+  it("keeps separate labels for the public and private key, also if they are set before activation", async () => {
     const named = (more: object, client = "alice"): StoredMessage =>
       say(client, { ...bodyOf("public-relabelled", { proposal, client }), ...more });
     const early = named({ label: "public", id: "0a" });
@@ -167,7 +167,7 @@ describe("the life of a key", () => {
     await failure(() => lives.apply(byClient("public-removed", "eve")), "ERR_UNKNOWN_SENDER");
   });
 
-  it("is let go by one client after the other, at the first one's time, and kept by any", async () => {
+  it("dates a scheduled deletion from the first client's request, and lets any client cancel it", async () => {
     const [soon, late] = ["2026-02-01T00:00:00.000Z", "2026-03-01T00:00:00.000Z"];
     const lives = after([...paths.active, byClient("let-go", "alice", { ends: soon })]);
     lives.apply(byClient("let-go", "bob", { ends: late }));
@@ -179,7 +179,7 @@ describe("the life of a key", () => {
     await failure(() => after([proposed]).apply(byClient("let-go")), "ERR_CONFLICT");
   });
 
-  it("is a session's only when that was said before it was active", async () => {
+  it("makes a key a session key only if that was declared before activation", async () => {
     await failure(() => after(paths.active).apply(byClient("bound")), "ERR_CONFLICT");
     const path = [proposed, byClient("bound"), ...accepted, byClient("activated")];
     const lives = after(path);
@@ -191,7 +191,7 @@ describe("the life of a key", () => {
     await failure(() => lives.apply(byClient("let-go")), "ERR_CONFLICT");
   });
 
-  it("never reaches an impossible state, whatever is said in whatever order", () => {
+  it("never reaches an impossible state, for any events in any order", () => {
     const anything = [
       proposed,
       ...parties.flatMap((type) => [1, 2, 3].map((party) => byParty(type, party))),
@@ -240,7 +240,7 @@ describe("the life of a key", () => {
   });
 });
 
-describe("sealed shares", () => {
+describe("encrypted shares", () => {
   const dealing = {
     key: "0".repeat(32),
     epoch: 0,
@@ -250,7 +250,7 @@ describe("sealed shares", () => {
     proposal: "1".repeat(64),
   };
 
-  it("open with the one-time key and for the dealing that they were sealed for", async () => {
+  it("decrypt only with their one-time key, and only for their dealing", async () => {
     const mine = await createRecipientKey();
     const plain = Uint8Array.of(1, 2, 3);
     const sealed = await encryptShare({ ...dealing, sealingKey: mine.publicKey }, plain);

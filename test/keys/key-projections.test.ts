@@ -83,12 +83,12 @@ function orderly(key: string, all: readonly StoredMessage[]): StoredMessage[] {
   ];
 }
 
-describe("the projections of THSM_KEY", () => {
+describe("the members' views of THSM_KEY", () => {
   const anything = keyIds.flatMap(everything);
   const paths = keyIds.map((key) => orderly(key, anything));
   const seen = new Set<string>();
 
-  it("agree on every key, whatever is said in whatever order", () => {
+  it("agree on every key, for any events in any order", () => {
     fc.assert(
       fc.property(
         fc.array(fc.nat(anything.length - 1), { minLength: 1, maxLength: 60 }),

@@ -40,7 +40,7 @@ describe("the table of keys", () => {
     }
   });
 
-  it("gives status the same verdicts from an outline as from the record", () => {
+  it("gives status the same results from a key's summary as from its full record", () => {
     let compared = 0;
     for (const { name, cluster, key, entries } of recordedStreams) {
       const tracker = new KeyTracker(cluster);
@@ -76,7 +76,7 @@ describe("the table of keys", () => {
     expect(epochs).to.deep.equal([0, 0, 1]);
   });
 
-  it("shrinks a key with its last receipt, and no replay revives it", () => {
+  it("compacts a key's record after its last erasure receipt, and no replay revives the key", () => {
     const [whole, shrinking] = [{}, { shrinksErased: true }].map(
       (options) => new KeyTracker(members, options),
     ) as [KeyTracker, KeyTracker];

@@ -32,7 +32,7 @@ const omitted = (...log: StoredMessage[]): boolean[] => {
   return log.map((message) => filter.omits(message));
 };
 
-describe("the omission of a client's flood", () => {
+describe("omitting a client's flood from a recovery", () => {
   it("covers the keys and objects that the client created since then, with the nodes' answers", () => {
     const log = [
       stored("eve", a, 10),

@@ -93,7 +93,7 @@ describe("the origin of a DNSKEY", () => {
     return [state, ...(isGenerated ? ["generated"] : []), ...held].join(", ");
   }
 
-  it("is the nodes only once they have accepted the joint record", () => {
+  it("is reported as the nodes only once they have accepted the joint dealing", () => {
     const { dnskey, terms } = ellipticKey();
     const dealing = recordJointly(terms);
     expect(originOf(dnskey)).to.equal("unknown");
@@ -133,7 +133,7 @@ describe("the origin of a DNSKEY", () => {
     expect(originOf(rsa.dnskey)).to.equal("active, dealt bob, dealt alice");
   });
 
-  it("does not pass to the same numbers with another exponent, algorithm or length", () => {
+  it("is not attributed to a key with the same numbers but another exponent, algorithm or length", () => {
     const { dnskey, terms } = ellipticKey();
     for (const one of [terms, rsa.terms]) deal("alice", one);
     const variants = [
@@ -148,7 +148,7 @@ describe("the origin of a DNSKEY", () => {
     ).to.deep.equal([...real.map(() => "active"), ...variants.map(() => "unknown")]);
   });
 
-  it("has each later dealer, and does not pass to another point in a later dealing", () => {
+  it("lists each later dealer, and is not attributed to another public key in a later dealing", () => {
     const [real, own] = [ellipticKey(), ellipticKey()];
     deal("alice", real.terms);
     const redeal = request("bob", "redeal-proposed");

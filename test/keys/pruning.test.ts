@@ -42,7 +42,7 @@ describe("a key after many refreshes", () => {
     expect(erasure).to.deep.equal({ when: "now" });
   });
 
-  it("judges a request for a forgotten dealing as readers do that remember it", () => {
+  it("treats a request for a pruned dealing as readers without pruning do", () => {
     const [forgotten, present] = [1, 25].map(
       (epoch) => recordAfter(refreshedKey(epoch, 2)).dealing.hash,
     );

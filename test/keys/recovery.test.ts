@@ -79,7 +79,7 @@ describe("the recovery of THSM_KEY", () => {
     }
   });
 
-  it("ends no key on the word of one log, and ends it on the word of two", () => {
+  it("destroys a key only if two nodes' logs show that, not one", () => {
     for (const end of [destroyed, letGo]) {
       const ended = [...active, end];
       expect(() => plan([ended, active, active])).to.throw(
@@ -156,7 +156,7 @@ describe("the recovery of THSM_KEY", () => {
     expect(isInUse(plan([log, log, log]))).to.equal(true);
   });
 
-  it("brings no key's end forward on the word of one log, nor of the store without a warning", () => {
+  it("does not advance a key's destruction because of one log, and warns if the store does", () => {
     const later = [...active, byClient("let-go", "alice", { ends: "2099-01-01T00:00:00.000Z" })];
     expect(() => plan([[...later, letGo], later, later])).to.throw(/only by log1/);
     const { warnings } = plan([active, active, active], [...active, destroyed]);

@@ -177,7 +177,7 @@ describe("a history in which another token's client has used up epochs under rel
   } as const;
 
   for (const [how, [epoch, ...claims]] of Object.entries(histories)) {
-    it(`keeps the dealing that followed a claim ${how}`, () => {
+    it(`keeps the dealing that followed an epoch claim ${how}`, () => {
       const real = course(first.hash, epoch, ["n1", "n3"], ["n1", "n3", "n4"]);
       const lives = new KeyTracker(cluster);
       for (const message of [...made, ...claims, ...real.whole])
@@ -186,14 +186,14 @@ describe("a history in which another token's client has used up epochs under rel
     });
   }
 
-  it("lets no claim skip an epoch", () => {
+  it("lets no unapproved dealing skip an epoch", () => {
     expect(recordAfter(...made, own, ended, claimed).claimedEpoch).to.equal(1);
     expect(recordAfter(...made, own, ended, claim(own, 2)).claimedEpoch).to.equal(0);
   });
 });
 
-describe("a key that is dealt anew", () => {
-  it("signs with its old shares until all new holders have theirs, and then with those", () => {
+describe("a key that is redealt", () => {
+  it("signs with its old shares until all new holders have theirs, and then with the new ones", () => {
     const almost = recordAfter(...made, ...next.whole.slice(0, -1));
     expect(almost.dealing).to.include({ epoch: 0, state: "active" });
     const record = recordAfter(...made, ...next.whole);
@@ -204,7 +204,7 @@ describe("a key that is dealt anew", () => {
     expect(record.isAuthorised).to.equal(true);
   });
 
-  it("keeps the old shares until all new holders have confirmed; who is lost is not waited for", () => {
+  it("keeps the old shares until all new holders have confirmed, without waiting for lost nodes", () => {
     const [one, ...rest] = next.confirmed;
     const early = recordAfter(...made, ...next.whole, ...rest);
     expect(early.others.map(({ state }) => state)).to.deep.equal(["active"]);
@@ -223,7 +223,7 @@ describe("a key that is dealt anew", () => {
     after(...all).apply(byNode("redealt-erased", "n2", first.hash, { party: 2 }));
   });
 
-  it("takes k holders' approvals of the very same request, before a share leaves", async () => {
+  it("needs k holders' approvals of the same request before any share is released", async () => {
     const { redealRequest, approvals, releases, dealt } = next;
     const [a1 = first, a3 = first] = approvals;
     const [r1 = first, r3 = first] = releases;
@@ -245,7 +245,7 @@ describe("a key that is dealt anew", () => {
     ).to.equal(2);
   });
 
-  it("takes all holders' approvals when fewer nodes shall sign than now", async () => {
+  it("needs all holders' approvals to lower the threshold", async () => {
     const holders = ["n1", "n2", "n3"];
     const wide = course(first.hash, 1, ["n1", "n2"], ["n1", "n2", "n3", "n4"], { threshold: 3 });
     const before = [...wide.whole];
@@ -259,7 +259,7 @@ describe("a key that is dealt anew", () => {
     expect(recordAfter(...made, ...before, ...narrow.whole).dealing.epoch).to.equal(2);
   });
 
-  it("is ended by one holder's veto, by who wished it, and by any client once it has expired", async () => {
+  it("has its redeal cancelled by one holder's veto, by the requester, or by any client after expiry", async () => {
     const { redealRequest, approvals, releases, dealt, accepted, activated } = next;
     const veto = byNode("redeal-vetoed", "n3", redealRequest.hash);
     const all = [...approvals, ...releases, dealt, ...accepted, activated];
@@ -305,7 +305,7 @@ describe("a key that is dealt anew", () => {
     await refused("ERR_CONFLICT", [], silenced.redealRequest);
   });
 
-  it("keeps its public key and policy, and counts its epochs on", async () => {
+  it("keeps its public key and policy, and increments its epoch", async () => {
     const { redealRequest, approvals, releases } = next;
     const before = [redealRequest, ...approvals, ...releases];
     const dealt = (more: object): StoredMessage =>
@@ -460,7 +460,7 @@ describe("a key that is dealt anew", () => {
     await failure(ask("alice"), "ERR_REFUSED_BY_POLICY");
   });
 
-  it("is won by the first of two that are dealt at once", () => {
+  it("follows the first of two concurrent redeals", () => {
     const other = course(first.hash, 2, ["n1", "n2"], ["n1", "n2", "n4"]);
     const both = [...next.whole.slice(0, -1), ...other.whole.slice(0, -1)];
     const record = recordAfter(...made, ...both, other.activated, next.activated);
@@ -471,7 +471,7 @@ describe("a key that is dealt anew", () => {
     expect(redealsOf(after2).at(-1)?.end).to.match(/changed the key.s shares first/);
   });
 
-  it("is destroyed with all its shares, and names it by its first proposal", () => {
+  it("is destroyed with the shares of all dealings, by an event that names its first proposal", () => {
     const record = recordAfter(...made, ...next.whole, byClient("relabelled", first.hash));
     expect(record.label).to.equal("other");
     const lives = after(...made, ...next.whole, byClient("destroyed", first.hash, "bob"));
@@ -480,7 +480,7 @@ describe("a key that is dealt anew", () => {
     lives.apply(byNode("erased", "n2", first.hash, { party: 2 }));
   });
 
-  it("always has one dealing that signs, whatever is said in whatever order", () => {
+  it("always has one dealing that signs, for any events in any order", () => {
     const other = course(first.hash, 1, ["n1", "n2", "n3"], ["n1", "n2"]);
     const third = course(next.dealt.hash, 2, ["n1", "n3", "n4"], ["n2", "n3", "n4"]);
     const courses = [next, other, third];

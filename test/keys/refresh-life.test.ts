@@ -131,7 +131,7 @@ describe("a key whose shares are refreshed", () => {
     expect(directory.find(keyId, 1)).to.equal(undefined);
   });
 
-  it("takes each step when those before it are on record, by who may take it", async () => {
+  it("accepts each step only in order, and from an authorised sender", async () => {
     const { wish, ready, dealt, record, accepted, activated } = next;
     await refused(
       "ERR_CONFLICT",
@@ -174,7 +174,7 @@ describe("a key whose shares are refreshed", () => {
     );
   });
 
-  it("is given up when a holder refuses, says two things, or starts anew; what was dealt is abandoned", () => {
+  it("abandons the refresh if a holder refuses, sends conflicting events or restarts", () => {
     const { wish, ready, dealt } = next;
     const ends = [
       byNode("refresh-refused", "n2", wish.hash),
@@ -197,7 +197,7 @@ describe("a key whose shares are refreshed", () => {
     }
   });
 
-  it("cannot be kept from it by others, and does not depend on who may use its token today", async () => {
+  it("cannot have its refresh blocked by other clients, or invalidated by later changes to its token", async () => {
     const { wish } = next;
     for (const client of ["bob", "eve"]) {
       const late = byClient("refresh-ended", wish.hash, client, { time: at(1e12) });
@@ -239,7 +239,7 @@ describe("a key whose shares are refreshed", () => {
     await refused("ERR_CONFLICT", late.slice(0, -1), next.accepted[2] ?? first);
   });
 
-  it("does not sign with shares that a holder has erased, though the activation is stored behind that", async () => {
+  it("does not sign with shares that a holder has erased, even if their activation is stored later", async () => {
     const early = byNode("refreshed-erased", "n2", next.record.hash, { party: 2 });
     const before = [...next.whole.slice(0, -1), early];
     await refused("ERR_CONFLICT", before, next.activated);
@@ -252,7 +252,7 @@ describe("a key whose shares are refreshed", () => {
     expect(recordAfter(...dead, ...erased1).dealing.epoch).to.equal(1);
   });
 
-  it("is not slowed down by those who ask and do not deal", async () => {
+  it("is not slowed down by refresh requests that are never completed", async () => {
     const asked = Array.from({ length: 40 }, (_, i) =>
       byClient("refresh-proposed", first.hash, "eve", { expires: at(60_000 + i) }),
     );
@@ -264,7 +264,7 @@ describe("a key whose shares are refreshed", () => {
     expect(recordAfter(...asked, ...next.whole).dealing.epoch).to.equal(1);
   });
 
-  it("is refreshed, dealt anew, and refreshed again; no attempt undoes another's end", () => {
+  it("can be refreshed, redealt and refreshed again, and no attempt reopens an ended one", () => {
     const wish = byClient("redeal-proposed", next.record.hash, "alice", {
       parties: nodes,
       identities: nodes.map((node) => keyOf(node).publicKey.text),
@@ -296,7 +296,7 @@ describe("a key whose shares are refreshed", () => {
     expect(refreshCount(again)).to.equal(1);
   });
 
-  it("always has one dealing that signs, whatever is said in whatever order", () => {
+  it("always has one dealing that signs, for any events in any order", () => {
     const other = course(first.hash, 1, "bob");
     const third = course(next.record.hash, 2);
     const anything = [next, other, third].flatMap((one) => [

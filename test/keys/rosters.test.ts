@@ -118,7 +118,7 @@ class History {
 }
 
 describe("key events under rosters", () => {
-  it("keep a kept key after its client is retired, and refuse that client from then on", () => {
+  it("keep a deletion cancelled after its client is retired, and refuse that client from then on", () => {
     const history = new History().generate();
     history.change(clients("alice", "bob", "eve"));
     history.publish("alice", { type: "let-go", ends: "2030-01-01T00:00:00.000Z" });
@@ -152,7 +152,7 @@ describe("key events under rosters", () => {
     history.expectSameVerdicts();
   });
 
-  it("put a roster in force only where its approvals are, even for a member that knows it", () => {
+  it("apply a roster only from the stream position of its approvals, even for a member that already knows it", () => {
     const history = new History().generate();
     const step = stepOf(history.cluster.roster!, clients("eve"));
     history.store(adoption({ proposal: step.proposal, approvals: step.approvals.slice(1) }));
@@ -163,7 +163,7 @@ describe("key events under rosters", () => {
     history.expectSameVerdicts();
   });
 
-  it("put a change by hand in force only where a quorum of its nodes has published it", () => {
+  it("apply a manual roster change only once a quorum of its nodes has published it", () => {
     const history = new History();
     const step = stepOf(history.cluster.roster!, {
       ...clients("eve"),
@@ -191,7 +191,7 @@ describe("key events under rosters", () => {
     history.expectSameVerdicts();
   });
 
-  it("count the nodes of a change by hand alike before and after a reader knows the next roster", () => {
+  it("count the nodes of a manual change alike before and after a reader knows the next roster", () => {
     for (const ahead of [["n1"], ["n1", "n2", "n3"]]) {
       const history = new History().generate();
       const byHand = advance(history.cluster, { byHand: true, retire: ["bob"] });
@@ -215,7 +215,7 @@ describe("key events under rosters", () => {
     }
   });
 
-  it("let a later change by hand overcome one whose nodes are gone", () => {
+  it("let a later manual change overcome one whose nodes are gone", () => {
     const cluster = rosterCluster();
     const rosters = [
       advance(cluster, { byHand: true }),

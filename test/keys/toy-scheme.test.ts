@@ -15,7 +15,7 @@ import { procedure } from "../support/steps.js";
 
 const how = { encoding: "digest", hash: "sha256" } as const;
 
-describe("a scheme that is new", function () {
+describe("a newly added signature scheme", function () {
   this.timeout(120_000);
   const step = procedure();
   let harness: Harness;
@@ -37,14 +37,14 @@ describe("a scheme that is new", function () {
     await harness.stop();
   });
 
-  step("deals a key, and tests it although one node lies", async () => {
+  step("deals and tests a key although one node sends invalid shares", async () => {
     record = await client.makeKey([how.encoding], [how.hash]);
     expect(record).to.deep.include({ state: "active" });
     expect(record.proposal).to.include({ algorithm: "toy", scheme: "hashes" });
     expect(record.dealing.holders).to.deep.equal([1, 2, 3]);
   });
 
-  step("signs, each attempt by itself", async () => {
+  step("signs without mixing the shares of different attempts", async () => {
     const key = client.bus.keys.key(record);
     const digests = Array.from({ length: 20 }, (_, i) =>
       createHash("sha256").update(`data ${i}`).digest(),
@@ -55,13 +55,13 @@ describe("a scheme that is new", function () {
     }
   });
 
-  step("has the liar named, with evidence", async () => {
+  step("identifies the faulty node, with evidence", async () => {
     const { book } = client.bus;
     await eventually("a culprit", () => book.isCulprit("n2") || undefined);
     expect(book.isCulprit("n1") || book.isCulprit("n3")).to.equal(false);
   });
 
-  step("is audited: all signatures are made again, and only the liar is found", async () => {
+  step("is audited: all signatures are recombined, and only the faulty node is found", async () => {
     await client.bus.book.idle();
     const history = liveHistory(await harness.connect("aud"));
     const { findings, codes, summary } = await auditedSource(history, harness.cluster);

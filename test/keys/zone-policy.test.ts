@@ -17,7 +17,7 @@ const www: RecordSet = {
 const nameOf = (bytes: number): string =>
   `${bytes % 2 === 0 ? "b" : ""}${"a.".repeat(Math.floor((bytes - 13) / 2))}${zone}`;
 
-describe("a key's zone", () => {
+describe("a key's restriction to a zone", () => {
   const replace = replacements();
   const right: Record<string, RecordSet> = {
     "a record set": www,
@@ -109,13 +109,13 @@ describe("a key's zone", () => {
     expect(copied).to.be.below(2 * data.length);
   });
 
-  it("has an answer to whatever bytes there are", () => {
+  it("handles arbitrary bytes without crashing", () => {
     const chance = new Chance("zone policy");
     const answers = Array.from({ length: 3000 }, () => rrsetFault(chance.mutated(whole), zone));
     expect(new Set(answers).size).to.be.above(5);
   });
 
-  it("is for keys that show what they sign", () => {
+  it("is available only for keys whose requests contain the whole message", () => {
     expect(policyFault(["eddsa"], zone)).to.equal(undefined);
     expect(policyFault(["ecdsa"], zone)).to.contain("only an ed25519 key");
     for (const odd of ["example.com", "Example.com.", "a b.", ""]) {

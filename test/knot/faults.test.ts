@@ -43,7 +43,7 @@ class DroppingKnot extends Control {
   }
 }
 
-describe("a signer", () => {
+describe("a Knot signer", () => {
   let dir: string;
   beforeEach(() => (dir = mkdtempSync(join(tmpdir(), "thsm-knot-"))));
   afterEach(() => rmSync(dir, { recursive: true }));

@@ -11,7 +11,7 @@ describe("metrics", () => {
   const counterOf = (text: string): string[] =>
     text.split("\n").filter((line) => line.includes("thsm_answers"));
 
-  it("are Prometheus' text, and its tool finds nothing wrong", () => {
+  it("use the Prometheus text format, and pass promtool", () => {
     const text = metricsText(metrics, "prometheus");
     expect(counterOf(text)).to.deep.equal([
       "# HELP thsm_answers_total Given.",
@@ -26,7 +26,7 @@ describe("metrics", () => {
     expect(text).to.include('_sum{stage="a\\"\\\\\\n"} 45.034\n').and.not.to.include("unknown");
   });
 
-  it("are OpenMetrics for who asks for that", () => {
+  it("use the OpenMetrics format on request", () => {
     const text = metricsText(metrics, "openmetrics");
     expect(counterOf(text).slice(0, 3)).to.deep.equal([
       "# HELP thsm_answers Given.",
@@ -37,7 +37,7 @@ describe("metrics", () => {
   });
 });
 
-describe("the address for metrics", () => {
+describe("the metrics endpoint", () => {
   let endpoint: MetricsEndpoint;
   before(async () => {
     endpoint = await serveMetrics("0", () => metrics, silentLogger);
@@ -46,14 +46,14 @@ describe("the address for metrics", () => {
   const get = (path = "/metrics", init: RequestInit = {}): Promise<Response> =>
     fetch(new URL(path, endpoint.url), init);
 
-  it("is on the loopback unless one is written out", async () => {
+  it("listens on loopback unless an address is given", async () => {
     expect(new URL(endpoint.url).hostname).to.equal("127.0.0.1");
     const other = await serveMetrics("[::1]:0", () => metrics, silentLogger);
     expect(new URL(other.url).hostname).to.equal("[::1]");
     await other.close();
   });
 
-  it("answers in the format that is asked for, with figures of the process", async () => {
+  it("answers in the requested format, and includes process metrics", async () => {
     const plain = await get();
     expect(plain.headers.get("content-type")).to.match(/^text\/plain; version=0\.0\.4/);
     expect(await plain.text()).to.match(/\nprocess_resident_memory_bytes \d{7,}\n/);
@@ -63,12 +63,12 @@ describe("the address for metrics", () => {
     expect(await open.text()).to.match(/# EOF\n$/);
   });
 
-  it("has nothing else, and takes nothing", async () => {
+  it("rejects other paths and methods", async () => {
     expect((await get("/")).status).to.equal(404);
     expect((await get("/metrics", { method: "POST", body: "x" })).status).to.equal(405);
   });
 
-  it("says so when it is taken", async () => {
+  it("reports that its address is in use", async () => {
     const { port } = new URL(endpoint.url);
     const error = await rejection(
       serveMetrics(port, () => [], silentLogger),

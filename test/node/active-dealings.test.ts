@@ -74,7 +74,7 @@ describe("a share of a key that was active", () => {
       expect(await keeps(messages, hourMs)).to.equal(true);
     });
 
-    it(`is erased when ${what}, and it never was`, async () => {
+    it(`is erased when ${what}, if the key was in fact never active`, async () => {
       expect(await keeps(messages, hourMs)).to.equal(false);
     });
   }

@@ -15,7 +15,7 @@ import { ReadDenied } from "../../src/streams/questions.js";
 const { cluster, keys } = memoryCluster();
 const day = (n: number): string => new Date(Date.UTC(2026, 0, n)).toISOString();
 
-describe("the backlog of a journal with one message a day", () => {
+describe("the unpublished backlog of a journal with one message a day", () => {
   let directory: string, marker: string, journal: Journal, messages: SignedMessage[];
   beforeEach(async () => {
     directory = await mkdtemp(join(tmpdir(), "thsm-backlog-"));
@@ -54,7 +54,7 @@ describe("the backlog of a journal with one message a day", () => {
     return [...(await reconcile(options as never)), ...unpublished].map(({ n }) => n);
   }
 
-  it("follows an intact marker", async () => {
+  it("starts after the marker of the last published message, if that is intact", async () => {
     await writeFile(marker, "4");
     expect(await republished(6, {})).to.deep.equal([5, 6]);
   });
@@ -67,7 +67,7 @@ describe("the backlog of a journal with one message a day", () => {
     }
   });
 
-  it("then omits what was trimmed, or belonged to an earlier store", async () => {
+  it("omits, without a marker, what was trimmed or belonged to an earlier store", async () => {
     expect(await republished(0, { first: 40 })).to.deep.equal([5, 6]);
     expect(await republished(0, { first: 0, last: 0, created: day(4) })).to.deep.equal([4, 5, 6]);
     expect(await republished(0, { first: 51 })).to.deep.equal([6]);
@@ -78,7 +78,7 @@ describe("the backlog of a journal with one message a day", () => {
     expect(await republished(0, new ReadDenied("info"))).to.deep.equal([6]);
   });
 
-  it("keeps a lost marker lost until the streams have what they lacked", async () => {
+  it("does not rewrite a lost marker until the missing messages are stored", async () => {
     await writeFile(marker, "7");
     await readBacklog(journal, marker, log);
     const publish = ({ stream }: SignedMessage) =>

@@ -52,9 +52,9 @@ function useDirectory(): void {
   afterEach(() => rm(dir, { recursive: true, force: true }));
 }
 
-describe("the file of what the stream held", () => {
+describe("a node's file of request hashes", () => {
   useDirectory();
-  it("gives back what was written, in whatever order, and nothing of what a crash has torn", async () => {
+  it("reads back entries written in any order, and drops those torn by a crash", async () => {
     const path = join(dir, "requests");
     const file = await LeafFile.open({ path, gatherMs: 1, onFailure: unexpected });
     const written = [5, 1, 2, 9, 3].map(leaf);
@@ -78,7 +78,7 @@ describe("the file of what the stream held", () => {
   });
 });
 
-describe("the record of requests", () => {
+describe("a node's Merkle tree of requests", () => {
   useDirectory();
   const openLog = (onNext = (): void => undefined): Promise<RequestLog> =>
     RequestLog.open({
@@ -89,7 +89,7 @@ describe("the record of requests", () => {
       onFailure: unexpected,
     });
 
-  it("is the tree of the stream, in whatever order requests come and come again", async () => {
+  it("matches the stream, even if requests arrive out of order or twice", async () => {
     const orders = fc.shuffledSubarray([1, 2, 3, 4, 5, 6, 7, 8, 9, 10], { minLength: 10 });
     await fc.assert(
       fc.asyncProperty(orders, orders, async (one, other) => {
@@ -108,7 +108,7 @@ describe("the record of requests", () => {
     );
   });
 
-  it("stops before a gap and goes on when it is filled, also by what is no message", async () => {
+  it("stops at a gap, and continues once it is filled, even by a junk entry", async () => {
     const log = await openLog();
     await Promise.all([1, 2, 4, 5].map((seq) => log.take({ ...leaf(seq), storedAt: 0 })));
     expect([log.tree.size, log.missing]).to.deep.equal([2, 3]);
@@ -118,7 +118,7 @@ describe("the record of requests", () => {
     await log.close();
   });
 
-  it("waits for the beginning when it is first shown the end of a long stream, and remembers no more of that than it can use", async () => {
+  it("waits for the start of a long stream if it sees the end first, with bounded memory", async () => {
     const log = await openLog();
     const later = 3_000_000;
     for (const seq of [later, later + 1, later]) await log.take({ ...leaf(seq), storedAt: 0 });
@@ -129,7 +129,7 @@ describe("the record of requests", () => {
     await log.close();
   });
 
-  it("jumps without filling or reading the gap, also if a crash has lost the new tree", async () => {
+  it("skips ahead to a newer tree without reading the gap, also if a crash has lost that tree", async () => {
     const log = await openLog();
     const skipped = 2 ** 32;
     await log.take({ ...leaf(1), storedAt: 0 });
@@ -154,7 +154,7 @@ describe("the record of requests", () => {
     await log.close();
   });
 
-  it("finds another message at a place it knows: on disk, on its way there, behind a gap", async () => {
+  it("detects a different message at a known position: on disk, being written, or after a gap", async () => {
     const log = await openLog();
     const other = (seq: number): Promise<void> =>
       log.take({ seq, hash: hashOf(seq, "other"), storedAt: 0 });
@@ -242,7 +242,7 @@ describe("a node's checkpoints", () => {
     await checkpoints.close();
   });
 
-  it("go on where they were after a crash", async () => {
+  it("continue where they were after a crash", async () => {
     const first = await start();
     for (const seq of [1, 2, 3]) await take(first, seq, now + (seq === 3 ? minute : 0));
     await signed(1);
@@ -259,7 +259,7 @@ describe("a node's checkpoints", () => {
     await second.close();
   });
 
-  it("are what the node signs with others, also after a crash, until history is another one", async () => {
+  it("are co-signed with other nodes, also after a crash, until the history diverges", async () => {
     const digestOf = (size: number, hashes = upTo(size)): string => {
       const root = Buffer.from(rootOf(hashes), "hex");
       return checkpointDigest({ origin: originOf(cluster.name), size, root });
@@ -285,7 +285,7 @@ describe("a node's checkpoints", () => {
     await second.close();
   });
 
-  it("end for good when the stream shows another history, and the node says where", async () => {
+  it("stop permanently if the stream shows another history, and the node reports the position", async () => {
     const first = await start();
     for (const seq of [1, 2, 3]) await take(first, seq, now);
     await take(first, 2, now, "other");
@@ -301,7 +301,7 @@ describe("a node's checkpoints", () => {
     expect(said.length).to.equal(1);
   });
 
-  it("are not taken up from a file that was tampered with", async () => {
+  it("are not resumed from a file that was tampered with", async () => {
     const first = await start();
     await take(first, 1, now);
     await take(first, 2, now + minute);

@@ -17,7 +17,7 @@ const dealt = testKey(1024);
 const group = groupKeyBytes(dealt.group);
 const share = (party: number): Uint8Array => shareOf(dealt, party);
 
-describe("enrolment", function () {
+describe("a node that receives a new key", function () {
   this.timeout(120_000);
   let harness: Harness;
   let alice: FakeClient;
@@ -131,7 +131,7 @@ describe("enrolment", function () {
       expect(await typesOf(proposed.id)).to.deep.equal(["ready"]);
     });
 
-    it("a proposal for a token that the client has not", async () => {
+    it("a proposal for a token that the client may not use", async () => {
       const { id } = await eve.propose(dealt);
       await settled();
       expect(await typesOf(id)).to.deep.equal([]);
@@ -150,7 +150,7 @@ describe("enrolment", function () {
       }
     });
 
-    it("a proposal that was made long ago, or without it", async () => {
+    it("a proposal that is too old, or does not include this node", async () => {
       const old = await alice.propose(dealt, { time: timeFromNow(-200_000) });
       const others = await alice.propose(dealt, {
         parties: ["n2", "n3"],
@@ -161,7 +161,7 @@ describe("enrolment", function () {
       expect(await typesOf(others.id)).to.deep.equal([]);
     });
 
-    it("the end of a key by a client without its token", async () => {
+    it("the destruction of a key by a client without its token", async () => {
       const proposed = await alice.establish(dealt, ["n1"]);
       await eve.decide("destroyed", proposed);
       await eve.decide("abandoned", proposed);

@@ -103,7 +103,7 @@ describe("the erasure of a share", () => {
     expect(node.custody.kept[0]?.secondsLeft).to.equal(3600);
   });
 
-  it("follows a last look at the stream, which may show a revival", async () => {
+  it("is preceded by a final read of the stream, which may show a revival", async () => {
     const node = await start(active);
     node.unread.push(revived);
     await node.hear(destroyed);
@@ -120,7 +120,7 @@ describe("the erasure of a share", () => {
     expect(node.store.has(binding)).to.equal(false);
   });
 
-  it("is left to the administrator for an undestroyable key, even if the broker later hides that", async () => {
+  it("is left to the administrator for an undestroyable key, even if the NATS server later hides that", async () => {
     const marked = [proposed, say("alice", "undestroyable", { proposal }), ...accepted, activated];
     await start(marked, delay);
     const node = await start([...active, destroyed], delay);
@@ -159,7 +159,7 @@ describe("the erasure of a share", () => {
     expect(node.custody.kept[0]?.secondsLeft).to.equal(3600);
   });
 
-  it("waits, and lets the node start, while an order is damaged", async () => {
+  it("waits, and lets the node start, while the administrator's erasure order is damaged", async () => {
     await start([...active, destroyed], delay);
     writeFileSync(join(dataDir, "erasures", `${key}.order`), Buffer.alloc(9), { mode: 0o600 });
     const node = await start([...active, destroyed], delay);

@@ -57,7 +57,7 @@ describe("a confirmation with an invalid proof", () => {
   });
 
   // Nodes of release 0.3.0 complete this refresh and erase all earlier shares. A reader that disagreed would lose the key.
-  it("keeps its node a holder, even after a receipt, so that a later refresh counts", async () => {
+  it("leaves its node a holder, even after an erasure receipt, so that a later refresh counts", async () => {
     await forgeConfirmation("ed25519", 3);
     const { hash: proposal } = rig.record.dealing;
     const receipt = { type: "joint-erased", proposal, party: 3, holds: [] };

@@ -20,7 +20,7 @@ const { cluster } = memoryCluster();
 const stranger = sshSignerOf("a4");
 const complete = { unbound: [], withOpenShare: [], unclosed: [] };
 
-describe("guards on nodes", function () {
+describe("KSK guards, as nodes enforce them,", function () {
   this.timeout(60_000);
   let rig: JointRig;
   let people: GuardRig;
@@ -51,7 +51,7 @@ describe("guards on nodes", function () {
     expect(guardGaps(rig.record, cluster)).to.deep.equal({ ...complete, unbound: ["n3"] });
   });
 
-  describe("with a key that has none", () => {
+  describe("with an unguarded key", () => {
     beforeEach(() => rig.deal(nodes));
 
     it("let no client lock it", async () => {
@@ -87,12 +87,12 @@ describe("guards on nodes", function () {
       expect(people.signers(people.signText())).to.deep.equal(nodes);
     });
 
-    describe("and is not on n3", () => {
+    describe("that has no share on n3", () => {
       beforeEach(async () =>
         rig.complete([1, 2], { redeal: await rig.request(nodes, { lost: ["n3"] }, ["n1", "n2"]) }),
       );
 
-      it("are incomplete while n3 has a share from a move that the broker hides", async () => {
+      it("are incomplete while n3 has a share from a move that the NATS server hides", async () => {
         const count = rig.bodies.length;
         rig.tamper = (body) => (body.type === "joint-confirmed" ? undefined : body);
         await rig.complete([1, 2], { redeal: await rig.request(nodes) });
@@ -197,7 +197,7 @@ describe("guards on nodes", function () {
       });
     });
 
-    it("keep four requests of a client", async () => {
+    it("keep at most four pending guards per client", async () => {
       for (let count = 0; count < 6; count++) await people.submit(people.guardText());
       expect(rig.running.get("n1")!.custody.pendingGuards.get("administrators")).to.equal(4);
     });
@@ -250,7 +250,7 @@ describe("guards on nodes", function () {
       ]);
     });
 
-    it("keep a veto, before or after the submission, when the broker hides it", async () => {
+    it("keep a veto, before or after the submission, when the NATS server hides it", async () => {
       const [early, late] = [people.signText(), await people.submit(people.signText())];
       for (const text of [early, late]) await people.veto(text);
       await people.submit(early);
@@ -284,7 +284,7 @@ describe("guards on nodes", function () {
       expect(rig.record.vetoes).to.have.length(258);
     });
 
-    it("keep a node to its receipt if its shares were missing only for a while", async () => {
+    it("hold a node to its guard receipt if its shares were only temporarily missing", async () => {
       const old = await people.submit(people.signText());
       const shares = join(rig.dataDir("n3"), "keys");
       await rename(shares, `${shares}.away`);
@@ -306,7 +306,7 @@ describe("guards on nodes", function () {
       );
     });
 
-    it("neither sign, deal nor erase when the broker hides the guard, until it is submitted again", async () => {
+    it("neither sign, deal nor erase when the NATS server hides the guard, until it is submitted again", async () => {
       await rig.rewrite(({ type }) => !/^(statement|guard)-/.test(type));
       expect(people.signers(people.signText())).to.deep.equal([]);
       await rig.attempt([1, 2]);
@@ -355,7 +355,7 @@ describe("guards on nodes", function () {
       expect(people.receipts("guard-bound", text)).to.deep.equal(["n1", "n2"]);
     });
 
-    it("let m vetoes stop a recovery, and one a replacement, even if the broker later hides them", async () => {
+    it("let m vetoes stop a recovery, and one a replacement, even if the NATS server later hides them", async () => {
       const recovery = await people.submit(people.guardText({ authority: "administrators" }));
       const replacement = await people.submit(people.guardText());
       for (const by of [a1, a2]) await people.veto(recovery, by);
@@ -487,7 +487,7 @@ describe("guards on nodes", function () {
         expect(guardGaps(rig.record, cluster)).to.deep.equal(complete);
       });
 
-      it("end approvals if anything else changes too, and bring none back", async () => {
+      it("invalidate approvals permanently if other terms change too", async () => {
         const changes = [
           { approvers: [a1, a2, a3, stranger] },
           { quorum: 3 },
@@ -504,7 +504,7 @@ describe("guards on nodes", function () {
         }
       });
 
-      it("let no node that was absent sign what NATS shows it without the veto", async () => {
+      it("let no node that was offline sign a vetoed statement when NATS hides the veto", async () => {
         await move(["n1", "n2"]);
         const text = await people.submit(people.signText());
         rig.running.delete("n3");
@@ -517,7 +517,7 @@ describe("guards on nodes", function () {
         expect([people.signers(text), await signersOfNew()]).to.deep.equal([[], nodes]);
       });
 
-      it("attest to no history that lacks a stored veto", async () => {
+      it("confirm no history that lacks a veto which the node has stored", async () => {
         await people.veto(people.signText());
         await rig.rewrite(({ type }) => type !== "statement-vetoed");
         expect(people.receipts("guard-continued", await allow(nodes))).to.deep.equal([]);

@@ -28,7 +28,7 @@ function message(seq: number, text: string): StoredMessage {
   };
 }
 
-describe("the guard of history", () => {
+describe("a node's history check", () => {
   const clock = new VirtualClock();
   let dataDir: string;
   let states: Record<string, StreamState | undefined>;
@@ -79,7 +79,7 @@ describe("the guard of history", () => {
     );
   });
 
-  it("sees a stream that was made anew", async () => {
+  it("detects a recreated stream", async () => {
     const text = "THSM_REQ was replaced: its creation time changed from then to now";
     const change = (): void => {
       states["THSM_REQ"] = { created: "now", first: 1, last: 9 };
@@ -263,7 +263,7 @@ describe("the guard of history", () => {
     expect(denials).to.equal(1);
   });
 
-  it("sees a stream that became shorter than what was read of it", async () => {
+  it("detects a stream that became shorter than what was read of it", async () => {
     const text = "THSM_REQ was truncated: it ends at message 4, but had reached message 5";
     const change = (): void => void (states["THSM_REQ"] = { created: "then", first: 1, last: 4 });
     expect(await breaches(change)).to.deep.equal([text, text]);
@@ -274,7 +274,7 @@ describe("the guard of history", () => {
     ["an older and refilled", "then", 9],
     ["a foreign", "now", 9],
   ] as const) {
-    it(`sees ${store} store`, async () => {
+    it(`detects ${store} store`, async () => {
       const [reason = ""] = await breaches(() => {
         states["THSM_REQ"] = { created, first: 1, last };
         requests.set(5, "other");
@@ -283,7 +283,7 @@ describe("the guard of history", () => {
     });
   }
 
-  it("sees that a stream is gone", async () => {
+  it("detects that a stream is gone", async () => {
     const change = (): void => void (states["THSM_KEY"] = undefined);
     expect(await breaches(change)).to.deep.equal([
       "THSM_KEY no longer exists",
@@ -291,18 +291,18 @@ describe("the guard of history", () => {
     ]);
   });
 
-  it("sees that the first keys are gone", async () => {
+  it("detects that the first keys are gone", async () => {
     const text = "THSM_KEY begins with message 7: the earlier messages were removed";
     const change = (): void => void (states["THSM_KEY"] = { created: "then", first: 7, last: 7 });
     expect(await breaches(change)).to.deep.equal([text, text]);
   });
 
-  it("sees another message in a known place", async () => {
+  it("detects a different message at a known position", async () => {
     const text = "message 7 of THSM_KEY has changed since this node read it";
     expect(await breaches(() => keys.set(7, "other"))).to.deep.equal([text, text]);
   });
 
-  it("sees that the newest key event was not shown to this life, which the next one makes good", async () => {
+  it("detects that the newest key event was hidden from this process, and recovers after a restart", async () => {
     await (await open()).compare(reader, newest);
     keys.set(6, "six");
     const misled = await open();
@@ -319,7 +319,7 @@ describe("the guard of history", () => {
     expect(next.breach).to.equal(undefined);
   });
 
-  it("sees two requests under one number, until the next start", async () => {
+  it("detects two requests with one sequence number, and refuses until the next start", async () => {
     const change = (): void => {};
     const historyCheck = await open();
     expect(historyCheck.noteVerified(message(5, "one"))).to.equal("new");
@@ -335,7 +335,7 @@ describe("the guard of history", () => {
     expect(await breaches(change)).to.deep.equal([undefined, undefined]);
   });
 
-  it("knows a request again that came long ago", async () => {
+  it("recognises an old request that is delivered again", async () => {
     const historyCheck = await open();
     for (let seq = 1; seq <= 20_000; seq++) historyCheck.noteVerified(message(seq, `${seq}`));
     for (const seq of [1, 19_999]) {
@@ -344,7 +344,7 @@ describe("the guard of history", () => {
     expect(historyCheck.noteVerified(message(20_001, "new"))).to.equal("new");
   });
 
-  it("knows a request again that the server shows under another number", async () => {
+  it("recognises a request that is replayed under another sequence number", async () => {
     const historyCheck = await open();
     const seen = [5, 6, 5].map((seq) => historyCheck.noteVerified(message(seq, "one")));
     expect(seen).to.deep.equal(["new", "copy", "again"]);
@@ -357,7 +357,7 @@ describe("the guard of history", () => {
     expect(historyCheck.breach).to.equal(undefined);
   });
 
-  it("trusts again what is whole again, and what its operator accepts", async () => {
+  it("trusts the streams again once they are restored, or the administrator accepts them", async () => {
     const right = states["THSM_REQ"];
     await breaches(() => void (states["THSM_REQ"] = { created: "then", first: 1, last: 4 }));
     const historyCheck = await open();
@@ -374,7 +374,7 @@ describe("the guard of history", () => {
     expect(next.breach).to.equal(undefined);
   });
 
-  it("takes no server's word at once, and lets answers wait until it is sure", async () => {
+  it("rechecks a mismatch that a server reports, and holds back answers until then", async () => {
     clock.install();
     const historyCheck = await open(5000);
     historyCheck.noteVerified(message(5, "a request"));
@@ -393,7 +393,7 @@ describe("the guard of history", () => {
     expect(historyCheck.breach).to.equal(undefined);
   });
 
-  it("compares one at a time", async () => {
+  it("runs one comparison at a time", async () => {
     const historyCheck = await open();
     let [most, now] = [0, 0];
     const slow: typeof reader = {
@@ -409,7 +409,7 @@ describe("the guard of history", () => {
     expect(most).to.equal(1);
   });
 
-  it("waits for streams that were never there, and reports a damaged memory", async () => {
+  it("waits for streams that never existed, and reports a damaged state file", async () => {
     states = {};
     await failure((await open()).compare(reader, undefined), "ERR_BROKER_UNREACHABLE");
     for (const text of ["", "[]x", '{"THSM_REQ":{"created":1}}', "null"]) {

@@ -378,7 +378,7 @@ describe("the rules of joint dealings", () => {
       expect(honest?.["holds"]).to.deep.equal([rig.record.dealing.hash]);
     });
 
-    it("nor does that receipt count if NATS delivers it early, and hides the confirmation", async () => {
+    it("an erasure receipt does not count if NATS delivers it early and hides the confirmation", async () => {
       rig.tamper = (body) => (body.type === "joint-confirmed" ? undefined : body);
       await rig.complete([1, 2]);
       const receipt = {
@@ -467,7 +467,7 @@ describe("the rules of joint dealings", () => {
       await expectNoSubShare(await rig.request(["n1", "n2"]));
     });
 
-    it("nor does a hidden acceptance, unless the administrators have approved that", async () => {
+    it("a hidden acceptance does not make a holder a newcomer, unless the administrators have approved that", async () => {
       await rig.deal(["n1", "n2"]);
       rig.running.delete("n3");
       const proposal = await rig.request(["n1", "n2"]);
@@ -498,7 +498,7 @@ describe("the rules of joint dealings", () => {
       );
     }
 
-    it("refuses another client's", async () => {
+    it("refuses the key if another client created it", async () => {
       await rig.deal(nodes, "bob");
       expect(await generate(false)).to.contain("client bob has created a key of its own");
     });

@@ -118,7 +118,7 @@ describe("deleting journal files", () => {
     expect(await layout()).to.deep.equal([[3], [9, 11]]);
   });
 
-  it("gives each gap a folder", async () => {
+  it("sets aside the files of each gap in a separate folder", async () => {
     await prune(await archive(without(6).slice(1)));
     expect(await layout()).to.deep.equal([[1], [5], [9, 11]]);
   });
@@ -173,7 +173,7 @@ describe("deleting journal files", () => {
     expect(await prune(chains)).to.equal(3);
   });
 
-  it("joins runs across segments, despite late and repeated messages", async () => {
+  it("merges ranges of archived messages across segments, despite late and repeated messages", async () => {
     const first = without(3).slice(0, 7);
     expect(rangesOf(await archive(first))).to.deep.equal(["n1 1 2", "n1 4 8"]);
     const second = [all[2]!, ...all.slice(5), ...all.slice(8)];

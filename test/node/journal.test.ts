@@ -26,7 +26,7 @@ function speak(journal: Journal, text: string): Promise<JournalEntry> {
   return journal.append(streamNames.audit, subject, body);
 }
 
-describe("the journal", () => {
+describe("a node's journal", () => {
   let directory: string;
   beforeEach(() => (directory = mkdtempSync(join(tmpdir(), "thsm-journal-"))));
   afterEach(() => rmSync(directory, { recursive: true, force: true }));
@@ -62,7 +62,7 @@ describe("the journal", () => {
   };
   const segments = async (): Promise<string[]> =>
     (await readdir(directory)).toSorted().map((name) => join(directory, name));
-  it("chains what is said, signs it, and has it on disk before it resolves", async () => {
+  it("chains and signs each message, and writes it to disk before resolving", async () => {
     const { journal } = await open();
     const entries = await Promise.all(
       Array.from({ length: 100 }, (_, i) => speak(journal, `message ${i}`)),
@@ -78,7 +78,7 @@ describe("the journal", () => {
     expect(await verifyJournal(directory, keys.n1, cluster)).to.equal(100);
   });
 
-  it("goes on after its last message, over any number of files", async () => {
+  it("continues after its last message, over any number of files", async () => {
     const before = await write(20, 1000);
     expect(await segments()).to.have.length.greaterThan(3);
     const { journal, recent } = await open(1000);
@@ -91,7 +91,7 @@ describe("the journal", () => {
     expect(await verifyJournal(directory, keys.n1, cluster)).to.equal(21);
   });
 
-  it("reads back as far as somebody needs", async () => {
+  it("reads back only as far as requested", async () => {
     await write(20, 1000);
     // An old file may be damaged: a start does not read it, a check does.
     const [oldest = ""] = await segments();
@@ -115,7 +115,7 @@ describe("the journal", () => {
     return (await segments())[0] ?? "";
   };
 
-  it("reads of a long file only the parts that have something wanted", async () => {
+  it("reads only the relevant parts of a long file", async () => {
     const path = await writeLong();
     await writeFile(path, (await readFile(path, "utf8")).replace("message 3000.", "message 3OOO."));
     const { journal, recent } = await open(undefined, 7999);
@@ -133,7 +133,7 @@ describe("the journal", () => {
     expect(await codeOf(verifyJournal(directory, keys.n1, cluster))).to.equal("ERR_JOURNAL");
   });
 
-  it("finds what is recent behind all that was said while the clock was set back", async () => {
+  it("finds recent entries despite entries written while the clock was set back", async () => {
     const { journal } = await open();
     const [old, since] = [new Date(0).toISOString(), new Date().toISOString()];
     await Promise.all(
@@ -145,7 +145,7 @@ describe("the journal", () => {
     await journal.close();
   });
 
-  it("tells where each line of a long file stands, and misses none that is taken out of it", async () => {
+  it("reports the offset of each line in a long file, and detects any removed line", async () => {
     const path = await writeLong();
     const { journal } = await open();
     const all = await allOf(journal, { from: () => 1 });
@@ -161,14 +161,14 @@ describe("the journal", () => {
     }
   });
 
-  it("reads lines that are longer than the pieces that it reads", async () => {
+  it("reads lines that are longer than its read buffer", async () => {
     const { journal } = await open();
     for (const length of [700_000, 5, 300_000, 300_000]) await speak(journal, "x".repeat(length));
     await journal.close();
     expect(await verifyJournal(directory, keys.n1, cluster)).to.equal(4);
   });
 
-  it("is read whole while it goes on into new files", async () => {
+  it("can be read completely while it rolls over to new files", async () => {
     const { journal } = await open(1000);
     for (let i = 1; i <= 40; i++) {
       const reading = allOf(journal, { from: () => 1 });
@@ -194,7 +194,7 @@ describe("the journal", () => {
     }
   }).timeout(120_000);
 
-  it("takes no filler for messages, and no hole for damage, whichever sectors a crash has lost", async () => {
+  it("mistakes neither padding for messages nor holes for damage, whichever sectors a crash has lost", async () => {
     // Killed while it writes: the filler stays.
     const { journal } = await open();
     for (let i = 0; i < 20; i++) await speak(journal, `message ${i}`);
@@ -227,7 +227,7 @@ describe("the journal", () => {
     }
   }).timeout(120_000);
 
-  it("goes on after a crash between making a file and its first line", async () => {
+  it("continues after a crash between making a file and its first line", async () => {
     await write(2, 1);
     await writeFile(join(directory, "000000000000003.ndjson"), "");
     const { journal } = await open(1);
@@ -304,14 +304,14 @@ describe("the journal", () => {
     expect(await codeOf(opening)).to.equal("ERR_JOURNAL");
   });
 
-  it("reports lines of nobody's", async () => {
+  it("reports lines that this node did not write", async () => {
     await write(1);
     const [path = ""] = await segments();
     await appendFile(path, "{}\n");
     expect(await damageAt()).to.include(directory);
   });
 
-  it("says nothing more, and tells it once, when the disk fails", async () => {
+  it("refuses further messages after a disk failure, and reports it once", async () => {
     const failures: string[] = [];
     const { journal } = await open(1, undefined, ({ code }) => failures.push(code));
     await speak(journal, "good");

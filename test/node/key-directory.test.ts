@@ -12,7 +12,7 @@ import { memoryCluster, storedMessage, type MemberName } from "./memory-cluster.
 const { cluster, keys } = memoryCluster();
 const key = "0123456789abcdef0123456789abcdef";
 
-describe("the key directory", () => {
+describe("a node's directory of keys", () => {
   let directory: KeyDirectory;
   let ignored: IgnoredMessages;
   let changes: KeyEntry[];
@@ -84,7 +84,7 @@ describe("the key directory", () => {
   };
   const state = (): string | undefined => directory.find(key)?.state;
 
-  it("knows its own party by the record, and the record's numbers", () => {
+  it("takes the node's party index and the public values from the key's record", () => {
     const { hash } = propose();
     const entry = directory.find(key);
     expect(entry).to.include({ party: 2, state: "proposed", isAuthorised: true });
@@ -93,7 +93,7 @@ describe("the key directory", () => {
     expect(changes).to.deep.equal([entry]);
   });
 
-  it("holds on to the first proposal", () => {
+  it("keeps the first proposal for a key id", () => {
     const { hash } = propose();
     propose({ label: "second" });
     propose({}, "bob");
@@ -101,7 +101,7 @@ describe("the key directory", () => {
     expect(ignored.take()).to.deep.equal(["ERR_CONFLICT 2"]);
   });
 
-  it("lets the proposer activate, or abandon before", () => {
+  it("lets the proposer activate a key, or abandon it before activation", () => {
     const { hash } = propose();
     decide("activated", hash, "bob");
     decide("activated", hash, "alice", "eve");
@@ -119,7 +119,7 @@ describe("the key directory", () => {
     ]);
   });
 
-  it("lets any client of the token destroy, for good", () => {
+  it("lets any client of the token destroy a key permanently", () => {
     const { hash } = propose();
     decide("destroyed", hash, "bob");
     expect(state()).to.equal("proposed");
@@ -150,14 +150,14 @@ describe("the key directory", () => {
     expect(spared).to.deep.equal(["alice"]);
   });
 
-  it("does not wake what was abandoned", () => {
+  it("does not activate an abandoned key", () => {
     const { hash } = propose();
     decide("abandoned", hash, "alice");
     decide("activated", hash, "alice");
     expect(state()).to.equal("abandoned");
   });
 
-  it("hears itself, under its own party and signature", () => {
+  it("counts an event as the node's own only with its party index and signature", () => {
     const { hash } = propose();
     own("accepted", hash, "n2", 2);
     own("accepted", hash, "alice", 2);
@@ -174,7 +174,7 @@ describe("the key directory", () => {
     expect(directory.find(key)?.isAuthorised).to.equal(true);
   });
 
-  it("survives everything else", () => {
+  it("survives invalid and unexpected events", () => {
     const { hash } = propose();
     const count = changes.length;
     say("alice", { type: "later-invention", what: "ever" });
@@ -188,7 +188,7 @@ describe("the key directory", () => {
     expect(changes).to.have.length(count);
   });
 
-  it("tells once of new events that name a node missing from its cluster.toml", () => {
+  it("warns once of new events that name a node missing from its cluster.toml", () => {
     const told: string[] = [];
     const onUnknownMember = (reason: string): void => void told.push(reason);
     directory = new KeyDirectory({ cluster, node: "n1", ignored, onChange() {}, onUnknownMember });

@@ -88,7 +88,7 @@ describe("a node's key log", () => {
     expect([await log.resume(), await logged()]).to.deep.equal([true, "ab"]);
   });
 
-  it("spares a second verification", async () => {
+  it("avoids verifying a logged message's signature again", async () => {
     await writeFile(file(), formatEntry({ seq: 1, message: forged }));
     expect(await run(forged)).to.deep.equal(["alice"]);
   });

@@ -28,7 +28,7 @@ describe("key shares at rest", () => {
 
   const pathOf = ({ key, epoch, proposal }: ShareBinding): string =>
     join(dataDir, "keys", `${epoch === 0 ? key : `${key}-${proposal}`}.share`);
-  it("come back as they were, also after a restart", async () => {
+  it("are read back unchanged, also after a restart", async () => {
     await store.save(binding, share);
     expect(Buffer.from(await store.load(binding)).equals(share)).to.equal(true);
     const again = await KeyStore.open(dataDir);
@@ -36,7 +36,7 @@ describe("key shares at rest", () => {
     expect(Buffer.from(await again.load(binding)).equals(share)).to.equal(true);
   });
 
-  it("are for their owner's eyes, and encrypted, differently each time", async () => {
+  it("are readable only by their owner, and encrypted differently each time", async () => {
     await store.save(binding, share);
     const once = await readFile(pathOf(binding));
     expect((await stat(pathOf(binding))).mode & 0o777).to.equal(0o600);
@@ -47,7 +47,7 @@ describe("key shares at rest", () => {
     expect((await readFile(pathOf(binding))).subarray(8).equals(once.subarray(8))).to.equal(false);
   });
 
-  it("open for nothing else than what they were stored for", async () => {
+  it("decrypt only for the key and dealing that they were stored for", async () => {
     await store.save(binding, share);
     for (const wrong of [
       { ...binding, epoch: 1 },
@@ -88,7 +88,7 @@ describe("key shares at rest", () => {
     expect(await codeOf(KeyStore.open(dataDir))).to.equal("ERR_INVALID_CONFIG");
   });
 
-  it("of two dealings of a key lie side by side", async () => {
+  it("can be stored for two dealings of one key at once", async () => {
     const redealt = { ...binding, epoch: 1, party: 2, proposal: "cd".repeat(32) };
     await store.save(binding, share);
     await store.save(redealt, share.toReversed());
@@ -99,7 +99,7 @@ describe("key shares at rest", () => {
     expect(Buffer.from(await again.load(redealt)).equals(share.toReversed())).to.equal(true);
   });
 
-  it("are known by key until the last one of a key is erased", async () => {
+  it("keep their key listed until its last share is erased", async () => {
     const redealt = { ...binding, epoch: 1, proposal: "cd".repeat(32) };
     for (const one of [binding, binding, redealt, other]) await store.save(one, share);
     for (const one of [store, await KeyStore.open(dataDir)]) {
@@ -120,7 +120,7 @@ describe("key shares at rest", () => {
     expect(await codeOf(KeyStore.open(dataDir))).to.equal("ERR_UNTRUSTED_FILE");
   });
 
-  it("are gone when erased, and so are the drafts of a crash", async () => {
+  it("are removed on erasure, as are temporary files left by a crash", async () => {
     await store.save(binding, share);
     await writeFile(`${pathOf(other)}.0011.tmp`, share);
     await store.erase(binding);

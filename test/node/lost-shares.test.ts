@@ -81,7 +81,7 @@ describe("a key that has lost a share", () => {
     expect(counts()).to.deep.equal(rig.serving.map(() => 1));
   }
 
-  describe("with its node, and needs all of three nodes for ECDSA,", () => {
+  describe("together with its node, for a 3-of-3 ECDSA key,", () => {
     beforeEach(() => generate("p256", 3));
 
     it("follows the replacement, and keeps its old shares until all new ones are proven", async () => {
@@ -204,11 +204,11 @@ describe("a key that has lost a share", () => {
     });
   });
 
-  describe("with its node", () => {
+  describe("together with its node", () => {
     const request = (lost: string[], named: string[]): Promise<string> =>
       refusal(() => rig.request([], { lost, survivors: named }, ["n1", "n2", "n6"]));
 
-    it("is not reshared by a minority, although it determines the key", async () => {
+    it("is not reshared by a minority of holders, even if their shares determine the key", async () => {
       await generate("p256", 3, 5);
       await replace("n3", "n6");
       const text = await refusal(() =>
@@ -347,8 +347,8 @@ describe("a key that has lost a share", () => {
   });
 });
 
-describe("the shares that a key can spare", () => {
-  it("are as many for ECDSA as a majority of its holders leaves", () => {
+describe("the number of shares that a key can lose", () => {
+  it("is, for ECDSA, the number of holders beyond a majority", () => {
     const fewest = ([threshold = 0, holders = 0]: number[]): number =>
       fewestSurvivors({ algorithm: "p256", scheme: "prss", threshold }, holders);
     expect(
@@ -365,7 +365,7 @@ describe("the shares that a key can spare", () => {
     expect(fewestSurvivors({ algorithm: "rsa", scheme: "shoup", threshold: 5 }, 5)).to.equal(5);
   });
 
-  it("are the subject of a warning if a redeal removes the last one", () => {
+  it("causes a warning if a redeal reduces it to zero", () => {
     const parties = ["n1", "n2", "n3", "n4", "n5"];
     const key = { label: "ksk", algorithm: "rsa", threshold: 3, parties } as const;
     const nodes = parties.slice(0, 3);

@@ -14,7 +14,7 @@ describe("thsm-node", function () {
   });
   after(() => harness.stop());
 
-  it("explains itself", async () => {
+  it("prints its help", async () => {
     const node = spawnNode("x", "--help");
     expect(await node.ended()).to.equal(0);
     expect(node.output()).to.contain("usage: thsm-node").and.to.contain("clockToleranceMs");
@@ -102,7 +102,7 @@ describe("thsm-node", function () {
     expect(message).to.contain(path);
   });
 
-  it("checks itself without a broker, also while it runs", async () => {
+  it("checks itself without a NATS server, also while it runs", async () => {
     const config = await harness.configure("n2");
     const before = spawnNode(config, "--check");
     expect(await before.ended()).to.equal(0);
@@ -113,7 +113,7 @@ describe("thsm-node", function () {
     expect(await node.stop()).to.equal(0);
   });
 
-  it("waits for a broker that is away, and can be stopped meanwhile", async () => {
+  it("waits for a NATS server that is down, and can be stopped meanwhile", async () => {
     const config = await harness.configure("n3");
     await harness.server.stop();
     const impatient = spawnNode(config);

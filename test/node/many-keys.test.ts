@@ -76,7 +76,7 @@ describe("a node with many keys", function () {
     expect([...unpacked]).to.deep.equal([]);
   });
 
-  it("checks a bounded number of files in each pass, and comes to all of them", async () => {
+  it("checks a bounded number of files in each pass, and eventually all of them", async () => {
     const { shares, gaps, calls } = watch();
     void gaps.gaps;
     calls.has = 0;
@@ -119,7 +119,7 @@ describe("a node with many keys", function () {
     const stream = (): StoredMessage[] =>
       Array.from({ length: 9000 }, (_, i) => ({ ...history[i % history.length]!, seq: i + 1 }));
 
-    it("compares a new block and an old one at a time, and finds an altered event in any of them", async () => {
+    it("compares one new and one old block of events per pass, and finds an altered event in any block", async () => {
       const [messages, ranges, errors] = [stream(), [] as string[], [] as unknown[]];
       const reader = {
         lastSeq: () => Promise.resolve(messages.length),

@@ -35,7 +35,7 @@ describe("a node's outbox", () => {
     expect(synced).to.include("published");
   });
 
-  it("asks for another copy only of an event that the rules have refused", async () => {
+  it("has a duplicate stored only for an event that the key rules have refused", async () => {
     const dir = mkdtempSync(join(tmpdir(), "thsm-outbox-"));
     const { cluster, keys } = memoryCluster();
     const own = { directory: join(dir, "journal"), key: keys.n1, cluster, log: silentLogger };
@@ -62,7 +62,7 @@ describe("a node's outbox", () => {
     expect(repeats).to.deep.equal([false, true]);
   });
 
-  it("brings shares to their stream while another one has no room", async () => {
+  it("publishes signature shares while another stream is full", async () => {
     const dir = mkdtempSync(join(tmpdir(), "thsm-outbox-"));
     const { cluster, keys } = memoryCluster();
     const own = { directory: join(dir, "journal"), key: keys.n1, cluster, log: silentLogger };

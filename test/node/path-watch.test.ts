@@ -106,7 +106,7 @@ describe("a node's check of the path of a request", () => {
     expect(look()).to.equal("");
   });
 
-  it("rests for a while only if all is well and nothing happens", () => {
+  it("is paused only while the node is healthy and idle", () => {
     const { node, look, watch, wait } = begin();
     const rests = (change: () => unknown): boolean => {
       [node.newest, node.journal] = [7, idle];
@@ -145,7 +145,7 @@ describe("a node's check of the path of a request", () => {
     });
   }
 
-  it("is understood by a reader that does not know the code", () => {
+  it("reports faults in a form that readers accept even if the fault code is new to them", () => {
     const fault = { code: "node-fault", stops: "signing", text: "a b" };
     expect(parseFault("of-a-later-release signing a b")).to.deep.equal(fault);
   });

@@ -23,7 +23,7 @@ describe("a key's rate limit", () => {
   });
   afterEach(() => rm(dataDir, { recursive: true }));
 
-  it("lets exactly as many signatures through, in whatever portions, side by side", async () => {
+  it("allows exactly the limit, for concurrent requests of any size", async () => {
     const rates = await open();
     await Promise.all(Array.from({ length: 20 }, () => rates.take(daily, 3)));
     expect(await codeOf(rates.take(daily, 41))).to.equal("ERR_RATE_LIMITED");
@@ -32,7 +32,7 @@ describe("a key's rate limit", () => {
     expect(await codeOf(rates.take(daily, 1))).to.equal("ERR_RATE_LIMITED");
   });
 
-  it("refills with time, to the brim and no further", async () => {
+  it("refills over time, up to the limit", async () => {
     const fast = limited(1000, 1);
     const rates = await open();
     const startedMs = performance.now();
@@ -53,7 +53,7 @@ describe("a key's rate limit", () => {
     expect(await codeOf((await open()).take(daily, 1))).to.equal("ERR_RATE_LIMITED");
   });
 
-  it("refills while the node is away, and costs a portion of a twentieth for a crash", async () => {
+  it("refills while the node is down, and loses a twentieth of the limit in a crash", async () => {
     await (await open()).take(daily, 1);
     expect(await codeOf((await open()).take(daily, 96))).to.equal("ERR_RATE_LIMITED");
     await (await open()).take(daily, 95);
@@ -61,7 +61,7 @@ describe("a key's rate limit", () => {
     await (await open()).take(daily, 100);
   });
 
-  it("costs a key without one nothing, and leaves nothing of a dead one", async () => {
+  it("stores nothing for a key without a limit, or for a destroyed key", async () => {
     const rates = await open();
     await rates.take(limited(), 1_000_000);
     expect(await readdir(join(dataDir, "rates"))).to.deep.equal([]);

@@ -14,7 +14,7 @@ import { memoryCluster } from "./memory-cluster.js";
 const { cluster, keys } = memoryCluster();
 const { shares, audit, keys: keyStream } = streamNames;
 
-describe("the journal against the streams", () => {
+describe("the reconciliation of a node's journal with the streams", () => {
   let directory: string;
   let journal: Journal;
   let said: SignedMessage[];
@@ -74,7 +74,7 @@ describe("the journal against the streams", () => {
     expect(await lostSince(0, said[2])).to.deep.equal([2, 5, 6, 7]);
   });
 
-  it("refuses another message of the same number, also where the journal's is of another stream", async () => {
+  it("refuses a different message with the same chain number, even from another stream", async () => {
     for (const n of [2, 3, 8]) {
       const other = signMessage(keys.n1, shares, "thsm.v1.audit.node.n1", { n });
       expect(await codeOf(again(other, said[5], said[3])), `${n}`).to.equal("ERR_JOURNAL");

@@ -179,7 +179,7 @@ describe("a node whose key shares are refreshed", () => {
     sealingKey = "B".repeat(42) + "A",
   ): StoredMessage => say(of, "refresh-ready", { node: of, proposal: wish.hash, sealingKey });
 
-  it("refuses on record when its history is broken, when it has no share, and for a stranger", async () => {
+  it("publishes a refusal if its history check fails, it has no share, or the client is unauthorised", async () => {
     const breach = new HsmError("ERR_AUDIT_MISMATCH", "THSM_KEY is gone");
     const reasons: [NodeOptions, StoredMessage, RegExp][] = [
       [{ breach }, wishFor(), /^THSM_KEY is gone$/],
@@ -198,7 +198,7 @@ describe("a node whose key shares are refreshed", () => {
     node = await startNode(dataDir);
   });
 
-  it("ends one that has expired in its turn, and at once when somebody else was ready in its name", async () => {
+  it("ends an expired refresh, and ends one at once if another process announced readiness in its name", async () => {
     const late = [
       { wish: wishFor(timeFromNow(-1500)), isSaid: false },
       { wish: wishFor(timeFromNow(-1)), isSaid: true },
@@ -213,7 +213,7 @@ describe("a node whose key shares are refreshed", () => {
     }
   });
 
-  it("ends one in which a copy of it was ready first", async () => {
+  it("ends a refresh in which a clone of the node announced readiness first", async () => {
     node = await startNode(dataDir);
     const wish = wishFor();
     node.hear(wish, ready("n1", wish));
@@ -267,7 +267,7 @@ describe("a node whose key shares are refreshed", () => {
     return { record, parts, wish: wish.hash };
   }
 
-  it("takes back what somebody else accepted in its name", async () => {
+  it("withdraws an acceptance that another process published in its name", async () => {
     node = await startNode(dataDir);
     const { record } = await deal();
     const accepted = { node: "n1", party: 1, proposal: record.hash };
@@ -317,7 +317,7 @@ describe("a node whose key shares are refreshed", () => {
     expect((await first("refreshed-rejected"))["reason"]).to.match(/^this node's share is intact/);
   });
 
-  it("names a dealer whose piece does not fit what it has committed to", async () => {
+  it("blames a dealer whose sub-share does not match its commitments", async () => {
     node = await startNode(dataDir);
     const dealing = await deal();
     await send(dealing, commitmentsOf, 2);
@@ -327,7 +327,7 @@ describe("a node whose key shares are refreshed", () => {
     expect(rejected["wrong"]).to.deep.equal([2]);
   });
 
-  it("does not call a dealer a liar for what it has dealt in an earlier life", async () => {
+  it("does not blame a dealer for sub-shares that it dealt before a restart", async () => {
     node = await startNode(dataDir);
     const dealing = await deal();
     await send(dealing, () => ["AQAB"]);

@@ -144,7 +144,7 @@ describe("the requests that reach a node", () => {
     expect(world.reads).to.be.below(6);
   });
 
-  it("show the checkpoints how far the stream reaches, although all have expired", async () => {
+  it("advance the checkpoints' view of the stream, even if all have expired", async () => {
     world.expired = world.store(100);
     world.start();
     await clock.advance(100);
@@ -191,14 +191,14 @@ describe("the requests that reach a node", () => {
       return sum;
     }
 
-    it("are only the first ones, until the flood has ended", async () => {
+    it("are limited to the flood's first requests until it has ended", async () => {
       world.start();
       expect(await admitted(1900, 0.4)).to.equal(512);
       await clock.advance(2000);
       expect(await admitted(10, 1, 10_000)).to.equal(10);
     });
 
-    it("are no more if the poll reads older ones in between", async () => {
+    it("stay limited even if polling reads older requests in between", async () => {
       world.start();
       let sum = 0;
       for (let i = 0; i < 15; i++) {
@@ -237,7 +237,7 @@ describe("the requests that reach a node", () => {
     expect(world.sorted).to.deep.equal(upTo(5));
   });
 
-  it("include those of many gaps", async () => {
+  it("include those missed in many separate delivery gaps", async () => {
     world.start();
     for (let i = 0; i < 200; i++) world.push(world.store(2));
     await clock.advance(2000);

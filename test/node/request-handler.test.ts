@@ -210,7 +210,7 @@ describe("the request handler", () => {
     return readShare(last);
   };
 
-  it("notices a number that is given twice though it is not asked, if members have signed both", async () => {
+  it("detects two signed requests with one sequence number, even if they are for other nodes", async () => {
     const ofOthers = (seq: number): StoredMessage => ({ ...request({ parties: [2, 3] }), seq });
     const forged = (seq: number): StoredMessage => ({
       ...ofOthers(seq),
@@ -227,7 +227,7 @@ describe("the request handler", () => {
     );
   });
 
-  it("says one thing for a request, however often and however much at once it comes", async () => {
+  it("gives one answer per request, even for repeated and concurrent deliveries", async () => {
     const message = request();
     await deliver(message, message, message);
     await deliver(message);
@@ -236,7 +236,7 @@ describe("the request handler", () => {
     expect(journal.last?.n).to.equal(1);
   });
 
-  it("gives no second answer to another request in the same place", async () => {
+  it("gives no second answer to a different request on the same subject", async () => {
     const message = request();
     await deliver(message);
     const { hash } = request();
@@ -245,7 +245,7 @@ describe("the request handler", () => {
     expect(ignored.take()).to.deep.equal(["ERR_CONFLICT 1"]);
   });
 
-  it("remembers across a restart, from its journal, while the request may live", async () => {
+  it("restores its answers to unexpired requests from the journal after a restart", async () => {
     const message = request();
     const { rid } = await answer(message);
     const restored = new Answers();
@@ -259,7 +259,7 @@ describe("the request handler", () => {
     expect((await readEntry(location)).message.subject).to.contain(rid);
   });
 
-  it("answers the known keys of a request with parts, once, and only with the setting", async () => {
+  it("answers the known keys of a multi-key request once, and only if the setting allows it", async () => {
     const known = readRequest(request());
     const unknown = Object.assign({}, known, { rid: randomId(), key: "f".repeat(32) });
     const stored = (...bodies: [object, ...object[]]): StoredMessage => {
@@ -342,7 +342,7 @@ describe("the request handler", () => {
     expect(published).to.have.length(1);
   });
 
-  it("remembers so many refusals of that kind, and no more", async () => {
+  it("remembers a bounded number of refusals of requests that expire too far ahead", async () => {
     const far = { request: "", until: Infinity, entry: Promise.resolve(undefined) };
     for (let i = 0; i < 10_005; i++) answers.setFar(`far ${i}`, far);
     expect(answers.size).to.equal(10_000);
@@ -368,7 +368,7 @@ describe("the request handler", () => {
     expect(published).to.have.length(1);
   });
 
-  it("signs checkpoints of its own with keys for checkpoints, and nothing else", async () => {
+  it("uses a checkpoint key only for checkpoints that the node has computed", async () => {
     const own = { encoding: "checkpoint", inputs: [signedDigest] };
     const refused = { kind: "refusal", code: "ERR_REFUSED_BY_POLICY" };
     expect(await answer(request(own))).to.deep.include(refused);
@@ -390,13 +390,13 @@ describe("the request handler", () => {
     expect(await answer(request(sha512))).to.deep.include(refused);
   });
 
-  it("proves always when the key's policy demands it", async () => {
+  it("attaches a proof to every share if the key's policy requires it", async () => {
     const { kind, proofs } = await answer(request({ inputs: [digest("a"), digest("b")] }));
     expect(kind).to.equal("shares");
     expect(proofs).to.have.length(2);
   });
 
-  it("tells apart a slow delivery and a wrong clock", async () => {
+  it("distinguishes a slow delivery from a wrong clock", async () => {
     now = noon + 20_000;
     const late = await answer(request());
     expect(late.code).to.equal("ERR_EXPIRED");
@@ -425,12 +425,12 @@ describe("the request handler", () => {
     expect((await answer({ ...request({}, at(-60_000)), seq: 4 })).code).to.equal("ERR_EXPIRED");
   });
 
-  it("takes no share into memory again once it is erased there, though its file is still being erased", async () => {
+  it("does not reload an erased share while its file is still being erased", async () => {
     await signingKeys.erase(entry);
     expect((await answer(request())).code).to.equal("ERR_KEY_NOT_ACTIVE");
   });
 
-  it("withholds shares of a key that dies, or a request that expires, while threads work", async () => {
+  it("withholds signature shares if the key is destroyed, or the request expires, during signing", async () => {
     const inputs = Array.from({ length: 64 }, (_, i) => digest(`data ${i}`));
     const sign = pool.sign.bind(pool);
     // The pool has handed out the first portions when `sign` returns: no clock decides this test.

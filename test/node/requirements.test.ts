@@ -75,7 +75,7 @@ describe("a dealing that a node does not fully understand", () => {
     expect(entry?.unsupported).to.include("approvers");
   });
 
-  it("cannot be made of an existing key by a refresh that old nodes accepted", () => {
+  it("cannot result from a refresh of an existing key that old nodes accepted", () => {
     const messages = refreshedKey(1, undefined, elliptic, cases["an unknown field"]);
     const entry = directoryAfter(messages).find(keyId);
     expect(entry?.dealing.epoch).to.equal(1);

@@ -93,7 +93,7 @@ const anyRequest = (): string => toHex(randomBytes(32));
 const textsOf = (said: readonly SignedRoundMessage[]): string[] =>
   said.map(({ body }) => `${body.node} ${body.words.join()}`);
 
-describe("a round", function () {
+describe("a signing round", function () {
   this.timeout(30_000);
   let bus: Bus;
   const clock = new VirtualClock();

@@ -32,7 +32,7 @@ function proposed(more: object = {}): KeyEntry {
   return entry;
 }
 
-describe("what a node takes from a dealer", () => {
+describe("a node's admission of shares from a dealer", () => {
   it("excludes a new key whose id is that of a redealt key on its disk", async () => {
     const entry = proposed();
     const times = { clockToleranceMs: 30_000, dealLifetimeMs: 120_000, now: Date.now };

@@ -127,7 +127,7 @@ describe("the check of a node's share files", () => {
     await failure(checkShares(dataDir, "n1", cluster), "ERR_UNTRUSTED_FILE");
   });
 
-  it("tells a share that is only in memory, and one that has stopped", async () => {
+  it("distinguishes a share that survives only in memory from one that has stopped signing", async () => {
     expect(await cause()).to.equal(undefined);
     directory.find(key)!.noteRequest();
     memory.isStopped = true;

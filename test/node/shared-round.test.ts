@@ -16,7 +16,7 @@ function callOf(texts: readonly string[], other = "n2"): RoundCall {
   return { request: "part", nodes, words, enough: 2, leftMs: 1000 };
 }
 
-describe("a shared round", () => {
+describe("a signing round shared by the parts of a multi-key request", () => {
   let sent: RoundCall[];
   /** Three parts with two inputs, one and one. */
   function placesWith(others: readonly string[]) {

@@ -5,7 +5,7 @@ import { testKey } from "../support/keys.js";
 import { holdSecret } from "../../src/native/secrets.js";
 
 describe("a signing thread", () => {
-  it("keeps a thousand keys ready that sign in turns, and not any number", async () => {
+  it("caches a thousand keys that sign in turn, and bounds its cache", async () => {
     const { group, shares } = testKey(1024);
     const [first] = shares;
     if (first === undefined) throw new Error("no share");

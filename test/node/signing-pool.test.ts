@@ -81,7 +81,7 @@ describe("the signing pool", function () {
     return found;
   };
 
-  it("makes a share that comes alone without another thread, and leaves those of several callers to threads", async () => {
+  it("signs a lone input on the main thread, and concurrent ones on worker threads", async () => {
     const [first, second] = [pool.sign(job(1)), pool.sign(job(1))];
     expect(await Promise.all([first, second].map(isAtOnce))).to.deep.equal([true, false]);
     expect((await first).shares.map((one) => [...one])).to.deep.equal(
@@ -134,7 +134,7 @@ describe("the signing pool", function () {
     expect((await rejection(round!.sign([]), HsmError)).message).to.equal("the round is over");
   });
 
-  it("keeps the main thread free of what takes long", async () => {
+  it("keeps slow work off the main thread", async () => {
     expect(await isAtOnce(pool.sign(job(2)))).to.equal(false);
     const proof = { keyId: "0".repeat(32), epoch: 1 };
     expect(await isAtOnce(pool.sign(job(1, { proof })))).to.equal(false);
@@ -160,7 +160,7 @@ describe("the signing pool", function () {
     await pool.sign(job(64));
   });
 
-  it("gives another token its share, and its place, however much one has waiting", async () => {
+  it("gives each token a fair part of the threads and the queue, however much another has queued", async () => {
     await pool.close();
     pool = new SigningPool(2, 1024);
     key = pool.addKey(new ShoupKey(dealt.group), serializeKeyShare(share, dealt.group));
@@ -185,7 +185,7 @@ describe("the signing pool", function () {
     await Promise.all(greedy);
   });
 
-  it("stops in the middle when there is an obstacle", async () => {
+  it("aborts a job midway once signing is no longer permitted", async () => {
     let asked = 0;
     const abortReason = (): HsmError | undefined =>
       ++asked > 5 ? new HsmError("ERR_EXPIRED", "too late") : undefined;
@@ -196,7 +196,7 @@ describe("the signing pool", function () {
     await pool.sign(job(1));
   });
 
-  it("keeps the code of what a thread refuses", async () => {
+  it("preserves the error code of a worker thread", async () => {
     const block = new Uint8Array(256).fill(0xff);
     const { code } = await rejection(pool.sign(job(1, { encodedMessages: [block] })), HsmError);
     expect(code).to.equal("ERR_INVALID_ARGUMENT");

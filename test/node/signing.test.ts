@@ -41,7 +41,7 @@ import { auditorName } from "../support/cluster.js";
 
 const dealt = testKey(1024);
 
-describe("a node that serves", function () {
+describe("a running node", function () {
   this.timeout(120_000);
   let harness: Harness;
   let alice: FakeClient;
@@ -95,7 +95,7 @@ describe("a node that serves", function () {
     }
   });
 
-  it("explains with proofs that verify", async () => {
+  it("sends valid share proofs on request", async () => {
     const inputs = [digest("one"), digest("two")];
     const { share } = await alice.ask(key.id, { kind: "explain", inputs });
     expect(share.kind).to.equal("explanation");
@@ -113,7 +113,7 @@ describe("a node that serves", function () {
     }
   });
 
-  it("answers at the request's seat, and the same request stored again with the same bytes", async () => {
+  it("answers on the request's slot, and repeats the same bytes for a duplicate request", async () => {
     const [request, next] = [alice.request(key.id), alice.request(key.id)];
     const message = alice.signed(request, { seat: 7 });
     const last = async (): Promise<StoredMessage | undefined> =>
@@ -187,7 +187,7 @@ describe("a node that serves", function () {
       });
     }
 
-    it("a hash too few", async () => {
+    it("a request without a hash algorithm", async () => {
       const request = alice.request(key.id);
       delete (request as { hash?: string }).hash;
       await alice.send(request);
@@ -195,7 +195,7 @@ describe("a node that serves", function () {
       expect(share.code).to.equal("ERR_UNSUPPORTED_MECHANISM");
     });
 
-    it("by its name what a later version's policy allows", async () => {
+    it("an unknown encoding or hash that a later version's policy allows, and names it", async () => {
       const policy = { encodings: ["pss-2", "pkcs1v15"], hashes: ["sha256", "sha3-256"] };
       const { id } = await alice.establish(dealt, ["n1"], policy);
       for (const [changes, name] of [
@@ -221,7 +221,7 @@ describe("a node that serves", function () {
     });
   });
 
-  describe("says one thing for a request", () => {
+  describe("gives only one answer to a request", () => {
     it("when it is published again", async () => {
       const { request, message } = await alice.ask(key.id);
       await alice.publisher.publish(alice.signed(request));
@@ -231,7 +231,7 @@ describe("a node that serves", function () {
     });
   });
 
-  describe("of a key that is not active", () => {
+  describe("with a key that is not active", () => {
     let proposed: ProposedKey;
     const testDigest = (): string =>
       toHex(createHash("sha256").update(`thsm/v1 test\0${proposed.proposal}`).digest());
@@ -252,7 +252,7 @@ describe("a node that serves", function () {
       expect(share.kind).to.equal("shares");
     });
 
-    it("signs no test of another client, digest, hash or number", async () => {
+    it("signs no test request with another client, digest, hash or number of inputs", async () => {
       const other = await bob.ask(proposed.id, { kind: "test", inputs: [testDigest()] });
       expect(other.share.code).to.equal("ERR_REFUSED_BY_POLICY");
       for (const changes of [
@@ -280,7 +280,7 @@ describe("a node that serves", function () {
     });
   });
 
-  describe("lets itself not be disturbed", () => {
+  describe("is not disrupted", () => {
     let connection: NatsConnection;
     before(async () => {
       connection = await harness.connect("eve");
@@ -355,7 +355,7 @@ describe("a node that serves", function () {
       expect(first.child.exitCode).to.equal(null);
     });
 
-    it("by a backlog that has expired while it was away", async () => {
+    it("by a backlog that has expired while it was down", async () => {
       await first.stop();
       const request = alice.request(key.id, { expires: timeFromNow(200) });
       await alice.send(request);
@@ -368,7 +368,7 @@ describe("a node that serves", function () {
     });
   });
 
-  it("beats once a second, signed, and counts on", async () => {
+  it("sends a signed heartbeat with an increasing counter every second", async () => {
     const connection = await harness.connect("alice");
     const beats: Heartbeat[] = [];
     connection.subscribe("thsm.v1.beat.n2", {
@@ -384,7 +384,7 @@ describe("a node that serves", function () {
     expect(two?.activeKeys).to.be.greaterThan(0);
   });
 
-  it("answers four roll calls a beat, with an earlier beat and a new one, and counts on as before", async () => {
+  it("answers up to four heartbeat requests per interval, each with an earlier and a new heartbeat", async () => {
     const connection = await harness.connect("alice");
     const beats: Heartbeat[] = [];
     listenForHeartbeats(harness.cluster, connection, (beat) => {

@@ -72,7 +72,7 @@ describe("a node that has lost state", function () {
       });
     }
 
-    it("does not shed the guard if NATS hides it, and gets no code from a node that knows it", async () => {
+    it("keeps the guard if NATS hides it, and gets no confirmation code from a node that knows the guard", async () => {
       expect(await custodyOf("n1").guardFiles.lostOnDisk()).to.deep.equal([]);
       await rm(fileOf("n1", guardFile));
       expect(await custodyOf("n1").guardFiles.lostOnDisk(), "for its health report").to.deep.equal([
@@ -84,14 +84,14 @@ describe("a node that has lost state", function () {
       expect(await confirm("n1", "n2")).to.have.length(1);
     });
 
-    it("gets no code from a node that has locked the key too, and still has the guard", async () => {
+    it("gets no confirmation code from a node that has locked the key too, and still has the guard", async () => {
       await rm(fileOf("n1", guardFile));
       await writeFile(fileOf("n2", `erasures/${keyId}.state`), "{");
       await rig.rewrite(({ type }) => !/^(statement|guard)-/.test(type));
       expect(await ask("n2")).to.include({ code: "" });
     });
 
-    it("notices a file from before a veto, and gets no code while NATS hides the veto", async () => {
+    it("notices a file from before a veto, and gets no confirmation code while NATS hides the veto", async () => {
       await cp(fileOf("n1", guardFile), fileOf("n1", "older"));
       const vetoed = await people.submit(people.signText());
       await people.veto(vetoed);
@@ -102,7 +102,7 @@ describe("a node that has lost state", function () {
       expect(people.signers(vetoed)).to.deep.equal([]);
     });
 
-    it("gets no code while NATS shows a vetoed guard as pending", async () => {
+    it("gets no confirmation code while NATS shows a vetoed guard as pending", async () => {
       await people.veto(await people.submit(people.guardText()));
       expect((await ask("n2")).code).to.not.equal("");
       await rig.rewrite(({ type }) => !/^statement-(vetoed|closed)/.test(type));
@@ -174,7 +174,7 @@ describe("a node that has lost state", function () {
     guard: /^(statement|guard)-/,
     veto: /^statement-vetoed/,
   })) {
-    it(`gets no code from a node without a share while NATS hides the ${what}`, async () => {
+    it(`gets no confirmation code from a node without a share while NATS hides the ${what}`, async () => {
       await rig.close();
       people = new GuardRig((rig = await JointRig.start()));
       await rig.deal(["n1", "n2"]);
@@ -203,7 +203,7 @@ describe("a node that has lost state", function () {
     expect(people.signers(people.signText())).to.deep.equal(["n2", "n3"]);
   });
 
-  it("starts after a rollback only with a code for the chain's present end", async () => {
+  it("starts after a rollback only with a confirmation code for the current end of its hash chain", async () => {
     const dataDir = rig.dataDir("n1");
     const { directory } = rig.running.get("n1")!;
     const start = (newest: number): Promise<void> =>
@@ -255,7 +255,7 @@ describe("a node that has lost state", function () {
     });
   }
 
-  it("gives its own code while it has yet to remove the code that confirmed it", async () => {
+  it("can issue a confirmation code before it has removed the one that confirmed it", async () => {
     const [dataDir, { code }] = [rig.dataDir("n1"), await ask("n1")];
     await new AdminConsole(dataDir).confirm({ code: (await ask("n2")).code });
     const removed = delay(200).then(() => custodyOf("n1").checkState());

@@ -61,7 +61,7 @@ describe("thsm-pkcs11d --check", function () {
     expect(code).to.equal(2);
   }
 
-  it("is content with what works", async () => {
+  it("passes a working configuration", async () => {
     const { code, findings } = await check();
     expect(findings.map(({ what, isGood }) => [what, isGood])).to.deep.equal(
       ["configuration", "socket", "client", "login", "cluster", "keys"].map((what) => [what, true]),
@@ -70,17 +70,17 @@ describe("thsm-pkcs11d --check", function () {
     expect(code).to.equal(0);
   });
 
-  it("tells people the same", async () => {
+  it("prints the same result as text", async () => {
     const { text } = await run(process.execPath, [daemon, "--config", config, "--check"]);
     expect(text).to.match(/^good {2}configuration .*\n(good .*\n){5}$/);
   });
 
-  it("finds a setting that is none", async () => {
+  it("reports an unknown setting", async () => {
     writeFileSync(config, 'version = 1\nsokcet = "/run/thsm/pkcs11d.sock"\n');
     await expectBad(0, "configuration", /pkcs11d\.toml: .*sokcet/);
   });
 
-  it("says where a configuration comes from when there is none", async () => {
+  it("explains how to get a configuration if there is none", async () => {
     rmSync(config);
     await expectBad(
       0,
@@ -104,7 +104,7 @@ describe("thsm-pkcs11d --check", function () {
     await expectBad(5, "login", /bob\.json is not protected by a PIN/);
   });
 
-  it("finds a directory for the socket that is missing, and one that is everybody's", async () => {
+  it("reports a socket directory that is missing or world-writable", async () => {
     writeDaemonConfig("alice.toml", "gone");
     await expectBad(5, "socket", /create it, or enable thsm-pkcs11d\.socket/);
     writeDaemonConfig("alice.toml");
@@ -113,7 +113,7 @@ describe("thsm-pkcs11d --check", function () {
     chmodSync(join(cluster.dir, "run"), 0o700);
   });
 
-  it("finds that the kernel cannot be asked who connects, and then the daemon does not start", async () => {
+  it("reports that peer credentials are unavailable, which also keeps the daemon from starting", async () => {
     // An installation whose addon was not built.
     const broken = join(cluster.dir, "broken");
     const filter = (file: string): boolean => !file.endsWith(".node");
@@ -151,7 +151,7 @@ describe("thsm-pkcs11d --check", function () {
     }
   });
 
-  it("finds a peer that is no user", async () => {
+  it("reports an allowed peer that is not a known user", async () => {
     appendFileSync(config, 'peers = ["is-no-user"]\n');
     await expectBad(5, "socket", /there is no user "is-no-user"/);
   });
@@ -171,7 +171,7 @@ describe("thsm-pkcs11d --check", function () {
     await expectBad(2, "client", /eve\.json is not the identity/);
   });
 
-  it("finds a login that NATS does not take, and a NATS that is not there", async () => {
+  it("reports a rejected NATS login, and an unreachable server", async () => {
     const path = join(cluster.dir, "alice.toml");
     const head = `version = 1\nname = "alice"\nidentityFile = "alice.json"`;
     writeFileSync(path, `${head}\ncluster = "cluster.toml"\nloginFile = "stranger.nk"\n`);

@@ -34,7 +34,7 @@ describe("the protocol's codec", () => {
     );
   });
 
-  it("cuts frames out of any slicing of the stream", () => {
+  it("reassembles frames however the byte stream is split", () => {
     fc.assert(
       fc.property(
         fc.array(fc.uint8Array({ minLength: 1, maxLength: 50 }), { maxLength: 8 }),

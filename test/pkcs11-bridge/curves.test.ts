@@ -77,7 +77,7 @@ describe("elliptic keys with the module", function () {
       : createPublicKey({ key: bytes, format: "der", type: "spki" });
   }
 
-  it("are among the mechanisms, for a daemon that makes them", async () => {
+  it("have their mechanisms listed if the daemon supports them", async () => {
     const listed = await succeed(bench.run("pkcs11-tool", ["--module", modulePath, "-M"]));
     for (const name of ["ECDSA-KEY-PAIR-GEN", "ECDSA-SHA256", "EC-EDWARDS-KEY-PAIR-GEN", "EDDSA"]) {
       expect(listed).to.contain(name);

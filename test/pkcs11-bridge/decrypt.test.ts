@@ -43,7 +43,7 @@ describe("decryption with the module", function () {
   }
 
   for (const { name, openssl, tool } of ways) {
-    it(`opens what OpenSSL encrypts, with ${name}`, async () => {
+    it(`decrypts what OpenSSL encrypts, with ${name}`, async () => {
       const options = openssl.flatMap((one) => ["-pkeyopt", one]);
       const key = ["-pubin", "-keyform", "DER", "-inkey", bench.path("0d.der")];
       const files = ["-in", bench.path("message"), "-out", bench.path("cipher")];
@@ -61,7 +61,7 @@ describe("decryption with the module", function () {
     });
   }
 
-  it("says of a ciphertext that is none only that it is none", async () => {
+  it("rejects an invalid ciphertext without revealing why", async () => {
     const wrong = [Buffer.alloc(256), randomBytes(256).fill(0, 0, 1), Buffer.alloc(256, 255)];
     for (const cipher of [...wrong, randomBytes(255)]) {
       writeFileSync(bench.path("cipher"), cipher);
@@ -81,7 +81,7 @@ describe("decryption with the module", function () {
     expect(other.stderr).to.contain("CKR_KEY_FUNCTION_NOT_PERMITTED");
   });
 
-  it("follows PKCS#11 from C_DecryptInit to the end, and back again", async () => {
+  it("follows the PKCS#11 state rules for a decryption, from C_DecryptInit to its end", async () => {
     for (const kind of ["plain", "asan"] as const) {
       const { code, stderr } = await bench.scenario(kind, "cipher");
       expect(code, stderr).to.equal(0);

@@ -7,7 +7,7 @@ import { mountNamespaces, needs } from "../support/needs.js";
 import { Bench, buildModule, finished, guestPaths, type Outcome } from "./harness.js";
 import { after, never, ScriptedDaemon, type Script } from "./scripted-daemon.js";
 
-describe("the PKCS#11 module in somebody else's process", function () {
+describe("the PKCS#11 module inside a host application", function () {
   this.timeout(180_000);
   let bench: Bench;
   let daemon: ScriptedDaemon;
@@ -52,7 +52,7 @@ describe("the PKCS#11 module in somebody else's process", function () {
     }
   });
 
-  it("writes to a standard error of any kind without waiting, and without a signal", async () => {
+  it("logs to any kind of standard error without blocking or raising a signal", async () => {
     await expectScenario("standard-error");
   });
 
@@ -98,7 +98,7 @@ describe("the PKCS#11 module in somebody else's process", function () {
     expect(Number(stdout) * 1024).to.be.below(2.5 * page().length * pages);
   });
 
-  it("says once which mechanism is asked for and what there is, and tells the daemon", async () => {
+  it("logs an unsupported mechanism once, with the supported ones, and notifies the daemon", async () => {
     const { stderr } = await expectScenario("mechanisms");
     expect(stderr.trim().split("\n")).to.have.length(3);
     expect(stderr)
@@ -129,7 +129,7 @@ describe("the PKCS#11 module in somebody else's process", function () {
 
   const deviceError = `0x${ckr.DEVICE_ERROR.toString(16)}`;
 
-  it("asks once and not over each connection when the deadline comes", async () => {
+  it("does not retry a timed-out call on each connection", async () => {
     const [value, ms] = await signOnce(16, { sign: never });
     expect(value).to.equal(deviceError);
     expect(ms).to.be.at.least(2900);
@@ -149,14 +149,14 @@ describe("the PKCS#11 module in somebody else's process", function () {
     expect(daemon.requests.at(-1)?.timeoutMs).to.be.below(1100);
   });
 
-  it("does not send a PIN again and again to a daemon that dies of it", async () => {
+  it("does not keep resending a PIN to a daemon that crashes on it", async () => {
     daemon.script = { login: () => "hang up" };
     const [value] = result(await expectScenario("login"));
     expect(value).to.equal(deviceError);
     expect(daemon.count("login")).to.equal(2);
   });
 
-  it("pauses as long between two attempts, however many signals come", async () => {
+  it("keeps its retry delay when signals interrupt it", async () => {
     daemon.script = { login: () => "retry" };
     const [value, ms] = result(await expectScenario("signals"));
     expect(value).to.equal(deviceError);

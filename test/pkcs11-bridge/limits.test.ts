@@ -94,7 +94,7 @@ describe("the daemon's limits for one application and one user", function () {
   const inFlight = (count: number): Promise<unknown> =>
     eventually(`${count} signatures in flight`, () => client.inFlight === count);
 
-  it("give a greedy application its share of the connections, and say so once", async () => {
+  it("cap one application's connections, and log that once", async () => {
     const greedy = randomBytes(16);
     for (let i = 0; i < maxConnectionsPerApplication; i++) {
       expect(await knock(greedy)).to.equal(0);
@@ -116,7 +116,7 @@ describe("the daemon's limits for one application and one user", function () {
     expect(await knock(randomBytes(16))).to.equal(2);
   });
 
-  it("let a modest application sign before the greedy one is through", async () => {
+  it("let a light application sign before a busy one has finished", async () => {
     const greedy = await loggedIn(6);
     const [modest] = await loggedIn(1);
     if (modest === undefined) throw new Error("no module");
@@ -144,7 +144,7 @@ describe("the daemon's limits for one application and one user", function () {
     expect(client.maxInFlight).to.equal(maxCallsPerUser);
   });
 
-  it("tell the client of a PIN whose program has hung up meanwhile", async () => {
+  it("cancel a PIN check whose application has disconnected", async () => {
     let [asked, told] = [false, false];
     client.unlock = (_pin, signal) =>
       new Promise((_resolve, reject) => {
@@ -164,7 +164,7 @@ describe("the daemon's limits for one application and one user", function () {
 
   // Whoever may become another user, as CI.
   needs(otherUsers).it(
-    "leave connections and calls to another user, whatever names a program gives itself",
+    "reserve connections and calls for other users, whatever ids an application claims",
     async () => {
       for (let i = 0; i < 2 * maxConnections; i++) {
         expect(await knock(randomBytes(16))).to.equal(i < maxConnectionsPerUser ? 0 : 2);
@@ -195,7 +195,7 @@ describe("the daemon's limits for one application and one user", function () {
   );
 
   needs(otherUsers).it(
-    "are not a door: another user with the same id is another application",
+    "treat another user with the same application id as a separate application",
     async () => {
       const application = randomBytes(16);
       const own = await RawModule.open(socketPath, application);
@@ -208,7 +208,7 @@ describe("the daemon's limits for one application and one user", function () {
     },
   );
 
-  it("hang up on a user whose connections say nothing", async () => {
+  it("disconnect a user whose connections send nothing", async () => {
     for (let i = 0; i < maxConnectionsPerUser; i++) {
       modules.push(await RawModule.dial(socketPath));
     }
@@ -222,7 +222,7 @@ describe("the daemon's limits for one application and one user", function () {
     expect(greeting).to.equal(0);
   });
 
-  it("end a connection that asks on without reading, before its answers fill the memory", async () => {
+  it("close a connection that sends requests without reading, before its answers exhaust memory", async () => {
     // The list does not fit into a socket's buffer.
     const large = { token: "dns", kind: "certificate", label: "", id: Buffer.of(1) } as const;
     for (let i = 0; i < 300; i++) await client.storeObject({ ...large, value: Buffer.alloc(1500) });
@@ -240,7 +240,7 @@ describe("the daemon's limits for one application and one user", function () {
     expect(answers).to.be.below(3);
   });
 
-  it("are no excuse for warnings: that a signature is wrong was the question", async () => {
+  it("log no warning when a verification finds an invalid signature", async () => {
     const module = await RawModule.open(socketPath);
     modules.push(module);
     const input = new Writer().u32(ckm.SHA256_RSA_PKCS).u8(3).u8(0).bytes(Buffer.alloc(32));
@@ -250,7 +250,7 @@ describe("the daemon's limits for one application and one user", function () {
     expect(logged).to.deep.equal([]);
   });
 
-  it("answer a call that got no turn in time, and give its turn to nobody's loss", async () => {
+  it("fail a call that times out in the queue, without holding up other calls", async () => {
     const [a, b, late, patient] = await loggedIn(4);
     if (!a || !b || !late || !patient) throw new Error("no module");
     const release = client.holdSignatures();
@@ -264,7 +264,7 @@ describe("the daemon's limits for one application and one user", function () {
     expect(client.signs).to.equal(3);
   });
 
-  it("let an application log out while its signatures have all turns", async () => {
+  it("let an application log out while its signatures use its whole concurrency limit", async () => {
     const [a, b, other] = await loggedIn(3);
     if (!a || !b || !other) throw new Error("no module");
     const release = client.holdSignatures();
@@ -276,7 +276,7 @@ describe("the daemon's limits for one application and one user", function () {
     await Promise.all(signing);
   });
 
-  it("do not make a call whose caller has gone", async () => {
+  it("skip a queued call whose caller has disconnected", async () => {
     const [a, b, gone, last] = await loggedIn(4);
     if (!a || !b || !gone || !last) throw new Error("no module");
     const release = client.holdSignatures();
@@ -328,7 +328,7 @@ describe("the module at the daemon's limit", function () {
     expect(code, stderr).to.equal(0);
   });
 
-  it("searches in the list that it has", async () => {
+  it("searches its cached list of objects", async () => {
     bench = new Bench(30);
     const { traceFile } = bench;
     await bench.startDaemon({ maxConnectionsPerApplication: 1, signDelayMs: 2000, traceFile });
@@ -343,7 +343,7 @@ describe("the module at the daemon's limit", function () {
     expect(stderr).to.equal("");
   });
 
-  it("answers CKR_DEVICE_MEMORY when it stays so", async () => {
+  it("returns CKR_DEVICE_MEMORY if the overload persists", async () => {
     bench = new Bench(1);
     const full = createServer((socket) => {
       socket.on("error", () => {});

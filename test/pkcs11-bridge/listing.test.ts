@@ -34,13 +34,13 @@ describe(`a list of ${pairs} key pairs`, function () {
 
   // As many calls as the bytes of the list need; a few to log in; one for each search whether the list has changed.
   const fixed = Math.ceil((pairs * pairBytes) / pageBytes) + 12;
-  it("costs pkcs11-tool no call for a key: it searches once", async () => {
+  it("is read by pkcs11-tool with one search, and no daemon call per key", async () => {
     await list(() => bench.pkcs11Tool("--list-objects"), 2);
     expect(proxy.total).to.be.at.most(fixed);
   });
 
   // Logged in, it logs in anew for each object: with its --login it is no tool for many keys.
-  it("costs p11tool no call for an attribute: it searches for each public key's partner", async () => {
+  it("is read by p11tool with one search per key pair, and no daemon call per attribute", async () => {
     const tool = ["--batch", "--provider", modulePath, "--list-all", "pkcs11:token=dns"];
     await list(() => bench.run("p11tool", tool), 1);
     expect(proxy.total).to.be.at.most(fixed + 2 * pairs);

@@ -57,7 +57,7 @@ describe("a program with the module", function () {
     expect(code, stderr).to.equal(0);
   });
 
-  it("sees what it has renamed and destroyed, though the cluster is away just then", async () => {
+  it("sees its own renames and destructions although the cluster has just gone down", async () => {
     const loseCluster = (): void => {
       client.failure = "ERR_BROKER_UNREACHABLE";
       setTimeout(() => (client.failure = undefined), 500);
@@ -89,7 +89,7 @@ describe("a program with the module", function () {
     expect(client.pin).to.equal("5678");
   });
 
-  it("asks for another PIN only once, though the daemon dies over it", async () => {
+  it("sends a PIN change only once, even if the daemon crashes during it", async () => {
     let asked = 0;
     client.changePin = async (_oldPin, _newPin, signal) => {
       asked++;

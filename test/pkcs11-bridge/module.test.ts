@@ -38,7 +38,7 @@ describe("the PKCS#11 module", function () {
 
   for (const kind of ["plain", "asan"] as const) {
     describe(`built ${kind}`, () => {
-      it("takes every form of C_Initialize", async () => {
+      it("accepts every form of C_Initialize", async () => {
         await expectScenario(kind, "initialize");
       });
 
@@ -51,12 +51,12 @@ describe("the PKCS#11 module", function () {
         await expectScenario(kind, "walk");
       });
 
-      it("lets who has the recovery passphrase set the PIN, and do nothing else", async () => {
+      it("lets the holder of the recovery passphrase set the PIN, and do nothing else", async () => {
         await bench.startDaemon();
         await expectScenario(kind, "officer");
       });
 
-      it("begins anew in a forked child and leaves the parent alone", async () => {
+      it("reinitialises in a forked child, and does not affect the parent", async () => {
         await bench.startDaemon();
         await expectScenario(kind, "fork");
       });
@@ -68,7 +68,7 @@ describe("the PKCS#11 module", function () {
     });
   }
 
-  it("survives an application that closes its descriptors, and says when it has none left", async () => {
+  it("survives an application that closes its descriptors, and reports when it has none left", async () => {
     bench.environment["THSM_PKCS11_TIMEOUT"] = "3";
     await bench.startDaemon();
     const { code, stderr } = await bench.scenario("asan", "closed-descriptors");
@@ -83,7 +83,7 @@ describe("the PKCS#11 module", function () {
     ["sha384", 0x260],
     ["sha512", 0x270],
   ] as const) {
-    it(`computes ${hash} like everybody else`, async () => {
+    it(`computes standard ${hash} digests`, async () => {
       // Around every place where the padding takes another block, and something long.
       for (const length of [0, 55, 56, 63, 64, 65, 111, 112, 127, 128, 129, 100_000]) {
         const data = randomBytes(length);
@@ -95,7 +95,7 @@ describe("the PKCS#11 module", function () {
     });
   }
 
-  it("tells who sits at a terminal, and writes into no other standard error", async () => {
+  it("writes errors to standard error only if that is a terminal", async () => {
     delete bench.environment["THSM_PKCS11_DEBUG"];
     rmSync(bench.path("pkcs11.conf"));
     bench.environment["MODULE"] = modulePath;
@@ -108,7 +108,7 @@ describe("the PKCS#11 module", function () {
     expect(inBackground.stdout).to.contain("No slots.").and.not.to.contain("thsm-pkcs11");
   });
 
-  it("has one PIN checked for threads that log in at once, but each wrong PIN", async () => {
+  it("checks a correct PIN once for concurrent logins, but checks every wrong PIN", async () => {
     const daemon = await ScriptedDaemon.listen(bench.socket);
     try {
       // A thread that arrives after the check gets CKR_USER_ALREADY_LOGGED_IN. So does one with another PIN.
@@ -152,7 +152,7 @@ describe("the PKCS#11 module", function () {
     expect(code, stderr).to.equal(0);
   });
 
-  it("has no slots with a wrong configuration, and says so", async () => {
+  it("has no slots with a wrong configuration, and reports that", async () => {
     const conf = bench.path("pkcs11.conf");
     const wrong: readonly (readonly [text: string, cause: string])[] = [
       ["", "has no line socket = PATH"],
@@ -188,7 +188,7 @@ describe("the PKCS#11 module", function () {
     expect((await bench.pkcs11Tool("--list-slots")).stderr).to.contain("cannot open");
   });
 
-  it("reads its configuration as people save it", async () => {
+  it("reads its configuration as different editors save it", async () => {
     const { socket } = bench;
     for (const text of [
       `\ufeffsocket = ${socket}\r\ntoken = dns\r\n`,
@@ -254,7 +254,7 @@ describe("the PKCS#11 module", function () {
     }
   });
 
-  it("sends no selector to a released daemon, and keeps its whole list", async () => {
+  it("sends no search filter to a daemon of an earlier release, and caches its whole list", async () => {
     const revision = Buffer.alloc(16, 1);
     const bodies: Buffer[] = [];
     const server = createServer((socket) => {
@@ -275,7 +275,7 @@ describe("the PKCS#11 module", function () {
     expect(bodies).to.deep.equal([request(Buffer.alloc(16).fill(0xff, 0, 8)), request(revision)]);
   });
 
-  describe("against a server of garbage", () => {
+  describe("against a daemon that sends garbage", () => {
     // The answers to the hello and to every request after it.
     const answers: Record<string, (id: Buffer) => Buffer[]> = {
       "noise instead of a welcome": () => [randomBytes(19)],

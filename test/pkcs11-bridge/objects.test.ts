@@ -119,7 +119,7 @@ describe("the daemon, asked about objects and PINs", function () {
     expect(await client.objects("dns")).to.have.length(1);
   });
 
-  it("stores no keys, and no label that is no text", async () => {
+  it("refuses to store a key, or a label that is not valid text", async () => {
     await module.login("dns", pin);
     for (const objectClass of [cko.PUBLIC_KEY, cko.PRIVATE_KEY, 0xffffffff]) {
       const body = storeBody(randomBytes(16), objectClass);
@@ -131,7 +131,7 @@ describe("the daemon, asked about objects and PINs", function () {
     expect(await client.objects("dns")).to.have.length(0);
   });
 
-  it("gives half of a key or an object other names, and leaves what is not named", async () => {
+  it("relabels one half of a key pair or an object, and keeps unspecified attributes", async () => {
     await module.login("dns", pin);
     const { privateKey, publicKey } = await makeKey();
     const [before] = await client.keys("dns");
@@ -179,7 +179,7 @@ describe("the daemon, asked about objects and PINs", function () {
     return reader.u32();
   };
 
-  it("makes a pair with names for each half", async () => {
+  it("generates a key pair with separate labels for its public and private key", async () => {
     await module.login("dns", pin);
     await makePair(0n);
     const [key] = await client.keys("dns");
@@ -189,7 +189,7 @@ describe("the daemon, asked about objects and PINs", function () {
     expect(key?.owner).to.equal(undefined);
   });
 
-  it("lets the halves of a pair go in either order", async () => {
+  it("destroys the public and the private key in either order", async () => {
     await module.login("dns", pin);
     const one = await makeKey();
     expect(await seen(module)).to.equal(2);
@@ -202,7 +202,7 @@ describe("the daemon, asked about objects and PINs", function () {
     expect(await client.keys("dns")).to.have.length(0);
   });
 
-  it("keeps what a program destroys for the other clients of the token, and hides it here", async () => {
+  it("hides a key that an application destroys, but keeps it for the token's other clients", async () => {
     client.otherClients = ["standby"];
     await module.login("dns", pin);
     expect(await destroy((await makeKey()).privateKey)).to.equal(ckr.OK);
@@ -276,7 +276,7 @@ describe("the daemon, asked about objects and PINs", function () {
     expect((await client.keys("dns"))[0]?.label).to.equal("key");
   });
 
-  it("changes the PIN for the old one only, and for one that is text", async () => {
+  it("changes the PIN only with the correct old PIN, and only to valid text", async () => {
     const change = (from: Uint8Array, to: Uint8Array): Writer =>
       new Writer().text("dns").bytes(from).bytes(to);
     const [old, wanted] = [Buffer.from(pin), Buffer.from("5678")];
@@ -296,7 +296,7 @@ describe("the daemon, asked about objects and PINs", function () {
     expect((await module.login("dns", pin)).code).to.equal(ckr.PIN_INCORRECT);
   });
 
-  it("sets the PIN with the recovery passphrase only, and to one that is a PIN", async () => {
+  it("resets the PIN only with the recovery passphrase, and only to a valid PIN", async () => {
     const code = Buffer.from("recovery");
     const check = (from: Uint8Array): Writer => new Writer().text("dns").bytes(from);
     const reset = (from: Uint8Array, to: Uint8Array): Writer => check(from).bytes(to);
@@ -317,7 +317,7 @@ describe("the daemon, asked about objects and PINs", function () {
     expect(client.pin).to.equal("5678");
   });
 
-  it("does not compute with keys of any size for whoever asks", async () => {
+  it("limits the size of the public keys that callers supply", async () => {
     const input = new Writer().u32(1).u8(0).u8(0).bytes(Buffer.from("text"));
     const signature = new Writer().bytes(Buffer.alloc(512)).finish();
     for (const [modulusBytes, exponentBytes] of [
@@ -333,7 +333,7 @@ describe("the daemon, asked about objects and PINs", function () {
     }
   });
 
-  it("finds no signature good that is shorter than its digest", async () => {
+  it("rejects a signature that is shorter than its digest", async () => {
     const key = new Writer().bytes(Buffer.alloc(64, 255)).bytes(Buffer.of(1, 0, 1));
     const input = new Writer().u32(ckm.SHA512_RSA_PKCS).u8(5).u8(0).bytes(Buffer.alloc(64));
     const body = key.fixed(input.finish()).bytes(Buffer.alloc(64, 1));
@@ -357,7 +357,7 @@ describe("the daemon, asked about objects and PINs", function () {
     }
   });
 
-  it("takes a note about anything, for a token that it has", async () => {
+  it("accepts any kind of notice from the module, but only for a known token", async () => {
     for (const what of [1, 0, 255]) {
       expect((await module.call("note", new Writer().text("dns").u8(what))).code).to.equal(ckr.OK);
     }
@@ -365,7 +365,7 @@ describe("the daemon, asked about objects and PINs", function () {
     expect((await module.call("note", elsewhere)).code).to.equal(ckr.TOKEN_NOT_RECOGNIZED);
   });
 
-  it("closes on bodies that end early or late, at every length", async () => {
+  it("closes the connection on a request body that is too short or too long", async () => {
     const bodies: Partial<Record<OpName, Writer>> = {
       relabel: relabelBody(1n, Buffer.from("b"), Buffer.from("c")),
       store: storeBody(randomBytes(16)),

@@ -9,7 +9,7 @@ import { mountNamespaces, needs, root } from "../support/needs.js";
 
 const nobody = ["--reuid", "65534"];
 
-needs(root).describe("the daemon's peers", function () {
+needs(root).describe("the users that may connect to the daemon", function () {
   this.timeout(120_000);
   let bench: Bench;
 
@@ -34,7 +34,7 @@ needs(root).describe("the daemon's peers", function () {
     return { code, text: stdout + stderr };
   };
 
-  it("are no strangers, though the socket lets everybody in", async () => {
+  it("exclude unlisted users, even if the socket's mode admits everyone", async () => {
     await bench.startDaemon({ socketMode: 0o666, peers: [] });
     const { code, text } = await login("65534");
     expect(code, text).to.not.equal(0);
@@ -43,7 +43,7 @@ needs(root).describe("the daemon's peers", function () {
       .and.match(/CKR_DEVICE_ERROR/);
   });
 
-  it("are welcomed as soon as the socket exists", async () => {
+  it("are accepted as soon as the socket exists", async () => {
     for (let round = 0; round < 50; round++) {
       const socketPath = bench.path(`early-${round}.sock`);
       const many = {
@@ -82,7 +82,7 @@ needs(root).describe("the daemon's peers", function () {
     expect((await bench.pkcs11Tool("--list-objects")).code).to.equal(0);
   });
 
-  needs(mountNamespaces()).it("are the socket's group when its mode says so", async () => {
+  needs(mountNamespaces()).it("include the socket's group if its mode allows that", async () => {
     // A daemon of systemd's with ProtectProc=invisible sees no other user's processes.
     const alone = 'mount -t proc -o hidepid=invisible proc /proc && exec setpriv "$@"';
     const user = ["--regid", "1", "--clear-groups", "--bounding-set=-sys_ptrace"];

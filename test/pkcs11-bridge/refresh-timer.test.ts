@@ -14,7 +14,7 @@ import { eventually } from "../support/eventually.js";
 const daysAgo = (days: number): string => new Date(Date.now() - days * 86_400_000).toISOString();
 
 describe("the timer of refreshes", () => {
-  it("takes keys whose shares are old, one at a time, while somebody is logged in", async () => {
+  it("refreshes keys with old shares, one at a time, while an application is logged in", async () => {
     const keys = [
       { keyId: "old", algorithm: "rsa", dealtAt: daysAgo(8) },
       { keyId: "young", algorithm: "rsa", dealtAt: daysAgo(6) },

@@ -22,7 +22,7 @@ describe("a refusal by the nodes", () => {
   }
 });
 
-describe("an argument that is none", () => {
+describe("an invalid argument", () => {
   for (const [op, expected] of [
     ["encrypt", ckr.DATA_INVALID],
     ["decrypt", ckr.ENCRYPTED_DATA_INVALID],

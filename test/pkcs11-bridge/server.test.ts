@@ -96,7 +96,7 @@ describe("the daemon", () => {
       expect(statSync(socketPath).mode & 0o777).to.equal(0o660);
     });
 
-    it("does not push away a daemon that lives", async () => {
+    it("does not replace the socket of a running daemon", async () => {
       const error = await makeServer()
         .listen()
         .catch((reason: unknown) => reason);
@@ -123,7 +123,7 @@ describe("the daemon", () => {
       }
     });
 
-    it("turns away connections beyond the limit, with a word", async () => {
+    it("rejects connections beyond the limit with an error message", async () => {
       const crowd = await Promise.all(Array.from({ length: 20 }, () => open()));
       const late = await RawModule.dial(socketPath);
       late.send(helloPayload());
@@ -186,7 +186,7 @@ describe("the daemon", () => {
       expect(await verbose.receive()).to.equal(undefined);
     });
 
-    it("answers a hash or a salt that does not exist", async () => {
+    it("returns an error for an unknown hash or an invalid salt", async () => {
       const module = await open();
       for (const [hash, salt] of [
         [6, 0],
@@ -202,7 +202,7 @@ describe("the daemon", () => {
       await expectAlive();
     });
 
-    it("says which version it speaks to a module of another one", async () => {
+    it("reports its protocol version to a module of another version", async () => {
       const module = await RawModule.dial(socketPath);
       module.send(helloPayload(randomBytes(16), 7));
       const welcome = await module.receive();
@@ -224,7 +224,7 @@ describe("the daemon", () => {
       );
     });
 
-    it("keeps logins to one token from another", async () => {
+    it("keeps the logins of different tokens separate", async () => {
       const handle = await makeKey();
       const module = await open();
       await module.login("other", "1234");
@@ -277,7 +277,7 @@ describe("the daemon", () => {
       expect(client.unlocked).to.equal(true);
     });
 
-    it("keeps the identity open as long as anybody is logged in, and for the end of sessions", async () => {
+    it("keeps the identity unlocked while any application is logged in, and until sessions are closed", async () => {
       const handle = await makeKey();
       const [a, b] = [await open(), await open()];
       await a.login("dns", "1234");
@@ -290,7 +290,7 @@ describe("the daemon", () => {
       expect(client.closedUnlocked).to.deep.equal([true]);
     });
 
-    it("keeps the identity open for the end of a session whose program logs out and is gone at once", async () => {
+    it("keeps the identity unlocked to close the session of an application that logs out and exits at once", async () => {
       const key = await makeKey();
       client.closeDelayMs = 50;
       const module = await open();
@@ -303,7 +303,7 @@ describe("the daemon", () => {
       await eventually("the lock", () => !client.unlocked || undefined);
     });
 
-    it("tells a wrong PIN from a locked one, and a stale ticket", async () => {
+    it("distinguishes a wrong PIN from a locked one, and a stale ticket", async () => {
       const module = await open();
       for (let i = 0; i < 3; i++) {
         expect((await module.login("dns", "no")).code).to.equal(ckr.PIN_INCORRECT);
@@ -315,7 +315,7 @@ describe("the daemon", () => {
   });
 
   describe("and the cluster", () => {
-    it("asks modules to come again while it is not connected, or the broker is away", async () => {
+    it("tells modules to retry while it is not connected, or NATS is down", async () => {
       isConnected = false;
       const module = await open();
       expect(await module.call("keys", keysBody())).to.deep.include({
@@ -354,7 +354,7 @@ describe("the daemon", () => {
       expect(client.maxInFlight).to.equal(8);
     });
 
-    it("joins resent key generations, names unnamed keys, and prepares the next", async () => {
+    it("deduplicates resent key generations, labels unnamed keys, and prepares the next key", async () => {
       client = new FakeClient({ tokens: ["dns"], keygenDelayMs: 1200 });
       const application = randomBytes(16);
       const [a, b] = [await open(application), await open(application)];
@@ -379,7 +379,7 @@ describe("the daemon", () => {
       expect((await client.keys("dns"))[0]?.label).to.equal("ab01");
     });
 
-    it("shows that it lives during a long call", async () => {
+    it("sends keep-alives during a long call", async () => {
       const release = client.holdSignatures();
       const handle = await makeKey();
       const module = await open();
@@ -415,8 +415,8 @@ describe("the daemon", () => {
     });
   });
 
-  describe("when it ends", () => {
-    it("finishes the call under way and takes no more", async () => {
+  describe("on shutdown", () => {
+    it("finishes the call in flight and takes no more", async () => {
       await server.close();
       server = makeServer({ drainMs: 3_600_000 });
       await server.listen();
@@ -435,7 +435,7 @@ describe("the daemon", () => {
       expect(await RawModule.dial(socketPath).catch(() => "gone")).to.equal("gone");
     });
 
-    it("cuts off what takes too long, without an answer", async () => {
+    it("disconnects calls that take too long, without an answer", async () => {
       client = new FakeClient({ tokens: ["dns"], signDelayMs: 60_000 });
       const handle = await makeKey();
       const module = await open();

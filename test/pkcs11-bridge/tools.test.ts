@@ -66,7 +66,7 @@ describe("pkcs11-tool and p11tool with the module", function () {
     expect(stdout, stderr).to.contain("Signature is valid");
   }
 
-  it("the token's flags tell of wrong PINs, the last attempt, and that it is locked", async () => {
+  it("the token's flags show wrong PINs, the last attempt, and that it is locked", async () => {
     const own = new Bench();
     const tool = ["--module", modulePath, "--token-label", "dns"];
     const flags = async (): Promise<string> => {
@@ -128,7 +128,7 @@ describe("pkcs11-tool and p11tool with the module", function () {
     expect((await bench.run("pkcs11-tool", parameters)).stderr).to.contain("CKR_PIN_INCORRECT");
   });
 
-  it("has a forgotten PIN set by who has the recovery passphrase", async () => {
+  it("resets a forgotten PIN with the recovery passphrase", async () => {
     const own = new Bench();
     try {
       await own.startDaemon();
@@ -231,7 +231,7 @@ describe("pkcs11-tool and p11tool with the module", function () {
     expect(block.subarray(0, -101).every((byte) => byte === 0)).to.equal(true);
   });
 
-  it("tells a wrong signature from a right one", async () => {
+  it("distinguishes a wrong signature from a right one", async () => {
     await sign("SHA256-RSA-PKCS", "document");
     const signature = readFileSync(bench.path("signature"));
     signature.writeUInt8(signature.readUInt8(200) ^ 1, 200);

@@ -61,7 +61,7 @@ describe("thsm backup verify, for a backup of envelopes", function () {
     });
   }
 
-  it("takes no state file for a backup", async () => {
+  it("does not mistake a state file for a backup", async () => {
     const { path } = await backupOf(2, 3);
     const state = join(directory, `${otherKey}.state`);
     await writeFile(state, "{}");

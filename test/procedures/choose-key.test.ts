@@ -57,7 +57,7 @@ describe("the names of a key", () => {
     await failure(idToDestroy(client, undefined, "01"), "ERR_INVALID_ARGUMENT");
   });
 
-  it("select no key to destroy if they also fit another in any way", async () => {
+  it("select no key to destroy if they also match another key", async () => {
     expect(tag).to.be.above(999);
     const prefixed = { ...keyWith("2", "prefixed", "22"), keyId: `${tag}`.padEnd(32, "2") };
     const others = [prefixed, keyWith("3", "gone", "eeee", "destroyed"), keyWith("4", "22", "44")];

@@ -19,7 +19,7 @@ describe("the inputs of a guard", () => {
     return readApprovers(join(dir, "approvers.txt"));
   };
 
-  it("include a list of approvers as people save it", async () => {
+  it("include a list of approvers as different editors save it", async () => {
     const text = `# 2027\nann ${keys[0]}\n\n  ben\t${keys[1]} Ben's old laptop\n${keys[2]} cleo@example.com\ndora\u00A0${keys[3]}\n`;
     const expected = ["ann", "ben", "cleo@example.com", "dora"].map((name, i) => ({
       name,

@@ -205,12 +205,12 @@ describe("thsm join", function () {
     return printed.match(/^code: /gm)?.length ?? 0;
   }
 
-  it("asks once on a machine whose roles show the same lines", async () => {
+  it("asks for confirmation once if all of a machine's roles show the same summary", async () => {
     expect(await promptsOnTwoRoles()).to.equal(1);
     expect([await versionOn("s1"), await versionOn("n1")]).to.deep.equal([1, 1]);
   });
 
-  it("asks again for a node only if it has lines that the server beside it had not", async () => {
+  it("asks for a second confirmation only if the node's summary adds to that of the server on the same host", async () => {
     await promptsOnTwoRoles();
     const file = at("s1", "agent.toml");
     await writeAgentConfig(file, agentConfigOf(await readAgentConfig(file), { port: 4999 }));
@@ -315,7 +315,7 @@ describe("thsm join", function () {
     ]);
   });
 
-  it("does not show a proposal's code if a change by hand follows it", async () => {
+  it("does not show a proposal's code if a manual change follows it", async () => {
     const n4 = await identity("node", "n4");
     const bundle = await bundleAfter(
       [{ add: addedMember(n4), settings: first.file.settings, replaces: "n2" }, { byHand: true }],
@@ -326,7 +326,7 @@ describe("thsm join", function () {
     );
   });
 
-  it("takes approved rosters silently, never goes back, and asks before a change by hand", async () => {
+  it("takes approved rosters silently, never goes back, and asks before a manual change", async () => {
     await joinOn("n1", first);
     expect(await joinOn("n1", await bundleAfter([{ retire: ["aud"] }]))).to.equal("");
     await joinOn("n1", first);
@@ -431,7 +431,7 @@ describe("thsm join", function () {
       expect(await joinOn("n1", dealt)).to.match(/ENDS +key generation by the nodes/);
     });
 
-    it("keeps a server syncing, and says what ends with agent.toml", async () => {
+    it("keeps a server's disk syncing on, and reports which settings are lost with agent.toml", async () => {
       const unsynced = altered(first, {
         nats: Object.assign({}, first.file.nats, { syncAlways: false }),
       });
@@ -442,7 +442,7 @@ describe("thsm join", function () {
     });
   });
 
-  it("names each protection that --settings lowers, and other settings in a change by hand", async () => {
+  it("names each protection that --settings lowers, and other settings in a manual change", async () => {
     for (const host of ["n1", "alice"]) await joinOn(host, first);
     await writeFile(
       at("alice", "client.toml"),

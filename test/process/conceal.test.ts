@@ -57,7 +57,7 @@ describe("a process with secrets", () => {
   });
 
   for (const name of ["thsm", "thsm-node", "thsm-pkcs11d", "dealer-child"]) {
-    it(`is what ${name} is from its start`, () => {
+    it(`is how ${name} runs from its start`, () => {
       const program = fileURLToPath(new URL(`../../programs/${name}.js`, import.meta.url));
       const hook = `process.on("exit", () => process.stdout.write("handlers: " + process.listenerCount("SIGUSR1")));`;
       const preload = `data:text/javascript,${encodeURIComponent(hook)}`;

@@ -42,14 +42,17 @@ describe("a node's heap", () => {
     },
   );
 
-  needs(precompiled).it("shares that property with the agent's", async () => {
-    const agent = asInstalled(nodeProgram.replace(/node\.js$/, "agent.js"));
-    const env = { ...process.env, NODE_DEBUG_NATIVE: "CODE_CACHE" };
-    const { text } = await run(process.execPath, [...agent, "--config", "/nonexistent"], { env });
-    expect(text).to.match(/^Code cache of tls .*is accepted/m);
-  });
+  needs(precompiled).it(
+    "and an agent's heap both let Node.js load its precompiled modules",
+    async () => {
+      const agent = asInstalled(nodeProgram.replace(/node\.js$/, "agent.js"));
+      const env = { ...process.env, NODE_DEBUG_NATIVE: "CODE_CACHE" };
+      const { text } = await run(process.execPath, [...agent, "--config", "/nonexistent"], { env });
+      expect(text).to.match(/^Code cache of tls .*is accepted/m);
+    },
+  );
 
-  it("leaves a thread the young generation that it was given", async () => {
+  it("does not override a worker thread's young generation size", async () => {
     const options = "{ eval: true, resourceLimits: { maxYoungGenerationSizeMb: 4 } }";
     const thread = `new worker_threads.Worker(${JSON.stringify(churn)}, ${options})`;
     expect(await mostMiB("", thread)).to.be.above(4);

@@ -181,7 +181,7 @@ needs(otherUsers).describe("root", function () {
     expectUntouched();
   });
 
-  it("can take its rights back for one step", async () => {
+  it("can regain root privileges for one step", async () => {
     const uids = await asOwner(userWith(nobody, nobody), async () => [
       await asCaller(() => Promise.resolve(process.geteuid?.())),
       process.geteuid?.(),

@@ -44,7 +44,7 @@ describe("a service's directory", () => {
     await program.parseAsync(["--config", at(config), ...line.split(" ")], { from: "user" });
   }
 
-  it("has the draft of a failed write erased, and not the target of a link in its place", async () => {
+  it("has the temporary file of a failed write erased, but not the target of a symlink in its place", async () => {
     const { rename } = files;
     files.rename = async (draft) => {
       await rename(draft, at("moved"));

@@ -10,7 +10,7 @@ function runMain(main: string): Promise<Outcome> {
 describe("a program that waits for something that cannot happen", function () {
   this.timeout(60_000);
 
-  it("says so and exits with 2, unlike one that finishes", async () => {
+  it("reports that and exits with 2, unlike one that finishes", async () => {
     const { code, text } = await runMain("() => new Promise(() => {})");
     expect(text).to.match(/^thsm: stopped before it had finished.*\(ERR_ABORTED\)/m);
     expect(code).to.equal(2);

@@ -67,7 +67,7 @@ describe("thsm audit report", () => {
     clean = await pageOf(honest);
   });
 
-  it("says first whether all is well", () => {
+  it("starts with the overall result", () => {
     expect(clean).to.match(/<title>Clean – audit of test</);
     expect(clean).to.include("<strong>No problems found</strong>");
     expect(clean).to.not.include("<h2>Findings</h2>");
@@ -77,7 +77,7 @@ describe("thsm audit report", () => {
     expect(page).to.match(/ada<\/bdi><\/th><td data-label="Status"><span class="tag bad">/);
   });
 
-  it("tells figures that fit the history", async () => {
+  it("shows statistics that match the audit log", async () => {
     const history = busyHistory();
     const source = memoryHistory(history.streams);
     const { statistics, summary } = await collectReport(source, history.cluster);
@@ -184,14 +184,14 @@ describe("thsm audit report", () => {
     );
   }).timeout(60_000);
 
-  it("tells only of what is asked for", async () => {
+  it("covers only the requested scope", async () => {
     const scope = { sinceMs: Date.parse("2027-01-01") };
     const none = await pageOf(busyHistory(), { scope, asked: ["--since 2027-01-01"] });
     expect(none).to.include("--since 2027-01-01");
     expect(none).to.include("No node was reported");
   }).timeout(60_000);
 
-  it("is well-formed, and shows foreign text as text", () => {
+  it("is well-formed HTML, and escapes untrusted text", () => {
     for (const text of [page, clean]) {
       expect(unclosed(text)).to.deep.equal([]);
       expect(text).to.not.match(/<script|javascript:|\son\w+=/i);
@@ -201,7 +201,7 @@ describe("thsm audit report", () => {
     expect(page).to.include("&lt;/bdi&gt;&lt;script&gt;alert(1)&lt;/script&gt; ⟨U+202E⟩gpj.exe");
   });
 
-  it("gives tables captions and heads, and charts a text", () => {
+  it("gives tables captions and headers, and charts a text alternative", () => {
     const tables = page.match(/<table>/g) ?? [];
     expect(tables.length).to.be.greaterThan(8);
     expect(page.match(/<table><caption>[^<]/g)).to.have.length(tables.length);
@@ -213,81 +213,84 @@ describe("thsm audit report", () => {
   });
 
   needs(need(chromium !== undefined, "Chromium"))
-    .it("opens in a browser without network, scripts and complaints, and prints", async () => {
-      const directory = mkdtempSync(join(tmpdir(), "thsm-report-"));
-      const asked: string[] = [];
-      const pages: Record<string, string> = {
-        "http://report.test/page.html": page,
-        // What the checks below must see.
-        "http://report.test/bad.html": `<img src="http://elsewhere.test/x"><script>console.error("bad")</script>`,
-        "http://report.test/wide.html": `<body style="margin: 0"><div style="overflow: auto"><p style="width: 500px">wide</p></div>`,
-        "http://report.test/phone.html": onPhone(["page.html", "wide.html"]),
-      };
-      const proxy = createServer(({ url = "" }, response) => {
-        asked.push(url);
-        response.setHeader("content-type", "text/html; charset=utf-8");
-        response.end(pages[url] ?? "");
-      });
-      await new Promise<void>((resolve) => proxy.listen(0, "127.0.0.1", resolve));
-      const { port } = proxy.address() as AddressInfo;
-      const browse = async (...flags: string[]): Promise<{ stdout: string; text: string }> => {
-        const { stdout, text } = await run(
-          chromium!,
-          [
-            "--headless=new",
-            "--no-sandbox",
-            "--disable-gpu",
-            "--disable-dev-shm-usage",
-            "--no-first-run",
-            "--disable-background-networking",
-            "--disable-component-update",
-            "--disable-sync",
-            "--disable-default-apps",
-            "--disable-extensions",
-            `--user-data-dir=${join(directory, "profile")}`,
-            `--proxy-server=http://127.0.0.1:${port}`,
-            "--proxy-bypass-list=<-loopback>",
-            "--enable-logging=stderr",
-            "--hide-scrollbars",
-            "--timeout=20000",
-            ...flags,
-          ],
-          { env: { ...process.env, HOME: directory } },
-        );
-        return { stdout: stdout.toString("utf8"), text };
-      };
-      // The browser's own wishes, which no flag takes from it altogether.
-      const wishes = (): string[] => asked.splice(0).filter((url) => /\.test\b/.test(url));
-      try {
-        const bad = await browse("--dump-dom", "http://report.test/bad.html");
-        expect(bad.text).to.include("CONSOLE");
-        expect(wishes()).to.include("http://elsewhere.test/x");
+    .it(
+      "opens in a browser without network access, scripts or errors, and can be printed",
+      async () => {
+        const directory = mkdtempSync(join(tmpdir(), "thsm-report-"));
+        const asked: string[] = [];
+        const pages: Record<string, string> = {
+          "http://report.test/page.html": page,
+          // What the checks below must see.
+          "http://report.test/bad.html": `<img src="http://elsewhere.test/x"><script>console.error("bad")</script>`,
+          "http://report.test/wide.html": `<body style="margin: 0"><div style="overflow: auto"><p style="width: 500px">wide</p></div>`,
+          "http://report.test/phone.html": onPhone(["page.html", "wide.html"]),
+        };
+        const proxy = createServer(({ url = "" }, response) => {
+          asked.push(url);
+          response.setHeader("content-type", "text/html; charset=utf-8");
+          response.end(pages[url] ?? "");
+        });
+        await new Promise<void>((resolve) => proxy.listen(0, "127.0.0.1", resolve));
+        const { port } = proxy.address() as AddressInfo;
+        const browse = async (...flags: string[]): Promise<{ stdout: string; text: string }> => {
+          const { stdout, text } = await run(
+            chromium!,
+            [
+              "--headless=new",
+              "--no-sandbox",
+              "--disable-gpu",
+              "--disable-dev-shm-usage",
+              "--no-first-run",
+              "--disable-background-networking",
+              "--disable-component-update",
+              "--disable-sync",
+              "--disable-default-apps",
+              "--disable-extensions",
+              `--user-data-dir=${join(directory, "profile")}`,
+              `--proxy-server=http://127.0.0.1:${port}`,
+              "--proxy-bypass-list=<-loopback>",
+              "--enable-logging=stderr",
+              "--hide-scrollbars",
+              "--timeout=20000",
+              ...flags,
+            ],
+            { env: { ...process.env, HOME: directory } },
+          );
+          return { stdout: stdout.toString("utf8"), text };
+        };
+        // The browser's own wishes, which no flag takes from it altogether.
+        const wishes = (): string[] => asked.splice(0).filter((url) => /\.test\b/.test(url));
+        try {
+          const bad = await browse("--dump-dom", "http://report.test/bad.html");
+          expect(bad.text).to.include("CONSOLE");
+          expect(wishes()).to.include("http://elsewhere.test/x");
 
-        const { stdout, text } = await browse("--dump-dom", "http://report.test/page.html");
-        expect(text).to.not.include("CONSOLE");
-        expect(wishes()).to.deep.equal(["http://report.test/page.html"]);
-        expect(stdout).to.match(/findings?: the audit log is not clean/);
-        expect(stdout).to.not.include("<script");
+          const { stdout, text } = await browse("--dump-dom", "http://report.test/page.html");
+          expect(text).to.not.include("CONSOLE");
+          expect(wishes()).to.deep.equal(["http://report.test/page.html"]);
+          expect(stdout).to.match(/findings?: the audit log is not clean/);
+          expect(stdout).to.not.include("<script");
 
-        const phone = await browse("--dump-dom", "http://report.test/phone.html");
-        const widths = /<title>(.*)<\/title>/.exec(phone.stdout)?.[1];
-        expect(widths, "widths of the report and of wide.html").to.equal(`${phoneWidth} 500`);
+          const phone = await browse("--dump-dom", "http://report.test/phone.html");
+          const widths = /<title>(.*)<\/title>/.exec(phone.stdout)?.[1];
+          expect(widths, "widths of the report and of wide.html").to.equal(`${phoneWidth} 500`);
 
-        const [pdf, png] = [join(directory, "page.pdf"), join(directory, "page.png")];
-        await browse(`--print-to-pdf=${pdf}`, "http://report.test/page.html");
-        expect(readFileSync(pdf).subarray(0, 5).toString()).to.equal("%PDF-");
-        await browse(
-          "--window-size=400,1200",
-          `--screenshot=${png}`,
-          "http://report.test/page.html",
-        );
-        // Its style is allowed by the page's own policy: most of a plain page would be white.
-        expect(readFileSync(png).length).to.be.greaterThan(20_000);
-      } finally {
-        proxy.close();
-        proxy.closeAllConnections();
-        rmSync(directory, { recursive: true, force: true });
-      }
-    })
+          const [pdf, png] = [join(directory, "page.pdf"), join(directory, "page.png")];
+          await browse(`--print-to-pdf=${pdf}`, "http://report.test/page.html");
+          expect(readFileSync(pdf).subarray(0, 5).toString()).to.equal("%PDF-");
+          await browse(
+            "--window-size=400,1200",
+            `--screenshot=${png}`,
+            "http://report.test/page.html",
+          );
+          // Its style is allowed by the page's own policy: most of a plain page would be white.
+          expect(readFileSync(png).length).to.be.greaterThan(20_000);
+        } finally {
+          proxy.close();
+          proxy.closeAllConnections();
+          rmSync(directory, { recursive: true, force: true });
+        }
+      },
+    )
     .timeout(240_000);
 });

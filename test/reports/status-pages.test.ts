@@ -132,7 +132,7 @@ describe("the warnings of the status and the dashboard", () => {
     expect(causesOf(statusWith({ down: ["n3", "n4"] }))).to.include("h4.example.net! node-away");
   });
 
-  it("colour a tile when nothing more may fail", () => {
+  it("highlight a tile when no further failure can be tolerated", () => {
     const tones = [[], ["n4"], ["n3", "n4"]].map(
       (down) => /class="(\w*)"><dt>Nodes/.exec(pageOf(statusWith({ down })))?.[1],
     );

@@ -57,7 +57,7 @@ describe("the incremental build", () => {
     expect(read("dist/programs/a.js")).to.include("a = 2");
   });
 
-  it("leaves no output that the sources do not explain", async () => {
+  it("removes output files that have no source", async () => {
     fs.rmSync(join(cwd, "test/a.ts"));
     write("dist/src/a.js", "edited");
     await build();

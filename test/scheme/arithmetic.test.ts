@@ -27,7 +27,7 @@ const { modulus } = group;
 const below = fc.bigInt({ min: 0n, max: modulus - 1n });
 
 describe("scheme/bytes", () => {
-  it("gives back what it encoded, in exactly the length asked for", () => {
+  it("round-trips a number at exactly the requested length", () => {
     fc.assert(
       fc.property(below, (value) => {
         const bytes = numberToBytes(value, 130);
@@ -38,7 +38,7 @@ describe("scheme/bytes", () => {
     );
   });
 
-  it("reads no bytes as 0", () => {
+  it("decodes an empty array as 0", () => {
     expect(bytesToNumber(new Uint8Array())).to.equal(0n);
     expect(numberToBytes(0n, 2)).to.deep.equal(Uint8Array.of(0, 0));
   });
@@ -102,7 +102,7 @@ describe("scheme/inverse", () => {
     }
   });
 
-  it("takes quotients far beyond a word", () => {
+  it("handles quotients much larger than a machine word", () => {
     for (const value of [0n, 1n, 2n, modulus - 1n, modulus >> 1n, modulus >> 60n, 1n << 1000n]) {
       const found = inverse(value, modulus);
       if (value === 0n) expect(found).to.equal(undefined);
@@ -117,7 +117,7 @@ describe("scheme/modexp", () => {
 
   // Ours where this processor has it; montgomery.test.ts tries its code on every one.
   for (const way of new Set([arithmeticFor(128), "openssl", "bigint"] as const)) {
-    it(`returns the results 1 and N-1, which a key agreement refuses (${way})`, () => {
+    it(`returns the results 1 and N-1, which OpenSSL's Diffie-Hellman refuses (${way})`, () => {
       const { p, q } = testKey(1024);
       expect(new Exponentiator(modulus, way).setExponent((p - 1n) * (q - 1n)).power(2n)).to.equal(
         1n,
@@ -129,7 +129,7 @@ describe("scheme/modexp", () => {
       );
     });
 
-    it(`raises to secret exponents, also where a key agreement would refuse (${way})`, () => {
+    it(`computes with secret exponents, also where OpenSSL's Diffie-Hellman would refuse (${way})`, () => {
       const exponentiator = new Exponentiator(modulus, way);
       fc.assert(
         fc.property(fc.oneof(below, fc.constantFrom(...edges)), exponent, (base, power) => {
@@ -181,7 +181,7 @@ describe("scheme/modexp", () => {
     );
   });
 
-  it("trusts an engine only when it is there and right", () => {
+  it("uses an arithmetic engine only if it is available and passes a self-test", () => {
     expect(selfCheck()).to.deep.equal({ openssl: true });
     expect(selfCheck()).to.equal(selfCheck());
     expect(passesSelfTest(engines.openssl, modulus, 65537n)).to.equal(true);
@@ -190,7 +190,7 @@ describe("scheme/modexp", () => {
     expect(passesSelfTest(() => wrong, modulus, 65537n)).to.equal(false);
   });
 
-  it("leaves to OpenSSL what is too long for ours", () => {
+  it("falls back to OpenSSL for numbers that are too long for the addon", () => {
     expect(arithmeticFor(520)).to.equal("openssl");
   });
 });
@@ -221,7 +221,7 @@ describe("scheme/polynomial", () => {
     );
   });
 
-  it("starts at the secret and has k coefficients", () => {
+  it("has the secret as its constant term, and k coefficients", () => {
     const f = randomPolynomial(42n, 3, order, fixedRandom("f"));
     expect(f).to.have.length(3);
     expect(evaluate(f, 0, order)).to.equal(42n);
@@ -235,12 +235,12 @@ describe("scheme/primes", () => {
     expect(hasTopBits(prime, 128)).to.equal(true);
   });
 
-  it("hands on what OpenSSL refuses", async () => {
+  it("propagates OpenSSL's errors", async () => {
     const failure = await generateSafePrime(1).catch((error: unknown) => error);
     expect(failure).to.be.instanceOf(Error);
   });
 
-  it("tells safe primes from others", () => {
+  it("distinguishes safe primes from others", () => {
     expect([7n, 11n, 23n, 47n].every(isSafePrime)).to.equal(true);
     expect([1n, 5n, 13n, 15n, 17n, 19n].some(isSafePrime)).to.equal(false);
   });

@@ -53,7 +53,7 @@ describe("decryption", () => {
         return unblind(privateEncrypt(raw, shown));
       };
 
-      it("takes the blinding off again", () => {
+      it("removes the blinding from the result", () => {
         for (let i = 0; i < 50; i++) {
           const block = Buffer.concat([
             Buffer.alloc(1 + (i % 9)),
@@ -67,7 +67,7 @@ describe("decryption", () => {
         }
       });
 
-      it("has no answer but for 1 and N-1, which are powers of themselves", () => {
+      it("decrypts 1 and N-1 to themselves, and rejects ciphertexts out of range or of the wrong length", () => {
         expect(numberOf(decrypt(bytesOf(1n, length)))).to.equal(1n);
         expect(numberOf(decrypt(bytesOf(modulus - 1n, length)))).to.equal(modulus - 1n);
         const outOfRange = [0n, modulus, modulus + 1n, 256n ** BigInt(length) - 1n];
@@ -79,7 +79,7 @@ describe("decryption", () => {
         }
       });
 
-      it("shows another ciphertext each time", () => {
+      it("blinds the same ciphertext differently each time", () => {
         const ciphertext = bytesOf(12345n, length);
         const shown = new Set(
           Array.from({ length: 20 }, () =>
@@ -137,17 +137,17 @@ describe("decryption", () => {
     });
   }
 
-  describe("of blocks that are no padding", () => {
+  describe("padding checks", () => {
     const options: OaepOptions = { hash: "sha256", maskHash: "sha1", label: empty };
 
-    it("takes OAEP with another hash for the mask", () => {
+    it("accepts OAEP with another hash for the mask", () => {
       const message = randomBytes(20);
       expect(decodeOaep(encodeOaep(256, options, message, randomBytes), options)).to.deep.equal(
         Uint8Array.from(message),
       );
     });
 
-    it("says nothing but no to any OAEP block with one bit wrong", () => {
+    it("gives the same error for every OAEP block with one flipped bit", () => {
       const block = encodeOaep(128, options, Buffer.from("message"), randomBytes);
       for (let bit = 0; bit < 1024; bit++) {
         const wrong = Uint8Array.from(block);
@@ -168,7 +168,7 @@ describe("decryption", () => {
       "zeros only": (block) => block.fill(0),
     };
     for (const [name, spoil] of Object.entries(hostile)) {
-      it(`answers ${name} with a message that nobody can tell from one`, () => {
+      it(`answers ${name} with a synthetic message that is indistinguishable from a real one`, () => {
         // Of random ones a few have an empty answer, for either holder.
         const ciphertext = Buffer.alloc(128, 5);
         const block = encodeType2(128, Buffer.from("message"), randomBytes);
@@ -188,7 +188,7 @@ describe("decryption", () => {
       });
     }
 
-    it("takes eight bytes of padding, and no less", () => {
+    it("requires at least eight bytes of padding", () => {
       const block = new Uint8Array(128).fill(9);
       block.set([0, 2]);
       block[10] = 0;

@@ -140,7 +140,7 @@ describe("Ed25519 by FROST", function () {
     expect(toHex(signature ?? new Uint8Array())).to.equal(vector.signature);
   });
 
-  it("refuses a piece of a refresh that is not below the group's order", () => {
+  it("refuses a refresh sub-share that is not below the group order", () => {
     const part = contributeFrost(curve, 2);
     const isPiece = (bytes: Uint8Array): boolean =>
       isFrostSubShare(curve, { parties: 3, threshold: 2 }, 1, part.commitments, bytes);
@@ -154,7 +154,7 @@ describe("Ed25519 by FROST", function () {
     }
   });
 
-  it("is computed the same without machine code", async () => {
+  it("gives the same results without native code", async () => {
     const everywhere = await openCurve(() => undefined);
     const small = Buffer.from(`01${"00".repeat(31)}`, "hex");
     const results = [curve, everywhere].map((one) => {
@@ -173,7 +173,7 @@ describe("Ed25519 by FROST", function () {
     expect(results[1]).to.deep.equal(results[0]);
   });
 
-  it("is judged the same without machine code, also over what is no point, or too short", () => {
+  it("validates the same without native code, also for invalid or truncated points", () => {
     const [small, none] = [`01${"00".repeat(31)}`, "07".repeat(32)].map(fromHex);
     const scalar = curve.reduce(createHash("sha512").update("scalar").digest());
     const point = curve.multiplyBase(scalar);
@@ -200,7 +200,7 @@ describe("Ed25519 by FROST", function () {
     expect(answers[2]).to.deep.equal(answers[0]);
   });
 
-  it("goes with another implementation, party by party", async () => {
+  it("interoperates with an independent implementation, party by party", async () => {
     const dealt = judge.trustedDealer({ min: 2, max: 3 });
     const ids = [1, 2, 3].map((party) => judge.Identifier.fromNumber(party));
     const points = ids.map((id) => dealt.public.verifyingShares[id] ?? new Uint8Array());
@@ -239,7 +239,7 @@ describe("Ed25519 by FROST", function () {
     expect(key.verify(message, signature ?? new Uint8Array())).to.equal(true);
   });
 
-  it("is signed by any k of n, whatever is signed", async () => {
+  it("signs any message with any k of n parties", async () => {
     for (const [parties, threshold] of [
       [1, 1],
       [3, 2],
@@ -266,7 +266,7 @@ describe("Ed25519 by FROST", function () {
     }
   });
 
-  it("is put together out of any k shares, and dealt to others under the same public key", async () => {
+  it("reconstructs the key from any k shares, and redeals it under the same public key", async () => {
     const old = deal(5, 3);
     const key = new FrostKey(old.record);
     const secrets = [5, 2, 3].map((party) => old.secretOf(party));
@@ -296,7 +296,7 @@ describe("Ed25519 by FROST", function () {
       parties = await partiesOf(dealt, asked);
     });
 
-    it("signs once with its nonces, which are gone before anything is computed", () => {
+    it("uses its nonces once, and erases them before computing the share", () => {
       const [one] = parties;
       const attempt = attemptOf(asked);
       const opened = parties.map(({ signer }) => signer.open?.([message], attempt, 0)[0]);
@@ -340,7 +340,7 @@ describe("Ed25519 by FROST", function () {
       expect(new Set(texts)).to.have.property("size", 80);
     });
 
-    it("gives no share when a bit of its secret has turned: the share would tell which, and what it was", () => {
+    it("sends no signature share after a bit flip in its secret, because that would leak the bit", () => {
       const group = frostGroupOf(dealt.record);
       for (const bit of [0, 77, 255]) {
         const secret = dealt.secretOf(1).slice(-32);
@@ -356,14 +356,14 @@ describe("Ed25519 by FROST", function () {
       }
     });
 
-    it("takes its own word only as it said it, in its own place", () => {
+    it("accepts its own commitment only unchanged and at its own index", () => {
       const swapped = (words: Uint8Array[], to: number): Uint8Array[] =>
         to === 1 ? [words[1] ?? message, words[0] ?? message, ...words.slice(2)] : words;
       const error = thrown(() => answersOf(parties, [message], attemptOf(asked), swapped));
       expect(error.message).to.contain("commitments do not match");
     });
 
-    it("refuses words that are no commitments, and names who said them", () => {
+    it("refuses invalid commitments, and identifies their senders", () => {
       const small = Buffer.from(
         "c7176a703d4dd84fba3c0b760d10670f2a2053fa2c39ccc64ec7fd7792ac037a",
         "hex",
@@ -385,7 +385,7 @@ describe("Ed25519 by FROST", function () {
       }
     });
 
-    it("signs only with parties of the key, distinct, as many as it takes, itself among them", () => {
+    it("signs only with enough distinct parties of the key, including itself", () => {
       const [first] = parties;
       for (const wrong of [
         [1, 2],
@@ -402,7 +402,7 @@ describe("Ed25519 by FROST", function () {
       }
     });
 
-    it("that lies is found by its own answer, and nobody else", () => {
+    it("that sends an invalid share is identified by it, and no other party is blamed", () => {
       fc.assert(
         fc.property(
           fc.integer({ min: 0, max: 2 }),
@@ -435,7 +435,7 @@ describe("Ed25519 by FROST", function () {
       );
     });
 
-    it("that tells others different things spoils the signature, and makes nobody a culprit by arithmetic", () => {
+    it("that sends conflicting commitments makes signing fail, but the shares prove no culprit", () => {
       const [word] = parties[1]?.signer.open?.([message], attemptOf(asked), 0) ?? [];
       const change = (words: Uint8Array[], to: number): Uint8Array[] =>
         to === 3 ? words.map((one, i) => (i === 1 ? (word?.word ?? one) : one)) : words;
@@ -452,7 +452,7 @@ describe("Ed25519 by FROST", function () {
     });
   });
 
-  it("is dealt so that each party can tell its share, and nobody takes another's or a stretched one", async () => {
+  it("lets each party verify its share, and reject another party's or an overlong one", async () => {
     const dealt = deal(5, 3);
     const key = new FrostKey(dealt.record);
     const secret = dealt.secretOf(2);
@@ -472,7 +472,7 @@ describe("Ed25519 by FROST", function () {
     }
   });
 
-  it("is not taken from a dealer whose numbers are of no polynomial", () => {
+  it("rejects a dealing whose public values do not lie on one polynomial", () => {
     const { record } = deal(5, 3);
     const numbers = Uint8Array.from(record.numbers["public"] as Uint8Array);
     const foreign = deal(5, 3, "other").record.numbers["public"] as Uint8Array;
@@ -490,7 +490,7 @@ describe("Ed25519 by FROST", function () {
     expectCode(() => new FrostKey({ ...record, threshold: 2 }), "ERR_INVALID_MESSAGE");
   });
 
-  it("signs whole messages, and knows no hash", () => {
+  it("signs whole messages, and accepts no hash parameter", () => {
     const key = new FrostKey(deal(3, 2).record);
     const data = new Uint8Array(65_536);
     expect(key.encode({ encoding: "eddsa", data })).to.equal(data);

@@ -79,7 +79,7 @@ const messages = fc.uint8Array({ minLength: 63, maxLength: 63 });
 /** Below N, and 0 or ±1 modulo no factor but by a chance of 2^-250. */
 const messageOf = (bytes: Uint8Array): Uint8Array => Uint8Array.from([1, ...bytes]);
 
-describe("scheme/integers", function () {
+describe("RSA sharing over the integers", function () {
   this.timeout(120_000);
 
   it("signs with every k of n parties, for every exponent that they can have", () => {
@@ -103,7 +103,7 @@ describe("scheme/integers", function () {
     );
   });
 
-  it("knows which exponents n parties cannot have", () => {
+  it("identifies the public exponents that do not work with n parties", () => {
     expect([1, 2, 3].map((n) => isExponent(3n, n))).to.deep.equal([true, true, false]);
     expect([16, 17].map((n) => isExponent(17n, n))).to.deep.equal([true, false]);
     for (const e of [65537n, 2n ** 32n + 1n]) expect(isExponent(e, 32)).to.equal(true);
@@ -162,7 +162,7 @@ describe("scheme/integers", function () {
     );
   });
 
-  it("hides d from every k-1 parties: another d has the same shares for them, by coefficients in reach", () => {
+  it("hides d from any k-1 parties: another d gives them the same shares with coefficients in range", () => {
     const modulus = 2n ** 256n - 189n;
     for (const [parties, threshold] of choices) {
       const delta = factorial(parties);
@@ -187,7 +187,7 @@ describe("scheme/integers", function () {
     }
   });
 
-  it("takes shares up to the longest that there are, and proves them", () => {
+  it("accepts and proves shares up to the maximum length", () => {
     for (const [parties, threshold] of choices) {
       const { p, q } = ordinaryPrimes(1024);
       const terms = { modulus: p * q, publicExponent: 65537n, threshold, parties };
@@ -229,7 +229,7 @@ describe("scheme/integers", function () {
     );
   });
 
-  it("gives the primes back to k parties together, and to no fewer", () => {
+  it("lets k parties recover the primes, and no fewer", () => {
     fc.assert(
       fc.property(fc.nat(99), (seed) => {
         const { group, shares, key } = deal([5, 3], String(seed), { bits: 1024 });
@@ -249,7 +249,7 @@ describe("scheme/integers", function () {
     expect(factorsBy(15n, 0n)).to.equal(undefined);
   });
 
-  it("comes back from its bytes, in each size of whole bytes", () => {
+  it("round-trips through serialisation, for each key size in whole bytes", () => {
     for (const bits of [1024, 1280, 2048]) {
       const { group } = deal([3, 2], "sizes", { bits, publicExponent: 17n + 2n });
       expect(parseGroupKey(groupKeyBytes(group), "integers")).to.deep.equal(group);
@@ -258,8 +258,8 @@ describe("scheme/integers", function () {
     }
   });
 
-  describe("where somebody knows the primes", () => {
-    it("takes shares that are 1, as he can have them asked for", () => {
+  describe("if an attacker knows the primes", () => {
+    it("accepts signature shares equal to 1, which the attacker can provoke", () => {
       // Both have cube roots of 1.
       const [p, q] = [primeAbove(3n << 510n, 3n), primeAbove(7n << 509n, 3n)];
       const dealing = dealt({ p, q, publicExponent: 65537n }, [5, 3], "roots");
@@ -272,7 +272,7 @@ describe("scheme/integers", function () {
       expect(verifyShareProof(dealing.group, message, share, proof, context)).to.equal(true);
     });
 
-    it("lets that attacker make no culprit of an honest party, which can still prove its share", () => {
+    it("does not let the attacker frame an honest party, which can still prove its share", () => {
       // v is of order 1009 modulo p. A share that is off by a multiple of v's order fits its v_i, and signs wrongly.
       const [p, q] = [primeAbove(3n << 510n, 1009n), primeAbove(7n << 509n, 3n)];
       const honest = dealt({ p, q, publicExponent: 65537n }, [5, 3], "framed");
@@ -321,13 +321,13 @@ describe("scheme/integers", function () {
       });
     }
 
-    it("a short key, and not when it may be short", () => {
+    it("a short key, unless short keys are allowed", () => {
       const short = { ...ordinaryPrimes(1280), publicExponent: 65537n };
       expectCode(() => requireDealable(short, options), "ERR_UNSUPPORTED_MECHANISM");
       requireDealable(short, { parties: 5, leastBits: 1024 });
     });
 
-    it("primes of a chip that chose among few", () => {
+    it("a key with the weak primes of a ROCA-affected chip", () => {
       let product = 2n;
       for (let prime = 3n; prime <= 167n; prime += 2n) if (isPrime(prime)) product *= prime;
       const chosen = (power: bigint, above: bigint): bigint => {
@@ -340,7 +340,7 @@ describe("scheme/integers", function () {
       expect(() => requireDealable(key, options)).to.throw("CVE-2017-15361");
     });
 
-    it("nothing of a good key, of safe primes neither", () => {
+    it("no valid key, with or without safe primes", () => {
       requireDealable(good, options);
       requireDealable({ ...testPrimes(2048), publicExponent: 65537n }, options);
     });

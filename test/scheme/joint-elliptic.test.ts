@@ -83,7 +83,7 @@ for (const [scheme, group] of [
       }
     });
 
-    it("finds a record unsound that puts the public key in front of other shares", async () => {
+    it("rejects a record that pairs the public key with shares of another key", async () => {
       const [real, other] = [
         await run(joint, generation(3, 5)),
         await run(joint, generation(3, 5)),

@@ -107,7 +107,7 @@ describe("joint dealings of RSA keys", () => {
     }).timeout(3_600_000);
   }
 
-  it("takes the longest exponents in this machine's engine and in OpenSSL", () => {
+  it("accepts the longest exponents in this machine's engine and in OpenSSL", () => {
     const [{ modulus }, exponent] = [testKey(1024).group, 3n ** 5600n];
     for (const one of [new Exponentiator(modulus), new Exponentiator(modulus, "openssl")]) {
       expect(one.setExponent(exponent).power(5n)).to.equal(modPow(5n, exponent, modulus));
@@ -183,7 +183,7 @@ describe("joint dealings of RSA keys", () => {
     expect(() => times(modInv(root, modulus))).to.throw("party 1 would have no share");
   });
 
-  it("opens K, L and θ only if they are canonical and in range", async () => {
+  it("accepts the public resharing parameters K, L and θ only if they are canonical and in range", async () => {
     const first = generated();
     const { key } = await reshare(first);
     const real = must(rsaKeyOf(key).reshared);
@@ -218,7 +218,7 @@ describe("joint dealings of RSA keys", () => {
   });
 
   describe("a record written without the private key", () => {
-    it("does not open if e divides K, although it is consistent", () => {
+    it("is rejected if the public exponent divides the parameter K, although it is consistent", () => {
       const { group } = testKey(1024, 5, 3);
       const forged = {
         ...group,
@@ -229,7 +229,7 @@ describe("joint dealings of RSA keys", () => {
       expectCode(() => opened(forged), "ERR_INVALID_MESSAGE");
     });
 
-    it("does not open with a base of order 1 or 2", () => {
+    it("is rejected if its verification base has order 1 or 2", () => {
       const key = testKey(1024, 5, 3);
       for (const verificationBase of [1n, key.group.modulus - 1n, byFactors(key, 1n, -1n)]) {
         expectCode(() => opened({ ...key.group, verificationBase }), "ERR_INVALID_MESSAGE");
@@ -259,7 +259,7 @@ describe("joint dealings of RSA keys", () => {
       }
     });
 
-    it("is judged modulo the RSA-2048 challenge number", () => {
+    it("is checked with the RSA-2048 challenge modulus, whose factors are unknown", () => {
       expect(commitmentGroup.modulus.toString(16)).to.match(
         /^c7970ceedcc3b075[0-9a-f]{488}361cc7e5$/,
       );

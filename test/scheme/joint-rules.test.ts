@@ -125,7 +125,7 @@ for (const { scheme, invalid } of cases) {
       });
     }
 
-    it("names a dealer that shares another constant", async () => {
+    it("identifies a dealer whose polynomial has the wrong constant term", async () => {
       const held = await first();
       const plan = resharing(held, 3, 5);
       const { commitments, piecesOf } = await exchange(joint, plan, held);
@@ -195,7 +195,7 @@ for (const { scheme, invalid } of cases) {
       expectCode(() => own.prove(context), "ERR_INTERNAL");
     });
 
-    it("finds the fault of a plan", async () => {
+    it("reports why a plan for a dealing is invalid", async () => {
       const held = await first();
       const changes: Partial<JointPlan>[] = [
         { threshold: 2 },

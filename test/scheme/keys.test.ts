@@ -52,7 +52,7 @@ describe("scheme/dealer", () => {
     expect(((whole[0]?.secret ?? 0n) * alone.publicExponent) % order).to.equal(1n);
   });
 
-  it("refuses primes that make no key", () => {
+  it("refuses primes that do not form a valid key", () => {
     const big = testPrimes(2048);
     expect(deal(p, p)).to.throw(RangeError, "close");
     expect(deal(p, p + 2n)).to.throw(RangeError, "close");
@@ -127,7 +127,7 @@ describe("scheme/group-key", () => {
     },
   };
 
-  it("accepts its own bytes", () => {
+  it("parses its own serialisation", () => {
     expect(groupKeyBytes(parseGroupKey(good))).to.deep.equal(good);
   });
 
@@ -137,7 +137,7 @@ describe("scheme/group-key", () => {
     });
   }
 
-  it("cannot be changed afterwards", () => {
+  it("is immutable", () => {
     expect(Object.isFrozen(group) && Object.isFrozen(group.verificationKeys)).to.equal(true);
     const parsed = parseGroupKey(good);
     expect(Object.isFrozen(parsed) && Object.isFrozen(parsed.verificationKeys)).to.equal(true);
@@ -155,7 +155,7 @@ describe("scheme/key-share", () => {
   const bytes = serializeKeyShare(share, group);
   const copy = (): KeyShare => parseKeyShare(bytes, group);
 
-  it("comes back from its bytes", () => {
+  it("round-trips through serialisation", () => {
     for (const each of shares) {
       const serialized = serializeKeyShare(each, group);
       const parsed = parseKeyShare(serialized, group);
@@ -218,7 +218,7 @@ describe("scheme/key-share", () => {
     expect(verifyKeyShare(group, off)).to.equal(false);
   });
 
-  it("shows its secret nowhere", () => {
+  it("does not reveal its secret when printed or serialised", () => {
     const secret = numberToBytes(share.secret, 128);
     const shown = (one: KeyShare): string =>
       [one, structuredClone(one), Object.values(one)].map(printed).join("\n");

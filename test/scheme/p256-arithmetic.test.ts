@@ -33,7 +33,7 @@ const verifyNumbers = (key: Point, all: readonly { number: bigint; signature: Ui
   );
 
 describe("points of P-256", () => {
-  it("adds as OpenSSL multiplies", () => {
+  it("addition agrees with OpenSSL's scalar multiplication", () => {
     const lists = Array.from({ length: 20 }, () =>
       Array.from({ length: 1 + chance.below(4) }, () => ({
         factor: chance.below(2 ** 20) - 2 ** 19,
@@ -50,7 +50,7 @@ describe("points of P-256", () => {
     }
   });
 
-  it("knows the point at infinity, and points that are added to themselves", () => {
+  it("addition handles the point at infinity, and doubling", () => {
     const point = multiple(5n);
     const [none, nothing, six, nine] = sumsOf(p256, [
       [
@@ -72,7 +72,7 @@ describe("points of P-256", () => {
     expect(nine).to.deep.equal(multiple(9n));
   });
 
-  it("takes nothing for a point that is off the curve", () => {
+  it("parsing rejects a point that is not on the curve", () => {
     const [bytes = new Uint8Array()] = multiplesOfBase(p256, [7n]);
     expect(parsePoint(p256, bytes)).to.deep.equal(multiple(7n));
     expect(parsePoint(p256, bytes.subarray(1))).to.equal(undefined);
@@ -107,12 +107,12 @@ describe("ECDSA on digests", () => {
     signature: Buffer.from(signature, "hex"),
   });
 
-  it("verifies RFC 6979's signatures, of long digests the first half", () => {
+  it("verifies RFC 6979's signatures, and truncates long digests", () => {
     const all = Object.entries(vectors).map(([hash, signature]) => signedBy(hash, signature));
     expect(verifyNumbers(key, all)).to.deep.equal([true, true, true, true]);
   });
 
-  it("refuses what is no signature of the digest", () => {
+  it("rejects invalid signatures", () => {
     const { number, signature } = signedBy("sha256", vectors.sha256);
     const half = (from: number): bigint => bytesToNumber(signature.subarray(from, from + 32));
     const bytes = (r: bigint, s: bigint): Uint8Array =>
@@ -152,7 +152,7 @@ describe("ECDSA on digests", () => {
     expect(verifyNumbers(point, signed)).to.deep.equal(signed.map(() => true));
   });
 
-  it("signs no number that no digest becomes", () => {
+  it("refuses to sign a number that no digest maps to", () => {
     expect(messageOfDigest(p256, new Uint8Array(32).fill(0xff))).to.deep.equal(
       numberToBytes(2n ** 256n - 1n - p256.order, 32),
     );
@@ -162,7 +162,7 @@ describe("ECDSA on digests", () => {
   });
 });
 
-describe("numbers from subset keys", () => {
+describe("pseudorandom values from subset keys", () => {
   const at = (
     values: ReadonlyMap<number, bigint>,
     parties: readonly number[],
@@ -191,7 +191,7 @@ describe("numbers from subset keys", () => {
     [2, 7],
     [4, 9],
   ] as const) {
-    it(`are shares of polynomials, for ${degree} of ${parties} strangers`, () => {
+    it(`lie on polynomials, with subsets that exclude ${degree} of ${parties} parties`, () => {
       const keys = excludedSets(degree, parties).map((excluded) => ({
         excluded,
         key: randomBytes(32),

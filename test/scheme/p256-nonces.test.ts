@@ -74,7 +74,7 @@ describe("a P-256 nonce", () => {
     return divided(of("numerator"), of("denominator"));
   };
 
-  it("gives the key to everybody when it serves two messages", () => {
+  it("reveals the private key if it is used for two messages", () => {
     const context = randomBytes(32);
     const [h1, h2] = [messageOf("one"), messageOf("two")].map(bytesToNumber) as [bigint, bigint];
     const [s1, s2] = [h1, h2].map((h) => sOf(quorum.map((party) => bare(party, context, h)))) as [
@@ -85,7 +85,7 @@ describe("a P-256 nonce", () => {
     expect(divided(s1 * nonce - h1, rOf(context))).to.equal(secret);
   });
 
-  it("serves one message of one request, whatever differs between two questions", () => {
+  it("is unique to one message of one request, whichever field differs", () => {
     const [one, two] = [messageOf("one"), messageOf("two")];
     const request = newRequest();
     const questions: [messages: Uint8Array[], request: string, parties: number[]][] = [
@@ -122,7 +122,7 @@ describe("a P-256 nonce", () => {
     expect(rs.has(answer?.r)).to.equal(false);
   });
 
-  it("follows from rules that do not change under their name", () => {
+  it("is derived by rules that cannot change without a new protocol name", () => {
     let drawn = 0;
     const random = (length: number): Uint8Array =>
       createHash("shake256", { outputLength: length }).update(`vector ${drawn++}`).digest();
@@ -142,7 +142,7 @@ describe("a P-256 nonce", () => {
     );
   });
 
-  it("gives the key to one thief when one bit of an honest share is wrong", () => {
+  it("reveals the key to one compromised party if an honest signature share has one wrong bit", () => {
     const context = randomBytes(32);
     const number = bytesToNumber(messageOf("text"));
     const change = 2n ** 77n;
@@ -208,7 +208,7 @@ describe("a P-256 nonce", () => {
     );
   });
 
-  it("serves no message of which a bit has turned since the party looked at the words", () => {
+  it("is not used for a message in which a bit has flipped since the party checked the round messages", () => {
     const message = Uint8Array.from(messageOf("text"));
     const attempt = { request: newRequest(), parties: quorum };
     const words = five.words([message], attempt);
@@ -225,7 +225,7 @@ describe("a P-256 nonce", () => {
     expectCode(() => signers[0]?.sign([message], attempt, [round], 0), "ERR_INVALID_KEY_SHARE");
   });
 
-  it("is not agreed on without the party's own word, which is no sign of a damaged share", () => {
+  it("is not agreed without the party's own round message, whose absence does not mark the share as damaged", () => {
     const parties = [1, 2, 3, 4, 5];
     const words = five.words([messageOf("text")], { request: newRequest(), parties });
     const published = parties.map((party) => ({
@@ -237,7 +237,7 @@ describe("a P-256 nonce", () => {
     expect(commonPoints(p256, published.slice(1), 1, 1, scale)).to.equal(undefined);
   });
 
-  it("cannot be turned by a word from another request and a point that fits it", () => {
+  it("cannot be manipulated with a replayed round message and a matching forged point", () => {
     const messages = [messageOf("text")];
     const attempt = { request: newRequest(), parties: [1, 2, 5] };
     const words = five.words(messages, attempt);
@@ -274,7 +274,7 @@ describe("a P-256 nonce", () => {
     expectCode(() => five.sign(1, messages, attempt, heard), "ERR_ROUND_FAILED");
   });
 
-  it("is of use to no signature that does not verify", () => {
+  it("never results in the release of an invalid signature", () => {
     const message = messageOf("text");
     const context = randomBytes(32);
     const answers = quorum.map((party) => bare(party, context, bytesToNumber(message)));

@@ -42,7 +42,7 @@ describe("threshold ECDSA", () => {
     }
   });
 
-  it("takes an odd threshold of 3 … 9 parties, more than half of them", () => {
+  it("requires an odd majority threshold, and 3 to 9 parties", () => {
     const valid = allOf(12).flatMap((parties) =>
       allOf(parties).flatMap((k) => (isEcdsaThreshold(k, parties) ? [`${k}/${parties}`] : [])),
     );
@@ -53,7 +53,7 @@ describe("threshold ECDSA", () => {
     expect(() => dealEcdsaKey(p256, { threshold: 4, parties: 7 })).to.throw(RangeError);
   });
 
-  it("knows a dealing whose parts do not belong together", () => {
+  it("detects an inconsistent dealing", () => {
     const { group } = five.dealt;
     expect(isEcdsaGroupSound(group)).to.equal(true);
     const [stranger = new Uint8Array()] = multiplesOfBase(p256, [77n]);
@@ -114,7 +114,7 @@ describe("threshold ECDSA", () => {
     expect(parts.flat()).to.deep.equal(whole);
   });
 
-  it("finds two liars among seven, each in another input", () => {
+  it("finds two faulty nodes among seven, each in another input", () => {
     const messages = ["a", "b", "c"].map(messageOf);
     const attempt = { request: newRequest(), parties: allOf(7) };
     const words = seven.words(messages, attempt);
@@ -132,7 +132,7 @@ describe("threshold ECDSA", () => {
     expect(seven.sign(1, messages, attempt, words)).to.deep.equal(expected);
   });
 
-  it("refuses to begin with fewer parties, without itself, or in another order", () => {
+  it("refuses a list of signers that is too short, lacks the party itself, or is out of order", () => {
     const signer = five.signer(2);
     for (const parties of [[1, 2], [1, 3, 4], [2, 1, 3], [1, 2, 2, 3], [1, 2, 6], [0, 1, 2], []]) {
       const attempt = { request: newRequest(), parties };
@@ -143,7 +143,7 @@ describe("threshold ECDSA", () => {
   });
 });
 
-describe("as many liars as may be, in either round", () => {
+describe("the maximum tolerated number of faulty parties, in either round,", () => {
   const clusters = [
     [3, 4],
     [3, 5],
@@ -155,7 +155,7 @@ describe("as many liars as may be, in either round", () => {
   const sometimes = (bytes: Uint8Array, lie: (bytes: Uint8Array) => Uint8Array): Uint8Array =>
     chance.once(2) ? lie(bytes) : bytes;
 
-  it("cost no signature, and are the only ones who are named", () => {
+  it("do not prevent the signature, and are the only ones blamed", () => {
     for (let run = 0; run < numRuns / 4; run++) {
       const cluster = chance.pick(clusters);
       const { group } = cluster.dealt;
@@ -201,7 +201,7 @@ function falseHalf(share: Uint8Array): Uint8Array {
   return mutated(share, 63, 1);
 }
 
-describe("a P-256 key that is dealt anew", () => {
+describe("a P-256 key that is redealt", () => {
   const five = new P256Parties(3, 5);
   const key = prss.open({
     ...prss,
@@ -210,7 +210,7 @@ describe("a P-256 key that is dealt anew", () => {
     numbers: { public: five.dealt.group.bytes },
   });
 
-  it("is the same for whoever verifies, and signs with other shares", async () => {
+  it("keeps its public key, and signs with new shares", async () => {
     const secrets = [5, 2, 3].map((party) => five.dealt.shares[party - 1] ?? new Uint8Array());
     const whole = (await prss.recover?.(key, secrets)) ?? new Uint8Array();
     const dealt = dealEcdsaKey(p256, { threshold: 5, parties: 7, secret: bytesToNumber(whole) });
@@ -222,7 +222,7 @@ describe("a P-256 key that is dealt anew", () => {
     expect(new Set(all).size).to.equal(5 + 21);
   });
 
-  it("is not made of another key's shares", () => {
+  it("cannot be reconstructed from another key's shares", () => {
     const other = new P256Parties(3, 5);
     const [one = new Uint8Array(), two = new Uint8Array()] = five.dealt.shares;
     const [, , three = new Uint8Array()] = other.dealt.shares;
@@ -233,7 +233,7 @@ describe("a P-256 key that is dealt anew", () => {
   });
 });
 
-describe("answers that are wrong", () => {
+describe("invalid signature shares", () => {
   const five = new P256Parties(3, 5);
   const { group } = five.dealt;
   const message = messageOf("text");
@@ -258,7 +258,7 @@ describe("answers that are wrong", () => {
   const signatureOf = (answers: readonly EcdsaAnswer[]): Uint8Array | undefined =>
     combineEcdsa(group, [message], [answers])[0];
 
-  it("are named for certain when four answer, whoever they are", () => {
+  it("identify their sender with certainty if any four parties answer", () => {
     for (const parties of [
       [1, 2, 3, 4, 5],
       [1, 2, 4, 5],
@@ -274,7 +274,7 @@ describe("answers that are wrong", () => {
     }
   });
 
-  it("cost the signature when three answer", () => {
+  it("make signing fail if only three parties answer", () => {
     const three = changed(answersOf([1, 2, 3]), 2, { numerator: 1n });
     expect(signatureOf(three)).to.equal(undefined);
     expect(judgeEcdsa(group, message, three)).to.equal(undefined);
@@ -288,7 +288,7 @@ describe("answers that are wrong", () => {
     });
   });
 
-  it("are a matter of suspicion where two of seven may lie, until all have answered", () => {
+  it("give only suspects until all have answered, if two of seven may be faulty", () => {
     const seven = new P256Parties(5, 7);
     const attempt = { request: newRequest(), parties: allOf(7) };
     const [honest = []] = seven.answers([message], attempt);
@@ -316,7 +316,7 @@ describe("answers that are wrong", () => {
     }
   });
 
-  it("are no answers when numbers are out of range", () => {
+  it("are rejected if their numbers are out of range", () => {
     const [answer] = answersOf([1, 2, 3]);
     const bytes = (...numbers: readonly bigint[]): Uint8Array =>
       Buffer.concat(numbers.map((number) => numberToBytes(number, 32)));

@@ -14,7 +14,7 @@ import { fixedRandom, testKey } from "../support/keys.js";
 import { context, group, key, length, message, modulus, shares, spoiled } from "./fixture.js";
 import { allShares, encoded, mutated, numRuns, signersOf } from "./support.js";
 
-describe("scheme/proof", () => {
+describe("the proof of an RSA signature share", () => {
   const [signer] = signersOf(key) as [ShareSigner];
   const [share] = shares as [SignatureShare];
   const proof = signer.prove(message, context);
@@ -32,14 +32,14 @@ describe("scheme/proof", () => {
     return changed;
   };
 
-  it("holds for the share, and is different each time", () => {
+  it("verifies for its share, and differs each time", () => {
     expect(verifies(proof)).to.equal(true);
     const again = signer.prove(message, context);
     expect(verifies(again)).to.equal(true);
     expect(again).to.not.deep.equal(proof);
   });
 
-  it("holds for every party and message", () => {
+  it("verifies for every party and message", () => {
     fc.assert(
       fc.property(fc.integer({ min: 1, max: 5 }), fc.string(), (index, text) => {
         const encodedMessage = encoded(group, text);
@@ -51,7 +51,7 @@ describe("scheme/proof", () => {
     );
   });
 
-  it("holds for nothing else", () => {
+  it("does not verify for any other input", () => {
     expect(verifies(proof, { index: 2, value: share.value })).to.equal(false);
     expect(verifies(proof, spoiled(group, share))).to.equal(false);
     expect(verifies(proof, shares[1])).to.equal(false);

@@ -85,7 +85,7 @@ describe("the quorum tracker", () => {
     );
   });
 
-  it("names one liar exactly once all have answered", () => {
+  it("names one faulty node exactly once all have answered", () => {
     for (const liar of [1, 2, 3, 4, 5]) {
       const tracker = new QuorumTracker(key, encoded);
       for (const party of [liar, 1, 2, 3, 4, 5]) {
@@ -127,7 +127,7 @@ describe("the quorum tracker", () => {
     expect(tracker.accusations).to.deep.equal([]);
   });
 
-  it("accuses at once for a share out of range, for too few and for too many", () => {
+  it("blames a party at once for a share out of range, or for too few or too many shares", () => {
     const { modulus, modulusLength } = group;
     const number = (value: bigint): Uint8Array =>
       Buffer.from(value.toString(16).padStart(2 * modulusLength, "0"), "hex");

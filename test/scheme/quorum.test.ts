@@ -89,7 +89,7 @@ describe("scheme/quorum", () => {
     expect(found?.culprits).to.deep.equal([]);
   });
 
-  it("finds nothing where there is nothing", () => {
+  it("finds no signature without a valid quorum", () => {
     expect(findQuorum(group, message, [])).to.equal(undefined);
     const none = shares.map(({ index }) => ({ index, value: 2n }));
     expect(findQuorum(group, message, none)).to.equal(undefined);
@@ -104,12 +104,12 @@ describe("scheme/quorum", () => {
         : { index: share.index, value: smallerOf(group, (share.value * factor) % modulus) };
     const all = shares.map(collude);
 
-    it("make a right signature of wrong shares", () => {
+    it("produce a valid signature from invalid shares", () => {
       expect(combine(group, message, all.slice(0, 3))).to.deep.equal(signature);
       expect(all[0]?.value).to.not.equal(shares[0]?.value);
     });
 
-    it("do not get honest parties named, whatever arrives", () => {
+    it("cannot get honest parties blamed, whichever shares arrive", () => {
       fc.assert(
         fc.property(fc.shuffledSubarray([0, 1, 2, 3, 4], { minLength: 3 }), (arrived) => {
           const some = arrived.flatMap((i) => all[i] ?? []);
@@ -121,7 +121,7 @@ describe("scheme/quorum", () => {
       expect(findQuorum(group, message, all)?.suspects).to.deep.equal([4, 5]);
     });
 
-    it("are told from honest parties by proofs", () => {
+    it("are distinguished from honest parties by share proofs", () => {
       const proven = all.filter((share) => {
         const proof = signersOf(key)[share.index - 1]?.prove(message, context);
         return proof && verifyShareProof(group, message, share, proof, context);

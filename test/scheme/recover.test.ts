@@ -49,7 +49,7 @@ describe("scheme/recover", () => {
     }
   });
 
-  it("deals to another k of n under the same public key; old shares and new ones make no signature", () => {
+  it("redeals to another k of n under the same public key, and old and new shares do not combine", () => {
     const dealt = shoup.deal(recover(oldKey, secrets.slice(1, 4)), 7, 4);
     const key = shoup.open(dealt.record);
     const group = rsaKeyOf(key);

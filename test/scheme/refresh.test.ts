@@ -132,7 +132,7 @@ function expectWhole(dealing: Dealing): void {
 describe("scheme/refresh", function () {
   this.timeout(300_000);
 
-  it("makes shares of which every k of n sign, for each way of sharing", () => {
+  it("produces shares with which any k of n sign, for each kind of sharing", () => {
     fc.assert(
       fc.property(
         fc.constantFrom(...choices.slice(1)),
@@ -156,7 +156,7 @@ describe("scheme/refresh", function () {
     );
   });
 
-  it("does so a thousand times in a row, and shares stay within their length", () => {
+  it("keeps shares within their length limit over a thousand refreshes", () => {
     // With the longest share after as many refreshes, for 2048 bits.
     const all = [
       [[3, 2], 2206],
@@ -178,7 +178,7 @@ describe("scheme/refresh", function () {
     }
   });
 
-  it("adds little to the length of shares: signing after 20 refreshes costs as much as before, and 9 %", () => {
+  it("lengthens shares so little that signing costs about 9 % more after 20 refreshes", () => {
     const { group, shares } = testKey(2048, 5, 3);
     let dealing: Dealing = serialized({ group, shares });
     for (let time = 1; time <= 20; time++) dealing = refreshed(dealing, `20/${time}`);
@@ -192,7 +192,7 @@ describe("scheme/refresh", function () {
     expect((words[1] ?? 0) / (words[0] ?? 1)).to.be.below(1.1);
   });
 
-  it("makes nothing of k-1 old shares and any number of new ones", () => {
+  it("gives no signature from a mix of k-1 old shares and new ones", () => {
     fc.assert(
       fc.property(
         fc.constantFrom(...choices.slice(2, 5)),
@@ -221,7 +221,7 @@ describe("scheme/refresh", function () {
     );
   });
 
-  it("hides the key from k-1 parties before and any k-1 after: polynomials in reach explain any other", () => {
+  it("hides the key from an attacker with k-1 shares from before a refresh and k-1 from after it", () => {
     const modulus = 2n ** 256n - 189n;
     for (const [parties, threshold] of [...choices.slice(1), [6, 5], [8, 5]] as const) {
       const delta = factorial(parties);
@@ -259,7 +259,7 @@ describe("scheme/refresh", function () {
     }
   });
 
-  it("draws coefficients from the whole range, which the length of N does not tell", () => {
+  it("draws coefficients from the whole range, which does not follow from the length of N alone", () => {
     const { group } = small([3, 2], "range");
     const limit = refreshLimit(group);
     let drawn = 0;
@@ -275,7 +275,7 @@ describe("scheme/refresh", function () {
     expect(sum < longest).to.equal(true);
   });
 
-  it("knows a wrong piece, and who has committed to another one", () => {
+  it("detects a sub-share that does not match its dealer's commitments", () => {
     const dealing = small([5, 3], "wrong");
     const { group, parts } = refreshed(dealing, "wrong");
     const [one, two] = parts as [Contribution, Contribution];
@@ -310,7 +310,7 @@ describe("scheme/refresh", function () {
     }
   });
 
-  it("takes no commitments that are none", () => {
+  it("rejects malformed commitments", () => {
     const { group } = small([5, 3], "commitments");
     const { commitments } = contribute(group, fixedRandom("one"));
     const [first, second] = commitments as [Uint8Array, Uint8Array];
@@ -369,7 +369,7 @@ describe("scheme/refresh", function () {
     expect(refusal.message).to.match(/party 2 .* no share/);
   });
 
-  it("leaves a record that everybody reads, proofs that hold, and a key that can be dealt anew", () => {
+  it("leaves a readable record, valid proofs, and a key that can be redealt", () => {
     const old = testKey(1024, 5, 3);
     const dealing = refreshed(refreshed(serialized(old), "one"), "two");
     const { record } = new ShoupKey(dealing.group);

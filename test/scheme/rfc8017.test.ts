@@ -88,7 +88,7 @@ describe("RFC 8017 section 9: encodings", () => {
     });
   }
 
-  it("takes a raw block as it is, and copies it", () => {
+  it("accepts a raw block as it is, and copies it", () => {
     const data = new Uint8Array(128).fill(3);
     const encodedMessage = encodeMessage({ modulusBits: 1024 }, { encoding: "raw", data });
     expect(encodedMessage).to.deep.equal(data);

@@ -166,12 +166,12 @@ for (const curve of ecdsaCurves) {
       });
     }
 
-    it("are necessary, and do not hold against one more corrupted party", () => {
+    it("are necessary, and do not protect against one corrupted party more than tolerated", () => {
       expect(new Network(curve, 3, 5, false).run(40)).to.be.above(0);
       expect(new Network(curve, 3, 3, true, 2).run(40)).to.be.above(0);
     });
 
-    it("cover every input, and cost only their sender's points", () => {
+    it("cover every input, and an invalid tag discards only its sender's points", () => {
       const network = new Network(curve, 3, 5);
       const { messages, words, ...attempt } = network.request(network.all, 2);
       const answer = (forged: readonly number[]) => {

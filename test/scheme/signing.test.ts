@@ -68,7 +68,7 @@ describe("scheme/signer", () => {
   });
 
   for (const [name, bytes] of hollowMessages(key)) {
-    it(`refuses a message that is ${name} modulo the factors: its right shares would look wrong`, () => {
+    it(`refuses a message that is ${name} modulo the factors, because its valid shares would look invalid`, () => {
       const [signer] = signersOf(key) as [ShareSigner];
       expectCode(() => signer.sign(bytes), "ERR_INVALID_ARGUMENT");
       expectCode(() => signer.signAll([message, bytes]), "ERR_INVALID_ARGUMENT");
@@ -99,7 +99,7 @@ describe("scheme/signer", () => {
     expect(share.secret).to.equal(key.shares[0]?.secret);
   });
 
-  it("is made for parties of the group only", () => {
+  it("can be created only for a party of the key", () => {
     for (const index of [0, 6, 1.5, NaN]) {
       const share = new KeyShare(index, new Uint8Array(length).fill(1));
       expect(() => new ShareSigner(group, share)).to.throw(RangeError);
@@ -107,10 +107,10 @@ describe("scheme/signer", () => {
   });
 });
 
-describe("scheme/share", () => {
+describe("an RSA signature share", () => {
   const right = numberToBytes(shares[0]?.value ?? 0n, length);
 
-  it("comes back from its bytes", () => {
+  it("round-trips through serialisation", () => {
     fc.assert(
       fc.property(fc.integer({ min: 1, max: 5 }), fc.string(), (index, text) => {
         const bytes = signersOf(key)[index - 1]?.sign(encoded(group, text)) ?? new Uint8Array();
@@ -122,7 +122,7 @@ describe("scheme/share", () => {
     );
   });
 
-  it("is refused from parties that are not there, without a culprit", () => {
+  it("is refused from an unknown party, and nobody is blamed", () => {
     for (const index of [0, -1, 6, 33, 1.5, NaN, Infinity]) {
       expect(() => parseSignatureShare(group, index, right))
         .to.throw(InvalidSignatureShareError)
@@ -221,7 +221,7 @@ describe("scheme/combine", () => {
     expect(findQuorum(group, message, shares.slice(0, 2))).to.equal(undefined);
   });
 
-  it("takes exactly k shares of distinct parties of the group", () => {
+  it("accepts exactly k shares of distinct parties of the group", () => {
     const [one, two, three, four] = shares as [
       SignatureShare,
       SignatureShare,
@@ -236,7 +236,7 @@ describe("scheme/combine", () => {
     }
   });
 
-  it("makes of several messages what it makes of each, also beside one that fails", () => {
+  it("gives the same results for a batch as for each message, even if one fails", () => {
     fc.assert(
       fc.property(fc.array(fc.tuple(fc.string(), fc.boolean()), { maxLength: 5 }), (wishes) => {
         const messages = wishes.map(([text]) => encoded(group, text));
@@ -262,7 +262,7 @@ describe("scheme/combine", () => {
     }
   });
 
-  it("verifies nothing but the signature", () => {
+  it("verifies only the correct signature", () => {
     expect(verifySignature(group, message, signature)).to.equal(true);
     const other = encoded(group, "other");
     const more = numberToBytes(modulus + 5n, length);

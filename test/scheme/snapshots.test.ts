@@ -35,7 +35,7 @@ const signers: Record<string, () => Promise<Commit>> = {
 };
 
 for (const [name, makeSigner] of Object.entries(signers)) {
-  describe(`after a snapshot is restored, the nonces of ${name}`, () => {
+  describe(`after a VM snapshot is restored, the nonces of ${name}`, () => {
     const replace = replacements();
     afterEach(syncBuiltinESMExports);
 
@@ -54,19 +54,19 @@ for (const [name, makeSigner] of Object.entries(signers)) {
       syncBuiltinESMExports();
     }
 
-    it("differ by the kernel's generator alone", async () => {
+    it("differ even if only the kernel's random generator differs", async () => {
       const commit = await makeSigner();
       freeze("clock");
       expect(commit("one")).to.not.equal(commit("one"));
     });
 
-    it("differ by the clock alone", async () => {
+    it("differ even if only the clock differs", async () => {
       const commit = await makeSigner();
       freeze("kernel");
       expect(commit("one")).to.not.equal(commit("one"));
     });
 
-    it("differ by the message alone", async () => {
+    it("differ even if only the message differs", async () => {
       const commit = await makeSigner();
       freeze("kernel", "clock");
       expect(commit("one"), "every source is frozen").to.equal(commit("one"));

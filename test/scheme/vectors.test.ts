@@ -77,11 +77,11 @@ describe("Shoup 2000, against a second implementation", () => {
         expect(bytes).to.deep.equal(vector.keyShares);
       });
 
-      it("reads key shares that fit", () => {
+      it("reads its key shares, which verify", () => {
         expect(keyShares.every((share) => verifyKeyShare(group, share))).to.equal(true);
       });
 
-      it("encodes and signs the same", () => {
+      it("produces the same encodings and signature shares", () => {
         expect(toHex(encodedMessage)).to.equal(vector.encodedMessage);
         const values = keyShares.map((share) =>
           toHex(new ShareSigner(group, share).sign(encodedMessage)),
@@ -89,7 +89,7 @@ describe("Shoup 2000, against a second implementation", () => {
         expect(values).to.deep.equal(vector.signatureShares);
       });
 
-      it("proves the same with the same nonce, and verifies it", () => {
+      it("produces the same proof from the same nonce, and verifies it", () => {
         const keyShare = keyShares[proof.index - 1];
         const share = shares[proof.index - 1];
         if (keyShare === undefined || share === undefined) throw new RangeError("no such party");

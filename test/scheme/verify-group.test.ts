@@ -28,7 +28,7 @@ function withKeys(keys: readonly bigint[], base: bigint = v): GroupKey {
 }
 
 describe("scheme/verify-group", () => {
-  it("takes what an honest dealer publishes, for any threshold", () => {
+  it("accepts what an honest dealer publishes, for any threshold", () => {
     for (const [parties, threshold] of [
       [1, 1],
       [3, 2],
@@ -52,7 +52,7 @@ describe("scheme/verify-group", () => {
     expect(verifyGroupKey(modulo(p))).to.equal(false);
   });
 
-  it("refuses a share that is not of the others' polynomial, whosever it is", () => {
+  it("refuses any party's share that is not on the others' polynomial", () => {
     for (const party of group.verificationKeys.keys()) {
       const keys = verificationKeys.with(party, ((verificationKeys[party] ?? 0n) * v) % modulus);
       expect(verifyGroupKey(withKeys(keys)), `party ${party + 1}`).to.equal(false);
@@ -64,7 +64,7 @@ describe("scheme/verify-group", () => {
     expect(verifyGroupKey(withKeys(keys))).to.equal(false);
   });
 
-  it("refuses a base that is 1 modulo a factor: it would tell nothing of the shares there", () => {
+  it("refuses a verification base that is 1 modulo a factor, because it cannot verify shares", () => {
     const exponentiator = new Exponentiator(modulus).setExponent(p - 1n);
     const base = exponentiator.power(v);
     const keys = verificationKeys.map((key) => exponentiator.power(key));
@@ -72,14 +72,14 @@ describe("scheme/verify-group", () => {
     expectCode(() => withKeys(keys, base), "ERR_INVALID_MESSAGE");
   });
 
-  it("refuses a share that is 0 modulo the order of a factor: its party could only sign what is no share", () => {
+  it("refuses a key share that is 0 modulo the order of a factor, because its signature shares would be invalid", () => {
     // Any v_i is one of somebody's polynomial when the others follow it; here only party 5's matters.
     for (const one of [modulus - 1n, byFactors(dealt, 1n, v), byFactors(dealt, v, -1n)]) {
       expectCode(() => withKeys(verificationKeys.with(4, one)), "ERR_INVALID_MESSAGE");
     }
   });
 
-  it("so no dealer can have the others' shares make an honest party a culprit", () => {
+  it("keeps a dealer from framing an honest party", () => {
     const own = new KeyShare(5, numberToBytes((shares[4]?.secret ?? 0n) + 1n, 128));
     const keys = verificationKeys.with(4, ((verificationKeys[4] ?? 0n) * v) % modulus);
     const record = withKeys(keys);

@@ -71,7 +71,7 @@ describe("checkpoints on streams that evict", () => {
     await world.start(...nodes);
   }
 
-  it("continue in the same tree if one node was overtaken", async () => {
+  it("continue in the same tree if one node has missed evicted requests", async () => {
     await evictWithout("n3");
     expect(await agreed()).to.equal(0);
     expect(world.signed.every(({ skipped }) => skipped === 0)).to.equal(true);
@@ -94,7 +94,7 @@ describe("checkpoints on streams that evict", () => {
   });
 
   for (const down of [nodeNames, ["n2", "n3"]]) {
-    it(`restart once if ${down.length} of 3 nodes were overtaken`, async () => {
+    it(`restart once if ${down.length} of 3 nodes have missed evicted requests`, async () => {
       const before = parseCheckpoint(world.signed.at(-1)!.note.text);
       await evictWithout(...down);
       const skipped = await agreed();
@@ -116,7 +116,7 @@ describe("checkpoints on streams that evict", () => {
     });
   }
 
-  it("restart if one node is dead and another was overtaken, and the dead one follows later", async () => {
+  it("restart if one node is down and another has missed evicted requests, and the first follows later", async () => {
     await world.stop("n1");
     await evictWithout("n2");
     const skipped = await agreed();

@@ -28,7 +28,7 @@ describe("the simulator's mutations", () => {
   });
 
   needs(gate)
-    .it("tells a catch from a miss", async () => {
+    .it("distinguishes a detected mutation from an undetected one", async () => {
       const name = "key log sync before erasure";
       const [promising = []] = batchesFor(name);
       expect(await firstCatch(name, [["--scenarios", "wrong record"]])).to.equal(undefined);

@@ -3,7 +3,7 @@ import { allScenarios, limitMsFor } from "./batches.js";
 import { passing } from "./passing.js";
 
 describe("the simulator's scenarios", () => {
-  it("find no violation where a key depends on a single safety check", async () => {
+  it("find no invariant violation where a key depends on a single safety check", async () => {
     const summary = await passing(allScenarios);
     expect(summary.reached).to.include.keys(
       "store recovered",

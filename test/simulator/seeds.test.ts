@@ -7,7 +7,7 @@ import { drawSeed, familyNames, isOf } from "./families.js";
 import { passing } from "./passing.js";
 
 describe("the simulator's seeds", () => {
-  it("mostly have the installed mode, and leave out no family", () => {
+  it("mostly simulate an installed cluster's settings, and cover every family of runs", () => {
     const dice = new Dice(1);
     const drawn = Array.from({ length: 1000 }, () => drawSeed(dice));
     for (const seeds of [allSeedsOf("gate"), allSeedsOf("all"), allSeedsOf("long"), drawn]) {

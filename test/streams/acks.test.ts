@@ -30,7 +30,7 @@ const refused = (err_code: number, code: number, description: string): Spoken =>
 });
 const noLeader: Answer = { headers: "NATS/1.0 503\r\n\r\n" };
 
-describe("an answer to a message", () => {
+describe("the server's reply to a publish", () => {
   const clock = new VirtualClock();
   let cluster: TestCluster;
   let proxy: NatsProxy;
@@ -112,7 +112,7 @@ describe("an answer to a message", () => {
     "no storage, of one server": refused(10023, 503, "insufficient resources"),
   };
   for (const [name, answer] of Object.entries(passing)) {
-    it(`that passes is asked for again: ${name}`, async () => {
+    it(`causes a retry if it is a transient error: ${name}`, async () => {
       answers = [answer, answer];
       const { seq } = await publish();
       expect(seq).to.be.above(0);
@@ -144,7 +144,7 @@ describe("an answer to a message", () => {
     ["a full account", refused(10002, 400, "resource limits exceeded"), "ERR_STREAM_FULL"],
   ];
   for (const [name, answer, code] of final) {
-    it(`that is final ends it, and rules storage out: ${name}`, async () => {
+    it(`ends the publish as certainly not stored if it is a permanent error: ${name}`, async () => {
       answers = [answer];
       const stored = publisher.publish(request(cluster.key("alice")));
       expect(await mayBeStored(code, stored)).to.equal(false);
@@ -152,24 +152,24 @@ describe("an answer to a message", () => {
     });
   }
 
-  it("that is final does not speak for an earlier try without an answer", async () => {
+  it("with a permanent error does not rule out that an earlier unanswered try was stored", async () => {
     answers = ["silence", refused(10054, 400, "message size exceeds maximum allowed")];
     expect(await mayBeStored("ERR_BROKER", publish())).to.equal(true);
   });
 
-  it("that does not come leaves open whether the message is stored", async () => {
+  it("that never arrives leaves open whether the message is stored", async () => {
     answers = ["silence"];
     expect(await mayBeStored("ERR_BROKER_UNREACHABLE", publish({ timeoutMs: 300 }))).to.equal(true);
   });
 
-  it("by which nobody took a try rules storage out at the deadline", async () => {
+  it("marks the message as certainly not stored at the deadline if every try was turned away", async () => {
     answers = Array.from({ length: 9 }, () => noLeader);
     expect(await mayBeStored("ERR_BROKER_UNREACHABLE", publish({ timeoutMs: 300 }))).to.equal(
       false,
     );
   });
 
-  it("by which a repeat is in process for seconds brings the message in by another id", async () => {
+  it("causes a retry under a new message id if it keeps reporting a duplicate in process", async () => {
     const lost = refused(10158, 409, "duplicate message id is in process");
     answers = Array.from({ length: 9 }, () => lost);
     const { seq } = await publish();

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { burstUnits, paceOf, unitsPerSecond } from "../../src/streams/budget.js";
 
-describe("the pace of a member", () => {
+describe("a member's outgoing rate limit", () => {
   /** How many of `most` messages it may send at once, and how many the time that has passed accounts for. */
   function send(role: string, most: number, size: number, replySize?: number) {
     const stats = { inBytes: 0, inMsgs: 0, outBytes: 0, outMsgs: 0 };

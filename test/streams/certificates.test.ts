@@ -8,8 +8,8 @@ import { expect } from "chai";
 import { Authority } from "../../src/deployment/tls.js";
 import { expiringFiles, serverExpiries } from "../../src/streams/certificates.js";
 
-describe("a look at a NATS server's certificate", () => {
-  it("outlives a server that greets and then says nothing more", async () => {
+describe("the check of a NATS server's certificate", () => {
+  it("survives a server that sends its greeting and then stalls", async () => {
     const dir = await mkdtemp(join(tmpdir(), "thsm-certificates-"));
     const server = createServer((socket) => socket.write("INFO {}\r\n")).listen(0, "127.0.0.1");
     const hungUp = new Promise((resolve) => {

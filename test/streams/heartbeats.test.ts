@@ -9,7 +9,7 @@ import { VirtualClock } from "../support/virtual-clock.js";
 const { cluster, keys } = memoryCluster();
 const report = { cluster: "0".repeat(32), missing: [], causes: [], unrecorded: [], faults: [] };
 
-describe("a listener to a node that repeats itself", () => {
+describe("a listener to a node's unchanged heartbeat reports", () => {
   const clock = new VirtualClock();
   let connection: never;
   let [sender, forger]: HeartbeatSender[] = [];

@@ -14,7 +14,7 @@ import { allKeys, storedSubject, type StreamName } from "../../src/streams/wire/
 import { startCluster, testLimits, type TestCluster } from "../support/cluster.js";
 import { eventually } from "../support/eventually.js";
 
-describe("hints", () => {
+describe("notifications of newly stored messages", () => {
   const heard: string[] = [];
   let cluster: TestCluster;
   let auditor: NatsConnection;

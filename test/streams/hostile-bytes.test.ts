@@ -43,7 +43,7 @@ describe("hostile bytes on the bus", () => {
     return (await alice.request(subject, payload, options)).json<{ seq: number }>().seq;
   }
 
-  it("makes junk of a stored message with a malformed header, and reads on", async () => {
+  it("treats a stored message with a malformed header as junk, and continues reading", async () => {
     const { subject, payload, signature, hash } = keyMessage(cluster.key("alice"));
     const signed = `NATS/1.0\r\nThsm-Sig: ${signature}\r\n`;
     const first = await store(subject, payload, badName);

@@ -64,7 +64,7 @@ describe("reading from a server that is behind the others", () => {
     };
   }
 
-  it("finds what it has not got yet", async () => {
+  it("finds a message that this server does not have yet", async () => {
     const last = await publish(3);
     lag(last - 1, 4);
     const entries: Entry[] = [];
@@ -79,7 +79,7 @@ describe("reading from a server that is behind the others", () => {
     expect((await reader.at(stream, last - 1))?.seq).to.equal(last - 1);
   });
 
-  it("asks another one soon when the first says nothing", async () => {
+  it("soon asks another server if the first does not answer", async () => {
     const last = await publish(1);
     const publishIt = connection.publish.bind(connection);
     connection.publish = () => void (connection.publish = publishIt);
@@ -90,19 +90,19 @@ describe("reading from a server that is behind the others", () => {
     expect((await entry)?.seq).to.equal(last);
   });
 
-  it("says so when there is no other server", async () => {
+  it("reports an error if there is no other server", async () => {
     const last = await publish(2);
     lag(last - 1, Infinity);
     await failure(reader.at(stream, last), "ERR_BROKER_UNREACHABLE");
   });
 
-  it("does not take it for a stream that has become shorter", async () => {
+  it("does not mistake the lag for a truncated stream", async () => {
     const last = await publish(3);
     lag(last - 2, 3);
     expect(await reader.lastSeq(stream, allKeys, last)).to.equal(last);
   });
 
-  describe("a follower", () => {
+  describe("a stream follower", () => {
     let applied: number[];
     let follower: StreamFollower;
 
@@ -132,7 +132,7 @@ describe("reading from a server that is behind the others", () => {
       await elsewhere.request(subject, payload, { headers: h, timeout: 20_000 });
     }
 
-    it("applies every event, and soon", async () => {
+    it("applies every event promptly", async () => {
       const before = follower.applied;
       // The end that it is told is the old one: only a second look finds the message.
       lag(before, 1);
@@ -140,7 +140,7 @@ describe("reading from a server that is behind the others", () => {
       await eventually("the event", () => applied.at(-1) === before + 1);
     });
 
-    it("has caught up only with what this process has stored", async () => {
+    it("counts as caught up only once it has read what this process has stored", async () => {
       const before = follower.applied;
       lag(before, 4);
       await publish(1);
@@ -148,7 +148,7 @@ describe("reading from a server that is behind the others", () => {
       expect(applied.at(-1)).to.equal(before + 1);
     });
 
-    it("reads on to the end that it is told by who knows it", async () => {
+    it("reads up to the end position that its caller supplies", async () => {
       await storeElsewhere();
       const end = async (): Promise<number> => (await reader.state(stream))?.last ?? 0;
       const known = await end();

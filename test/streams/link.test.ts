@@ -94,7 +94,7 @@ describe("a connection to one of three servers", function () {
   const present = (): Gate | undefined =>
     gates.find(({ url }) => url.endsWith(`/${connection.getServer()}`));
 
-  it("leaves one that is silent after three seconds, for another one", async () => {
+  it("switches servers after three seconds of silence", async () => {
     await connectTo(urls());
     const first = present();
     shut(first);
@@ -107,7 +107,7 @@ describe("a connection to one of three servers", function () {
     expect(first?.count).to.equal(1);
   });
 
-  it("seldom pings one that sends messages", async () => {
+  it("rarely pings a server that sends messages", async () => {
     await connectTo(urls());
     const flush = connection.flush.bind(connection);
     const pings: Promise<void>[] = [];
@@ -120,7 +120,7 @@ describe("a connection to one of three servers", function () {
     expect(pings.length).to.be.within(1, 3);
   });
 
-  it("leaves one that is silent although it has not taken all that was written", async () => {
+  it("leaves a silent server even while writes are pending", async () => {
     await connectTo(urls());
     shut(present());
     const long = { text: "x".repeat(60_000) };
@@ -129,7 +129,7 @@ describe("a connection to one of three servers", function () {
     await Promise.all(stored);
   });
 
-  it("finds the one that is left of three", async () => {
+  it("finds the only server that is still running", async () => {
     await connectTo(urls());
     const [second] = gates.filter((gate) => gate !== present());
     shut(...gates.filter((gate) => gate !== second));
@@ -159,7 +159,7 @@ describe("a connection to one of three servers", function () {
     expect(only?.count).to.equal(5);
   });
 
-  it("stays with one that is 150 ms away", async () => {
+  it("stays with a server that has 150 ms of latency", async () => {
     for (const gate of gates) gate.delayMs = 150;
     await pastShortWaits(connectTo(urls()));
     const endMs = clock.elapsedMs + 6000;
@@ -167,7 +167,7 @@ describe("a connection to one of three servers", function () {
     expect(gates.reduce((sum, { logins }) => sum + logins, 0)).to.equal(1);
   });
 
-  it("leaves one whose streams do not answer as soon as another one is there", async () => {
+  it("leaves a server whose streams do not answer as soon as another is available", async () => {
     const isolated = await NatsProxy.start(cluster.server.url);
     try {
       shut(...gates);
@@ -190,7 +190,7 @@ describe("a connection to one of three servers", function () {
     }
   });
 
-  it("leaves one that describes its streams without a leader, although it publishes nothing", async () => {
+  it("leaves a server that reports leaderless streams, even while nothing is published", async () => {
     const isolated = await NatsProxy.start(cluster.server.url);
     try {
       shut(...gates);

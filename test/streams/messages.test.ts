@@ -146,7 +146,7 @@ const empty: Readonly<Record<string, readonly string[]>> = {
 describe("messages", () => {
   for (const [name, example] of Object.entries(examples)) {
     describe(name, () => {
-      it("is read as the snapshot has it", () => {
+      it("is parsed as in its test vector", () => {
         const file = new URL(`${name}.json`, vectors);
         if (process.env["UPDATE_VECTORS"] === "1") {
           mkdirSync(vectors, { recursive: true });
@@ -157,7 +157,7 @@ describe("messages", () => {
         expect({ ...(readBody(recorded, recorded.body) as object) }).to.deep.include(recorded.body);
       });
 
-      it("is refused with any field of another kind, missing or added", async () => {
+      it("is refused if any field has the wrong type, is missing or is added", async () => {
         const refused = (body: object): Promise<HsmError> =>
           failure(() => readBody(example, body), "ERR_INVALID_MESSAGE");
         const blame = ["culprits", "suspects", "evidence"];
@@ -193,7 +193,7 @@ describe("messages", () => {
         await failure(() => read(raw(example.subject, text)), "ERR_INVALID_MESSAGE");
       });
 
-      it("is refused on a subject that says otherwise", async () => {
+      it("is refused on a subject that contradicts its body", async () => {
         const tokens = example.subject.split(".");
         for (let i = 3; i < tokens.length; i++) {
           if (["client", "node"].includes(tokens[i] ?? "")) continue;
@@ -241,7 +241,7 @@ describe("messages", () => {
     expect(read(raw(subject, '{"type":"reshared"}'))).to.equal(undefined);
   });
 
-  it("about keys of a later version's scheme are read as far as this one knows them", async () => {
+  it("about keys of a later version's scheme are read without their unknown fields", async () => {
     const later = { algorithm: "p256", scheme: "prss-1" };
     for (const name of ["proposed", "request"]) {
       const example = examples[name] ?? { subject: "", body: {} };
@@ -254,7 +254,7 @@ describe("messages", () => {
   });
 });
 
-describe("subjects", () => {
+describe("NATS subjects", () => {
   const token = fc.stringMatching(/^[A-Za-z0-9_-]{1,64}$/);
   const rid = fc.uint8Array({ minLength: 16, maxLength: 16 }).map((bytes) => toBase64url(bytes));
   const own = fc.record({ client: token, session: token, rid });
@@ -272,7 +272,7 @@ describe("subjects", () => {
     fc.record({ kind: fc.constant("beat" as const), node: token }),
   );
 
-  it("are what was formatted", () => {
+  it("round-trip through formatting and parsing", () => {
     fc.assert(
       fc.property(subjects, (subject) => {
         expect({ ...parseSubject(formatSubject(subject)) }).to.deep.equal({ ...subject });
@@ -281,7 +281,7 @@ describe("subjects", () => {
     );
   });
 
-  it("of answers say where the request is", () => {
+  it("of answers contain the address of their request", () => {
     fc.assert(
       fc.property(requests, token, (request, node) => {
         const answer = formatSubject({ ...request, kind: "share", node });
@@ -315,7 +315,7 @@ describe("subjects", () => {
   });
 });
 
-describe("the envelope", () => {
+describe("a message's signature envelope", () => {
   const keys = ["alice", "n1"].map((_, i) => new IdentityKey(new Uint8Array(32).fill(i + 1)));
   const entry = (name: string, i: number): object => ({
     name,
@@ -344,7 +344,7 @@ describe("the envelope", () => {
     expect(assembleMessage(stream, subject, payload, signature)).to.deep.equal(message);
   });
 
-  it("breaks with every changed byte", () => {
+  it("fails verification if any byte changes", () => {
     const broken = (changed: Partial<SignedMessage>): void => {
       const { stream, subject, payload, signature } = { ...message, ...changed };
       expect(() =>
@@ -368,7 +368,7 @@ describe("the envelope", () => {
     }
   });
 
-  it("is its body's sender's, in that sender's role, or refused", async () => {
+  it("is refused unless it is signed by the sender that the body names, in that role", async () => {
     const body = { client: "alice", node: "n1" };
     expect(verifySender(cluster, message, body, "client").name).to.equal("alice");
     const check = (role: "client" | "node", says: object) => () =>

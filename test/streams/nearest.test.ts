@@ -43,7 +43,7 @@ describe("the nearest NATS server", function () {
     }
   });
 
-  it("is sought less and less often, and never while some pings are fast", async () => {
+  it("is searched for less and less often, and never while some pings are fast", async () => {
     clock.install();
     const [distant, busy] = [new SearchSchedule(), new SearchSchedule()];
     const searches = [];

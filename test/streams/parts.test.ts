@@ -25,7 +25,7 @@ function signed(payload: object, slot = "0"): SignedMessage {
   );
 }
 
-describe("a request with parts", () => {
+describe("a multi-key request", () => {
   const [one, two] = [partNumber(1), partNumber(2)];
   const whole = joinParts("request", [one, two]) as { parts: object[] };
 
@@ -68,7 +68,7 @@ describe("a request with parts", () => {
     });
   }
 
-  it("is invalid on the subject of one id", () => {
+  it("is invalid on the subject of a single request id", () => {
     expect(() => readRequests(signed(whole, one.rid))).to.throw("disagree on rid");
   });
 });

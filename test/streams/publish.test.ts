@@ -40,7 +40,7 @@ describe("publishing into a stream", () => {
   const noticeLoss = (): Promise<unknown> =>
     eventually("the loss of the server", () => !isConnected(connection));
 
-  it("holds a message back while the member is over its pace, and then stores it", async () => {
+  it("delays a message while the member exceeds its rate limit, and then stores it", async () => {
     const own = await cluster.connect("alice");
     const paced = new Publisher(own, new StreamReader(own), "alice", "client");
     const real = own.stats.bind(own);
@@ -71,7 +71,7 @@ describe("publishing into a stream", () => {
     expect(Math.max(...seqs)).to.equal(before + 2000);
   });
 
-  it("takes a repeat, also one after the duplicate window, for stored", async () => {
+  it("treats a repeated message as stored, even after the duplicate window", async () => {
     const message = request(cluster.key("alice"));
     const first = await publisher.publish(message);
     expect(await publisher.publish(message)).to.deep.equal(first);
@@ -89,7 +89,7 @@ describe("publishing into a stream", () => {
     expect(await publisher.publish(message, { isRepeat: true })).to.deep.equal({ seq: seq + 1 });
   });
 
-  it("recognises its own message behind a write-once refusal", async () => {
+  it("recognises that a write-once subject already holds its own message", async () => {
     const message = request(cluster.key("alice"));
     const { seq } = await publisher.publish(message);
     // The duplicate table is in memory of a server that forgot it: asked through a fresh id.
@@ -125,7 +125,7 @@ describe("publishing into a stream", () => {
     expect(error.message).to.match(/^THSM_KEY is full .*: run thsm agent set --key-storage/);
   });
 
-  it("says that a stream is full, and how to go on", async () => {
+  it("reports that a stream is full, and how to continue", async () => {
     const session = randomId();
     const subject = formatSubject({ kind: "client-audit", client: "alice", session });
     const fill = async (): Promise<void> => {
@@ -144,7 +144,7 @@ describe("publishing into a stream", () => {
     expect(error.message).to.include("message size exceeds maximum");
   });
 
-  it("says at once that a login may not publish there", async () => {
+  it("reports at once that a login may not publish there", async () => {
     const foreign = request(cluster.key("alice"), {}, "bob");
     const error = await failure(publisher.publish(foreign, { timeoutMs: 3_600_000 }), "ERR_BROKER");
     expect(error.message).to.include("does not permit");
@@ -170,7 +170,7 @@ describe("publishing into a stream", () => {
     await cluster.server.restart();
   });
 
-  it("ends at its deadline, and does not hoard what was given up in an outage", async function () {
+  it("times out at its deadline, and does not buffer abandoned messages during an outage", async function () {
     this.timeout(120_000);
     await cluster.server.stop();
     await noticeLoss();
@@ -194,7 +194,7 @@ describe("publishing into a stream", () => {
     }
   });
 
-  it("fails what is published after its end, and leaves nobody waiting", async () => {
+  it("fails pending and new messages once the publisher is closed", async () => {
     const own = await cluster.connect("bob");
     const closing = new Publisher(own, new StreamReader(own), "bob");
     await own.flush();

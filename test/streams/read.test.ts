@@ -91,7 +91,7 @@ describe("reading a stream", () => {
     expect(await reader.at(stream, 1)).to.have.nested.property("message.hash", hash);
   });
 
-  it("reports junk where it stands, and reads on behind it", async () => {
+  it("reports a junk entry at its position, and continues after it", async () => {
     await publish(1);
     connection.publish("thsm.v1.key.junk", "no signature");
     connection.publish("thsm.v1.key.junk", "two", {
@@ -161,12 +161,12 @@ describe("reading a stream", () => {
     );
   });
 
-  it("finds nothing where there is nothing", async () => {
+  it("returns nothing if no message matches", async () => {
     expect(await reader.lastSeq(stream, allKeys)).to.equal(0);
     expect(await all(reader.replay(stream, 1, 0))).to.deep.equal([]);
   });
 
-  it("says at once what it may not read", async () => {
+  it("reports a missing read permission at once", async () => {
     // No timeout can end the wait.
     clock.install();
     const error = await failure(reader.lastSeq(streamNames.audit, "thsm.v1.audit.>"), "ERR_BROKER");
@@ -193,7 +193,7 @@ describe("reading a stream", () => {
     await follower.close();
   });
 
-  it("has applied at the end of catchUp what was stored at its beginning", async () => {
+  it("has applied, when catchUp returns, everything that was stored before the call", async () => {
     const applied: string[] = [];
     const follower = follow(applied);
     for (let round = 0; round < 20; round++) {
@@ -206,7 +206,7 @@ describe("reading a stream", () => {
     await follower.close();
   });
 
-  it("goes on after an event that cannot be applied", async () => {
+  it("continues after an event that cannot be applied", async () => {
     const hashes = await publish(3);
     const applied: string[] = [];
     const follower = new StreamFollower({
@@ -258,7 +258,7 @@ describe("reading a stream", () => {
     await failure(follower.catchUp(), "ERR_ABORTED");
   });
 
-  it("says that a closed connection does not answer", async () => {
+  it("reports that a closed connection does not answer", async () => {
     await connection.close();
     await failure(reader.at(stream, 1), "ERR_BROKER_UNREACHABLE");
   });

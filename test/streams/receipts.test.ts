@@ -9,7 +9,7 @@ import { chainStart, type StoredMessage } from "../../src/streams/wire/envelope.
 import { keptStreams } from "../../src/streams/wire/subjects.js";
 import { entryOf, keyOf, rosterCluster } from "../support/rosters.js";
 
-describe("receipts that are read with a snapshot", () => {
+describe("archive receipts that are read with a snapshot", () => {
   const auditors = ["aud", "aud2"];
   const roster = { quorum: 3, archiving: auditors };
   const cluster = rosterCluster({ auditor: auditors.map(entryOf), roster });
@@ -62,7 +62,7 @@ describe("receipts that are read with a snapshot", () => {
     return (await receipts.update()).newest.map(({ segment }) => segment);
   }
 
-  it("cost no more requests at ten times the age", async () => {
+  it("need no more requests when the cluster is ten times as old", async () => {
     expect(await newest()).to.deep.equal([20, 20]);
     const young = requests;
     store(21, 200);

@@ -102,7 +102,7 @@ export function describeReplay(binary: string): void {
       }
     });
 
-    it("takes a question for each message only before 2.11", async () => {
+    it("needs one request per message only before nats-server 2.11", async () => {
       // A timeout would make it ask for each, too.
       clock.install();
       let asked = 0;
@@ -112,7 +112,7 @@ export function describeReplay(binary: string): void {
       else expect(asked).to.be.at.least(count);
     });
 
-    it("does not wait for batch after batch that an auditor never gets", async () => {
+    it("does not keep waiting for batches that an auditor cannot receive", async () => {
       const auditor = await logIn(auditorName);
       let [batches, found] = [0, 0];
       proxy.tap = (packet) => {
@@ -134,7 +134,7 @@ export function describeReplay(binary: string): void {
 
     const troubles = { ...troublesOfQuestions, ...(knowsBatches ? troublesOfAnswers : {}) };
     for (const [what, lie] of Object.entries(troubles)) {
-      it(`is whole when a batch ${what}`, async () => {
+      it(`is complete when a batch ${what}`, async () => {
         let lies = 0;
         proxy.lie = (packet, link) => {
           const told = lie(packet, link);
@@ -147,7 +147,7 @@ export function describeReplay(binary: string): void {
     }
 
     if (knowsBatches) {
-      it("goes on with batches after one of a server that had a single message", async () => {
+      it("keeps using batches after a server has returned a batch of one message", async () => {
         clock.install();
         const reader = new StreamReader(connection);
         await hashesOf(reader, 1, count);

@@ -2,7 +2,7 @@ import { expect } from "chai";
 import { knownVulnerabilities } from "../../src/streams/server-versions.js";
 
 describe("releases of nats-server", () => {
-  it("with known holes are told from those without", () => {
+  it("are classified by whether they have known vulnerabilities", () => {
     const isOpen = (version: string): boolean => knownVulnerabilities(version) !== undefined;
     const open = [
       "2.9.10",

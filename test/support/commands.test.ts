@@ -3,7 +3,7 @@ import { runThsm, thsmProgram } from "./commands.js";
 import { run } from "./run.js";
 
 describe("commands that share a process", () => {
-  it("end as in processes of their own, whatever ran before", async () => {
+  it("give the same results as in separate processes, whatever ran before", async () => {
     const cases = [
       ["key list", { THSM_CONFIG: "/dev/null/one" }],
       ["key list", { THSM_CONFIG: "/dev/null/other" }],

@@ -2,8 +2,8 @@ import { expect } from "chai";
 import { createPublicKey, generateKeyPairSync, sign, verify } from "node:crypto";
 import { fromDer, toDer } from "../../src/util/ecdsa-der.js";
 
-describe("the two forms of an ECDSA signature", () => {
-  it("become each other, as OpenSSL writes them", () => {
+describe("the raw and DER forms of an ECDSA signature", () => {
+  it("convert to each other, and match OpenSSL's encoding", () => {
     const { privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
     // Of so many some have numbers that begin with zeros.
     for (let i = 0; i < 300; i++) {
@@ -16,7 +16,7 @@ describe("the two forms of an ECDSA signature", () => {
     }
   });
 
-  it("are not seen in other bytes", () => {
+  it("are not parsed from malformed bytes", () => {
     const der = toDer(new Uint8Array(64).fill(0x81));
     expect(fromDer(der, 32)).to.deep.equal(Buffer.alloc(64, 0x81));
     const long = Uint8Array.from([0x30, 36, 2, 34, ...new Uint8Array(34).fill(1)]);

@@ -54,7 +54,7 @@ needs(root).describe("accidents to the disks", function () {
     );
   }
 
-  needs(slow).it("end unaided once a full disk has room again", async () => {
+  needs(slow).it("resolve automatically once a full disk has space again", async () => {
     expect(await runIsolated("full-disks", isSlow ? "5" : "1")).to.include("all keys sign");
   });
 });

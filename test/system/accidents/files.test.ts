@@ -108,33 +108,40 @@ describe("accidents to the hosts' files", function () {
     if (hosts.includes("archive")) await expectCleanAudit();
   }
 
-  step("never cost a key, and end unaided or with the command that the host prints", async () => {
-    const all = ["n1", "pkcs11d", "agent", "archive"].flatMap((host) =>
-      [...filesByKind(site.folderOf(host)).keys()].toSorted().flatMap((kind) => {
-        const hasIt = everyHost.filter((one) => filesByKind(site.folderOf(one)).has(kind));
-        const one = host === "n1" ? chance.pick(nodes) : host;
-        const scopes = hasIt.length > 1 && hasIt[0] === host ? [[one], hasIt] : [[one]];
-        return scopes.flatMap((hosts) => accidents.map((accident) => ({ hosts, kind, accident })));
-      }),
-    );
-    expect(all.map(({ kind }) => kind)).to.include.members([
-      "data/guards/ID.state",
-      "data/erasures/ID.state",
-      "data/rates/ID.json",
-      "data/checkpoints.json",
-      "cluster.roster-N.json",
-    ]);
-    const nameOf = ({ hosts, kind, accident }: Case): string =>
-      `${kind} ${accident} on ${hosts.join(" ")}`;
-    const wanted = process.env["THSM_ACCIDENTS"];
-    const chosen = chance.shuffled(all).filter((one) => new RegExp(wanted ?? "").test(nameOf(one)));
-    for (const one of isSlow || wanted !== undefined ? chosen : chosen.slice(0, sampleSize)) {
-      if (wanted !== undefined) console.log(`      ${nameOf(one)}`);
-      await suffer(one).catch((cause: unknown) => {
-        throw new Error(`${nameOf(one)}: ${String(cause)}`, { cause });
-      });
-    }
-  });
+  step(
+    "never lose a key, and are repaired automatically or by the command that the host prints",
+    async () => {
+      const all = ["n1", "pkcs11d", "agent", "archive"].flatMap((host) =>
+        [...filesByKind(site.folderOf(host)).keys()].toSorted().flatMap((kind) => {
+          const hasIt = everyHost.filter((one) => filesByKind(site.folderOf(one)).has(kind));
+          const one = host === "n1" ? chance.pick(nodes) : host;
+          const scopes = hasIt.length > 1 && hasIt[0] === host ? [[one], hasIt] : [[one]];
+          return scopes.flatMap((hosts) =>
+            accidents.map((accident) => ({ hosts, kind, accident })),
+          );
+        }),
+      );
+      expect(all.map(({ kind }) => kind)).to.include.members([
+        "data/guards/ID.state",
+        "data/erasures/ID.state",
+        "data/rates/ID.json",
+        "data/checkpoints.json",
+        "cluster.roster-N.json",
+      ]);
+      const nameOf = ({ hosts, kind, accident }: Case): string =>
+        `${kind} ${accident} on ${hosts.join(" ")}`;
+      const wanted = process.env["THSM_ACCIDENTS"];
+      const chosen = chance
+        .shuffled(all)
+        .filter((one) => new RegExp(wanted ?? "").test(nameOf(one)));
+      for (const one of isSlow || wanted !== undefined ? chosen : chosen.slice(0, sampleSize)) {
+        if (wanted !== undefined) console.log(`      ${nameOf(one)}`);
+        await suffer(one).catch((cause: unknown) => {
+          throw new Error(`${nameOf(one)}: ${String(cause)}`, { cause });
+        });
+      }
+    },
+  );
 
   step(
     "include the whole journal of every node, which continues its chain and reports it",
@@ -184,7 +191,7 @@ describe("accidents to the hosts' files", function () {
     expect(site.commands).to.have.members(nodes.map((node) => `${node} confirm`));
   });
 
-  step("leave a clean audit that names each recovery, and a silent status", async () => {
+  step("leave a clean audit that lists each recovery, and a status without warnings", async () => {
     const { code, text } = await site.cluster.thsm("audit", "verify", "--notes");
     expect(code, text).to.equal(0);
     expect(text).to.include("AUDIT_NODE_RECOVERED").and.include("confirmed its state against n1");

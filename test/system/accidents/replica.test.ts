@@ -152,7 +152,7 @@ describe("a damaged copy of THSM_KEY on one of three servers", function () {
     [one, "follower"],
   ]) as [Accident, string][];
   for (const [accident, role] of runsAll ? all : all.slice(0, 1)) {
-    step(`is replaced unaided if the ${role} ${accident}`, async () => {
+    step(`is replaced automatically if the ${role} ${accident}`, async () => {
       const [whole, { length }] = [await agreed(), await asides()];
       await restartWith(accident, role);
       const [copy] = await Promise.all([agreed(), signs()]);
@@ -199,51 +199,57 @@ describe("a damaged copy of THSM_KEY on one of three servers", function () {
     expect((await agreed()).summary).to.equal(whole.summary);
   });
 
-  step("stays the second time, but neither leads nor serves, and status names it", async () => {
-    const before = await asides();
-    await restartWith("loses its oldest block", "leader");
-    await warns("s3", "it was damaged before");
-    await site.until("another leader", async () => /s[12]/.test((await leader()) ?? ""));
-    // A change of its configuration must not cost the isolated server its JetStream API.
-    await site.adopt(await site.adding("operator", "op2"));
-    await site.applied();
-    const readers = await Promise.all([0, 1, 2].map((server) => site.connect("op", server)));
-    await site.until("the API through s3", () =>
-      readers[2]!.request("$JS.API.STREAM.INFO.THSM_KEY").catch(() => undefined),
-    );
-    await site.until("the routes of s3", () =>
-      readers[2]!.request("$JS.API.DIRECT.GET.THSM_KEY", '{"seq":1}').catch(() => undefined),
-    );
-    expect(readers[2]!.info?.jetstream).to.not.equal(true);
-    for (let i = 0; i < 90; i++) {
-      const reader = readers[i % 3]!;
-      const reply = await reader.request("$JS.API.DIRECT.GET.THSM_KEY", '{"seq":1}', {
-        timeout: 30_000,
-      });
-      expect(reply.headers?.get("Nats-Sequence")).to.equal("1");
-    }
-    await signs();
-    await generate();
-    const {
-      standing: { summary },
-      findings,
-    } = await status();
-    expect(summary)
-      .to.match(/NATS servers: .*damaged: s3$/)
-      .and.not.match(/servers: .*1 may fail/);
-    expect(findings.find(({ code }) => code === "replica-damaged")?.text).to.match(
-      /s3.*thsm agent set --repair.*do not empty/,
-    );
-    expect(await asides()).to.deep.equal(before);
-  });
+  step(
+    "is not replaced a second time, but neither leads nor serves, and status reports it",
+    async () => {
+      const before = await asides();
+      await restartWith("loses its oldest block", "leader");
+      await warns("s3", "it was damaged before");
+      await site.until("another leader", async () => /s[12]/.test((await leader()) ?? ""));
+      // A change of its configuration must not cost the isolated server its JetStream API.
+      await site.adopt(await site.adding("operator", "op2"));
+      await site.applied();
+      const readers = await Promise.all([0, 1, 2].map((server) => site.connect("op", server)));
+      await site.until("the API through s3", () =>
+        readers[2]!.request("$JS.API.STREAM.INFO.THSM_KEY").catch(() => undefined),
+      );
+      await site.until("the routes of s3", () =>
+        readers[2]!.request("$JS.API.DIRECT.GET.THSM_KEY", '{"seq":1}').catch(() => undefined),
+      );
+      expect(readers[2]!.info?.jetstream).to.not.equal(true);
+      for (let i = 0; i < 90; i++) {
+        const reader = readers[i % 3]!;
+        const reply = await reader.request("$JS.API.DIRECT.GET.THSM_KEY", '{"seq":1}', {
+          timeout: 30_000,
+        });
+        expect(reply.headers?.get("Nats-Sequence")).to.equal("1");
+      }
+      await signs();
+      await generate();
+      const {
+        standing: { summary },
+        findings,
+      } = await status();
+      expect(summary)
+        .to.match(/NATS servers: .*damaged: s3$/)
+        .and.not.match(/servers: .*1 may fail/);
+      expect(findings.find(({ code }) => code === "replica-damaged")?.text).to.match(
+        /s3.*thsm agent set --repair.*do not empty/,
+      );
+      expect(await asides()).to.deep.equal(before);
+    },
+  );
 
-  needs(slow).using(step)("gives its vote while a second server is down", async () => {
-    await site.stop("s2");
-    await signs();
-    await warns("s3", "fewer than two other servers");
-    site.startServer("s2");
-    await warns("s3", "it was damaged before");
-  });
+  needs(slow).using(step)(
+    "still votes in leader elections while a second server is down",
+    async () => {
+      await site.stop("s2");
+      await signs();
+      await warns("s3", "fewer than two other servers");
+      site.startServer("s2");
+      await warns("s3", "it was damaged before");
+    },
+  );
 
   step("stays while a second copy is damaged, and is then replaced on request", async () => {
     const before = await asides();

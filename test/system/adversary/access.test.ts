@@ -16,7 +16,7 @@ import { needs, root } from "../../support/needs.js";
 const daemonProgram = fileURLToPath(new URL("../../../programs/thsm-pkcs11d.js", import.meta.url));
 const pinAttemptsMax = 3;
 
-describe("access", function () {
+describe("access control", function () {
   this.timeout(240_000);
   let cluster: TestCluster;
   let document: string;
@@ -59,7 +59,7 @@ describe("access", function () {
   describe("by PIN", () => {
     const step = procedure();
 
-    step("a wrong PIN is refused, and says how many attempts are left", async () => {
+    step("a wrong PIN is refused, and reports how many attempts are left", async () => {
       const { code, text } = await sign({ THSM_PIN: "0000" });
       expect(code, text).to.equal(2);
       expect(text).to.match(/2 attempts are left.*ERR_WRONG_PIN/);
@@ -69,7 +69,7 @@ describe("access", function () {
     });
 
     step(
-      "after too many the right one is refused too, and the error says how to unlock it",
+      "after too many wrong PINs the correct one is refused too, and the error explains how to unlock it",
       async () => {
         expect((await logIn("0002")).text).to.contain("CKR_PIN_INCORRECT");
         expect((await logIn(cluster.pin)).text).to.contain("CKR_PIN_LOCKED");
@@ -84,7 +84,7 @@ describe("access", function () {
     );
 
     step(
-      "who has the recovery passphrase sets a new one through the module, and nobody else does",
+      "only the holder of the recovery passphrase can set a new PIN through the module",
       async () => {
         const so = ["--module", cluster.module, "--login", "--login-type", "so", "--so-pin"];
         const next = ["--init-pin", "--pin", "a first new PIN"];
@@ -100,7 +100,7 @@ describe("access", function () {
       },
     );
 
-    step("its owner unlocks and changes it by command", async () => {
+    step("the owner can unlock and change the PIN with a command", async () => {
       expect(await cluster.thsmJson("pin", "unlock")).to.deep.equal({ wrong: 0, left: 3 });
       const old = ["--pin-source", source("old", cluster.pin)];
       const wrong = ["--pin-source", source("wrong", "0000")];
@@ -123,7 +123,7 @@ describe("access", function () {
   });
 
   needs(root).it(
-    "a foreign user on the socket is turned away at once, though its permissions let everybody in",
+    "an unlisted user is rejected at once, although the socket's mode admits everyone",
     async () => {
       for (const directory of [cluster.root, cluster.dir]) chmodSync(directory, 0o755);
       chmodSync(join(cluster.dir, "pkcs11d.sock"), 0o666);
@@ -156,7 +156,7 @@ describe("access", function () {
     ["a node", "nodes/n1/identity.json", [nodeProgram, "--config", "nodes/n1/node.toml"]],
     ["the daemon", "client/login.nk", [daemonProgram, "--config", "client/pkcs11d.toml"]],
   ] as const) {
-    it(`${who} whose key file others can read does not start, and says which file and what to run`, async () => {
+    it(`${who} whose key file others can read does not start, and reports which file and what to run`, async () => {
       const path = join(cluster.dir, file);
       const absolute = parameters.map((one) =>
         one.endsWith(".toml") ? join(cluster.dir, one) : one === "document" ? document : one,
@@ -195,7 +195,7 @@ describe("access", function () {
       });
     }
 
-    it("a node whose clock is wrong refuses, signing goes on, and the error and the status name it", async () => {
+    it("a node whose clock is wrong refuses, signing continues, and the error and the status name it", async () => {
       const served = async (): Promise<number> =>
         (await cluster.log("n1")).split('"serving"').length;
       const before = await served();

@@ -32,7 +32,7 @@ const responseTimeoutMs = 60_000;
 const newer = process.env["THSM_TEST_NATS_SERVER"];
 
 for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]) {
-  describe(`attacks by the means of NATS, ${binary}`, function () {
+  describe(`attacks that use NATS features, ${binary}`, function () {
     this.timeout(180_000);
     let cluster: TestCluster;
     let client: HsmClient;
@@ -92,7 +92,7 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
       return new Set(shares.map(({ request }) => request));
     }
 
-    it("a reply subject puts the server's acknowledgement in a node's place: nobody takes it for an answer", async () => {
+    it("a server acknowledgement redirected to a node's subject is not accepted as an answer", async () => {
       const connection = await login("client", "c1");
       const [session, rid] = [randomId(), randomId()];
       const asked = formatSubject({ kind: "request", client: "c1", session, rid });
@@ -106,7 +106,7 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
       expect(entry).to.have.nested.property("junk.code", "ERR_INVALID_SIGNATURE");
     });
 
-    it("a message id that was taken first does not keep a member's message out: nobody can know it", async () => {
+    it("an attacker cannot block a member's message by using its message id first", async () => {
       const connection = await login("client", "c1");
       const before = (await readHistory(cluster)).filter(({ stream }) => stream === "THSM_REQ");
       // All ids that were ever seen, taken for junk of the same stream.
@@ -126,7 +126,7 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
       expect(after.length).to.be.above(before.length);
     });
 
-    it("what a stream refuses by a header or its size is heard by nobody who signs", async () => {
+    it("a message that a stream refuses for its header or size reaches no node", async () => {
       const connection = await login("client", "c1");
       await cluster.settled();
       const before = await answered();
@@ -205,7 +205,7 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
     });
 
     // Comes late because NATS repeats the diverted deliveries only after five seconds, which `settled` would wait for.
-    it("a node's pull and a client's direct get put stored messages elsewhere: they count nowhere", async () => {
+    it("stored messages that a pull or direct get redirects to other subjects are ignored", async () => {
       const before = await answered();
       const own = (await readHistory(cluster)).find(({ stream }) => stream === "THSM_REQ");
       if (own === undefined) throw new Error("no request");
@@ -237,7 +237,7 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
       expect(now.size).to.be.above(before.size);
     });
 
-    it("a login signs what a rogue server sends it, and that is worth nothing here", async () => {
+    it("a login signature obtained by a rogue server is useless in the cluster", async () => {
       const config = await readCluster(join(cluster.dir, "provisioner/cluster.toml"));
       const loginFile = join(cluster.dir, "client/login.nk");
       // The bytes that a forged request would have to be signed over.

@@ -19,7 +19,7 @@ const ackPrefix = `$JS.ACK.${streamNames.requests}.`;
 /** The word of such a reply subject that is the entry's number. */
 const seqWord = 5;
 
-describe("a broker that stores nothing and forges everything", function () {
+describe("a NATS server that stores nothing and forges everything", function () {
   this.timeout(180_000);
   const step = procedure();
   let place: BehindProxy;
@@ -75,7 +75,7 @@ describe("a broker that stores nothing and forges everything", function () {
     return logs.filter((log) => pattern.test(log)).length;
   };
 
-  step("gets a right signature made that is not recorded, and the audit says so", async () => {
+  step("obtains a valid but unrecorded signature, which the audit reports", async () => {
     place.proxy.lie = (packet, link) => {
       if (isDelivery(packet)) {
         deliveries.set(link, packet);
@@ -116,7 +116,7 @@ describe("a broker that stores nothing and forges everything", function () {
   });
 
   step(
-    "is found out by those whom the next true request asks too: they refuse, and none makes a checkpoint",
+    "is detected by the nodes at the next genuine request, and they refuse to sign or make checkpoints",
     async () => {
       // Of five nodes three are asked each time, so that one at least has seen both; when all three have, no quorum is left.
       const { error } = await sign();

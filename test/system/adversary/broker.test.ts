@@ -25,7 +25,7 @@ const timeoutMs = runsAll ? 1200 : 700;
 const graceMs = 500;
 const responseTimeoutMs = 60_000;
 
-describe("a lying broker", function () {
+describe("a hostile NATS server", function () {
   this.timeout(180_000);
   const { scenario, summary } = scenarios();
   let place: BehindProxy;
@@ -178,7 +178,7 @@ describe("a lying broker", function () {
   });
 
   scenario(
-    "requests that are never delivered: the nodes read them, and signing goes on",
+    "requests that are never delivered: the nodes read them, and signing continues",
     async () => {
       const aim = aims["requests on their way to nodes"]!;
       const outcomes = await tell("no deliveries", aim, () => [], responseTimeoutMs);

@@ -261,7 +261,7 @@ describe(`floods (THSM_SEED=${seed})`, function () {
     },
   );
 
-  scenario("as many messages of each role, where its login lets it", async () => {
+  scenario("a flood from each role, on the subjects that its login allows", async () => {
     const before = await state();
     const roles: [folder: string, name: string, own: RegExp][] = [
       ["nodes/n3", "n3", /^thsm\.v1\.(share\.n3|audit\.node\.n3|key|beat\.n3)\b/],

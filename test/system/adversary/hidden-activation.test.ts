@@ -15,7 +15,7 @@ import { needs, slow } from "../../support/needs.js";
 
 const victims = ["n3", "n4", "n5"];
 
-describe("a broker that hides from nodes that their new shares sign", function () {
+describe("a NATS server that hides the activation of new shares from nodes", function () {
   this.timeout(600_000);
   const { scenario, summary } = scenarios();
   let place: BehindProxy;
@@ -62,7 +62,7 @@ describe("a broker that hides from nodes that their new shares sign", function (
   };
   for (const [kind, renew] of Object.entries(ways)) {
     needs(kind === "redealt" && slow).using(scenario)(
-      `has them sign with the previous shares, when they are ${kind}`,
+      `makes them sign with the previous shares, when they are ${kind}`,
       async () => {
         const before = (await now())?.epoch ?? 0;
         place.proxy.lie = (packet, { member }) =>

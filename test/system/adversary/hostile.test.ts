@@ -40,7 +40,7 @@ const asked = ["n1", "n3", "n4"];
 const responseTimeoutMs = 60_000;
 const digest = (text: string): Buffer => createHash("sha256").update(text).digest();
 
-describe("bad members", function () {
+describe("hostile members", function () {
   this.timeout(240_000);
   let cluster: TestCluster;
   let key: KeyInfo;
@@ -135,14 +135,14 @@ describe("bad members", function () {
       expect(await refusal(request({ kind: "test" }))).to.equal("ERR_UNKNOWN_KEY");
     });
 
-    it("gets nothing by a request that has expired, or lives too long", async () => {
+    it("gets no signature for a request that has expired, or expires too late", async () => {
       for (const ms of [-1, 10 * 60_000]) {
         const expires = new Date(Date.now() + ms).toISOString();
         expect(await refusal(request({ expires }))).to.equal("ERR_EXPIRED");
       }
     });
 
-    it("cannot speak for another client", async () => {
+    it("cannot impersonate another client", async () => {
       const body = request({ client: "c1" });
       const subject = formatSubject({ kind: "request", client: "c1", session, rid: body.rid });
       const message = signMessage(identity, streamNames.requests, subject, body);
@@ -153,7 +153,7 @@ describe("bad members", function () {
       expect(refused.code).to.equal("ERR_BROKER");
     });
 
-    it("gets no answer to what is on no stream, though others have seen it", async () => {
+    it("gets no answer to a request that is not stored, even if others have seen it", async () => {
       const body = request();
       const message = sign(body);
       const headers = messageHeaders(message);
@@ -170,7 +170,7 @@ describe("bad members", function () {
       expect(await reader.last(streamNames.requests, message.subject)).to.equal(undefined);
     });
 
-    it("disturbs nobody by junk, forgeries and stolen messages; all is counted", async () => {
+    it("disrupts nothing with junk, forged or replayed messages, which are all counted", async () => {
       const put = async (
         payload: Uint8Array | string,
         signature: string,
@@ -387,22 +387,19 @@ describe("bad members", function () {
       expect(events.filter(({ event }) => event === "culprit")).to.have.length(1);
     });
 
-    scenario(
-      "that sends its share past the stream is found by the audit, which names it",
-      async () => {
-        const headers = { "Nats-Expected-Last-Sequence": "4000000000" };
-        await signWith(
-          (who, _, honest) => who.say(honest, headers),
-          isSeen(/"event":"(suspect|culprit)"/),
-        );
-        const { stdout } = await cluster.thsm("--json", "audit", "verify");
-        const { findings } = JSON.parse(stdout.toString("utf8")) as {
-          findings: { code: string; node?: string }[];
-        };
-        const unstored = findings.filter(({ code }) => code === "AUDIT_RESULT_WITHOUT_QUORUM");
-        expect(unstored.map(({ node }) => node)).to.include("n2");
-      },
-    );
+    scenario("that bypasses the stream with its share is identified by the audit", async () => {
+      const headers = { "Nats-Expected-Last-Sequence": "4000000000" };
+      await signWith(
+        (who, _, honest) => who.say(honest, headers),
+        isSeen(/"event":"(suspect|culprit)"/),
+      );
+      const { stdout } = await cluster.thsm("--json", "audit", "verify");
+      const { findings } = JSON.parse(stdout.toString("utf8")) as {
+        findings: { code: string; node?: string }[];
+      };
+      const unstored = findings.filter(({ code }) => code === "AUDIT_RESULT_WITHOUT_QUORUM");
+      expect(unstored.map(({ node }) => node)).to.include("n2");
+    });
 
     summary("is named by the audit too, and nobody else of the nodes", async () => {
       const { code, stdout } = await cluster.thsm("--json", "audit", "verify");
@@ -425,16 +422,19 @@ describe("bad members", function () {
       expect(codes).to.not.include("AUDIT_RESULT_FALSE_BLAME");
     });
 
-    scenario("does not go on as if nothing were when the real one comes back", async () => {
-      await haveAnswered();
-      await liar.close();
-      await cluster.startNode("n2").catch(() => undefined);
-      await until("n2 has noticed", async () =>
-        /ERR_JOURNAL|ERR_AUDIT_MISMATCH/.test(await cluster.log("n2")),
-      );
-      await until("n2 has ended", async () => (await cluster.processes.find("n2")) === undefined);
-      expect((await pidsNow()).filter((pid) => pid !== undefined)).to.have.length(4);
-      liar = await Liar.start(cluster, key);
-    });
+    scenario(
+      "stops when it returns and finds that an impostor has signed in its name",
+      async () => {
+        await haveAnswered();
+        await liar.close();
+        await cluster.startNode("n2").catch(() => undefined);
+        await until("n2 has noticed", async () =>
+          /ERR_JOURNAL|ERR_AUDIT_MISMATCH/.test(await cluster.log("n2")),
+        );
+        await until("n2 has ended", async () => (await cluster.processes.find("n2")) === undefined);
+        expect((await pidsNow()).filter((pid) => pid !== undefined)).to.have.length(4);
+        liar = await Liar.start(cluster, key);
+      },
+    );
   });
 });

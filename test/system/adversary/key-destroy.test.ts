@@ -28,7 +28,7 @@ import { until } from "../../support/until.js";
 const data = createHash("sha256").update("what to sign").digest();
 const what = (keyId: string) => ({ keyId, encoding: "pkcs1v15", hash: "sha256", data }) as const;
 
-describe("keys that are over, and keys of others", function () {
+describe("destroyed keys, and other clients' keys", function () {
   this.timeout(120_000);
   const { scenario, summary } = scenarios();
   let cluster: TestCluster;
@@ -98,40 +98,43 @@ describe("keys that are over, and keys of others", function () {
     }
   }
 
-  scenario("a returning node erases before it serves, says so, and refuses", async () => {
-    const key = await second.generateKey({ token: "other", label: "short", modulusBits: 1024 });
-    const dataDir = join(cluster.dir, "nodes/n5/data");
-    const keys = join(dataDir, "keys");
-    const file = await readFile(join(keys, `${key.keyId}.share`));
-    const proposed = (await readHistory(cluster)).find(
-      (one) => one.stream === "THSM_KEY" && bodyOf(one)["key"] === key.keyId,
-    );
-    const binding = { key: key.keyId, epoch: 0, party: 5, proposal: proposed?.hash ?? "" };
-    const clear = Buffer.from(await (await KeyStore.open(dataDir)).load(binding));
-    const needles = new Needles([
-      { name: "the share", bytes: clear.subarray(-key.modulus.length) },
-      { name: "its file", bytes: file.subarray(60) },
-    ]);
-    expect(needles.find(file)).to.deep.equal(["its file"]);
-    expect(needles.find(clear)).to.deep.equal(["the share"]);
-    await cluster.kill("n5");
-    const so = await second.destroyKey(key.keyId, { waitMs: 50 });
-    expect(so.pending).to.include("n5");
-    await until("n-k+1 erasures", async () => {
-      return (await second.destroyKey(key.keyId, { waitMs: 50 })).beyondRecovery;
-    });
-    expect(await code(sign(second, "other", key.keyId))).to.equal("ERR_KEY_NOT_ACTIVE");
+  scenario(
+    "a returning node erases a destroyed key before it serves, reports that, and refuses to sign",
+    async () => {
+      const key = await second.generateKey({ token: "other", label: "short", modulusBits: 1024 });
+      const dataDir = join(cluster.dir, "nodes/n5/data");
+      const keys = join(dataDir, "keys");
+      const file = await readFile(join(keys, `${key.keyId}.share`));
+      const proposed = (await readHistory(cluster)).find(
+        (one) => one.stream === "THSM_KEY" && bodyOf(one)["key"] === key.keyId,
+      );
+      const binding = { key: key.keyId, epoch: 0, party: 5, proposal: proposed?.hash ?? "" };
+      const clear = Buffer.from(await (await KeyStore.open(dataDir)).load(binding));
+      const needles = new Needles([
+        { name: "the share", bytes: clear.subarray(-key.modulus.length) },
+        { name: "its file", bytes: file.subarray(60) },
+      ]);
+      expect(needles.find(file)).to.deep.equal(["its file"]);
+      expect(needles.find(clear)).to.deep.equal(["the share"]);
+      await cluster.kill("n5");
+      const so = await second.destroyKey(key.keyId, { waitMs: 50 });
+      expect(so.pending).to.include("n5");
+      await until("n-k+1 erasures", async () => {
+        return (await second.destroyKey(key.keyId, { waitMs: 50 })).beyondRecovery;
+      });
+      expect(await code(sign(second, "other", key.keyId))).to.equal("ERR_KEY_NOT_ACTIVE");
 
-    await cluster.startNode("n5");
-    const done = await second.destroyKey(key.keyId, { waitMs: 60_000 });
-    expect(done.pending).to.deep.equal([]);
-    expect((await readdir(keys)).filter((name) => name.includes(key.keyId))).to.deep.equal([]);
-    for (const name of await readdir(dataDir, { recursive: true })) {
-      const bytes = await readFile(join(dataDir, name)).catch(() => Buffer.alloc(0));
-      expect(needles.find(bytes), name).to.deep.equal([]);
-    }
-    expect(await answerOf("n5", 5, key.keyId)).to.equal("ERR_KEY_NOT_ACTIVE");
-  });
+      await cluster.startNode("n5");
+      const done = await second.destroyKey(key.keyId, { waitMs: 60_000 });
+      expect(done.pending).to.deep.equal([]);
+      expect((await readdir(keys)).filter((name) => name.includes(key.keyId))).to.deep.equal([]);
+      for (const name of await readdir(dataDir, { recursive: true })) {
+        const bytes = await readFile(join(dataDir, name)).catch(() => Buffer.alloc(0));
+        expect(needles.find(bytes), name).to.deep.equal([]);
+      }
+      expect(await answerOf("n5", 5, key.keyId)).to.equal("ERR_KEY_NOT_ACTIVE");
+    },
+  );
 
   scenario(
     "`thsm key destroy` tells when the key can never sign again, and waits for the rest",
@@ -151,7 +154,7 @@ describe("keys that are over, and keys of others", function () {
     },
   );
 
-  scenario("two tokens have the same label and id, and nothing else in common", async () => {
+  scenario("keys of two tokens with the same label and id stay independent", async () => {
     const id = Uint8Array.of(7);
     const one = await first.generateKey({ token: "dns", label: "zsk", id, modulusBits: 1024 });
     const two = await second.generateKey({ token: "other", label: "zsk", id, modulusBits: 1024 });

@@ -29,7 +29,7 @@ for (const [proofs, behaviours] of [
   ["always", withProofs],
 ] as const) {
   needs(slow).describe(
-    `Knot with a lying node, its key asking for share proofs ${proofs}`,
+    `Knot with a misbehaving node, its key asking for share proofs ${proofs}`,
     function () {
       this.timeout(1_200_000);
       let cluster: TestCluster;
@@ -112,7 +112,7 @@ for (const [proofs, behaviours] of [
       }
 
       function behave(behaviour: Behaviour): void {
-        it(`signs its zone with ${behaviour.name}, and all learn of it`, async () => {
+        it(`signs its zone despite ${behaviour.name}, and the fault is reported`, async () => {
           const startMs = Date.now();
           await (isSlow ? expectAsFast(behaviour) : heal());
           liar.lie = behaviour.lie;

@@ -32,7 +32,7 @@ const delegations = 40;
 const goal = 0.8;
 /** Of that which is measured; and before it, when it is found out who lies. */
 const [phaseMs, untoldMs] = [4000, 1000];
-describe("a lying node", function () {
+describe("a misbehaving node", function () {
   this.timeout(600_000);
   let cluster: TestCluster;
   let key: KeyInfo;
@@ -120,7 +120,7 @@ describe("a lying node", function () {
 
   function behave(behaviour: Behaviour): void {
     const { name, lie } = behaviour;
-    it(`with ${name}: signing goes on, status and evidence name it`, async () => {
+    it(`with ${name}: signing continues, status and evidence name it`, async () => {
       const startMs = Date.now();
       // A comparison of speeds needs many rounds.
       await (isSlow ? expectAsFast(lie) : forgive());
@@ -165,7 +165,7 @@ describe("a lying node", function () {
     }
   });
 
-  it("is shown as far as each role may see", async () => {
+  it("is reported to each role as far as its permissions allow", async () => {
     const { THSM_CONFIG: asClient = "", THSM_AUDITOR_CONFIG: asAuditor = "" } = cluster.env;
     // A node's latency is that of its last answer, which must still be next to its request.
     await until("n1 has a latency", async () => {
@@ -186,7 +186,7 @@ describe("a lying node", function () {
     }
   });
 
-  it("is not proven by a file without evidence, which says so", async () => {
+  it("is not proven guilty by a file without evidence, and the check reports that", async () => {
     const file = cluster.path("nothing.json");
     for (const [text, expected] of [
       ["{}", 2],

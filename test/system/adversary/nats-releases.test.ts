@@ -49,7 +49,7 @@ describe("a JetStream API call that a client names as its reply subject", () => 
 
 describe("a publisher", () => {
   for (const binary of natsServers.filter(outlastsFullDisk)) {
-    it(`says whose disk is full when ${binary} stores nothing`, async () => {
+    it(`reports whose disk is full when ${binary} stores nothing`, async () => {
       const scripts = await mkdtemp(join(tmpdir(), "thsm-publish-"));
       const small = await serverOnSmallDisk(scripts, binary, 0);
       const cluster = await startCluster({ natsServer: () => small, nodes: ["n1", "n2"] });

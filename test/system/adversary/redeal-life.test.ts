@@ -137,7 +137,7 @@ async function expectNext(place: Place, point: Point): Promise<void> {
   await expectSigns(place);
 }
 
-describe(`other shares for a key, with a death at ${isSlow ? "each" : "some"} of its steps (seed ${seed})`, function () {
+describe(`replacing a key's shares, with a crash at ${isSlow ? "each" : "some"} of the steps (seed ${seed})`, function () {
   this.timeout(300_000);
   const { scenario } = scenarios();
   const clusters = new Clusters();

@@ -37,7 +37,7 @@ function isRead({ way, subject, headers }: Packet, { member }: Link): boolean {
     : headers.includes(`Nats-Stream: ${streamNames.requests}`);
 }
 
-describe("a broker that shows one node another history", function () {
+describe("a NATS server that shows one node another history", function () {
   this.timeout(600_000);
   // The second step leaves the node with a wrong history for good.
   const step = procedure();
@@ -89,7 +89,7 @@ describe("a broker that shows one node another history", function () {
   }
 
   step(
-    "none: the others sign, its checkpoints stay behind, and it catches up when it is shown all",
+    "hidden requests: the other nodes sign, and the node's checkpoints lag until it sees all requests",
     async () => {
       await expectWitnesses(nodeNames.length);
       place.proxy.lie = (packet, link) =>
@@ -104,7 +104,7 @@ describe("a broker that shows one node another history", function () {
   );
 
   step(
-    "another order: its checkpoints are of another history, and it is the only one that is named",
+    "reordered requests: the node's checkpoints diverge, and only that node is reported",
     async () => {
       let held: Packet | undefined;
       let swapped = 0;

@@ -19,7 +19,7 @@ import { procedure } from "../../support/steps.js";
 
 const flooder = fileURLToPath(new URL("../../support/flooder.js", import.meta.url));
 
-describe("the budget of a login", function () {
+describe("the resource budget of a NATS login", function () {
   this.timeout(180_000);
   const site = new AgentCluster({ storage: 512 << 20 });
   const step = procedure();

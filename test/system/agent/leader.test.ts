@@ -49,7 +49,7 @@ for (const binary of capable) {
       return text;
     };
 
-    step("starts at another server than the client's", async () => {
+    step("starts on a server other than the client's", async () => {
       await site.install();
       for (const server of site.servers) {
         const file = site.at(server, "agent.toml");

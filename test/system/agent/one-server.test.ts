@@ -124,7 +124,7 @@ describe("an agent", function () {
     expect([...heard]).to.deep.equal(["s1"]);
   });
 
-  step("takes no suspension or vote from a reply without headers", async () => {
+  step("ignores a suspension or vote in a reply without headers", async () => {
     const [operator, client] = [await site.connect("op"), await site.connect("bob")];
     const heard: AgentBeat[] = [];
     onAgentBeat(operator, (beat) => heard.push(beat));
@@ -157,7 +157,7 @@ describe("an agent", function () {
     expect(await readFile(site.at("s1/server.conf.edited"), "utf8")).to.include("debug: true");
   });
 
-  step("is checked by the doctor, whose cures copy and edit nothing", async () => {
+  step("is checked by the doctor, whose remedies need no copying or editing of files", async () => {
     expect(await doctor("s1")).to.deep.equal([]);
     await site.stop("agent-s1");
     expect(await doctor("s1/agent.toml")).to.deep.equal([

@@ -94,11 +94,14 @@ describe("trimming of migrated streams with three servers", function () {
     await logged(/stream-trimmed/);
   });
 
-  step("goes on without it before signing stops, and names it", async () => {
-    await archiveAndStopServer();
-    const before = (await info()).state.first_seq;
-    await fillTo(0.92);
-    await logged(/trimmed-without-a-server.*"servers":"[^"]*s3/);
-    await site.until("the trim", async () => (await info()).state.first_seq > before);
-  });
+  step(
+    "continues without the absent server before full streams stop signing, and reports that server",
+    async () => {
+      await archiveAndStopServer();
+      const before = (await info()).state.first_seq;
+      await fillTo(0.92);
+      await logged(/trimmed-without-a-server.*"servers":"[^"]*s3/);
+      await site.until("the trim", async () => (await info()).state.first_seq > before);
+    },
+  );
 });

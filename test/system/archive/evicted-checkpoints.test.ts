@@ -88,7 +88,7 @@ describe("checkpoints on real streams that evict", function () {
     );
   }
 
-  it("continue on a node and in an archive that eviction has overtaken", async () => {
+  it("continue on a node and in an archive that have missed evicted entries", async () => {
     await archive(await checkpointed());
     await rig.nodes.get("n3")!.stop();
     await rig.sign(2 * capacity);
@@ -105,7 +105,7 @@ describe("checkpoints on real streams that evict", function () {
       expect(node.output()).not.to.match(/had-lost-messages|history-(looks-)?broken|restarted/);
   });
 
-  needs(slow).it("restart after eviction has overtaken all nodes", async () => {
+  needs(slow).it("restart after all nodes have missed evicted requests", async () => {
     await archive(await checkpointed());
     await Promise.all([...rig.nodes.values()].map((node) => node.stop()));
     const alice = await rig.hosts.connect("alice");

@@ -184,7 +184,7 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
     expect(idle.map((one) => one.audit ?? one.findings > 0)).to.deep.equal([true, true]);
   });
 
-  step("leave the signers in the nodes' journals", async () => {
+  step("leave a record of who signed in the nodes' journals", async () => {
     const directories = [];
     for (const node of rig.nodes.keys())
       directories.push(
@@ -251,7 +251,7 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
     }
   });
 
-  step("stop signing and lose no unarchived entry once they refuse", async () => {
+  step("stop signing and lose no unarchived entry once they are set to refuse", async () => {
     await Promise.all(
       living.map((name) =>
         rig.hosts.thsm(`${name}/agent.toml`, "agent", "set", "--when-full", "refuse"),

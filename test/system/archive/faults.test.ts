@@ -105,7 +105,7 @@ describe("thsm audit archive", function () {
     expect((await archive()).audit?.summary.verifiedBefore).to.equal(10);
   });
 
-  step("shows receipts in the tail", async () => {
+  step("shows its receipts in thsm audit tail", async () => {
     const signal = AbortSignal.timeout(30_000);
     for await (const { text } of tailHistory(await rig.hosts.connect("aud"), rig.cluster, {
       last: 10,
@@ -267,7 +267,7 @@ describe("thsm audit archive", function () {
     );
   });
 
-  step("reports a rolled-back store, keeps both histories, and goes on", async () => {
+  step("reports a rolled-back store, keeps both histories, and continues", async () => {
     const [store, copy] = [rig.hosts.at("s1", "store"), join(rig.dir, "store-copy")];
     await rig.hosts.stop("s1", "SIGINT");
     await cp(store, copy, { recursive: true });

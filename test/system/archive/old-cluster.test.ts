@@ -24,7 +24,7 @@ import { procedure } from "../../support/steps.js";
 
 const years = runsAll ? 10 : 1;
 
-describe("an old cluster", function () {
+describe("a cluster with years of archives", function () {
   this.timeout(300_000);
   const site = new AgentCluster({
     binary: natsServers.at(-1)!,
@@ -81,7 +81,7 @@ describe("an old cluster", function () {
     return stored;
   }
 
-  step("starts as a new one", async () => {
+  step("is set up as a new cluster", async () => {
     await site.install();
     await site.start();
     site.startNodes();

@@ -74,7 +74,7 @@ describe("the audit of a zone that Knot signed", function () {
   });
   after(() => cluster.close());
 
-  it("is clean apart from naming the liar", async () => {
+  it("is clean apart from naming the faulty node", async () => {
     const { stdout } = await cluster.thsm("--json", "audit", "verify");
     const { findings } = JSON.parse(stdout.toString("utf8")) as { findings: Finding[] };
     const real = findings.filter(({ severity }) => severity === "finding");
@@ -109,7 +109,7 @@ describe("the audit of a zone that Knot signed", function () {
     expect(report.keys.some(({ elsewhere }) => elsewhere.count > 0)).to.equal(true);
   });
 
-  it("tells the story of every one of them", async () => {
+  it("explains the origin of every RRSIG", async () => {
     const questions: { signature: string }[] = [];
     for await (const record of zoneRecords(createInterface({ input: createReadStream(file) }))) {
       if (record.type === "RRSIG") questions.push({ signature: rrsigOf(record).signature });
@@ -133,7 +133,7 @@ describe("the audit of a zone that Knot signed", function () {
   });
 
   // By its request: the zone need not have that signature in the end.
-  it("tells which node spoilt a signing, and that it was signed all the same", async () => {
+  it("shows which node sent an invalid share, and that signing still succeeded", async () => {
     const stories = await storiesOf(spoilt.map((rid) => ({ rid })));
     // Among them may be what n2 had answered when it was killed, and was delivered again.
     const story = stories.find(({ quorum }) => !quorum.includes("n2"));
@@ -151,7 +151,7 @@ describe("the audit of a zone that Knot signed", function () {
     }
   }
 
-  it("is asked on the command line for a name and type", async () => {
+  it("can be queried on the command line by name and record type", async () => {
     const { text } = await cluster.thsm("audit", "explain", "--zone", file, "@", "SOA");
     expect(text)
       .to.match(/knotd/)

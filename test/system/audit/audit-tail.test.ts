@@ -71,7 +71,7 @@ describe("thsm audit tail", function () {
   });
   after(() => cluster.close());
 
-  it("begins with the newest, then shows a key, a signature, a refusal and junk, as text and JSON", async () => {
+  it("starts with the newest entries, then shows a key, a signature, a refusal and junk, as text and JSON", async () => {
     const text = new Tail(cluster, "audit", "tail", "--last", "3");
     const json = new Tail(cluster, "--json", "audit", "tail", "--last", "0");
     const failures = new Tail(cluster, "--json", "audit", "tail", "--last", "0", "--failures");
@@ -141,7 +141,7 @@ describe("thsm audit tail", function () {
     }
   });
 
-  it("goes on after NATS was away, without a gap and without a repetition; ends with 2 if it is away at the start", async () => {
+  it("resumes after a NATS outage without gaps or duplicates, and exits with 2 if NATS is down at the start", async () => {
     const tail = new Tail(cluster, "--json", "audit", "tail", "--last", "5");
     const other = new Tail(cluster, "--json", "audit", "tail", "--last", "5");
     await until("five", () => tail.lines.length >= 5 && other.lines.length >= 5);

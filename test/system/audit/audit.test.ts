@@ -63,7 +63,7 @@ describe("thsm audit", function () {
     return cluster.path("export");
   });
 
-  it("has something to audit that was signed without a warning of Node's", () => {
+  it("is prepared by signing, which causes no Node.js warning", () => {
     expect(warnings).to.deep.equal([]);
     expect(history.length).to.be.greaterThan(50);
   });
@@ -78,7 +78,7 @@ describe("thsm audit", function () {
     expect([clean, findings.map((one) => one.code)]).to.deep.equal([true, ["AUDIT_ARCHIVED"]]);
   });
 
-  it("finds the same in an export", async () => {
+  it("gives the same result for an export", async () => {
     const offline = await auditOf(cluster, {}, { exportDir: await exported() });
     expect(withoutTime(offline)).to.deep.equal(withoutTime(await report()));
   });
@@ -95,7 +95,7 @@ describe("thsm audit", function () {
   });
 
   describe("of a history that is stored again, message by message,", () => {
-    it("finds nothing when it is the same", async () => {
+    it("has no findings if the copy is unchanged", async () => {
       const dir = await republish(cluster, "same", history);
       const { findings, summary } = await auditOf({ dir });
       expect(withoutReceipts(findings)).to.deep.equal([]);
@@ -118,7 +118,7 @@ describe("thsm audit", function () {
       });
     const alone = runsAll ? kinds.map((kind) => [kind]) : [];
     for (const [index, some] of [kinds, ...alone].entries()) {
-      it(`finds one byte of a ${some.map(([what]) => what).join(", a ")}, and says where`, async () => {
+      it(`locates one changed byte in a ${some.map(([what]) => what).join(", a ")}`, async () => {
         const spoilt = spoiltOf(some);
         const messages = history.map((one) => (spoilt.includes(one) ? withOtherByte(one) : one));
         const dir = await republish(cluster, `spoilt${index}`, messages);
@@ -145,7 +145,7 @@ describe("thsm audit", function () {
     }
   });
 
-  it("says so when there is nothing to read: exit code 2", async () => {
+  it("reports an error when there is nothing to read: exit code 2", async () => {
     const outcome = await cluster.thsm("audit", "verify", "--offline", cluster.path("absent"));
     expect(outcome.code).to.equal(2);
     expect(outcome.text).to.match(/^thsm: cannot read .*absent/m);

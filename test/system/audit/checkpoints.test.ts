@@ -96,7 +96,7 @@ describe("checkpoints of a real cluster", function () {
     return run("bash", ["-c", `cd '${directory}'; ${script}`], { env: cluster.env });
   }
 
-  it("are the same for all nodes, and on the cluster's signature too", async () => {
+  it("are identical on all nodes, and match the one that the cluster signs", async () => {
     const { today } = await kept();
     const { signatures } = parseNote(await readFile(today, "utf8"));
     const names = ["dev/n1", "dev/n2", "dev/n3", `dev/${audit.keyId}`];
@@ -134,7 +134,7 @@ describe("checkpoints of a real cluster", function () {
     expect(usage("audit")).to.not.contain("sign");
   });
 
-  it("prove what they are over, also of an export", async () => {
+  it("prove the inclusion of their requests, also from an export", async () => {
     const { monday, today } = await kept();
     await exported();
     const [text, again] = await Promise.all([
@@ -191,7 +191,7 @@ describe("checkpoints of a real cluster", function () {
     await write("4711.proof", proof);
   });
 
-  it("find the store put back to an earlier state, which nothing else shows to an auditor", async () => {
+  it("reveal a rollback of the store, which an auditor cannot detect otherwise", async () => {
     await exported();
     await signSome(2);
     // The export is from before.

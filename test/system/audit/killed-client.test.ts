@@ -83,7 +83,7 @@ describe("a client that is killed", function () {
     expect(await outboxes()).to.deep.equal([]);
   }
 
-  it(`has its words and the ends of its sessions on record, ${rounds} times`, async () => {
+  it(`still gets its events and session ends into the audit log, ${rounds} times`, async () => {
     for (let round = 0; round < rounds; round++) {
       const child = await signing(`round ${round}`);
       await sleep(instant(round, 300));
@@ -92,7 +92,7 @@ describe("a client that is killed", function () {
     await expectAllOnRecord();
   });
 
-  it("has them there too when NATS was killed, or stood still, at the same time", async () => {
+  it("still gets its events into the audit log if NATS was killed or frozen at the same time", async () => {
     for (let round = 0; round < rounds; round++) {
       const child = await signing(`outage ${round}`);
       await sleep(instant(round, 100));

@@ -49,7 +49,7 @@ describe("a caching resolver", function () {
     await breaks(watched.wait(60));
   });
 
-  it("accepts the short response for ten days, but not for a month", async () => {
+  it("accepts the short SKR of a migration for ten days, but not longer", async () => {
     const watched = await watch(await start({ "zsk-lifetime: 30d": "zsk-lifetime: 11d" }));
     await watched.follow("existing-zones", "Prepare Knot");
     watched.changes["ksk1"] = await watched.shell("cat old-ksk.id");

@@ -91,9 +91,12 @@ describe("a zone that Knot already signs stays valid for a resolver", function (
     },
   );
 
-  needs(slow).using(story)("while it leaves with an online KSK", async () => {
-    await leave(await publishKeyFiles(), dsTtl);
-  });
+  needs(slow).using(story)(
+    "while it migrates away from the cluster with an online KSK",
+    async () => {
+      await leave(await publishKeyFiles(), dsTtl);
+    },
+  );
 
   story("and the doctor reports keys that Knot has in another keystore", async () => {
     // The doctor finds Knot by this path, and uses its daemon. Other tests' Knots have the usual path too.

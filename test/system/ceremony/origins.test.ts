@@ -150,7 +150,7 @@ describe("the origins of a ceremony's ZSKs", function () {
     await sign(dir);
   });
 
-  it("takes a damaged report, or one on other keys, for none", async () => {
+  it("treats a damaged report, or one on other keys, as missing", async () => {
     const dir = await plan(await zskFrom(`generate ${rsa} --client c2`));
     const file = cluster.path(dir, "origins.json");
     const good = await readFile(file, "utf8");

@@ -278,7 +278,7 @@ describe("the commands for guards", function () {
     await expectLocked();
   });
 
-  step("lock a new key on request, whose guard says that it was born open", async () => {
+  step("lock a new key on request, whose guard records that it was created unguarded", async () => {
     await thsm(0, `key generate --label plain --algorithm ed25519 ${custodians} --backup plain`);
     await thsm(0, "key destroy plain");
     expect(await thsm(2, "key restore --exchange x3 --as-new --locked plain")).to.include(

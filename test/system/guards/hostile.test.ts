@@ -56,7 +56,7 @@ function variantsOf({ statement, bundle, ksk, zsk }: Ceremony): Buffer[] {
   ];
 }
 
-describe("guarded keys, against every client, the broker and two of five nodes", function () {
+describe("guarded keys, against every client, the NATS server and two of five nodes", function () {
   this.timeout(600_000);
   const step = procedure();
   const approving = new AbortController();
@@ -313,7 +313,7 @@ describe("guarded keys, against every client, the broker and two of five nodes",
     await signRrset(client, key, valid.data);
   });
 
-  step("resist the same on a stream from before the guard", async () => {
+  step("resist the same attacks on a stream that was rolled back to before the guard", async () => {
     await restart(() => intruder.replaceStore("unguarded"));
     await takeOverNodes();
     const plain = controls[1]!;

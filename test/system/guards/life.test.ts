@@ -82,7 +82,7 @@ describe("the life of a guard", function () {
     );
 
   step(
-    "the library names the fault of a statement, and publishes neither that nor a repetition",
+    "the library reports why a statement is invalid, and publishes no invalid or duplicate statement",
     async () => {
       const { text, statement } = ceremonyFor(key);
       const other = (fields: object): ApprovedStatement =>
@@ -168,7 +168,7 @@ describe("the life of a guard", function () {
     expect((await waiting).message).to.include("vetoed by ann, ben");
   });
 
-  step("a recovery passes one veto, and takes the whole delay", async () => {
+  step("a recovery proceeds despite one veto, after the full delay", async () => {
     const [guard, startMs] = [await recovery(), performance.now()];
     await client.submitStatement(guard, { waitMs: 0 });
     await veto(guard, ann);

@@ -17,7 +17,7 @@ needs(need(loopback, "IPv6"), need(syncs, "nats-server 2.10")).describe("IPv6", 
   before(() => (machines = new Machines()));
   after(() => machines.root.close());
 
-  it("carries the installation, signing and the status", async () => {
+  it("supports installation, signing and status", async () => {
     await mkdir(machines.at());
     await writeFile(machines.at("pin"), "48291673", { mode: 0o600 });
     const enroll = (role: string, name: string, ...flags: string[]): Promise<string> =>

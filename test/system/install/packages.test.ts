@@ -61,7 +61,7 @@ describe("a package", function () {
     expect(await builds("install", "true")).to.equal(true);
   });
 
-  it("as a tarball has a cluster up, makes a key, signs, and runs the README's example", async () => {
+  it("installed from a tarball starts a cluster, generates a key, signs, and runs the README's example", async () => {
     const pack = ["pack", "--silent", "--ignore-scripts", "--pack-destination", dir];
     await succeed("npm", pack, { cwd: checkout });
     const tarball = (await readdir(dir)).find((name) => name.endsWith(".tgz")) ?? "";
@@ -123,7 +123,7 @@ describe("a package", function () {
     expect(text).to.include("differs from packaging/node.pin");
   });
 
-  it("by make is not put anywhere when p11-kit does not say where modules lie", async () => {
+  it("is not installed by make if p11-kit reports no module directory", async () => {
     const told = [`DESTDIR=${dir}`, "LIBDIR=", "-C", checkout, "install-module"];
     const { code, text } = await run("make", told);
     expect(code).to.equal(2);

@@ -43,7 +43,7 @@ describe("the daemon under systemd", function () {
     return child;
   }
 
-  it("takes a socket only if it was meant for this process, and says so to nobody else", () => {
+  it("accepts a passed socket only if it is meant for this process, and does not advertise it to child processes", () => {
     const environment = { LISTEN_PID: String(process.pid), LISTEN_FDS: "1", LISTEN_FDNAMES: "a" };
     expect(inheritedSocket(environment)).to.equal(3);
     expect(environment).to.deep.equal({});
@@ -53,7 +53,7 @@ describe("the daemon under systemd", function () {
     expect(() => inheritedSocket(two)).to.throw("one ListenStream=");
   });
 
-  it("serves who connected before it was started, and leaves the socket to systemd", async () => {
+  it("serves clients that connected before it started, and leaves the socket to systemd", async () => {
     const path = join(directory, "good");
     const child = await activate(path, path);
     const module = await RawModule.open(path);
@@ -75,7 +75,7 @@ describe("the daemon under systemd", function () {
     }
   });
 
-  it("refuses a socket in another place than modules are told", async () => {
+  it("refuses a socket whose path differs from the configured one", async () => {
     const path = join(directory, "other");
     const child = await activate(path, join(directory, "configured"));
     const said: Buffer[] = [];
@@ -87,7 +87,7 @@ describe("the daemon under systemd", function () {
     expect(Buffer.concat(said).toString("utf8")).to.contain(`listens on ${path}, `);
   });
 
-  it("may write the identity, whose PIN applications change", () => {
+  it("can write the identity file, so that applications can change the PIN", () => {
     const unit = readFileSync(join(units, "thsm-pkcs11d.service"), "utf8");
     const configured = /--config (\S+)\//.exec(unit)?.[1];
     expect(unit)
@@ -103,7 +103,7 @@ describe("the daemon under systemd", function () {
     expect(node.match(/^StateDirectory=.*/gm)).to.deep.equal(["StateDirectory=thsm"]);
   });
 
-  it("has its memory neither swapped nor dumped, nor have a node and the containers", () => {
+  it("has swap and core dumps disabled, as do nodes and containers", () => {
     const services = readdirSync(units).filter((name) => name.endsWith(".service"));
     expect(services).to.have.lengthOf(11);
     for (const name of services) {
@@ -127,7 +127,7 @@ describe("the daemon under systemd", function () {
     }
   });
 
-  it("has units without a mistake, that need no privilege", async () => {
+  it("has valid units that need no privileges", async () => {
     const names = readdirSync(units);
     for (const name of names) copyFileSync(join(units, name), join(directory, name));
     // The programs of the units need to exist.

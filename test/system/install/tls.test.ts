@@ -106,7 +106,7 @@ describe("TLS between servers and members", function () {
     expect(certificate.ca).to.equal(false);
   });
 
-  it("certifies requests that OpenSSL understands, for who has the key", async () => {
+  it("issues certificates for OpenSSL-compatible requests, only with proof of the private key", async () => {
     const { request } = createTlsKey("alice");
     const file = join(dir, "alice.csr");
     await mkdir(dir, { recursive: true });
@@ -141,7 +141,7 @@ describe("TLS between servers and members", function () {
     expect(() => new Authority({ ...ca.pem, key: createTlsKey("x").key })).to.throw(/invalid CA/);
   });
 
-  it("lets in who shows a certificate of the members' CA, and nobody else", async () => {
+  it("admits only clients with a certificate from the members' CA", async () => {
     const config = renderNatsConfig({
       ...exampleInput(keys, join(dir, "single")),
       tls: await files("s1", tls.ca, tls.servers["s1"]),
@@ -158,7 +158,7 @@ describe("TLS between servers and members", function () {
     expect(await outcome(login(server.url, "alice", strangers.ca, alice))).to.match(/certificate/i);
   });
 
-  it("does not take a member's certificate for a server's, or on a route", async () => {
+  it("does not accept a member's certificate as a server's, or on a route", async () => {
     // nats.js checks this name when it dials an address.
     const { key, request } = createTlsKey("localhost");
     const cert = new Authority(tls.ca).certify(request, {

@@ -171,7 +171,7 @@ describe("copies of the backups", function () {
     expect(await backupsIn(kept)).to.include(nameOf(key));
   });
 
-  step("go on from a snapshot of the keys", async () => {
+  step("resume from a snapshot of the keys", async () => {
     const client = await cluster.client();
     const { keyId } = await generate("renamed");
     try {
@@ -188,7 +188,7 @@ describe("copies of the backups", function () {
     expect(await readKeyState(stateFileOf(kept, keyId))).to.include({ label: "renamed" });
   });
 
-  step("are all that counts once their client is lost and replaced", async () => {
+  step("are the only copies counted once their client is lost and replaced", async () => {
     await status("client");
     const { name: client } = await readClientConfig(at("client", "client.toml"));
     await change("--token", "dns=c2", "--retire", client);

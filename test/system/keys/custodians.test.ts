@@ -41,7 +41,7 @@ interface Listed {
   readonly custodians?: string[];
 }
 
-describe("keys that custodians can open", function () {
+describe("keys with a custodian backup", function () {
   this.timeout(600_000);
   let cluster: TestCluster;
   let backups: string;
@@ -141,7 +141,7 @@ describe("keys that custodians can open", function () {
 
   const step = procedure();
 
-  step("are made so, of every kind, and the files are told from others", async () => {
+  step("can be generated for every algorithm, and their backup files are recognised", async () => {
     for (const [label, ...kind] of [
       ["rsa", "--bits", "1024"],
       ["ed", "--algorithm", "ed25519"],
@@ -201,7 +201,7 @@ describe("keys that custodians can open", function () {
   });
 
   step(
-    "come back when one node too many is lost, and an attacker cannot use the old shares",
+    "are restored after too many nodes are lost, and an attacker cannot use the old shares",
     async () => {
       await destroyNode(cluster, "n1");
       await destroyNode(cluster, "n2");
@@ -305,7 +305,7 @@ describe("keys that custodians can open", function () {
     expect(await run("key", "backup", "verify", backups)).to.match(/^older .*key ed/m);
   });
 
-  step("can be tried, on record, and stay what they are", async () => {
+  step("can have their restore rehearsed, which is logged and changes nothing", async () => {
     const before = await listed();
     const exchange = exchangeIn("rehearsal");
     const restore = ["key", "restore", "--rehearse", "--exchange", exchange, backups];

@@ -106,7 +106,7 @@ describe("a zone with Knot's default policy", function () {
     await collectSecrets();
   });
 
-  stepAsRoot("has neither of them in the name server's memory", expectCleanMemory);
+  stepAsRoot("has neither private key in the name server's memory", expectCleanMemory);
 
   step("keeps its keys through a refresh", () => change("key", "refresh", "--all"));
 

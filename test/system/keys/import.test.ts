@@ -75,7 +75,7 @@ describe("importing keys", function () {
     return piped;
   });
 
-  it("says which DNSKEY stays, and which copies of the key it sees", async () => {
+  it("prints the unchanged DNSKEY, and the copies of the key that it finds", async () => {
     const said = await importKsk();
     expect(said.stdout.toString("utf8")).to.match(/^[0-9a-f]{32}\n$/);
     expect(said.text).to.contain(`tag ${tagOf(ksk)} as a KSK of ${zone}. (RSASHA256)`);
@@ -84,7 +84,7 @@ describe("importing keys", function () {
     expect(all.find(({ id }) => id === "01")?.isImported).to.equal(true);
   });
 
-  it("takes a short key when it is told to, and what a pipe gives", async () => {
+  it("accepts a short key on request, and reads a key from a pipe", async () => {
     const refused = await take(`${zsk}.private`);
     expect(refused.text).to.contain("1280 bits, fewer than 2048").and.contain("use --allow-short");
     const piped = await importZsk();
@@ -157,7 +157,7 @@ describe("importing keys", function () {
     }
   });
 
-  it("refuses what would not go on, each with its reason, before any node hears of it", async () => {
+  it("refuses each unusable key with a reason, before contacting any node", async () => {
     await importKsk();
     const small = generateKeyPairSync("rsa", { modulusLength: 2048, publicExponent: 3 });
     const exponent3 = cluster.path("exponent3.pem");
@@ -205,7 +205,7 @@ describe("importing keys", function () {
     }
   });
 
-  it("goes on under the same DNSKEYs, and a validating resolver never sees a break", async () => {
+  it("keeps the zone's DNSKEYs, and a validating resolver sees no failure", async () => {
     await Promise.all([importKsk(), importZsk()]);
     const known = [
       ["01", 2048, "ksk=yes"],
@@ -214,7 +214,7 @@ describe("importing keys", function () {
     await move({ algorithm: "rsasha256", keys: "keys", known }, ksk);
   });
 
-  it("does so with ECDSAP256SHA256", async () => {
+  it("keeps a zone valid with ECDSAP256SHA256", async () => {
     const keys = "curve";
     const csk = await makeKey(keys, "-a", "ECDSAP256SHA256", "-f", "KSK");
     const signer = await makeKey(keys, "-a", "ECDSAP256SHA256");

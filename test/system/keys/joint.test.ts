@@ -190,7 +190,7 @@ describe("keys without a dealer", function () {
     expect(moved).to.contain("never release its shares");
   });
 
-  describe("the certificate", () => {
+  describe("the certificate of generation", () => {
     let key: KeyInfo;
     let certificate: KeyCertificate;
     before(async () => {

@@ -17,7 +17,7 @@ import { clusterStatus } from "../../../src/diagnosis/index.js";
 
 const capacity = 2 << 20;
 
-describe("the reserve of THSM_KEY", function () {
+describe("the reserved space of THSM_KEY", function () {
   this.timeout(120_000);
   let cluster: TestCluster;
   let client: HsmClient;
@@ -54,7 +54,7 @@ describe("the reserve of THSM_KEY", function () {
 
   const step = procedure();
 
-  step("is not in the way below 90 %", async () => {
+  step("restricts nothing while the stream is below 90 % full", async () => {
     await fill(0.86);
     for (const name of ["anna", "bert"]) {
       mkdirSync(cluster.path(name));
@@ -85,13 +85,13 @@ describe("the reserve of THSM_KEY", function () {
     });
   });
 
-  step("takes a redeal", async () => {
+  step("is available for a redeal", async () => {
     await fill(0.9);
     const running = thsm("key", "redeal", key.keyId, "--reason", "rescue");
     await Promise.all([running, ...["n1", "n2"].map((n) => sayAt(configOf(cluster, n), "rescue"))]);
   });
 
-  step("takes a destruction and a restore", async () => {
+  step("is available for a destruction and a restore", async () => {
     await thsm("key", "destroy", "saved");
     const [exchange, backups] = [cluster.path("exchange"), cluster.path("backups")];
     mkdirSync(exchange);

@@ -75,7 +75,7 @@ describe("operations on all keys", function () {
     await cluster.close();
   });
 
-  step("check for room first, and the command that they name makes it", async () => {
+  step("check for free space first, and suggest a command that provides it", async () => {
     const many = Array.from({ length: 20_000 }, () => keyIds[0]!);
     const revision = client.keysRevision;
     const { message } = await failure(client.refreshKeys({ keyIds: many }), "ERR_STREAM_FULL");

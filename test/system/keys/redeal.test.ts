@@ -91,7 +91,7 @@ describe("a key that outlives its nodes", function () {
 
   const step = procedure();
 
-  step("is asked for on the nodes' own consoles, by commands", async () => {
+  step("has its redeal approved with commands on the nodes' consoles", async () => {
     const elliptic = (await client.keys("dns")).filter(({ label }) => label === "e");
     const mistyped = await cluster.thsm("node", "replace", "n0", "n6");
     expect(mistyped.code).to.equal(2);
@@ -138,7 +138,7 @@ describe("a key that outlives its nodes", function () {
   });
 
   step(
-    "signs on when one node after the other is replaced, those of the beginning too",
+    "keeps signing while its nodes, including the original ones, are replaced one by one",
     async () => {
       await destroyNode(cluster, "n4");
       const second = ["n1", "n6", "n3", "n7", "n5"];
@@ -230,7 +230,7 @@ describe("a key that outlives its nodes", function () {
     },
   );
 
-  step("lets fewer nodes sign when all of its holders approve", async () => {
+  step("gets a lower threshold if all its holders approve", async () => {
     const wish = { nodes: ["n8", "n6", "n3"], threshold: 2 };
     const result = await redeal(wish, ["n8", "n6", "n3", "n7", "n5"]);
     expect(result).to.deep.include({ threshold: 2, isUnproven: true });
@@ -238,7 +238,7 @@ describe("a key that outlives its nodes", function () {
     await expectSigning();
   });
 
-  step("leaves a history without a finding, in which every signature is made again", async () => {
+  step("leaves a history without a finding, in which every signature is recombined", async () => {
     loop.child.kill();
     await loop.end();
     expect(loop.wrong).to.deep.equal([]);
@@ -251,7 +251,7 @@ describe("a key that outlives its nodes", function () {
     expect(summary.keys).to.equal(3);
   });
 
-  step("shows an auditor who wished, approved, refused, dealt and erased", async () => {
+  step("shows an auditor who requested, approved, refused, dealt and erased", async () => {
     const untold = new Set([
       "c1: requests a redeal to 2 of n8,n6,n3",
       "n7: its administrator APPROVES the redeal",

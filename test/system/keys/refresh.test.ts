@@ -101,7 +101,7 @@ describe("a key whose shares are refreshed", function () {
   const step = procedure();
 
   step(
-    "signs all the while, and keeps the old shares, because the new ones have no proofs",
+    "signs throughout, and keeps the old shares, because the new ones have no proofs",
     async () => {
       const { code, text } = await cluster.thsm("key", "refresh", "--all");
       expect(code, text).to.equal(0);
@@ -127,7 +127,7 @@ describe("a key whose shares are refreshed", function () {
     },
   );
 
-  step("names a node that is away, and is what it was", async () => {
+  step("stays unchanged if a node is down, and the error names that node", async () => {
     await cluster.kill("n5");
     const { code, text } = await cluster.thsm("key", "refresh", "zsk");
     expect(code).to.equal(2);
@@ -144,31 +144,34 @@ describe("a key whose shares are refreshed", function () {
     });
   });
 
-  step("takes no piece that somebody sends in a dealer's name before it has dealt", async () => {
-    const pid = await cluster.pidOf("n5");
-    process.kill(pid, "SIGSTOP");
-    const { running, found } = await beginRefresh(["n1", "n4"]);
-    // n1 deals when all are ready; n4 takes the first piece that is signed in its name.
-    const ready = found.get("n4");
-    if (ready === undefined) throw new TypeError("unreachable");
-    await actAs("n1", async (connection) => {
-      const { proposal, sealingKey } = ready;
-      const { epoch } = await now();
-      const about = { key: key.keyId, epoch, client: client.name, proposal, sealingKey };
-      const piece = await encryptShare({ ...about, node: "n1", party: 4 }, new Uint8Array(200));
-      const identity = await identityOf("n1");
-      const subject = formatSubject({ kind: "piece", node: "n1", to: "n4" });
-      const message = signMessage(identity, "", subject, piece);
-      connection.publish(subject, message.payload, { headers: messageHeaders(message) });
-      await connection.flush();
-    });
-    process.kill(pid, "SIGCONT");
-    expect((await running)?.failure).to.equal(undefined);
-    expect(await said("refreshed-rejected")).to.deep.equal([]);
-    await expectSigning();
-  });
+  step(
+    "accepts no sub-share that is sent in a dealer's name before that dealer has dealt",
+    async () => {
+      const pid = await cluster.pidOf("n5");
+      process.kill(pid, "SIGSTOP");
+      const { running, found } = await beginRefresh(["n1", "n4"]);
+      // n1 deals when all are ready; n4 takes the first piece that is signed in its name.
+      const ready = found.get("n4");
+      if (ready === undefined) throw new TypeError("unreachable");
+      await actAs("n1", async (connection) => {
+        const { proposal, sealingKey } = ready;
+        const { epoch } = await now();
+        const about = { key: key.keyId, epoch, client: client.name, proposal, sealingKey };
+        const piece = await encryptShare({ ...about, node: "n1", party: 4 }, new Uint8Array(200));
+        const identity = await identityOf("n1");
+        const subject = formatSubject({ kind: "piece", node: "n1", to: "n4" });
+        const message = signMessage(identity, "", subject, piece);
+        connection.publish(subject, message.payload, { headers: messageHeaders(message) });
+        await connection.flush();
+      });
+      process.kill(pid, "SIGCONT");
+      expect((await running)?.failure).to.equal(undefined);
+      expect(await said("refreshed-rejected")).to.deep.equal([]);
+      await expectSigning();
+    },
+  );
 
-  step("does without a dealer whose pieces the broker keeps from another", async () => {
+  step("excludes a dealer whose sub-shares NATS withholds from another node", async () => {
     await cluster.processes.stop("agent");
     const conf = join(cluster.dir, "nats/server.conf");
     const text = await readFile(conf, "utf8");
@@ -185,7 +188,7 @@ describe("a key whose shares are refreshed", function () {
     await expectSigning();
   });
 
-  step("is dealt anew and refreshed again", async () => {
+  step("is redealt and refreshed again", async () => {
     const approving = new AbortController();
     const approvals = approveAll(cluster, ["n1", "n2", "n3"], approving.signal);
     const wishes = [{ keyId: key.keyId, nodes: nodes.slice(1), threshold: 3 }];
@@ -197,7 +200,7 @@ describe("a key whose shares are refreshed", function () {
     await expectSigning();
   });
 
-  step("leaves a history without a finding, in which every signature is made again", async () => {
+  step("leaves a history without a finding, in which every signature is recombined", async () => {
     loop.child.kill();
     await loop.end();
     expect(loop.wrong).to.deep.equal([]);
@@ -207,7 +210,7 @@ describe("a key whose shares are refreshed", function () {
     expect(summary.signaturesRecombined).to.be.at.least(loop.count);
   });
 
-  step("stays as it is when a copy of a node takes part in its name", async () => {
+  step("stays unchanged if a clone of a node takes part", async () => {
     const { epoch } = await now();
     const pid = await cluster.pidOf("n3");
     process.kill(pid, "SIGSTOP");

@@ -162,7 +162,7 @@ describe("a 2-of-3 cluster with custodians", function () {
   });
 
   step(
-    "opens healthy keys too with --all, in a rehearsal, and as the released command does",
+    "also restores healthy keys with --all, in a rehearsal, and with the older command",
     async () => {
       for (const words of ["backup restore --all", "backup restore --rehearse", "key restore"]) {
         const exchange = cluster.path(words.replaceAll(" ", ""));

@@ -62,7 +62,7 @@ export function pasteSections({ sections, cleanUp, environment, check }: PastedP
 
   const step = procedure();
   for (const [index, section] of sections.entries()) {
-    step(`${section.title}: ends well`, async () => {
+    step(`${section.title}: its commands succeed`, async () => {
       const end = `end of section ${index}`;
       output = "";
       shell.stdin?.write(`${section.script}\necho "${end}"\n`);

@@ -186,10 +186,13 @@ describe("a cluster with a list of dealers", function () {
     expect((await honest.generateKey(earlyOptions)).keyId).to.equal(early.keyId);
   });
 
-  step("takes no share from a client that skips its own check", async () => {
-    for (const attempt of [() => modified.generateKey(rsa), () => importOn(modified)])
-      expect((await failure(attempt, "ERR_KEY_ABANDONED")).message).to.match(unlisted);
-  });
+  step(
+    "has nodes that accept no share from an unlisted client that skips its own check",
+    async () => {
+      for (const attempt of [() => modified.generateKey(rsa), () => importOn(modified)])
+        expect((await failure(attempt, "ERR_KEY_ABANDONED")).message).to.match(unlisted);
+    },
+  );
 
   step("refuses that client's redeal and restore, and releases shares to the dealer", async () => {
     for (const [index, attempt] of [

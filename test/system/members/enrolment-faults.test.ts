@@ -19,7 +19,7 @@ import {
 const dealt = testKey(1024);
 const share = (party: number): Uint8Array => shareOf(dealt, party);
 
-describe("enrolment with faults", function () {
+describe("a node that receives a key, with faults", function () {
   this.timeout(120_000);
   let harness: Harness;
   let alice: FakeClient;
@@ -38,7 +38,7 @@ describe("enrolment with faults", function () {
   const settled = (): Promise<void> => alice.settle(dealt, "n1");
   const typesOf = (key: string): Promise<string[]> => alice.nodeEventTypes(key);
 
-  describe("of a key whose dealer is gone", () => {
+  describe("if the dealer has died", () => {
     /** Past the proposal's expiry and the 30 s that a node allows for other clocks. */
     const aheadMs = 65_000;
     const expiring = (): { expires: string } => ({ expires: timeFromNow(30_000) });
@@ -68,7 +68,7 @@ describe("enrolment with faults", function () {
       expect((await alice.ask(proposed.id, lasting())).share.code).to.equal("ERR_KEY_NOT_ACTIVE");
     });
 
-    it("does the same when it was away meanwhile", async () => {
+    it("withdraws and erases its share also if it was down when the proposal expired", async () => {
       const proposed = await alice.propose(dealt, expiring());
       await alice.deal(proposed, await alice.event(proposed.id, "n1", "ready"));
       await alice.event(proposed.id, "n1", "accepted");
@@ -121,7 +121,7 @@ describe("enrolment with faults", function () {
       expect(numberOf(answer.message.hash)).to.be.greaterThan(erased?.n ?? Infinity);
     });
 
-    it("before its word was on record, does not accept a second time in other words", async () => {
+    it("before its acceptance was stored, does not publish a second, different acceptance", async () => {
       const proposed = await alice.propose(dealt);
       await alice.event(proposed.id, "n1", "ready");
       await node.kill();
@@ -136,7 +136,7 @@ describe("enrolment with faults", function () {
       expect(await typesOf(key)).to.deep.equal(["ready", "accepted"]);
     });
 
-    it("says what it still owes", async () => {
+    it("publishes its outstanding events", async () => {
       const proposed: ProposedKey = await alice.propose(dealt);
       await alice.deal(proposed, await alice.event(proposed.id, "n1", "ready"));
       await alice.event(proposed.id, "n1", "accepted");

@@ -16,7 +16,7 @@ const replacements = [
   ["n3", "n9"],
 ] as const;
 
-needs(slow).describe("a zone whose nodes burn down one after the other", function () {
+needs(slow).describe("a zone whose nodes are lost and replaced one by one", function () {
   this.timeout(1_800_000);
   let cluster: TestCluster;
   const approving = new AbortController();
@@ -29,7 +29,7 @@ needs(slow).describe("a zone whose nodes burn down one after the other", functio
     await cluster.close();
   });
 
-  it("is signed all the while, with the keys that it had", async () => {
+  it("stays signed throughout, with the same keys", async () => {
     const knot = await Knot.create(cluster, { kskSize: 1024, zskSize: 1024, delegations: 30 });
     knot.start();
     await knot.finishSigning();

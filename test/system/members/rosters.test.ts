@@ -261,7 +261,7 @@ describe("a cluster with a roster", function () {
     }
   });
 
-  step("applies a change by hand only where it is installed, and reports it", async () => {
+  step("applies a manual change only where it is installed, and reports it", async () => {
     const change = [
       ...(await steps()),
       stepOf((await viewOf("n1")).roster!, {

@@ -182,11 +182,14 @@ describe("a cluster whose NATS servers change", function () {
     expect(await filesOfSingleStore()).to.deep.equal(singleStore);
   });
 
-  needs(slow).using(step)("keeps both stores after NATS has looked for orphans", async () => {
-    await delay(40_000);
-    expect(await filesOfSingleStore()).to.deep.equal(singleStore);
-    await sign();
-  });
+  needs(slow).using(step)(
+    "keeps both stores after NATS has checked for orphaned streams",
+    async () => {
+      await delay(40_000);
+      expect(await filesOfSingleStore()).to.deep.equal(singleStore);
+      await sign();
+    },
+  );
 
   step("signs without the original server, and has a clean audit log", async () => {
     await rejoin(

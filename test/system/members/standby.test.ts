@@ -57,7 +57,7 @@ describe("a token of two name servers", function () {
     }
   };
 
-  it("has a key that one of them destroyed for the other, until somebody takes it back or it ends", async () => {
+  it("keeps a key that one server destroys usable by the other, until the deletion is cancelled or takes effect", async () => {
     await cluster.startDaemon();
     const made = ["--label", "zsk", "--bits", "1024", "--id", "0a"];
     const { keyId } = await cluster.thsmJson<{ keyId: string }>("key", "generate", ...made);
@@ -94,7 +94,7 @@ describe("a token of two name servers", function () {
     expect(withoutReceipts(others)).to.deep.equal([]);
   });
 
-  it("has new shares of a key only when both follow, and names the one who does not", async () => {
+  it("gives a key new shares only if both servers acknowledge, and names the one that does not", async () => {
     const approving = new AbortController();
     // A refresh waits for other clients only when it replaces the shares of a dealer.
     const [refreshed, redealt] = [

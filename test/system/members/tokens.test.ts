@@ -62,7 +62,7 @@ describe("a new token on a running name server", function () {
     expect(await onToken("dns", "--list-objects")).not.to.include("site");
   });
 
-  step("is named by a task that --token narrows to another one", async () => {
+  step("is mentioned by a command that --token restricts to another token", async () => {
     for (const name of ["anna", "ben"]) {
       const paper = ["--passphrase-out", machines.at(`${name}.paper`)];
       await machines.ok("custodian", "create", "--name", name, "--out", machines.at(), ...paper);

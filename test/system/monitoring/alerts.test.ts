@@ -442,7 +442,7 @@ describe("the alerts for Prometheus", function () {
     inFile(content, (path) => promtool("test", "rules", path));
   });
 
-  it("have a dashboard beside them, whose queries Prometheus takes", () => {
+  it("come with a dashboard whose queries Prometheus accepts", () => {
     const dashboard = readFileSync("packaging/monitoring/dashboard.json", "utf8");
     const names = [...dashboard.matchAll(/\bthsm_\w+/g)].map(([name]) => name);
     expect(names.filter((name) => !queried.has(name))).to.deep.equal([]);
@@ -458,7 +458,7 @@ describe("the alerts for Prometheus", function () {
     inFile({ groups: [{ name: "dashboard", rules }] }, (path) => promtool("check", "rules", path));
   });
 
-  it("ask for figures that there are, and name pages and commands that there are", () => {
+  it("refer only to metrics, pages and commands that exist", () => {
     promtool("check", "rules", file);
     const names = [...text.matchAll(/\bthsm_(?!part_of)\w+/g)].map(([name]) => name);
     expect(names.filter((name) => !queried.has(name))).to.deep.equal([]);

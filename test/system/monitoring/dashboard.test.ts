@@ -82,7 +82,7 @@ describe("thsm dashboard", function () {
   });
 
   needs(need(chromium !== undefined, "Chromium")).using(step)(
-    "changes when a node dies, and says when it is stale",
+    "changes when a node dies, and reports when it is stale",
     async () => {
       const browser = new Browser();
       const sees = (selector: string, text: string): Promise<unknown> =>

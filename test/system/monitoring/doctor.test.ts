@@ -188,7 +188,7 @@ describe("thsm doctor", function () {
   before(() => chmod(root.root, 0o711));
   after(() => root.close());
 
-  it("has nothing to say of a cluster that is well", async () => {
+  it("reports nothing for a healthy cluster", async () => {
     const { at } = await healthy();
     const env = { ...root.env, THSM_PKCS11_CONF: at("client", "pkcs11.conf") };
     const { code, text } = await runThsm(["doctor", at()], { env });
@@ -197,7 +197,7 @@ describe("thsm doctor", function () {
     else expect([code, text]).to.deep.equal([0, ""]);
   });
 
-  it("names what is wrong with files, certificates and programs, and what to type", async () => {
+  it("reports faults of files, certificates and programs, with the commands that fix them", async () => {
     const { at } = await healthy();
     const faults: (() => Promise<void>)[] = [
       async () => {
@@ -279,7 +279,7 @@ describe("thsm doctor", function () {
     }
   });
 
-  it("looks with the eyes of a service's user when root runs it", async function () {
+  it("checks access as the service's user when root runs it", async function () {
     skipWithout(this, need(isRoot, "root"));
     const folder = await copyOf("n1");
     await succeed("chown", ["-R", "65534:65534", folder]);
@@ -290,7 +290,7 @@ describe("thsm doctor", function () {
     await expectFinding("FILE_OWNER", /^chown -h nobody \S+identity\.json$/, doctor([folder]));
   });
 
-  it("names programs that a service's user cannot read", async function () {
+  it("reports programs that a service's user cannot read", async function () {
     skipWithout(this, need(isRoot, "root"));
     const folder = await copyOf("n1");
     await succeed("chown", ["-R", "65534:65534", folder]);
@@ -301,7 +301,7 @@ describe("thsm doctor", function () {
     await expectFinding("PROGRAM_UNREADABLE", /^namei -l \S+thsm-node\.js$/, looking);
   });
 
-  it("tries the key that it is told to, and no other", async () => {
+  it("tests only the specified key", async () => {
     const { at } = await healthy();
     const file = at("client", "client.toml");
     const make = ["--config", file, "key", "generate", "--label", "zsk", "--bits", "1024"];
@@ -314,7 +314,7 @@ describe("thsm doctor", function () {
     await expectFinding("SIGNING", /^thsm status$/, doctor([file, "--sign", "absent"]));
   });
 
-  it("names core dumps of a node that runs", async function () {
+  it("reports that a running node can dump core", async function () {
     skipWithout(this, need(isRoot, "root"));
     const { at, processes } = await healthy();
     const pid = String(await processes.find("n2"));
@@ -327,7 +327,7 @@ describe("thsm doctor", function () {
     }
   });
 
-  it("names an old server", async function () {
+  it("reports an old server", async function () {
     const old = natsServers[0] ?? "";
     skipWithout(
       this,
@@ -358,7 +358,7 @@ describe("thsm doctor", function () {
     await ended;
   });
 
-  it("names a node that runs twice", async () => {
+  it("reports a node that runs twice", async () => {
     const site = await startWithNodes("twice");
     const folder = root.path("twin");
     // A copy refuses to start if the node has published anything since the copy was made, such as a checkpoint.
@@ -376,7 +376,7 @@ describe("thsm doctor", function () {
     await Promise.all(["twin", "n1", "n2"].map((name) => site.processes.kill(name)));
   });
 
-  it("names a stream that is nearly full", async () => {
+  it("reports a stream that is nearly full", async () => {
     const site = await startSite("full");
     const { at } = site;
     await startNode(site, "n2", at("n2"));
@@ -402,7 +402,7 @@ describe("thsm doctor", function () {
     await expectFinding("STREAM_FILLS", /^thsm audit rotate /, doctor([at("n2")]));
   });
 
-  it("names a permission that is missing", async () => {
+  it("reports a permission that is missing", async () => {
     const site = await healthy();
     const text = await readFile(site.at("nats", "server.conf"), "utf8");
     const reduced = text.replace(/^.*"thsm\.v1\.audit\.operator\.op",?\n/m, "");
@@ -416,7 +416,7 @@ describe("thsm doctor", function () {
     expect(found?.text).to.include("thsm.v1.audit.operator.op");
   });
 
-  it("names a limit on subscriptions, under which the status is not green", async () => {
+  it("reports a limit on subscriptions, under which the status is not green", async () => {
     const site = await startSite("limited");
     const conf = site.at("nats", "server.conf");
     const text = await readFile(conf, "utf8");
@@ -446,7 +446,7 @@ describe("thsm doctor", function () {
     await writeFile(file, (await readFile(file, "utf8")).replace(old, text));
   }
 
-  it("names swapped, damaged and stale files of a member", async () => {
+  it("reports swapped, damaged and stale files of a member", async () => {
     const { at } = await healthy();
     const take = (name: string) => (dir: string) => cp(at("n2", name), join(dir, name));
     const empty = (name: string) => (dir: string) => writeFile(join(dir, name), "");
@@ -508,7 +508,7 @@ describe("thsm doctor", function () {
     }
   });
 
-  it("names what would stop the next login, key or backup, all at once", async () => {
+  it("reports what would stop the next login, key or backup, all at once", async () => {
     const folder = await copyOf("client");
     const file = join(folder, "client.toml");
     const more = 'custodians = ["a.toml", "b.toml"]\nbackupDirectory = "pin/backups"\n';
@@ -526,7 +526,7 @@ describe("thsm doctor", function () {
     );
   });
 
-  it("names a truncated key backup", async () => {
+  it("reports a truncated key backup", async () => {
     const folder = await copyOf("client");
     const file = join(folder, "client.toml");
     await replaceIn(
@@ -574,7 +574,7 @@ describe("thsm doctor", function () {
     );
   });
 
-  it("names services that are down, with their last error", async () => {
+  it("reports services that are down, with their last error", async () => {
     const site = await startSite("down");
     const { at, processes } = site;
     await startNode(site, "n1", at("n1"));
@@ -607,7 +607,7 @@ describe("thsm doctor", function () {
     );
   });
 
-  it("names a revoked login, and a permission that was left in", async () => {
+  it("reports a revoked login, and a permission that was left in", async () => {
     const site = await healthy();
     const conf = site.at("nats", "server.conf");
     const text = await readFile(conf, "utf8");
@@ -628,7 +628,7 @@ describe("thsm doctor", function () {
     );
   });
 
-  it("says which side of TLS fails", async () => {
+  it("reports which side of TLS fails", async () => {
     const { at } = await healthy();
     const { servers } = await readCluster(at("operator", "cluster.toml"));
     const folder = await copyOf("operator");
@@ -682,7 +682,7 @@ describe("thsm doctor", function () {
     expectAll(await findingsOf([configFile]));
   });
 
-  it("names a server that was stopped", async () => {
+  it("reports a server that was stopped", async () => {
     const site = await startSite("stopped");
     const { at, processes } = site;
     await startNode(site, "n1", at("n1"));

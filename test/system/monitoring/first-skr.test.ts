@@ -93,7 +93,7 @@ zone:
     await rm(dir, { recursive: true });
   });
 
-  step("casts no doubt on signing before its first SKR", async () => {
+  step("does not count as a signing fault before its first SKR", async () => {
     expect((await warnings()).join()).to.match(
       /^knot-setup KNOT_ZONE .* until you import an SKR .*instead$/,
     );

@@ -188,7 +188,7 @@ describe("the first line of thsm status, with a single NATS server", function ()
   const cleanups: Cleanups = [];
   after(() => cleanUp(cleanups));
 
-  it("says that its disk is full", async function () {
+  it("reports that its disk is full", async function () {
     const binary = oldestAndNewest.at(-1) ?? "";
     skipWithout(this, need(outlastsFullDisk(binary), "nats-server 2.10 or later"));
     const site = await startSite(binary, 1, nodeNames.slice(0, 3), cleanups);

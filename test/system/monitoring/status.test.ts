@@ -68,7 +68,7 @@ describe("thsm status", function () {
     return current?.epoch ?? expect.fail("the key is gone");
   }
 
-  it("ends with 0 when all is well; tells the nodes' versions and how much they sign", async () => {
+  it("exits with 0 for a healthy cluster, and shows the nodes' versions and signing rates", async () => {
     const client = await cluster.client();
     const session = await client.openSession("dns", "busy");
     const over = new AbortController();
@@ -92,7 +92,7 @@ describe("thsm status", function () {
     expect(Math.max(...rates)).to.be.above(0);
   });
 
-  it("says the numbers of a node's metrics, and leaves its own in a file", async () => {
+  it("agrees with a node's metrics, and writes its own metrics to a file", async () => {
     const epoch = await currentEpoch();
     expect(await metrics()).to.include('thsm_node_serving{node="n1"} 1\n');
     expect(await cluster.log("n1")).to.include('"event":"serving"');
@@ -303,7 +303,7 @@ describe("thsm status", function () {
     await comesTo("works");
   });
 
-  it("ends with 3 when a node is not heard, and says which", async () => {
+  it("exits with 3 if a node sends no heartbeat, and names it", async () => {
     await cluster.kill("n3");
     const { code, text } = await cluster.thsm("status");
     await repair();
@@ -312,7 +312,7 @@ describe("thsm status", function () {
     expect(text).to.match(/^WARNING node n3 is down or unreachable[^]*^n3 {2}no heartbeat/m);
   });
 
-  it("ends with 2 when NATS or the configuration is not there; --watch outlives an outage", async () => {
+  it("exits with 2 when NATS or the configuration is not there; --watch outlives an outage", async () => {
     const absent = await cluster.thsm("status", "--as", cluster.path("absent.toml"));
     expect(absent.code, absent.text).to.equal(2);
     const watch = cluster.adopt(watching());

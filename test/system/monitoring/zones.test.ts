@@ -107,7 +107,7 @@ describe("the zones of a name server", function () {
     });
 
     step(
-      "fail if an access list leaves only the host itself, but not if it always did",
+      "fail if an access list newly restricts queries to the host itself, but not if it always did",
       async () => {
         const acl = "    module: mod-queryacl/own\n";
         const part = await readFile(knot.at("part"), "utf8");
@@ -151,7 +151,7 @@ describe("the zones of a name server", function () {
       expect(await report()).to.deep.equal(healthy);
     });
 
-    step("are unchecked while the name server's memory of them is damaged", async () => {
+    step("are unchecked while the name server's saved zone state is damaged", async () => {
       const [file, aside] = [client("watched-zones.json"), cluster.path("aside")];
       await rename(file, aside);
       await writeFile(file, '[{"keys":[]}]');

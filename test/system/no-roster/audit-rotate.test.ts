@@ -74,14 +74,14 @@ describe("thsm audit rotate", function () {
 
   const step = procedure();
 
-  step("lets nothing go without the permission, and says which one", async () => {
+  step("removes nothing without the NATS permission, and names that permission", async () => {
     const { code, text } = await cluster.thsm("audit", "rotate", cluster.path("one"), ...keep);
     expect(code).to.equal(2);
     expect(text).to.contain("$JS.API.STREAM.UPDATE.THSM_REQ");
     expect(await first("THSM_REQ")).to.equal(1);
   });
 
-  step("goes on where it was, while the nodes sign", async () => {
+  step("resumes where it stopped, while the nodes sign", async () => {
     const file = `${cluster.dir}/nats/server.conf`;
     const text = readFileSync(file, "utf8");
     const create = '"$JS.API.STREAM.CREATE.THSM_REQ"';
@@ -109,7 +109,7 @@ describe("thsm audit rotate", function () {
   });
 
   step(
-    "leaves streams and export that are one clean history, and neither is it alone",
+    "leaves streams and an export that pass the audit together, but not separately",
     async () => {
       const { codes, findings } = await auditOf(cluster);
       expect(codes).to.include("AUDIT_SEQUENCE_GAP");
@@ -120,7 +120,7 @@ describe("thsm audit rotate", function () {
     },
   );
 
-  step("can be done again, and nodes that start anew go on", async () => {
+  step("can be repeated, and restarted nodes keep working", async () => {
     for (let i = 0; i < 20; i++) await sign();
     const with1 = ["--with", cluster.path("one")];
     const again = await cluster.thsm("audit", "rotate", cluster.path("two"), ...keep, ...with1);
@@ -135,48 +135,39 @@ describe("thsm audit rotate", function () {
     expect((await auditOf(cluster, {}, { with: both })).codes).to.deep.equal([]);
   });
 
-  step(
-    "is finished by the same command when it died at any step, and is on record once",
-    async () => {
-      for (let i = 0; i < 20; i++) await sign();
-      const target = cluster.path("three");
-      const earlier = [cluster.path("one"), cluster.path("two")];
-      await cluster.thsm("audit", "export", target, "--compress");
-      const child = fileURLToPath(new URL("rotate-child.js", import.meta.url));
-      for (const fatal of isSlow ? steps : ["recorded", "shrunk THSM_AUDIT"]) {
-        const { code, text } = await cluster.run(
-          process.execPath,
-          child,
-          cluster.dir,
-          target,
-          fatal,
-        );
-        // Killed, and not because something else went wrong.
-        expect(code, `${fatal}: ${text}`).to.equal(-1);
-        await sign();
+  step("is completed by a rerun after a crash at any step, and is recorded once", async () => {
+    for (let i = 0; i < 20; i++) await sign();
+    const target = cluster.path("three");
+    const earlier = [cluster.path("one"), cluster.path("two")];
+    await cluster.thsm("audit", "export", target, "--compress");
+    const child = fileURLToPath(new URL("rotate-child.js", import.meta.url));
+    for (const fatal of isSlow ? steps : ["recorded", "shrunk THSM_AUDIT"]) {
+      const { code, text } = await cluster.run(process.execPath, child, cluster.dir, target, fatal);
+      // Killed, and not because something else went wrong.
+      expect(code, `${fatal}: ${text}`).to.equal(-1);
+      await sign();
+    }
+    const again = await cluster.thsm("audit", "rotate", target, ...keep, "--with", ...earlier);
+    expect(again.code, again.text).to.equal(0);
+    const { findings, codes } = await auditOf(cluster, {}, { with: [...earlier, target] });
+    expect(codes).to.deep.equal([]);
+    const manifest = await manifestDigest(target);
+    const said = findings.filter(({ code }) => code === "AUDIT_ROTATED");
+    expect(said.filter(({ text }) => text.includes(manifest))).to.have.length(1);
+    expect(said).to.have.length(3);
+    const { connection } = await openLive(auditorConfigOf(cluster.dir));
+    try {
+      const manager = await jetstreamManager(connection, { checkAPI: false });
+      for (const stream of ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT"]) {
+        const { config } = await manager.streams.info(stream);
+        expect(config).to.include({ discard: "new", max_msgs: -1 });
       }
-      const again = await cluster.thsm("audit", "rotate", target, ...keep, "--with", ...earlier);
-      expect(again.code, again.text).to.equal(0);
-      const { findings, codes } = await auditOf(cluster, {}, { with: [...earlier, target] });
-      expect(codes).to.deep.equal([]);
-      const manifest = await manifestDigest(target);
-      const said = findings.filter(({ code }) => code === "AUDIT_ROTATED");
-      expect(said.filter(({ text }) => text.includes(manifest))).to.have.length(1);
-      expect(said).to.have.length(3);
-      const { connection } = await openLive(auditorConfigOf(cluster.dir));
-      try {
-        const manager = await jetstreamManager(connection, { checkAPI: false });
-        for (const stream of ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT"]) {
-          const { config } = await manager.streams.info(stream);
-          expect(config).to.include({ discard: "new", max_msgs: -1 });
-        }
-      } finally {
-        await connection.close();
-      }
-    },
-  );
+    } finally {
+      await connection.close();
+    }
+  });
 
-  step("makes room for its own record first when there is none", async () => {
+  step("first frees space for its own event if the stream is full", async () => {
     const target = cluster.path("three");
     const said: string[] = [];
     const connection = await connectProvisioner(provisionerConfigOf(cluster.dir));

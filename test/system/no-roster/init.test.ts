@@ -290,7 +290,7 @@ describe("thsm init and thsm cluster provision", function () {
     expect(streams[0]).to.deep.equal({ ...requests, done: "unchanged" });
   });
 
-  it("says what to do when the streams do not fit", async () => {
+  it("reports what to do when the streams do not fit", async () => {
     await init({ storage: 64 * 2 ** 20 });
     await startServers("nats");
     expect(await failure(provision())).to.match(
@@ -330,7 +330,7 @@ describe("thsm init and thsm cluster provision", function () {
     });
   });
 
-  it("brings a cluster of an earlier version in line, and says what it cannot", async () => {
+  it("updates the streams of an earlier version's cluster, and reports what it cannot update", async () => {
     await init({ parties: 3 });
     await startServers("nats");
     await provision();
@@ -376,7 +376,7 @@ describe("thsm init and thsm cluster provision", function () {
     expect((await provision()).streams[4]?.done).to.equal("unchanged");
   });
 
-  it("says which file is missing, and that no server answers", async () => {
+  it("reports which file is missing, and that no server answers", async () => {
     expect(await failure(provision())).to.match(/provisioner\.toml: .*ERR_INVALID_CONFIG/);
     await init({ port: await reservePort() });
     const { code, stderr } = await thsm("provision", "--dir", at(), "--wait", "1");

@@ -24,7 +24,7 @@ const nodes = ["n1", "n2", "n3"];
 const hosts = [...nodes, "alice", "op", "aud", "nats-1"];
 const provisionerFolder = join("..", "shared", "cluster", "provisioner");
 
-describe("a cluster whose keys never travel", function () {
+describe("a cluster whose private keys never leave their hosts", function () {
   this.timeout(240_000);
   // Nothing of it runs: only the directory, and the certainty that all is gone in the end.
   const root = new TestCluster();
@@ -85,7 +85,7 @@ describe("a cluster whose keys never travel", function () {
     expect(again.text).to.match(/is not empty/);
   });
 
-  step("is put together from the public parts", async () => {
+  step("is assembled from the hosts' public files", async () => {
     const parts = hosts.map((name) => shared(`${name}.public.toml`));
     const made = ["--out", shared("cluster"), "--name", "zones", "--threshold", "2"];
     const refused = async (files: string[], flags: Partial<ClusterFlags>): Promise<string> =>
@@ -226,7 +226,7 @@ describe("a cluster whose keys never travel", function () {
   });
 
   step(
-    "warns of certificates that end soon, of its own and of the server's, until they are renewed",
+    "warns of member and server certificates that expire soon, until they are renewed",
     async () => {
       const parts = { aud: "cert.pem", "nats-1": join("tls", "server.crt") };
       const ca = new Authority({

@@ -77,7 +77,7 @@ describe("a client in an outage of NATS", () => {
     await signing;
   }).timeout(120_000);
 
-  it("signs on when the broker is killed in the middle", async () => {
+  it("keeps signing when the NATS server is killed in the middle", async () => {
     for (const node of nodes) node.behaviour = { delayMs: 50 };
     const signing = Array.from({ length: 150 }, () => expectSigned(50_000));
     await signing[0];
@@ -88,7 +88,7 @@ describe("a client in an outage of NATS", () => {
     await eventually("NATS", () => client.connected || undefined);
   }).timeout(120_000);
 
-  it("ends by its deadline with NATS down, and leaves no gap in the record afterwards", async () => {
+  it("times out at its deadline while NATS is down, and leaves no gap in the audit log", async () => {
     await expectSigned();
     await cluster.server.kill();
     await eventually("the loss", () => !client.connected || undefined);

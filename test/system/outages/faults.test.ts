@@ -6,7 +6,7 @@ import { run, succeed } from "../../support/run.js";
 
 const program = fileURLToPath(new URL("../../../tools/faults/main.js", import.meta.url));
 
-describe("one server in trouble", function () {
+describe("a fault of one NATS server", function () {
   this.timeout(300_000);
 
   it("does not interrupt signing, and leaves a clean history", async function () {

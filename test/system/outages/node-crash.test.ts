@@ -91,7 +91,7 @@ describe("a node that crashes", function () {
     node = await startServing(config);
   });
 
-  it("publishes what it had said and not yet published", async () => {
+  it("publishes messages that it had journaled but not yet published", async () => {
     await node.stop();
     const event = { version: 1, type: "ignored", node: "n1", counts: ["ERR_EXPIRED 1"] };
     const subject = "thsm.v1.audit.node.n1";
@@ -110,7 +110,7 @@ describe("a node that crashes", function () {
     expect(chain.map((one) => one.message.hash)).to.contain(message.hash);
   });
 
-  it("gives a broker back what that has lost", async () => {
+  it("republishes messages that NATS has lost", async () => {
     const kept = await alice.ask(key.id);
     await harness.server.stop();
     await cp(join(harness.dir, "store-0"), join(harness.dir, "backup"), { recursive: true });

@@ -41,7 +41,7 @@ describe("a node whose disk is full", function () {
   };
   const count = (text: string): number => node.output().split(text).length - 1;
 
-  it("waits for room, goes on by itself, answers what came meanwhile, and continues its chain", async () => {
+  it("resumes once there is space, answers pending requests, and continues its hash chain", async () => {
     // The node looks for room by writing this file: it is created, and then removed.
     let renames = 0;
     const disk = `/proc/${node.child.pid}/root${harness.dataDir("n1")}`;

@@ -93,7 +93,7 @@ describe("a cluster under load", function () {
     expect(code, text).to.equal(0);
   }
 
-  it(`signs on while nodes are killed, ${rounds} times`, async () => {
+  it(`keeps signing while nodes are killed, ${rounds} times`, async () => {
     await load(async (signsOn) => {
       for (let round = 0; round < rounds; round++) {
         const node = `n${(round % 3) + 1}`;
@@ -107,7 +107,7 @@ describe("a cluster under load", function () {
     await expectCleanHistory();
   });
 
-  it("signs on after the broker was killed, three times", async () => {
+  it("keeps signing after the NATS server was killed, three times", async () => {
     await load(async () => {
       for (let round = 0; round < 3; round++) {
         await sleep(randomInt(200, 1000));
@@ -119,7 +119,7 @@ describe("a cluster under load", function () {
     await expectCleanHistory();
   });
 
-  it("signs on when all nodes and the broker are killed at once", async () => {
+  it("keeps signing when all nodes and the NATS server are killed at once", async () => {
     await load(async (signsOn) => {
       await signsOn();
       await Promise.all(["n1", "n2", "n3", "nats"].map((name) => cluster.kill(name)));

@@ -14,7 +14,7 @@ import { checkpointEverySecond } from "../../support/prepare.js";
 import { scenarios } from "../../support/scenarios.js";
 import { until } from "../../support/until.js";
 
-describe("a history that is not what it was", function () {
+describe("a rolled-back or altered history", function () {
   this.timeout(300_000);
   const { scenario } = scenarios();
   let cluster: TestCluster;
@@ -121,7 +121,7 @@ describe("a history that is not what it was", function () {
   });
 
   scenario(
-    "because its store was put back is found by bookmark and checkpoint, and no node signs on it",
+    "after a store rollback is detected by bookmark and checkpoint, and no node signs on it",
     async () => {
       await cluster.down();
       await rm(store, { recursive: true });

@@ -69,7 +69,7 @@ describe("three of five nodes, in a cluster with custodians", function () {
   });
 
   step(
-    "generate no key that is locked or imported, has no backup, or needs more by a setting",
+    "generate no key that is locked, imported, without a backup, or configured to need more nodes",
     async () => {
       const text = await readFile(config, "utf8");
       const [bare, strict] = [join(config, "../bare.toml"), join(config, "../strict.toml")];

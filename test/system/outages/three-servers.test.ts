@@ -62,7 +62,7 @@ for (const release of ["oldest", "newest"] as const) {
 
     // One of 2.9 that comes back makes the others forget what they had acknowledged (docs/reference/compatibility.md).
     if (release === "newest")
-      it("signs on while one of them stands still", async () => {
+      it("keeps signing while one server is frozen", async () => {
         const { keyId } = await client.generateKey({
           token: "zones",
           label: "on",

@@ -25,7 +25,7 @@ describe("the PKCS#11 module as it is built", function () {
 
   before(buildModule);
 
-  it("exports the functions that hand out the list, and nothing else", async () => {
+  it("exports only the entry points that return the function list", async () => {
     expect(await exportsOf(modulePath)).to.deep.equal(exported);
   });
 
@@ -35,7 +35,7 @@ describe("the PKCS#11 module as it is built", function () {
     expect(needed).to.deep.equal(["libc.so.6"]);
   });
 
-  it("is bound at once, read-only after that, never executable on the stack, and stays loaded", async () => {
+  it("is linked with immediate binding, RELRO, a non-executable stack and NODELETE", async () => {
     const dynamic = await output("readelf", "-dW", modulePath);
     expect(dynamic).to.match(/FLAGS\).*BIND_NOW/);
     expect(dynamic).to.match(/FLAGS_1\).*NOW/);

@@ -66,7 +66,7 @@ describe("the PKCS#11 module's conformance", function () {
     });
   }
 
-  it("leaves nothing behind on either side after many connections", async () => {
+  it("leaks nothing in the module or the daemon after many connections", async () => {
     const [program, module] = conformancePaths("plain");
     const rounds = isSlow ? 10_000 : 500;
     // The daemon's heap has grown to what it needs by then.
@@ -82,14 +82,14 @@ describe("the PKCS#11 module's conformance", function () {
     expect(bench.daemonUse().kilobytes - before.kilobytes).to.be.below(32 * 1024);
   });
 
-  it("leaves no child without a lock while other threads start and stop it", async () => {
+  it("leaves its lock usable in a child that is forked while other threads initialise and finalise it", async () => {
     const [program, module] = conformancePaths("plain");
     const rounds = isSlow ? "5000" : "300";
     const { code, stderr } = await bench.run(program, [module, "forks-under-load", rounds]);
     expect(code, stderr).to.equal(0);
   });
 
-  it("leaves no child a connection that another thread is making", async () => {
+  it("leaks no connection to a child that is forked while another thread connects", async () => {
     const [program, module] = conformancePaths("plain");
     const rounds = isSlow ? "20000" : "1500";
     const { code, stderr } = await bench.run(program, [module, "forks-while-connecting", rounds]);

@@ -54,7 +54,7 @@ describe("the PKCS#11 module, fuzzed", function () {
     }
   });
 
-  it("says CKR_HOST_MEMORY whichever allocation fails, and then goes on", async () => {
+  it("reports CKR_HOST_MEMORY whichever allocation fails, and then continues", async () => {
     await make("no-memory");
     const { stdout } = await run(join(build, "no-memory"));
     expect(stdout).to.match(/^\d{2,} allocations, each failing$/m);

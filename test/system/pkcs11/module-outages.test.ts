@@ -16,7 +16,7 @@ describe("the PKCS#11 module without its daemon", function () {
   });
   afterEach(() => bench.close());
 
-  it("goes on after the daemon was killed in the middle of signing, and leaks nothing", async () => {
+  it("continues after the daemon was killed in the middle of signing, and leaks nothing", async () => {
     // A loaded machine takes long to start the next daemon, and its kills come between many signatures.
     bench.environment["THSM_PKCS11_TIMEOUT"] = "60";
     await bench.startDaemon({ signDelayMs: 3 });
@@ -61,7 +61,7 @@ describe("the PKCS#11 module without its daemon", function () {
     );
   });
 
-  it("finds the keys that it made, though the daemon has started anew and lacks its cluster", async () => {
+  it("finds the keys that it made, though the daemon has restarted and lacks its cluster", async () => {
     await bench.startDaemon();
     const child = bench.spawnScenario("new-keys");
     const outcome = finished(child);
@@ -75,7 +75,7 @@ describe("the PKCS#11 module without its daemon", function () {
     expect(code, stderr).to.equal(0);
   });
 
-  it("goes on with one call, however many daemons die over it", async () => {
+  it("keeps retrying one call, however often the daemon crashes during it", async () => {
     const { traceFile } = bench;
     const deaths = isSlow ? 20 : 4;
     bench.programTimeoutMs = deaths * 20_000;
@@ -92,7 +92,7 @@ describe("the PKCS#11 module without its daemon", function () {
     expect(stdout.match(/Private Key Object/g)).to.have.length(1);
   });
 
-  it("gives up at the deadline when the daemon is there but says nothing", async () => {
+  it("times out if the daemon is running but does not answer", async () => {
     bench.environment["THSM_PKCS11_TIMEOUT"] = "2";
     await bench.startDaemon();
     bench.pauseDaemon();
@@ -103,7 +103,7 @@ describe("the PKCS#11 module without its daemon", function () {
     expect(Date.now() - startedAt).to.be.at.least(3500);
   });
 
-  it("does not wait out its timeout for a socket that it may not use, and says what to do", async () => {
+  it("does not wait out its timeout for a socket that it may not use, and reports what to do", async () => {
     bench.environment["THSM_PKCS11_TIMEOUT"] = "3600";
     await bench.startDaemon();
     // Root gets through before the daemon has set the mode.

@@ -80,7 +80,7 @@ describe("an application of the PKCS#11 module", function () {
     expect(loop.wrong).to.deep.equal([]);
   });
 
-  it("gets once what it asked for, wherever the daemon dies over it", async () => {
+  it("has each operation carried out exactly once, at whatever point the daemon crashes", async () => {
     writeFileSync(cluster.path("data"), "data");
     const login = ["--module", cluster.module, "--token-label", "dns", "--pin", cluster.pin];
     const env = { ...cluster.env, ...throughProxy };

@@ -41,7 +41,7 @@ describe("PKCS#11 functions on a cluster", function () {
       ["--hash-algorithm", "SHA256", "--mgf", "MGF1-SHA256"],
     ],
   ] as const) {
-    it(`decrypts what OpenSSL encrypts with ${mechanism}, and shows it to nobody`, async () => {
+    it(`decrypts what OpenSSL encrypts with ${mechanism}, and does not disclose the plaintext`, async () => {
       const [plain, cipher] = [cluster.path("plain"), cluster.path("cipher")];
       const key = ["-pubin", "-keyform", "DER", "-inkey", cluster.path("0d.der")];
       const options = openssl.flatMap((one) => ["-pkeyopt", one]);

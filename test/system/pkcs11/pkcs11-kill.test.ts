@@ -49,7 +49,7 @@ function readDeadlines(settings: Readonly<Record<string, number>>): Map<string, 
   return found;
 }
 
-describe("programs above the PKCS#11 module", function () {
+describe("applications that use the PKCS#11 module", function () {
   this.timeout(isSlow ? 1_800_000 : 400_000);
   let cluster: TestCluster;
   let knot: Knot;
@@ -146,7 +146,7 @@ describe("programs above the PKCS#11 module", function () {
     },
   );
 
-  it("have every answer by its deadline while the cluster is gone", async () => {
+  it("return from every call by its deadline while the cluster is down", async () => {
     const [timeout, keygenTimeout] = isSlow ? [5, 10] : [1, 3];
     const deadlines = readDeadlines({ timeout, "keygen-timeout": keygenTimeout });
     // The program renames and destroys the key that it signs with, so it gets its own.
@@ -191,7 +191,7 @@ describe("programs above the PKCS#11 module", function () {
     }
   });
 
-  it("end soon after a SIGTERM while the cluster is gone and signatures are wanted", async () => {
+  it("exit soon after SIGTERM while the cluster is down and signatures are pending", async () => {
     const { proxy, env } = await proxyDaemon(cluster);
     try {
       // As installed a call waits for half a minute.

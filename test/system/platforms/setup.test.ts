@@ -70,7 +70,7 @@ needs(installed("apt-get"), installed("script")).describe("bin/setup without roo
     expect(text).to.include("hello").and.not.include("sudo");
   });
 
-  it("says how to repair a clone in which root has built", async () => {
+  it("reports how to repair a clone in which root has built", async () => {
     const { code, text } = await provide(greet, { before: "mkdir -m 555 dist; make_tools_folder" });
     expect(code).to.equal(1);
     expect(text).to.match(/cannot write to .*dist\..* chown -hR \S+: '.*my clone'/);

@@ -82,7 +82,7 @@ describe("Knot and its algorithms", function () {
     const step = procedure();
     after(() => knot.stop());
 
-    step("signs with KSK and ZSK, and every signature has its record", async () => {
+    step("signs with KSK and ZSK, and every signature is in the audit log", async () => {
       const earlier = new Set((await listed()).map(({ keyId }) => keyId));
       await start(byDefault);
       const keys = (await listed()).filter(({ keyId }) => !earlier.has(keyId));
@@ -99,12 +99,12 @@ describe("Knot and its algorithms", function () {
   describe("with other algorithms", () => {
     afterEach(() => knot.stop());
 
-    it("signs with RSASHA512, and every signature has its record", async () => {
+    it("signs with RSASHA512, and every signature is in the audit log", async () => {
       await start(rsa("sha512"));
       await matchesItsRecord("10");
     });
 
-    it("signs with ECDSAP384SHA384, and every signature has its record", async () => {
+    it("signs with ECDSAP384SHA384, and every signature is in the audit log", async () => {
       await start("algorithm: ecdsap384sha384");
       await matchesItsRecord("14");
     });

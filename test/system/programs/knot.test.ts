@@ -66,7 +66,7 @@ describe("Knot with the module", function () {
     expect(keys.map(({ modulusBits }) => modulusBits)).to.have.members([1024, 2048]);
   });
 
-  describe("goes on signing, and every signature is valid, after kill -9 of", () => {
+  describe("continues signing, and every signature is valid, after kill -9 of", () => {
     let moduleLog: () => string;
     before(async () => {
       moduleLog = await restart(patient);
@@ -112,7 +112,7 @@ describe("Knot with the module", function () {
   describe("with three of five nodes dead", () => {
     const step = procedure();
 
-    step("says so, stays alive, and goes on by itself when a node returns", async () => {
+    step("logs the failure, keeps running, and resumes when a node returns", async () => {
       // The operator's choice: how long an application waits for a signature.
       await restart({ THSM_PKCS11_TIMEOUT: "5" });
       for (const name of ["n1", "n3", "n5"]) await cluster.kill(name);

@@ -142,7 +142,7 @@ describe("name servers of Debian", function () {
     }
   });
 
-  describe("A zone that moves", () => {
+  describe("A zone that migrates to the cluster", () => {
     const knot = version(/version ([\d.]+)/, "knotd", "--version");
     const records = "$TTL 1\n@ SOA ns1 hostmaster 2 1h 15m 1w 1\n@ NS ns1\nns1 A 192.0.2.1";
     let server: Running;

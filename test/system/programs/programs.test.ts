@@ -59,7 +59,7 @@ describe("programs of Debian", function () {
       );
     });
 
-    it("go again, and take nothing of the administrator's along", async () => {
+    it("can be removed without deleting the administrator's files", async () => {
       const other = await site.install("purged");
       // A program that has run may have left files that dpkg does not know.
       expect((await other.succeed("thsm-pkcs11d", ["--check"])).text).not.to.contain("BAD");

@@ -201,7 +201,7 @@ describe("RSA keys that are dealt in advance", function () {
     });
   });
 
-  needs(forLater).describe("with for-later", () => {
+  needs(forLater).describe("with Knot's for-later keys", () => {
     const step = procedure();
     const roll = "knotc zone-key-rollover example.com zsk";
     before(() => setUpHost("automatic", "manual: off"));

@@ -181,7 +181,7 @@ describe("addon/elliptic", function () {
     ).to.equal("");
   });
 
-  it("does not show the leading zeros of a P-256 nonce share in its time", () => {
+  it("does not leak the leading zeros of a P-256 nonce share through timing", () => {
     // Without a leak, a score of 6 has a probability of 2·10^-9, however busy the machine is.
     for (const zeros of [4, 8]) expect(timingScore(arithmeticOf(p256), zeros)).to.be.below(6);
     if (runsAll) expect(timingScore(referenceArithmetic(p256), 4)).to.be.above(6);

@@ -114,7 +114,7 @@ describe("addon/montgomery", () => {
       ["branch", "Conditional jump or move depends on uninitialised value"],
       ["address", "Use of uninitialised value"],
     ] as const) {
-      it(`would be found out by one ${leak}`, () => {
+      it(`the check detects a deliberate leak: one ${leak}`, () => {
         const { status, stderr } = feed([randomTask(20, 9)], "valgrind", ...options, program, leak);
         expect(status).to.equal(99);
         expect(stderr).to.contain(report);
@@ -185,7 +185,7 @@ describe("addon/montgomery", () => {
     }
 
     for (const [name, build] of Object.entries(builds)) {
-      it(`takes one path, touches the same addresses, and leaves the same behind for all secrets (${name})`, () => {
+      it(`has the same control flow, memory accesses and leftover state for all secrets (${name})`, () => {
         const trace = tracer(directory, build());
         for (const [length, exponentLength] of shapes) {
           const [one, other] = trace(unlikeTasks(length, exponentLength));
@@ -195,7 +195,7 @@ describe("addon/montgomery", () => {
       });
     }
 
-    it("would be found out by a branch, an address, and what stays on the stack or in a register", () => {
+    it("the trace detects deliberate leaks through a branch, an address, the stack or a register", () => {
       const source = join(helpers, "leaky.c");
       const leaky = compile(join(directory, "leaky.so"), "-O1", "-shared", "-fPIC", source);
       const trace = tracer(directory, leaky);
@@ -211,7 +211,7 @@ describe("addon/montgomery", () => {
   });
 
   describe("as JavaScript sees it", () => {
-    it("serves lengths up to 519 bytes where the processor can, and nothing else", () => {
+    it("supports lengths up to 519 bytes, and only on a suitable processor", () => {
       const { montgomeryBits } = loadAddon();
       for (let length = 1; length <= longest; length++) {
         expect(montgomeryBits(length)).to.equal(hasIfma ? bitsFor(length) : 0);
@@ -221,7 +221,7 @@ describe("addon/montgomery", () => {
       }
     });
 
-    it("refuses what is no task, and leaves the base as it is", () => {
+    it("refuses invalid arguments, and leaves the base unchanged", () => {
       const { power } = loadAddon();
       const task = randomTask(16, 16);
       const good = argumentsOf(task);
@@ -260,24 +260,24 @@ describe("addon/montgomery", () => {
     });
 
     // A wrong power fails the self-check, and OpenSSL steps in: no other test would notice.
-    it("is picked wherever the processor can", () => {
+    it("is selected whenever the processor supports it", () => {
       expect(arithmeticWith(undefined)).to.deep.equal([hasIfma ? "ifma" : "openssl"]);
     });
 
-    it("is not with THSM_ARITHMETIC=openssl", () => {
+    it("is not selected with THSM_ARITHMETIC=openssl", () => {
       expect(arithmeticWith("openssl")).to.deep.equal(["openssl"]);
       expect(arithmeticWith("OpenSSL")).to.deep.equal(["openssl"]);
     });
   });
 
   needs(need(isX64, "x86-64")).describe("as it is built on x86-64", () => {
-    it("has newer instructions only in functions that wait for the processor's word", () => {
+    it("uses newer instructions only in functions behind the CPU feature check", () => {
       const newer = /^(v|k|mulx|s[ah][lr]x|rorx|bzhi|pdep|pext)/;
       const found = instructionsOf(builtAddon).filter(({ text }) => newer.test(text));
       expect([...new Set(found.map(({ within }) => within))]).to.have.members(["multiply", "pick"]);
     });
 
-    it("reads the table under no mask, which no trace would show", () => {
+    it("reads its table without masked loads, which a trace would not show", () => {
       const pick = instructionsOf(builtAddon).filter(({ within }) => within === "pick");
       expect(pick).not.to.have.length(0);
       expect(pick.filter(({ text }) => text.includes("{%k"))).to.deep.equal([]);

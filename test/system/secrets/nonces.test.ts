@@ -162,7 +162,7 @@ describe("nonces of elliptic keys", function () {
     });
   }
 
-  it("serve once, though all disks are put back, and the same is asked again, or in another order", async () => {
+  it("are not reused after all disks are rolled back and requests are repeated or reordered", async () => {
     const requests = kinds.map((kind) => requestFor(kind));
     const earlier = watch.count;
     const given: string[][][][] = [];
@@ -182,7 +182,7 @@ describe("nonces of elliptic keys", function () {
     expect(watch.count - earlier).to.be.at.least(30);
   });
 
-  it("serve no second answer when a request comes again, whatever it says then, also after a restart", async () => {
+  it("are not reused for a replayed or altered request, even after a restart", async () => {
     await runAll();
     const delivered = new Map<string, Packet>();
     const inboxes = new Map<Link, string>();
@@ -234,7 +234,7 @@ describe("nonces of elliptic keys", function () {
     expect(watch.reused).to.deep.equal([]);
   });
 
-  it("are of no use to a node whose share has a wrong bit: it says so, and signs no more", async () => {
+  it("are not used by a node whose share has a flipped bit, which reports that and stops signing", async () => {
     await Promise.all([run("n1"), run("n2"), run("n3", { change: "turned-bit.js" })]);
     for (const kind of kinds) {
       const record = keys.get(kind.scheme.scheme);
@@ -266,7 +266,7 @@ describe("nonces of elliptic keys", function () {
     await Promise.all(["n1", "n2"].map(async (name) => await nodes.get(name)?.kill()));
   });
 
-  it("serve once when a node runs twice, and the broker asks both", async () => {
+  it("are not reused if a node runs twice and NATS asks both instances", async () => {
     await Promise.all([run("n1", unchanged), run("n3", unchanged)]);
     await cp(harness.dataDir("n2"), `${harness.dataDir("n2")}-copy`, { recursive: true });
     // The second one would see the first one's words, and not start.

@@ -367,7 +367,7 @@ function scenario(dealerless: boolean): void {
     return entries.filter((one) => one.isFile()).map((one) => join(one.parentPath, one.name));
   }
 
-  it("would be found: whole or in pieces, in every spelling", () => {
+  it("would be detected by this search, whole or in fragments, in every encoding", () => {
     for (const { name, bytes, isText } of secrets) {
       const piece =
         isText === true
@@ -388,7 +388,7 @@ function scenario(dealerless: boolean): void {
     expect(needles.find(randomBytes(100_000))).to.deep.equal([]);
   });
 
-  it("lie in their own files and in no other: store, journals, logs, configuration", async () => {
+  it("appear only in their own files, and not in the store, journals, logs or configuration", async () => {
     const found: string[] = [];
     const files = await filesBelow(cluster.dir);
     for (const file of files) {
@@ -444,7 +444,7 @@ function scenario(dealerless: boolean): void {
     expect(needles.find(bytes)).to.deep.equal(["planted"]);
   });
 
-  it("are not on the module's socket, but PIN and ticket", () => {
+  it("do not cross the module's socket, except for the PIN and the login ticket", () => {
     expect(needles.find(socket.bytes)).to.deep.equal(["pin", "planted", "ticket"]);
   });
 
@@ -505,7 +505,7 @@ function scenario(dealerless: boolean): void {
     });
   }
 
-  it("are in nobody's output", () => {
+  it("appear in no program's output", () => {
     expect(said.every(({ length }) => length > 0)).to.equal(true);
     expect(needles.find(Buffer.concat(said))).to.deep.equal(["planted"]);
   });

@@ -218,7 +218,7 @@ needs(newerKnot).describe("two signers", function () {
       expect(await signer.log()).not.to.match(/blocked zone update|refresh.*fallback to AXFR/);
   });
 
-  it("grow out of a single signer with a zone file", async () => {
+  it("can be set up from a single signer with a zone file", async () => {
     const { active, standby } = dns;
     await active.shell("knotc -b zone-backup example.com +backupdir $PWD/kept +keysonly");
     await Promise.all([active.kill(), standby.kill()]);

@@ -30,7 +30,7 @@ needs(newerKnot).describe("the reference DNS setup", function () {
     before(() => (runsAll ? (onCall = new OnCall(cluster)).start() : undefined));
     after(() => onCall?.pager.close());
 
-    step("signs in the shadow of the old signer", async () => {
+    step("signs in parallel while the old signer still serves the zone", async () => {
       await startShadow();
       dns.onValid = async () => await onCall?.expectQuiet(dns);
       const { signer1 } = dns.servers;

@@ -68,7 +68,7 @@ describe("elliptic keys on a cluster", function () {
       });
     }
 
-    it("Knot signs with a key that keeps to its zone, and nobody gets anything else signed", async () => {
+    it("Knot signs with a key that is restricted to its zone, and other data is refused", async () => {
       const named = ["--label", "kept", "--algorithm", "15", "--zone", zone.toUpperCase()];
       const made = await cluster.thsm("key", "generate", ...named);
       expect(made.code, made.text).to.equal(0);
@@ -248,7 +248,7 @@ describe("elliptic keys on a cluster", function () {
       expect(listed.split("Object")).to.have.length(before + 3);
     });
 
-    it("refuses an undestroyable key without a deletion delay, and says what to set", async () => {
+    it("refuses an undestroyable key without a deletion delay, and reports what to set", async () => {
       const application = await buildApplication(cluster, "undestroyable");
       const { code, text } = await cluster.run(
         "env",
@@ -375,12 +375,12 @@ describe("elliptic keys on a cluster", function () {
     // Both spend most of their time waiting for the nodes, so they run side by side.
     const outcomes = fixture(() => Promise.allSettled([refreshEd25519(), redealP256()]));
 
-    it("of an Ed25519 key come while it signs, again and again", async () => {
+    it("of an Ed25519 key are issued repeatedly while it signs", async () => {
       const [outcome] = await outcomes();
       if (outcome.status === "rejected") throw outcome.reason;
     });
 
-    it("of a P-256 key come while it signs, when it is dealt anew", async () => {
+    it("of a P-256 key are issued by a redeal while it signs", async () => {
       const [, outcome] = await outcomes();
       if (outcome.status === "rejected") throw outcome.reason;
     });

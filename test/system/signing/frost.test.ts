@@ -64,7 +64,7 @@ describe("an Ed25519 key", function () {
     await harness.stop();
   });
 
-  step("is dealt, and signs its test", async () => {
+  step("is dealt, and makes its test signature", async () => {
     record = await client.makeKey(["eddsa"], ["sha512"]);
     expect(record.dealing.holders).to.deep.equal([1, 2, 3]);
   });
@@ -78,7 +78,7 @@ describe("an Ed25519 key", function () {
     expect(areRight(client, record, messages, signatures)).to.equal(true);
   });
 
-  step("signs on while a node dies and restarts, and nobody is blamed", async () => {
+  step("keeps signing while a node dies and restarts, and nobody is blamed", async () => {
     const messages = Array.from({ length: 60 }, () => randomBytes(100));
     const signing = client.sign(record, how, messages);
     await nodes.get("n1")?.kill();
@@ -93,7 +93,7 @@ describe("an Ed25519 key", function () {
     expect(nodeNames.filter((name) => client.bus.book.isAvoided(name))).to.deep.equal([]);
   });
 
-  step("is audited: all signatures are made again of their shares", async () => {
+  step("is audited: all signatures are recombined from their shares", async () => {
     const history = liveHistory(await harness.connect("aud"));
     const { codes, summary } = await auditedSource(history, harness.cluster);
     expect(codes).to.deep.equal([]);
@@ -139,23 +139,20 @@ describe("an Ed25519 key", function () {
     },
   );
 
-  step(
-    "is not signed with by a node that has started since the request was stored, nor explained",
-    async () => {
-      const { ask, answerOf } = await openAsker(record.keyId);
-      await nodes.get("n1")?.stop();
-      const request = await ask();
-      nodes.set("n1", await startServing(await harness.configure("n1")));
-      const refusal = { kind: "refusal", code: "ERR_ROUND_FAILED" };
-      expect(await answerOf("n1", request)).to.include(refusal);
-      expect(await answerOf("n3", request))
-        .to.include(refusal)
-        .and.deep.include({ missing: [1] });
-      const explain = await ask({ kind: "explain" });
-      const refused = await answerOf("n1", explain);
-      expect(refused).to.include({ kind: "refusal", code: "ERR_UNSUPPORTED_MECHANISM" });
-    },
-  );
+  step("gets no share or proof from a node that started after the request was stored", async () => {
+    const { ask, answerOf } = await openAsker(record.keyId);
+    await nodes.get("n1")?.stop();
+    const request = await ask();
+    nodes.set("n1", await startServing(await harness.configure("n1")));
+    const refusal = { kind: "refusal", code: "ERR_ROUND_FAILED" };
+    expect(await answerOf("n1", request)).to.include(refusal);
+    expect(await answerOf("n3", request))
+      .to.include(refusal)
+      .and.deep.include({ missing: [1] });
+    const explain = await ask({ kind: "explain" });
+    const refused = await answerOf("n1", explain);
+    expect(refused).to.include({ kind: "refusal", code: "ERR_UNSUPPORTED_MECHANISM" });
+  });
 
   step("has 64 inputs in a request to three nodes, whose evidence fits into a report", async () => {
     const ofThree = await client.makeKey(["eddsa"], ["sha512"], { threshold: 3, minimum: 3 });
@@ -190,7 +187,7 @@ describe("an Ed25519 key", function () {
     expect(JSON.stringify(evidence.map(carry)).length).to.be.below(maxCarriedBytes - 3000);
   });
 
-  describe("with a node that lies", () => {
+  describe("with a node that misbehaves", () => {
     let running: FrostLiar | undefined;
     const theLiar = fixture(async () => {
       await nodes.get("n2")?.stop();

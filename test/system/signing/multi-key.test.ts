@@ -142,7 +142,7 @@ describe("requests for several keys", function () {
     expect(summary.signaturesRecombined).to.equal(summary.signaturesValid).and.be.above(signed);
   });
 
-  step("show each part to the auditor's questions", async () => {
+  step("show each key's part in audit queries", async () => {
     const [request] = await withParts("THSM_REQ");
     const { rid, key } = readRequests(request!).at(-1)!.body;
     const explained = await cluster.thsm("audit", "explain", rid);

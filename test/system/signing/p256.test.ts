@@ -77,7 +77,7 @@ describe("a P-256 key", function () {
     await sign(1);
   });
 
-  step("signs on while nodes die and come back", async () => {
+  step("keeps signing while nodes die and come back", async () => {
     const all = (async () => {
       for (let i = 0; i < 8; i++) await sign(8);
     })();
@@ -87,7 +87,7 @@ describe("a P-256 key", function () {
     await Promise.all([run("n1"), run("n4"), all]);
   });
 
-  step("has a node named that answers wrongly, with evidence", async () => {
+  step("identifies a node that sends an invalid share, with evidence", async () => {
     await run("n2", "p256-false-shares.js");
     // The old client would ask a node that was slow meanwhile after the others for half a minute.
     await client.close();
@@ -106,14 +106,14 @@ describe("a P-256 key", function () {
     });
   });
 
-  step("signs on while a node tells the others wrong points", async () => {
+  step("keeps signing while a node sends invalid points to its peers", async () => {
     // The liar of before is avoided, and may as well be honest.
     await run("n2");
     await run("n3", "p256-false-words.js");
     for (let i = 0; i < 6; i++) await sign(4);
   });
 
-  step("is audited: all signatures are made again, and only the liar is found", async () => {
+  step("is audited: all signatures are recombined, and only the faulty node is found", async () => {
     await client.bus.book.idle();
     const history = liveHistory(await harness.connect("aud"));
     const { findings, codes, summary } = await auditedSource(history, harness.cluster);
@@ -129,23 +129,26 @@ describe("a P-256 key", function () {
     expect(summary.signaturesRecombined).to.equal(signed + 1);
   });
 
-  step("could be put together from two shares: its end takes the erasure of four", async () => {
-    for (const name of ["n4", "n5"]) await nodes.get(name)?.stop();
-    /** Waits for so many receipts, and not for those of the nodes that are stopped. */
-    const destroy = (receipts: number): Promise<DestroyResult> => {
-      const enough = new AbortController();
-      return destroyKey(client.bus, "alice", record, {
-        waitMs: 60_000,
-        signal: enough.signal,
-        onProgress: ({ erased }) => {
-          if (erased.length >= receipts) setImmediate(() => enough.abort());
-        },
-      });
-    };
-    const end = await destroy(3);
-    expect(end).to.deep.include({ mayBeStolen: 1, pending: ["n4", "n5"], beyondRecovery: false });
-    await run("n4");
-    const later = await destroy(4);
-    expect(later).to.deep.include({ pending: ["n5"], beyondRecovery: true });
-  });
+  step(
+    "counts as erased only after four erasures, because two shares could reconstruct it",
+    async () => {
+      for (const name of ["n4", "n5"]) await nodes.get(name)?.stop();
+      /** Waits for so many receipts, and not for those of the nodes that are stopped. */
+      const destroy = (receipts: number): Promise<DestroyResult> => {
+        const enough = new AbortController();
+        return destroyKey(client.bus, "alice", record, {
+          waitMs: 60_000,
+          signal: enough.signal,
+          onProgress: ({ erased }) => {
+            if (erased.length >= receipts) setImmediate(() => enough.abort());
+          },
+        });
+      };
+      const end = await destroy(3);
+      expect(end).to.deep.include({ mayBeStolen: 1, pending: ["n4", "n5"], beyondRecovery: false });
+      await run("n4");
+      const later = await destroy(4);
+      expect(later).to.deep.include({ pending: ["n5"], beyondRecovery: true });
+    },
+  );
 });

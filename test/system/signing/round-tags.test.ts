@@ -44,7 +44,7 @@ describe("round tags in a new cluster", function () {
   this.timeout(180_000);
   after(close);
 
-  it("keep a node from answering to the identity keys of all other nodes", async () => {
+  it("keep a node from answering an attacker that has only the identity keys of all other nodes", async () => {
     cluster = await TestCluster.start({ daemon: false });
     client = await cluster.client();
     const keys = [await generate("p256"), await generate("p384"), await importKey()];

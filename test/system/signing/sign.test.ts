@@ -174,7 +174,7 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
       expect(text).to.match(/Verifying against public key in the token\.\.\. ok/);
     });
 
-    it("a wrong PIN opens nothing", async () => {
+    it("a wrong PIN is refused", async () => {
       const login = ["--token-label", "dns", "--login", "--pin", "00000000"];
       const sign = ["--sign", "--id", "d1", "-m", "SHA256-RSA-PKCS", ...files()];
       const outcome = await cluster.run(
@@ -189,7 +189,7 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
     });
   });
 
-  describe("says what is wrong, in one line and with exit code 2:", () => {
+  describe("reports what is wrong, in one line and with exit code 2:", () => {
     const table: [what: string, parameters: string[], env: NodeJS.ProcessEnv, text: RegExp][] = [
       [
         "a wrong PIN",
@@ -234,13 +234,13 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
       });
     }
 
-    it("a file that there is not", async () => {
+    it("a missing file", async () => {
       const outcome = await cluster.thsm("sign", "--key", "demo", cluster.path("absent"));
       expect(outcome.code).to.equal(2);
       expect(outcome.text).to.match(/^thsm: cannot read .*absent.*\(ERR_INVALID_ARGUMENT\)\n$/);
     });
 
-    it("with --debug also where, by our files", async () => {
+    it("with --debug, also the location in the source", async () => {
       const absent = cluster.path("absent");
       const { text } = await cluster.thsm("--debug", "sign", "--key", "demo", absent);
       expect(text).to.match(/^ +at .*\/src\/cli\/sign\.ts:\d+:\d+\)$/m);
@@ -301,7 +301,7 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
     expect((await cluster.thsm("key", "destroy", "old")).code).to.equal(0);
   });
 
-  it("says of a node that it has started when it runs, and why when it does not", async () => {
+  it("reports a node as started only once it runs, and otherwise reports why not", async () => {
     const secret = `${cluster.dir}/nodes/n5/data/secret`;
     await cluster.kill("n5");
     await rename(secret, `${secret}.away`);

@@ -193,7 +193,7 @@ describe("after the loss of every machine", function () {
     expect(existsSync(old.root.root)).to.equal(false);
   });
 
-  step("the way from key files has ten commands", () => {
+  step("the recovery through exported key files takes ten commands", () => {
     const sections = ["Install Knot", "Export the keys", "Sign with Knot", "Check the zone"];
     const script = [...sections, "Ask the custodians", "Ask the custodians"]
       .map((title) => commandsOf(title).replace(/<<END\n[^]*\nEND/, ""))

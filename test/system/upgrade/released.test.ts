@@ -32,10 +32,10 @@ function fieldsOf(value: unknown, path = ""): string[] {
 }
 
 for (const release of releases) {
-  describe(`what ${release} promised`, function () {
+  describe(`compatibility with ${release}`, function () {
     this.timeout(300_000);
 
-    it("has all names still", async () => {
+    it("keeps all released names", async () => {
       const has = await present();
       const then = (await readFile(join(releasedFolder, `${release}.txt`), "utf8"))
         .trim()
@@ -45,162 +45,165 @@ for (const release of releases) {
     });
   });
 
-  needs(!releasesInGate.includes(release) && slow).describe(`what ${release} stored`, function () {
-    this.timeout(300_000);
-    let dir: string;
-    let env: NodeJS.ProcessEnv;
-    const kept = (name: string): string => join(dir, "kept", name);
-    const read = (name: string): Promise<Buffer> => readFile(kept(name));
-    const use = (...args: string[]): Promise<Outcome> => succeedThsm(args, { env });
-    const tool = (...args: string[]): Promise<Outcome> =>
-      succeed("pkcs11-tool", ["--module", env["THSM_PKCS11_MODULE"] ?? "", ...args], { env });
+  needs(!releasesInGate.includes(release) && slow).describe(
+    `the cluster that ${release} stored`,
+    function () {
+      this.timeout(300_000);
+      let dir: string;
+      let env: NodeJS.ProcessEnv;
+      const kept = (name: string): string => join(dir, "kept", name);
+      const read = (name: string): Promise<Buffer> => readFile(kept(name));
+      const use = (...args: string[]): Promise<Outcome> => succeedThsm(args, { env });
+      const tool = (...args: string[]): Promise<Outcome> =>
+        succeed("pkcs11-tool", ["--module", env["THSM_PKCS11_MODULE"] ?? "", ...args], { env });
 
-    before(async () => {
-      dir = mkdtempSync(join(tmpdir(), "thsm-released-"));
-      await unpack(release, dir, "cluster/client/cluster.toml");
-      const up = ["dev", "up", "--detach", "--parties", "3", "--threshold", "2"];
-      const flags = ["--json", ...up, "--dir", join(dir, "cluster")];
-      const started = await succeedThsm(flags);
-      env = { ...process.env, ...(JSON.parse(started.stdout.toString()) as object) };
-    });
+      before(async () => {
+        dir = mkdtempSync(join(tmpdir(), "thsm-released-"));
+        await unpack(release, dir, "cluster/client/cluster.toml");
+        const up = ["dev", "up", "--detach", "--parties", "3", "--threshold", "2"];
+        const flags = ["--json", ...up, "--dir", join(dir, "cluster")];
+        const started = await succeedThsm(flags);
+        env = { ...process.env, ...(JSON.parse(started.stdout.toString()) as object) };
+      });
 
-    after(async () => {
-      await runThsm(["dev", "down", "--dir", join(dir, "cluster")]);
-      await rm(dir, { recursive: true, force: true, maxRetries: 5 });
-    });
+      after(async () => {
+        await runThsm(["dev", "down", "--dir", join(dir, "cluster")]);
+        await rm(dir, { recursive: true, force: true, maxRetries: 5 });
+      });
 
-    it("has its keys, which sign and decrypt as then", async () => {
-      for (const key of ["zsk", "ksk", "box"]) {
-        const { stdout } = await use("key", "show", key, "--pem");
-        expect(stdout, key).to.deep.equal(await read(`${key}.pem`));
-      }
-      await use("sign", "--key", "zsk", "-o", kept("again"), kept("message"));
-      expect(await read("again")).to.deep.equal(await read("zsk.sig"));
-
-      const keys = JSON.parse((await use("key", "list", "--json")).stdout.toString()) as {
-        label: string;
-        id: string;
-      }[];
-      const { id = "" } = keys.find(({ label }) => label === "box") ?? {};
-      const oaep = ["--mechanism", "RSA-PKCS-OAEP", "--hash-algorithm", "SHA-1", "--id", id];
-      const login = ["--login", "--pin", env["THSM_PIN"] ?? "", "--decrypt"];
-      await tool(...login, ...oaep, "-i", kept("cipher"), "-o", kept("opened"));
-      expect(await read("opened")).to.deep.equal(await read("plain"));
-    });
-
-    it("has its certificate", async () => {
-      const wanted = ["--read-object", "--type", "cert", "--label", "kept-cert"];
-      await tool(...wanted, "-o", kept("read.der"));
-      expect(await read("read.der")).to.deep.equal(await read("cert.der"));
-    });
-
-    it("has a clean history, by its streams, a bookmark, a checkpoint and two exports", async () => {
-      const before = ["--bookmark", kept("bookmark"), "--checkpoint", kept("checkpoint")];
-      await use("audit", "verify", ...before);
-      await use("audit", "verify", "--offline", kept("export"));
-      await use("audit", "import", kept("export-packed"), kept("unpacked"));
-    });
-
-    it("has keys that later versions deal anew, under the same public key", async () => {
-      // In the later archives, the key has changed its shares once before.
-      const epoch = release === "0.1.0" ? 1 : 2;
-      const redealt = use("key", "redeal", "zsk");
-      const nodes = join(dir, "cluster", "nodes");
-      for (const name of ["n1", "n2"]) {
-        const onNode = ["--config", join(nodes, name, "node.toml"), "--json", "node", "approve"];
-        const hash = await eventually(`a wish on ${name}`, async () => {
-          const shown = JSON.parse((await use(...onNode)).stdout.toString()) as {
-            redeals: { hash: string }[];
-          };
-          return shown.redeals[0]?.hash;
-        });
-        await use(...onNode, "--yes", hash);
-      }
-      const hasKeys = (await readFile(join(nodes, "n1", "cluster.toml"))).includes("[keys]");
-      expect((await redealt).stdout.toString()).to.include(
-        `epoch ${epoch}); ${hasKeys ? "no older share is left" : "older shares remain"}`,
-      );
-      expect((await use("key", "show", "zsk", "--pem")).stdout).to.deep.equal(
-        await read("zsk.pem"),
-      );
-      await use("sign", "--key", "zsk", "-o", kept("again"), kept("message"));
-      expect(await read("again")).to.deep.equal(await read("zsk.sig"));
-      await use("audit", "verify");
-    });
-
-    it("takes new keys beside the old ones", async () => {
-      await use("key", "generate", "--label", "new", "--bits", "1024");
-    });
-
-    if (release === "0.1.0") return;
-
-    const expectSigning = async (key: string): Promise<void> => {
-      const pem = await read(`${key}.pem`);
-      expect((await use("key", "show", key, "--pem")).stdout, key).to.deep.equal(pem);
-      await use("sign", "--key", key, "-o", kept("again"), kept("message"));
-      const hash = key === "ed" ? null : "sha256";
-      expect(verify(hash, await read("message"), pem, await read("again")), key).to.equal(true);
-    };
-
-    it("has its elliptic, imported, refreshed and redealt keys, which sign", async () => {
-      for (const key of ["ksk", "ed", "ec", "imported"]) await expectSigning(key);
-    });
-
-    it("has a key that is still restricted to its zone", async () => {
-      expect((await use("key", "show", "zoned", "--pem")).stdout).to.deep.equal(
-        await read("zoned.pem"),
-      );
-      const signing = [thsm, "sign", "--key", "zoned", kept("message")];
-      const { code, text } = await run(process.execPath, signing, { env });
-      expect(code, text).to.equal(2);
-      expect(text).to.include("example.com");
-    });
-
-    it("has keys that later versions refresh", async () => {
-      await use("key", "refresh", "ed");
-      await expectSigning("ed");
-    });
-
-    it("has backups that its custodians' keys open", async () => {
-      const exchange = join(dir, "exchange");
-      await mkdir(exchange);
-      let screen = "";
-      const restore = ["key", "restore", "--rehearse", "--exchange", exchange, kept("backup")];
-      const onScreen = (text: string): void => void (screen += text);
-      const rehearsal = succeedThsm(restore, { env, onScreen });
-      const approve = async (): Promise<void> => {
-        const fingerprint = await eventually(
-          "the fingerprint",
-          () => /fingerprint (.+)\n/.exec(screen)?.[1],
-        );
-        const [request = ""] = (await readdir(exchange)).filter((name) =>
-          name.endsWith(".request"),
-        );
-        for (const name of ["one", "three"]) {
-          const key = ["--key", kept(`custodians/${name}.custodian.key`)];
-          const code = ["--code-source", kept(`custodians/${name}.code`)];
-          const approved = ["--fingerprint", fingerprint, join(exchange, request)];
-          await use("custodian", "approve", ...key, ...code, ...approved);
+      it("keeps its keys, which sign and decrypt as before", async () => {
+        for (const key of ["zsk", "ksk", "box"]) {
+          const { stdout } = await use("key", "show", key, "--pem");
+          expect(stdout, key).to.deep.equal(await read(`${key}.pem`));
         }
-      };
-      await Promise.all([rehearsal, approve()]);
-    });
+        await use("sign", "--key", "zsk", "-o", kept("again"), kept("message"));
+        expect(await read("again")).to.deep.equal(await read("zsk.sig"));
 
-    it("printed no JSON field that is missing now", async () => {
-      const commands = await readdir(kept("json"));
-      expect(commands).to.have.lengthOf(4);
-      for (const command of commands) {
-        const then = fieldsOf(JSON.parse((await read(`json/${command}`)).toString()));
-        const printed = await runThsm(["--json", ...command.split(" ")], {
-          env,
-        });
-        expect(printed.stdout.length, printed.text).to.be.greaterThan(0);
-        const now = new Set(fieldsOf(JSON.parse(printed.stdout.toString())));
-        expect(
-          [...new Set(then)].filter((field) => !now.has(field)),
-          command,
-        ).to.deep.equal([]);
-      }
-    });
-  });
+        const keys = JSON.parse((await use("key", "list", "--json")).stdout.toString()) as {
+          label: string;
+          id: string;
+        }[];
+        const { id = "" } = keys.find(({ label }) => label === "box") ?? {};
+        const oaep = ["--mechanism", "RSA-PKCS-OAEP", "--hash-algorithm", "SHA-1", "--id", id];
+        const login = ["--login", "--pin", env["THSM_PIN"] ?? "", "--decrypt"];
+        await tool(...login, ...oaep, "-i", kept("cipher"), "-o", kept("opened"));
+        expect(await read("opened")).to.deep.equal(await read("plain"));
+      });
+
+      it("has its certificate", async () => {
+        const wanted = ["--read-object", "--type", "cert", "--label", "kept-cert"];
+        await tool(...wanted, "-o", kept("read.der"));
+        expect(await read("read.der")).to.deep.equal(await read("cert.der"));
+      });
+
+      it("passes the audit of its streams, a bookmark, a checkpoint and two exports", async () => {
+        const before = ["--bookmark", kept("bookmark"), "--checkpoint", kept("checkpoint")];
+        await use("audit", "verify", ...before);
+        await use("audit", "verify", "--offline", kept("export"));
+        await use("audit", "import", kept("export-packed"), kept("unpacked"));
+      });
+
+      it("has keys that later versions redeal, under the same public key", async () => {
+        // In the later archives, the key has changed its shares once before.
+        const epoch = release === "0.1.0" ? 1 : 2;
+        const redealt = use("key", "redeal", "zsk");
+        const nodes = join(dir, "cluster", "nodes");
+        for (const name of ["n1", "n2"]) {
+          const onNode = ["--config", join(nodes, name, "node.toml"), "--json", "node", "approve"];
+          const hash = await eventually(`a wish on ${name}`, async () => {
+            const shown = JSON.parse((await use(...onNode)).stdout.toString()) as {
+              redeals: { hash: string }[];
+            };
+            return shown.redeals[0]?.hash;
+          });
+          await use(...onNode, "--yes", hash);
+        }
+        const hasKeys = (await readFile(join(nodes, "n1", "cluster.toml"))).includes("[keys]");
+        expect((await redealt).stdout.toString()).to.include(
+          `epoch ${epoch}); ${hasKeys ? "no older share is left" : "older shares remain"}`,
+        );
+        expect((await use("key", "show", "zsk", "--pem")).stdout).to.deep.equal(
+          await read("zsk.pem"),
+        );
+        await use("sign", "--key", "zsk", "-o", kept("again"), kept("message"));
+        expect(await read("again")).to.deep.equal(await read("zsk.sig"));
+        await use("audit", "verify");
+      });
+
+      it("takes new keys beside the old ones", async () => {
+        await use("key", "generate", "--label", "new", "--bits", "1024");
+      });
+
+      if (release === "0.1.0") return;
+
+      const expectSigning = async (key: string): Promise<void> => {
+        const pem = await read(`${key}.pem`);
+        expect((await use("key", "show", key, "--pem")).stdout, key).to.deep.equal(pem);
+        await use("sign", "--key", key, "-o", kept("again"), kept("message"));
+        const hash = key === "ed" ? null : "sha256";
+        expect(verify(hash, await read("message"), pem, await read("again")), key).to.equal(true);
+      };
+
+      it("has its elliptic, imported, refreshed and redealt keys, which sign", async () => {
+        for (const key of ["ksk", "ed", "ec", "imported"]) await expectSigning(key);
+      });
+
+      it("has a key that is still restricted to its zone", async () => {
+        expect((await use("key", "show", "zoned", "--pem")).stdout).to.deep.equal(
+          await read("zoned.pem"),
+        );
+        const signing = [thsm, "sign", "--key", "zoned", kept("message")];
+        const { code, text } = await run(process.execPath, signing, { env });
+        expect(code, text).to.equal(2);
+        expect(text).to.include("example.com");
+      });
+
+      it("has keys that later versions refresh", async () => {
+        await use("key", "refresh", "ed");
+        await expectSigning("ed");
+      });
+
+      it("has backups that its custodians' keys open", async () => {
+        const exchange = join(dir, "exchange");
+        await mkdir(exchange);
+        let screen = "";
+        const restore = ["key", "restore", "--rehearse", "--exchange", exchange, kept("backup")];
+        const onScreen = (text: string): void => void (screen += text);
+        const rehearsal = succeedThsm(restore, { env, onScreen });
+        const approve = async (): Promise<void> => {
+          const fingerprint = await eventually(
+            "the fingerprint",
+            () => /fingerprint (.+)\n/.exec(screen)?.[1],
+          );
+          const [request = ""] = (await readdir(exchange)).filter((name) =>
+            name.endsWith(".request"),
+          );
+          for (const name of ["one", "three"]) {
+            const key = ["--key", kept(`custodians/${name}.custodian.key`)];
+            const code = ["--code-source", kept(`custodians/${name}.code`)];
+            const approved = ["--fingerprint", fingerprint, join(exchange, request)];
+            await use("custodian", "approve", ...key, ...code, ...approved);
+          }
+        };
+        await Promise.all([rehearsal, approve()]);
+      });
+
+      it("still prints every JSON field of that release", async () => {
+        const commands = await readdir(kept("json"));
+        expect(commands).to.have.lengthOf(4);
+        for (const command of commands) {
+          const then = fieldsOf(JSON.parse((await read(`json/${command}`)).toString()));
+          const printed = await runThsm(["--json", ...command.split(" ")], {
+            env,
+          });
+          expect(printed.stdout.length, printed.text).to.be.greaterThan(0);
+          const now = new Set(fieldsOf(JSON.parse(printed.stdout.toString())));
+          expect(
+            [...new Set(then)].filter((field) => !now.has(field)),
+            command,
+          ).to.deep.equal([]);
+        }
+      });
+    },
+  );
 }

@@ -62,7 +62,7 @@ function returns(suite: Mocha.Suite, servers: readonly string[], nodes: readonly
   });
   after(() => machines.root.close());
 
-  step("takes back a part of the machines", async () => {
+  step("downgrades some of the machines", async () => {
     await install(packageFolder, ["n1", "n2", "s1"]);
     await generate("mixed", "--algorithm", "ed25519");
     await install(previousBuild, ["n1", "n2", "s1"]);
@@ -84,7 +84,7 @@ function returns(suite: Mocha.Suite, servers: readonly string[], nodes: readonly
     await machines.ok("audit", "archive", "--now");
   });
 
-  step("takes back all machines, with every share and without a warning", async () => {
+  step("downgrades all machines, with every share and without a warning", async () => {
     const held = await shares();
     for (const names of [["client"], nodes, servers]) await install(previousBuild, names);
     await machines.ok("key", "keep", "mixed");

@@ -85,21 +85,24 @@ needs(releasedBuild(beforeTags.commit)).describe(title, function () {
     expect(await old("audit", "verify")).to.match(/^0 findings/m);
   });
 
-  step("has keys that the identity keys of the nodes no longer reveal", async () => {
-    const copied = nodes.slice(0, -1);
-    await Promise.all(copied.map((name) => machines.stop(name)));
-    const attack = {
-      client: machines.at("client/client.toml"),
-      nodes: copied.map((name) => machines.at(name, "node.toml")),
-      pin: machines.root.pin,
-      victim: "n3",
-    };
-    for (const keyId of keyIds)
-      expect(await reflectPoints({ ...attack, keyId })).to.include("are inconsistent");
-    // A node that returns to that release must not sign without the tags.
-    machines.build = beforeTagsBuild;
-    await machines.start("n3");
-    for (const keyId of keyIds)
-      expect(await reflectPoints({ ...attack, keyId })).to.include("upgrade the node");
-  });
+  step(
+    "has keys that an attacker with the nodes' identity keys can no longer extract",
+    async () => {
+      const copied = nodes.slice(0, -1);
+      await Promise.all(copied.map((name) => machines.stop(name)));
+      const attack = {
+        client: machines.at("client/client.toml"),
+        nodes: copied.map((name) => machines.at(name, "node.toml")),
+        pin: machines.root.pin,
+        victim: "n3",
+      };
+      for (const keyId of keyIds)
+        expect(await reflectPoints({ ...attack, keyId })).to.include("are inconsistent");
+      // A node that returns to that release must not sign without the tags.
+      machines.build = beforeTagsBuild;
+      await machines.start("n3");
+      for (const keyId of keyIds)
+        expect(await reflectPoints({ ...attack, keyId })).to.include("upgrade the node");
+    },
+  );
 });
