@@ -93,7 +93,11 @@ async function upgrade(options: GlobalOptions, flags: UpgradeFlags): Promise<voi
     })),
   );
   const text = results.map(({ host, open }) => describeOpen(host, open)).join("\n\n");
-  print(options, { version: 1, changed, steps }, text);
+  print(
+    options,
+    { version: 1, changed, steps },
+    flags.skip ? `${text}\nNot checked, because of --skip: ${flags.skip.join(", ")}` : text,
+  );
   if (steps.some(({ state }) => state !== "unknown")) process.exitCode = 3;
 }
 

@@ -61,6 +61,15 @@ export function agreedSettings(running: readonly CommonSettings[], count: number
   return commonSettings(Object.fromEntries(names.map((name) => [name, agreed(name)?.[name]])));
 }
 
+/** Heartbeats are unsigned, so they may strengthen the audit log's protection, but only a flag weakens it. */
+export function stricter(saved: CommonSettings, running: CommonSettings): CommonSettings {
+  const isLonger = Number(meaning(running, "retention")) > Number(meaning(saved, "retention"));
+  return {
+    whenFull: running.whenFull === "evict" ? saved.whenFull : running.whenFull,
+    retention: running.retention && (isLonger ? running : saved).retention,
+  };
+}
+
 function meaning(settings: CommonSettings, name: Name): unknown {
   const { retention } = settings;
   return name === "retention" && retention ? retentionMsOf({ retention }) : settings[name];

@@ -7,20 +7,25 @@ import { parse } from "smol-toml";
 import { readAgentConfig } from "../../src/deployment/agent-config.js";
 import { parseBundle } from "../../src/deployment/bundle.js";
 import { missingFeatures, readFeatureFacts } from "../../src/deployment/feature-state.js";
-import { features, type Feature } from "../../src/deployment/features.js";
+import { features, serverSettingsFeature, type Feature } from "../../src/deployment/features.js";
 import type { HostRole } from "../../src/deployment/layouts.js";
 import { partLine, readPart } from "../../src/deployment/public-part.js";
-import { agreedSettings, differingServers } from "../../src/deployment/server-settings.js";
+import {
+  agreedSettings,
+  differingServers,
+  stricter,
+} from "../../src/deployment/server-settings.js";
 import { openWorkstation, saveWorkstation } from "../../src/deployment/workstation.js";
 import { RosterChange } from "../../src/identity/roster-change.js";
 import { createCluster } from "../../src/procedures/cluster/create.js";
-import { stepsFor } from "../../src/procedures/cluster/upgrade.js";
+import { stepsFor, takeSteps } from "../../src/procedures/cluster/upgrade.js";
 import { generateIdentity } from "../../src/procedures/identity.js";
 import { findHosts } from "../../src/procedures/join/host.js";
 import { install } from "../../src/procedures/join/install.js";
 import { review } from "../../src/procedures/join/review.js";
 import { setValue } from "../../src/procedures/join/set-value.js";
 import { changeRoster } from "../../src/procedures/roster/change.js";
+import { proposalOf } from "../../src/procedures/roster/proposal.js";
 import { releaseNeededFor } from "../../src/procedures/roster/releases.js";
 import { failure } from "../support/errors.js";
 import { reservePort } from "../support/ports.js";
@@ -122,7 +127,7 @@ describe("the features and server settings of a new cluster", function () {
   it("gives a replaced server the common settings, which no later bundle weakens", async () => {
     const chosen = { whenFull: undefined, retention: "365d", storage: 2 ** 33 };
     await changeRoster([], flags({ ...chosen, whenFull: "refuse" }));
-    expect(await readFile(at("admin/plan.toml"), "utf8")).to.not.include("retention");
+    expect(await readFile(at("admin/plan.toml"), "utf8")).to.not.match(/retention|evict/);
     await rm(at("s1"), { recursive: true });
     await changeRoster([await enroll("server", "s1")], flags({}));
     expect(await joinOn("s1")).to.include("--when-full refuse --retention 365d");
@@ -143,6 +148,20 @@ describe("the features and server settings of a new cluster", function () {
     const texts = differingServers(running, agreedSettings(running, 3), "another");
     expect(texts).to.have.lengthOf(1);
     expect(texts[0]).to.match(/s1 has --retention 1h.*--retention 2d/);
+  });
+
+  it("takes only a stronger protection of the audit log from the running servers", () => {
+    const [weak, strong] = [
+      { whenFull: "evict", retention: "1s" },
+      { whenFull: "refuse", retention: "365d" },
+    ] as const;
+    expect([stricter(weak, strong), stricter(strong, weak)]).to.deep.equal([strong, strong]);
+  });
+
+  it("does not let thsm cluster upgrade displace an open change of members", async () => {
+    await proposalOf(await openWorkstation(at("admin")), [], flags({ dealers: [] }));
+    const [host] = await findHosts(at("admin/workstation"));
+    await failure(takeSteps(host!, serverSettingsFeature.steps, 0), "ERR_CONFLICT");
   });
 
   it("adds a setting above the tables of a file", async () => {

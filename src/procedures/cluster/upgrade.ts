@@ -15,10 +15,12 @@ import { layouts } from "../../deployment/layouts.js";
 import { openWorkstation, operatorFile } from "../../deployment/workstation.js";
 import { statusOnHost } from "../../diagnosis/host-status.js";
 import { codeOf, HsmError } from "../../errors.js";
+import { parseProposal } from "../../identity/roster-change.js";
 import { printMessage } from "../../process/terminal.js";
 import { arithmeticOf } from "../../scheme/ecdsa/native.js";
 import { asHost, findHosts, type Host } from "../join/host.js";
 import { setValue } from "../join/set-value.js";
+import { pendingProposal } from "../roster/proposal.js";
 import { machinesBefore } from "../roster/releases.js";
 import { ecdsaCurves } from "../../scheme/ecdsa/curves.js";
 
@@ -100,6 +102,7 @@ export async function takeSteps(
   const commands = steps.flatMap(({ command }) => command ?? []);
   // The workstation keeps one proposal, so a second one would displace the first.
   const flags = commands.flatMap((one) => (one.startsWith(change) ? one.slice(change.length) : []));
+  if (flags.length > 0) await requireNoProposal(dirname(host.dir));
   if (flags.length > 0)
     run(change + flags.join(" "), "--dir", dirname(host.dir), "--wait", String(minutes));
   for (const one of commands) if (!one.startsWith(change)) run(one, "--config", configOf(host));
@@ -113,6 +116,19 @@ export async function takeSteps(
     printMessage(
       `The settings apply after a restart. When thsm status shows that the cluster can spare ${host.name}, run: systemctl restart ${unit}`,
     );
+}
+
+/** An open change of members, such as a retirement, must not be displaced either. */
+async function requireNoProposal(dir: string): Promise<void> {
+  const proposal = await asHost(dir, async () => pendingProposal(await openWorkstation(dir)));
+  if (proposal === undefined) return;
+  const { add, retire, reinstate, tokens, dealers, archiving } = parseProposal(proposal);
+  if ([add, retire, reinstate, tokens].every((list) => !list?.length) && !dealers && !archiving)
+    return;
+  throw new HsmError(
+    "ERR_CONFLICT",
+    "a change of the members awaits the nodes' approval: repeat its thsm cluster change until it has ended, and then this command",
+  );
 }
 
 /** In a process of its own, because some commands give up root's rights for good. */

@@ -7,13 +7,16 @@ import {
   commonSettings,
   differingServers,
   isComplete,
+  ServerSettingsFile,
   settingFlags,
+  stricter,
   type CommonSettings,
 } from "../../deployment/server-settings.js";
 import { operatorFile, type Workstation } from "../../deployment/workstation.js";
 import { clusterStatus } from "../../diagnosis/index.js";
-import { HsmError } from "../../errors.js";
+import { HsmError, unlessRefused } from "../../errors.js";
 import { printMessage, printWarning } from "../../process/terminal.js";
+import { validated } from "../../validation/validate.js";
 import { machinesBefore, requireUpgraded } from "./releases.js";
 
 export interface ServerFlags extends CommonSettings {
@@ -33,7 +36,11 @@ export async function planWithServerSettings(
   // A server must be replaceable while the others fail.
   const status = reached && (await clusterStatus(operatorFile(plan)).catch(() => undefined));
   const { agents = [] } = status ?? {};
-  const running = agreedSettings(agents, ofRole(parts, "server").length);
+  const agreed = agreedSettings(agents, ofRole(parts, "server").length);
+  // A value that servers.toml cannot hold would make the workstation unusable.
+  const running = commonSettings(
+    unlessRefused(() => validated(ServerSettingsFile, agreed, "ERR_INVALID_MESSAGE")),
+  );
   if (flags.serverSettings && !isComplete(commonSettings(running, flags))) {
     throw new HsmError(
       "ERR_CONFLICT",
@@ -44,7 +51,13 @@ export async function planWithServerSettings(
   // Nor may a member of an earlier release prevent that, or get a bundle that it cannot read.
   const isMixed = status && machinesBefore(release, status, exempt).older.length > 0;
   const first = commonSettings(Object.assign({}, running, isMixed && { retention: undefined }));
-  const known = commonSettings(first, plan.serverSettings, flags.serverSettings ? running : {});
+  const taken = flags.serverSettings ? running : undefined;
+  const known = commonSettings(
+    first,
+    plan.serverSettings,
+    taken,
+    stricter(serverSettingsOf(plan), taken ?? first),
+  );
   const { storage: old = 0, keyStorage: part = 0 } = serverSettingsOf({
     ...plan,
     serverSettings: known,
@@ -70,5 +83,7 @@ export async function planWithServerSettings(
     printWarning(
       "cannot compare all of these settings with the running servers. If you have chosen others with thsm agent set, give them to thsm cluster change before a new server joins, or repeat thsm agent set there",
     );
-  return changed;
+  // Release 0.5.0 reads only plan.toml, and a return to it must not bring `evict` back.
+  const { whenFull: _, ...rest } = changed;
+  return next.whenFull === "evict" ? { ...rest, whenFull: "evict" } : rest;
 }
