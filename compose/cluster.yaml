@@ -66,7 +66,7 @@ services:
     command:
       - sh
       - -c
-      - test -e /etc/thsm/auditor.public.toml || exec sleep infinity; exec thsm audit archive --as /etc/thsm/auditor.toml --every 60
+      - test -e /etc/thsm/auditor.public.toml || exec sleep infinity; exec thsm audit archive --auditor /etc/thsm/auditor.toml --every 60
     # The home directory is the archive, which must not hold the snapshot of the receipts.
     environment: { XDG_CACHE_HOME: /tmp }
     networks: [bus]

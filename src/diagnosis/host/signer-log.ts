@@ -2,6 +2,7 @@
 import { hash } from "node:crypto";
 import { absolute } from "../../dns/names.js";
 import { findProgram } from "../../process/find-program.js";
+import { statOf } from "../../process/trust.js";
 import { asOwner } from "../../process/users.js";
 import type { Running } from "./processes.js";
 import { runProgram } from "./programs.js";
@@ -24,6 +25,8 @@ const linePattern = new RegExp(
 );
 const [mostFiles, tailBytes] = [16, 4 << 20];
 
+const timeOf = (file: string): number => statOf(file)?.mtimeMs ?? 0;
+
 /** Each zone's last attempt. `files` are the logs that the signer's configuration names. */
 export async function loadsOf(
   running: Running | undefined,
@@ -31,7 +34,8 @@ export async function loadsOf(
 ): Promise<Map<string, Load>> {
   if (running === undefined) return new Map();
   const logs = [await readLog(undefined, running.pid), await readJournal(running)];
-  for (const file of files.slice(0, mostFiles))
+  // The logs have no common format for times, so the one that was written last prevails.
+  for (const file of files.slice(0, mostFiles).toSorted((a, b) => timeOf(a) - timeOf(b)))
     logs.push(await asOwner(running.user, () => readTail(file, tailBytes)).catch(() => []));
   return new Map(logs.flatMap((lines) => Array.from(loadsIn(lines))));
 }

@@ -83,14 +83,13 @@ export function judgeTogether(
     misfit,
     states.includes("bogus") && "secondary-bogus",
     isUnserved && (secondaries.includes("down") ? "unpublished" : "secondary-unchecked"),
-    answering.some(({ delegation }) => delegation === "broken") && "unresolved",
+    hasParent && answering.every(({ delegation }) => delegation === "broken") && "unresolved",
     hadDs && hasParent && ds.length === 0 && !isInsecure && "ds-gone",
     secondaries.includes("behind") && "secondary-behind",
     (parents.length > 0 || (isInsecure && own.cause === "unsigned")) &&
       !hasParent &&
       "ds-unchecked",
-    answering.some((one) => one.delegation === "doubted" || stateOf(one) === "behind") &&
-      "delegation-differs",
+    answering.some((one) => ["lame", "behind"].includes(stateOf(one))) && "delegation-differs",
     isStandby && fails(mine, present) && "standby-stale",
     states.some((state, i) => isAbsent(state) && remotes[i]?.kind !== "parent") && "secondary-down",
     fails([...present, ...cached], cached) && "recovering",

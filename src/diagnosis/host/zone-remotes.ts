@@ -42,8 +42,10 @@ export async function queryRemotes(subjects: readonly Subject[]): Promise<Remote
     return { due, answers };
   });
   // The arithmetic waits for all answers, because it would make another server look silent.
-  for (const { due, answers } of await Promise.all(asking)) {
-    const endMs = performance.now() + judgingMs / servers.length;
+  const results = await Promise.all(asking);
+  const count = results.flatMap(({ due }) => due).length;
+  for (const { due, answers } of results) {
+    const endMs = performance.now() + (judgingMs * due.length) / count;
     for (const [i, one] of due.entries()) {
       const answer = performance.now() < endMs ? answers[i] : undefined;
       one.state = judgeRemote(one.subject, one.state, answer ?? { apex: [undefined] }, Date.now());

@@ -10,7 +10,7 @@ header p { margin: 0; max-width: none; font-size: .88rem; } h1 .quiet { font-siz
 .verdict { margin: .7rem 0; padding-block: .7rem; } .verdict p { max-width: none; } .tiles .spark { width: 100%; height: 1.2rem; }
 td .tag { display: inline-block; margin-bottom: .15rem; } :is(#zones, #machines) th bdi { overflow-wrap: break-word; }
 th details ul { max-height: 18rem; overflow-y: auto; margin: .3rem 0; font-weight: 400; font-size: .88rem; } th summary { color: inherit; white-space: nowrap; }
-#zones th small { display: block; font-weight: 400; } #zones li :is(bdi, small) { white-space: nowrap; } #zones .down small { color: inherit; }
+#zones :is(th, td) > small { display: block; font-weight: 400; } #zones li bdi { white-space: nowrap; } #zones li small { display: inline-block; } #zones .down small { color: inherit; }
 .roles { list-style: none; margin: 0; padding: 0; } .roles span { font-size: .88rem; margin-left: .4rem; } .roles .down { color: var(--bad); }
 .roles li { padding-left: 1.1rem; } .roles li::before { content: "·"; float: left; width: .8rem; margin-left: -1.1rem; text-align: center; color: var(--quiet); }
 .roles .up::before { content: "✓"; color: var(--good); } .roles .down::before { content: "✕"; color: inherit; }
