@@ -91,7 +91,7 @@ const restrictions = {
       message: "scheme/ does no I/O",
     },
   ],
-  "streams/wire": [noNats, { group: ["../*.js"], message: "wire formats import no transport" }],
+  "streams/wire": [noNats, { regex: "^\\.\\./[^.]", message: "wire formats import no transport" }],
   keys: [noNats, ...noShares],
   "node/vault": [
     noNats,

@@ -10,7 +10,7 @@ import { lockDirectory } from "../identity/process-lock.js";
 import { storeRosters } from "../identity/roster-files.js";
 import { eraseDrafts, writeFileDurably } from "../identity/secret-file.js";
 import type { Logger } from "../log.js";
-import { overdueCertificate } from "../streams/renewals.js";
+import { overdueCertificate } from "../streams/connection/renewals.js";
 import { rm } from "../process/files.js";
 import { every } from "../util/every.js";
 import { Budgets } from "./budgets.js";

@@ -2,7 +2,7 @@
 import type { Stats } from "nats";
 import { holderNames } from "../keys/dealing.js";
 import type { KeyRecord } from "../keys/key-record.js";
-import { burstUnits, costOf, unitsPerSecond } from "../streams/budget.js";
+import { burstUnits, costOf, unitsPerSecond } from "../streams/access/budget.js";
 
 /** Half of what a server accepts. */
 export const maxConnections = 128;

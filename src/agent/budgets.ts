@@ -1,7 +1,7 @@
 /** @module Applies `budget-plan.ts` to every member. Suspensions are kept only in memory, so a restart of the agent ends them. */
 import { existsSync } from "node:fs";
 import type { NatsConnection } from "nats";
-import { isConnected } from "../streams/connection.js";
+import { isConnected } from "../streams/connection/connection.js";
 import { goodStanding, judge, maxConnections } from "./budget-plan.js";
 import type { Excess, Listed, Readings, Standing } from "./budget-plan.js";
 import { listConnections, listOverHttp } from "./connection-list.js";

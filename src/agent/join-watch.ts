@@ -1,6 +1,6 @@
 /** @module Tells when the streams can stop republishing, because all servers and nodes have a roster, and so permit and send hints. */
 import type { NatsConnection } from "nats";
-import { onAgentBeat } from "../streams/agent-beats.js";
+import { onAgentBeat } from "../streams/channels/agent-beats.js";
 import { NodeReport } from "../streams/wire/beats.js";
 import { hearNodes } from "./node-beats.js";
 

@@ -4,7 +4,7 @@
  */
 import type { PeerInfo } from "@nats-io/jetstream";
 import { dayMs } from "../util/durations.js";
-import { keepsUp } from "../streams/replicas.js";
+import { keepsUp } from "../streams/layout/replicas.js";
 
 /** What an agent sees in one pass. Passes are at least a second apart. */
 export interface Observation {

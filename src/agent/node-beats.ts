@@ -2,7 +2,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import type { NatsConnection } from "nats";
 import { unlessRefused } from "../errors.js";
-import { signatureOf } from "../streams/headers.js";
+import { signatureOf } from "../streams/connection/headers.js";
 import { assembleMessage, type SignedMessage } from "../streams/wire/envelope.js";
 import { readHeartbeat } from "../streams/wire/open.js";
 import { formatSubject } from "../streams/wire/subjects.js";

@@ -9,12 +9,12 @@ import { unlessRefused } from "../errors.js";
 import { Ledger, ledgerSubjects, readLedger, type OpenBlame } from "../evidence/ledger.js";
 import type { Cluster } from "../identity/cluster.js";
 import type { Logger } from "../log.js";
-import { readAck } from "../streams/acks.js";
-import { evicts } from "../streams/eviction.js";
-import { StreamReader } from "../streams/read.js";
-import { usageOf } from "../streams/stream-usage.js";
+import { readAck } from "../streams/access/acks.js";
+import { evicts } from "../streams/layout/eviction.js";
+import { StreamReader } from "../streams/access/read.js";
+import { usageOf } from "../streams/layout/stream-usage.js";
 import { streamNames } from "../streams/wire/subjects.js";
-import { messageHeaders } from "../streams/headers.js";
+import { messageHeaders } from "../streams/connection/headers.js";
 
 /** Above the usage that trimming allows, so a cluster that archives in time reads nothing. */
 const watchedUsage = 0.75;

@@ -8,7 +8,7 @@ import { isWrittenByAgent, type ServerConf } from "../deployment/server-conf.js"
 import { HsmError } from "../errors.js";
 import { readIfPresent, syncDirectory, writeFileDurably } from "../identity/secret-file.js";
 import type { Logger } from "../log.js";
-import { isConnected } from "../streams/connection.js";
+import { isConnected } from "../streams/connection/connection.js";
 import { rename, rm } from "../process/files.js";
 import { signalServer, testConfiguration } from "./server-process.js";
 

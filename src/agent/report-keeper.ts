@@ -2,14 +2,14 @@
 import type { NatsConnection } from "nats";
 import { unlessRefused } from "../errors.js";
 import { readIfPresent, writeFileDurably } from "../identity/secret-file.js";
-import { readCertificates } from "../streams/certificates.js";
+import { readCertificates } from "../streams/connection/certificates.js";
 import {
   keepNewest,
   openReport,
   type OpenedReport,
   type SignedReport,
-} from "../streams/machine-report.js";
-import { relayReports, reportIn, reportSubjects } from "../streams/report-relay.js";
+} from "../streams/channels/machine-report.js";
+import { relayReports, reportIn, reportSubjects } from "../streams/channels/report-relay.js";
 import { hourMs } from "../util/durations.js";
 import type { LocalFiles } from "./local-files.js";
 

@@ -8,15 +8,15 @@ import { sharedConsumerCalls } from "../deployment/agent-permissions.js";
 import { unlessRefused } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import type { Logger } from "../log.js";
-import type { AgentBeat } from "../streams/agent-beats.js";
-import { keepsUp } from "../streams/replicas.js";
-import { canChooseLeader } from "../streams/server-versions.js";
+import type { AgentBeat } from "../streams/channels/agent-beats.js";
+import { keepsUp } from "../streams/layout/replicas.js";
+import { canChooseLeader } from "../streams/connection/server-versions.js";
 import {
   nodeConsumer,
   nodeConsumers,
   sharedConsumer,
   sharedConsumerName,
-} from "../streams/settings.js";
+} from "../streams/layout/settings.js";
 import { Heartbeat } from "../streams/wire/beats.js";
 import { verifySender } from "../streams/wire/open.js";
 import { streamNames } from "../streams/wire/subjects.js";

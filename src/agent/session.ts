@@ -20,15 +20,15 @@ import {
   agentMark,
   onAgentBeat,
   type AgentBeat,
-} from "../streams/agent-beats.js";
-import { connectNats, isConnected } from "../streams/connection.js";
-import { agreedMode, type WhenFull } from "../streams/eviction.js";
+} from "../streams/channels/agent-beats.js";
+import { connectNats, isConnected } from "../streams/connection/connection.js";
+import { agreedMode, type WhenFull } from "../streams/layout/eviction.js";
 import { formatVersion } from "../streams/wire/fields.js";
-import { StreamReader } from "../streams/read.js";
-import { Renewals } from "../streams/renewals.js";
+import { StreamReader } from "../streams/access/read.js";
+import { Renewals } from "../streams/connection/renewals.js";
 import { formatBytes } from "../util/byte-sizes.js";
 import { every } from "../util/every.js";
-import { TopicReader, syncRosters } from "../streams/topic-reader.js";
+import { TopicReader, syncRosters } from "../streams/topics/topic-reader.js";
 import { LastChange } from "./last-change.js";
 import { LeaderPlacer } from "./leader-placer.js";
 import type { LocalFiles } from "./local-files.js";

@@ -15,8 +15,13 @@ import type { AgentInput } from "../deployment/agent-permissions.js";
 import { HsmError } from "../errors.js";
 import { syncDirectory } from "../identity/secret-file.js";
 import type { Logger } from "../log.js";
-import { discardFor, modeOfStream, rotatedStreams, type WhenFull } from "../streams/eviction.js";
-import { canStopRepublishing } from "../streams/server-versions.js";
+import {
+  discardFor,
+  modeOfStream,
+  rotatedStreams,
+  type WhenFull,
+} from "../streams/layout/eviction.js";
+import { canStopRepublishing } from "../streams/connection/server-versions.js";
 import {
   developmentLimits,
   limitsFor,
@@ -25,8 +30,8 @@ import {
   sizedStreams,
   streamSettings,
   type StreamLimits,
-} from "../streams/settings.js";
-import { isShrunk } from "../streams/shrink.js";
+} from "../streams/layout/settings.js";
+import { isShrunk } from "../streams/layout/shrink.js";
 import { streamNames } from "../streams/wire/subjects.js";
 import { rm } from "../process/files.js";
 import { haveAllJoined } from "./join-watch.js";

@@ -20,7 +20,7 @@ import { HsmError } from "../errors.js";
 import { syncDirectory, writeFileDurably } from "../identity/secret-file.js";
 import type { Logger } from "../log.js";
 import { rm } from "../process/files.js";
-import { keepsUp } from "../streams/replicas.js";
+import { keepsUp } from "../streams/layout/replicas.js";
 import { keptStreams, streamNames } from "../streams/wire/subjects.js";
 import type { LocalFiles } from "./local-files.js";
 import { archiveOf, frameBytes } from "./store-archive.js";

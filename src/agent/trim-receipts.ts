@@ -4,11 +4,11 @@ import { HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { openClusterEvent } from "../streams/wire/cluster-events.js";
 import { assembleMessage, signatureHeader, type SignedMessage } from "../streams/wire/envelope.js";
-import type { StreamReader } from "../streams/read.js";
-import { divergedStream, witnessedTree, type Receipts } from "../streams/receipts.js";
-import { isFound } from "../streams/replies.js";
+import type { StreamReader } from "../streams/access/read.js";
+import { divergedStream, witnessedTree, type Receipts } from "../streams/topics/receipts.js";
+import { isFound } from "../streams/access/replies.js";
 import { keySubject, streamNames } from "../streams/wire/subjects.js";
-import { signatureOf } from "../streams/headers.js";
+import { signatureOf } from "../streams/connection/headers.js";
 
 /**
  * Any auditor can direct the server's replies to another's subject, where they would displace its receipt. A reply is

@@ -8,8 +8,8 @@ import { describeError, reasonOf } from "../errors.js";
 import { Ledger, ledgerSubjects, readLedger } from "../evidence/ledger.js";
 import type { Cluster } from "../identity/cluster.js";
 import type { Logger } from "../log.js";
-import { Publisher } from "../streams/publish.js";
-import { StreamReader } from "../streams/read.js";
+import { Publisher } from "../streams/access/publish.js";
+import { StreamReader } from "../streams/access/read.js";
 import type { Archived } from "../streams/wire/receipt-event.js";
 import {
   handOverSubject,
@@ -17,15 +17,15 @@ import {
   rangeOf,
   Receipts,
   witnessedTree,
-} from "../streams/receipts.js";
-import { evicts, rotatedStreams, type RotatedStream } from "../streams/eviction.js";
-import { infoOf, isShrunk, purge, restoreLimits, shrink } from "../streams/shrink.js";
-import { usageOf } from "../streams/stream-usage.js";
+} from "../streams/topics/receipts.js";
+import { evicts, rotatedStreams, type RotatedStream } from "../streams/layout/eviction.js";
+import { infoOf, isShrunk, purge, restoreLimits, shrink } from "../streams/layout/shrink.js";
+import { usageOf } from "../streams/layout/stream-usage.js";
 import { OpenReports } from "./open-reports.js";
 import { tickMs, type Pace } from "./pace.js";
 import { critical, filling, planTrim } from "./trim-plan.js";
 import { admitReceipt, isReply } from "./trim-receipts.js";
-import { keepsUp } from "../streams/replicas.js";
+import { keepsUp } from "../streams/layout/replicas.js";
 
 /** A failure that persists is logged this often. */
 const repeatMs = 60_000;

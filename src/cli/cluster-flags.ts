@@ -1,6 +1,6 @@
 /** @module The flags that the commands which create and change clusters share. */
 import { InvalidArgumentError, Option, type Command } from "commander";
-import { retentionForm, whenFullModes } from "../streams/eviction.js";
+import { retentionForm, whenFullModes } from "../streams/layout/eviction.js";
 import { parseBytes } from "./bytes.js";
 import { integerBetween, parseListen, parseMetrics, parseNames } from "./parse.js";
 import { typedSeconds } from "../procedures/typed-duration.js";

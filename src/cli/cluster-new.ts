@@ -7,7 +7,7 @@ import type { Command } from "commander";
 import { productionDelayDays } from "../deployment/cluster-plan.js";
 import { createCluster, type ClusterFlags } from "../procedures/cluster/create.js";
 import { stepsAfterCreation } from "../procedures/no-roster/index.js";
-import type { WhenFull } from "../streams/eviction.js";
+import type { WhenFull } from "../streams/layout/eviction.js";
 import {
   archivingOption,
   dealersOption,

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import type { Command } from "commander";
 import type { RecoveredKeys } from "../audit/index.js";
 import { oneLine } from "../util/one-line.js";
-import { keyLogName } from "../streams/key-log.js";
+import { keyLogName } from "../streams/files/key-log.js";
 import { type RecoverFlags, recoverCluster } from "../procedures/cluster/recover.js";
 import { print, warnOfUnusedFlag, type GlobalOptions } from "./context.js";
 import { collect, parseList } from "./parse.js";

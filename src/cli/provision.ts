@@ -6,8 +6,8 @@
  */
 import type { Command } from "commander";
 import { formatBytes } from "../util/byte-sizes.js";
-import type { Provisioned } from "../streams/provision.js";
-import { developmentLimits } from "../streams/settings.js";
+import type { Provisioned } from "../streams/layout/provision.js";
+import { developmentLimits } from "../streams/layout/settings.js";
 import {
   defaultConfig,
   provisionCluster,

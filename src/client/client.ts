@@ -40,9 +40,9 @@ import type {
   TokenObject,
 } from "./api.js";
 import { softwareVersion } from "../package.js";
-import { expiriesOf } from "../streams/certificates.js";
-import { isConnected } from "../streams/connection.js";
-import { whyUnavailable } from "../streams/refusals.js";
+import { expiriesOf } from "../streams/connection/certificates.js";
+import { isConnected } from "../streams/connection/connection.js";
+import { whyUnavailable } from "../streams/access/refusals.js";
 import { streamNames } from "../streams/wire/subjects.js";
 import { requireDealer } from "../keys/dealers.js";
 import type { KeyRecord } from "../keys/key-record.js";
@@ -83,7 +83,7 @@ import { track } from "./signing/session-record.js";
 import { objectOf, relabelObject, removeObject, storeObject } from "./token-objects.js";
 import { whileAdvancing, within } from "./deadline.js";
 import { Replacements } from "./redeal/replacements.js";
-import { sendPulses } from "../streams/report-relay.js";
+import { sendPulses } from "../streams/channels/report-relay.js";
 
 const keygenMs = 1_200_000;
 const connectMs = 10_000;

@@ -6,7 +6,7 @@ import {
   otherCustodiansText,
   unapprovedText,
 } from "../keys/other-custodians.js";
-import { reportsOf } from "../streams/heartbeats.js";
+import { reportsOf } from "../streams/channels/heartbeats.js";
 import { mayHaveOtherCustodians } from "../streams/wire/cluster-digest.js";
 import type { GenerateKeyOptions, RecordedBackup } from "./api.js";
 import type { Bus } from "./bus.js";

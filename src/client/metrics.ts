@@ -3,7 +3,7 @@
  * `thsm status`.
  */
 import { clusterDigest } from "../streams/wire/cluster-digest.js";
-import { reportsOf } from "../streams/heartbeats.js";
+import { reportsOf } from "../streams/channels/heartbeats.js";
 import type { Bus } from "./bus.js";
 import { ClientConfig } from "./config.js";
 import { censusOf } from "./metrics-census.js";

@@ -9,7 +9,7 @@ import { toBase64url } from "../util/encoding.js";
 import { blind, hashLengths, rsaKeyOf, type ThresholdKey } from "../scheme/index.js";
 import type { KeyRecord } from "../keys/key-record.js";
 import { needsPreimage, testOf } from "../keys/policy.js";
-import { connectedForMs, isConnected } from "../streams/connection.js";
+import { connectedForMs, isConnected } from "../streams/connection/connection.js";
 import { maxSaltBytes } from "../streams/wire/fields.js";
 import type { CallOptions, DecryptInput, SignInput, SigningSession } from "./api.js";
 import { requireAllowed } from "./signing/allowed-input.js";

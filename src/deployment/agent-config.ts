@@ -7,7 +7,7 @@ import { HsmError } from "../errors.js";
 import { memberName, userNKey } from "../identity/names.js";
 import { writeFileDurably } from "../identity/secret-file.js";
 import { readConfig } from "../identity/settings-file.js";
-import { retentionForm, whenFullModes, type WhenFull } from "../streams/eviction.js";
+import { retentionForm, whenFullModes, type WhenFull } from "../streams/layout/eviction.js";
 import { dayMs, hourMs } from "../util/durations.js";
 import { Setting } from "../validation/setting.js";
 import { validated } from "../validation/validate.js";

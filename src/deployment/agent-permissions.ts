@@ -2,10 +2,10 @@
  * @module The permissions of an agent's two logins, and those that others gain on a server with an agent. An agent
  * never replies to a message, so no member can borrow its permissions through a reply subject.
  */
-import { agentBeatSubject } from "../streams/agent-beats.js";
-import { copySubject, wantSubject } from "../streams/backup-relay.js";
-import { handOverSubject } from "../streams/receipts.js";
-import { rotatedStreams } from "../streams/eviction.js";
+import { agentBeatSubject } from "../streams/channels/agent-beats.js";
+import { copySubject, wantSubject } from "../streams/channels/backup-relay.js";
+import { handOverSubject } from "../streams/topics/receipts.js";
+import { rotatedStreams } from "../streams/layout/eviction.js";
 import {
   allBeats,
   allBlames,
@@ -15,7 +15,7 @@ import {
   statusProbeSubject,
 } from "../streams/wire/subjects.js";
 import { type NatsPermissions, nodeRecord } from "./nats-permissions.js";
-import { reportSubjects } from "../streams/report-relay.js";
+import { reportSubjects } from "../streams/channels/report-relay.js";
 
 export interface AgentInput {
   readonly serverName: string;

@@ -23,7 +23,7 @@ import {
   Matches,
 } from "../validation/validators.js";
 import { checkedPart, type PublicPart } from "./public-part.js";
-import { retentionForm } from "../streams/eviction.js";
+import { retentionForm } from "../streams/layout/eviction.js";
 
 /** In the workstation's cluster directory, and in each host's configuration directory. */
 export const bundleName = "cluster.bundle";

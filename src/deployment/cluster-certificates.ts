@@ -4,7 +4,7 @@ import { isIP } from "node:net";
 import { join } from "node:path";
 import { readSecretFile, writeFileDurably, writeSecretFile } from "../identity/secret-file.js";
 import { mkdir } from "../process/files.js";
-import { certificateDays } from "../streams/certificates.js";
+import { certificateDays } from "../streams/connection/certificates.js";
 import { folder, isRetired, ofRole, type ClusterPlan } from "./cluster-plan.js";
 import type { PublicPart } from "./public-part.js";
 import type { Authority, TlsUsage } from "./tls.js";

@@ -4,7 +4,7 @@
  */
 import type { Cluster } from "../identity/cluster.js";
 import type { RosterChange } from "../identity/roster-change.js";
-import { canSync } from "../streams/server-versions.js";
+import { canSync } from "../streams/connection/server-versions.js";
 import { productionDelayDays, serverSettingsOf, type ClusterPlan } from "./cluster-plan.js";
 import type { HostRole } from "./layouts.js";
 import { isComplete, type CommonSettings } from "./server-settings.js";

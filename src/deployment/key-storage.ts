@@ -2,7 +2,7 @@
 import type { ClusterPlan } from "./cluster-plan.js";
 import { defaultMaxBytes } from "./nats-config.js";
 import { HsmError } from "../errors.js";
-import { bytesPerShare, limitsFor, reserve } from "../streams/settings.js";
+import { bytesPerShare, limitsFor, reserve } from "../streams/layout/settings.js";
 
 const defaultZones = 30;
 const plannedMonths = 144;

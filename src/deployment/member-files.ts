@@ -4,7 +4,7 @@ import { createUser } from "@nats-io/nkeys";
 import { createIdentityFile, type PinProtection } from "../identity/identity-file.js";
 import { writeSecretFile } from "../identity/secret-file.js";
 import { mkdir } from "../process/files.js";
-import { loginKeyOf } from "../streams/login.js";
+import { loginKeyOf } from "../streams/connection/login.js";
 import {
   checkedPart,
   isMemberRole,

@@ -23,8 +23,8 @@ import {
   type SubjectList,
 } from "./nats-permissions.js";
 import { keptStreams } from "../streams/wire/subjects.js";
-import { copySubject, wantSubject } from "../streams/backup-relay.js";
-import { agentBeatSubject } from "../streams/agent-beats.js";
+import { copySubject, wantSubject } from "../streams/channels/backup-relay.js";
+import { agentBeatSubject } from "../streams/channels/agent-beats.js";
 
 /** A member's name and its public login key. */
 export interface NatsUser {

@@ -3,7 +3,7 @@
  * of its own because release 0.5.0 rejects further fields in plan.toml. The bundle takes them to a new server. An installed
  * server changes only by `thsm agent set`, because the workstation is not trusted, and a bundle may be outdated.
  */
-import { retentionForm, whenFullModes, type WhenFull } from "../streams/eviction.js";
+import { retentionForm, whenFullModes, type WhenFull } from "../streams/layout/eviction.js";
 import { IsIn, IsInt, IsOptional, Matches, Min } from "../validation/validators.js";
 import { defaultRetention, retentionMsOf } from "./agent-config.js";
 import { defaultMaxBytes } from "./nats-config.js";

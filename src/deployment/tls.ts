@@ -16,7 +16,7 @@ import {
 import { isIP } from "node:net";
 import forge from "node-forge";
 import { HsmError, reasonOf } from "../errors.js";
-import { certificateDays } from "../streams/certificates.js";
+import { certificateDays } from "../streams/connection/certificates.js";
 import { dayMs } from "../util/durations.js";
 
 /** For CAs and members. A member's certificate cannot pass as a server's, and the roster revokes its login. */

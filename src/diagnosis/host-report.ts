@@ -1,5 +1,5 @@
 /** @module Checks this host, and publishes a report for each member and server on it. */
-import type { MachineReport } from "../streams/machine-report.js";
+import type { MachineReport } from "../streams/channels/machine-report.js";
 import { examine } from "./host/examine.js";
 import { runJob } from "./jobs/run-job.js";
 

@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { basename, dirname, join, resolve } from "node:path";
 import { installedConfig, installedRoleOf, viewerRoles } from "../deployment/layouts.js";
-import type { MachineReport } from "../streams/machine-report.js";
+import type { MachineReport } from "../streams/channels/machine-report.js";
 import { userFor } from "../process/service-user.js";
 import { codeOf, reasonOf } from "../errors.js";
 import { currentUser } from "../process/users.js";

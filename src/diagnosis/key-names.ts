@@ -5,7 +5,7 @@
 import { join } from "node:path";
 import { unlessRefused } from "../errors.js";
 import { writeFileDurably } from "../identity/secret-file.js";
-import { idDigits, type MachineReport } from "../streams/machine-report.js";
+import { idDigits, type MachineReport } from "../streams/channels/machine-report.js";
 import { readSmallFile } from "../util/small-file.js";
 import { parseJson } from "../validation/validate.js";
 

@@ -4,7 +4,7 @@ import {
   zoneServerForm,
   zoneViewForm,
   type MachineReport,
-} from "../streams/machine-report.js";
+} from "../streams/channels/machine-report.js";
 import { serverKinds, serverStates, signerRoles } from "./zone-causes.js";
 import type { ServerKind, ServerState, SignerRole } from "./zone-causes.js";
 

@@ -9,7 +9,7 @@ import type { BlameVerdict, Misbehaviour } from "../streams/wire/audit-events.js
 import { unpack } from "../streams/wire/carried.js";
 import type { SignedMessage, StoredMessage } from "../streams/wire/envelope.js";
 import { readAuditEvent, verifySender } from "../streams/wire/open.js";
-import type { StreamReader } from "../streams/read.js";
+import type { StreamReader } from "../streams/access/read.js";
 import { formatSubject, streamNames } from "../streams/wire/subjects.js";
 import { weigh } from "./evidence.js";
 

@@ -9,14 +9,14 @@ import { memberName } from "../identity/names.js";
 import { IsPath, readConfig, settingsError } from "../identity/settings-file.js";
 import { silentLogger, type Logger } from "../log.js";
 import { Setting } from "../validation/setting.js";
-import type { TlsFiles } from "../streams/certificates.js";
-import { connectNats } from "../streams/connection.js";
-import { leaderProbe } from "../streams/probe.js";
+import type { TlsFiles } from "../streams/connection/certificates.js";
+import { connectNats } from "../streams/connection/connection.js";
+import { leaderProbe } from "../streams/access/probe.js";
 import { IsArray, IsBoolean, IsOptional, IsString, Matches } from "../validation/validators.js";
 import { keepRosters } from "../identity/roster-files.js";
-import { StreamReader } from "../streams/read.js";
-import { keepExpiringCertificate } from "../streams/renewals.js";
-import { syncRosters } from "../streams/topic-reader.js";
+import { StreamReader } from "../streams/access/read.js";
+import { keepExpiringCertificate } from "../streams/connection/renewals.js";
+import { syncRosters } from "../streams/topics/topic-reader.js";
 
 /** The setting `acceptKeyLoss`. */
 export function AcceptedKeyLoss(): PropertyDecorator {

@@ -5,8 +5,8 @@ import type { Cluster } from "../identity/cluster.js";
 import { readIdentityFile } from "../identity/identity-file.js";
 import { signClusterEvent, type ClusterEventFields } from "../streams/wire/cluster-events.js";
 import { signAs } from "../streams/wire/envelope.js";
-import { Publisher, type Stored } from "../streams/publish.js";
-import { StreamReader } from "../streams/read.js";
+import { Publisher, type Stored } from "../streams/access/publish.js";
+import { StreamReader } from "../streams/access/read.js";
 import { formatSubject, streamNames, type Subject } from "../streams/wire/subjects.js";
 import { openMember } from "./member.js";
 

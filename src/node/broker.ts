@@ -8,8 +8,8 @@ import type { NatsConnection } from "nats";
 import { describeError, HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import type { Logger } from "../log.js";
-import { connectNats } from "../streams/connection.js";
-import { keepCertificate } from "../streams/renewals.js";
+import { connectNats } from "../streams/connection/connection.js";
+import { keepCertificate } from "../streams/connection/renewals.js";
 import type { NodeConfig } from "./config.js";
 
 const startRetryMs = 1000;

@@ -16,7 +16,7 @@ import { serveMetrics } from "../metrics/endpoint.js";
 import { arithmeticFor } from "../scheme/index.js";
 import type { Metric } from "../metrics/open-metrics.js";
 import { optionalSettings } from "../validation/setting.js";
-import { expiringFiles, expiriesOf } from "../streams/certificates.js";
+import { expiringFiles, expiriesOf } from "../streams/connection/certificates.js";
 import { actingFor } from "../process/service-user.js";
 import { mkdir } from "../process/files.js";
 import { checkShares, checkStateFiles } from "./check-files.js";
@@ -28,7 +28,7 @@ import { nodeMetrics } from "./monitoring/metrics.js";
 import { systemClock } from "./clock.js";
 import { startNode, type RunningNode } from "./service.js";
 import { sendFullDiskHeartbeats } from "./monitoring/full-disk-heartbeat.js";
-import { listSegments } from "../streams/journal-segments.js";
+import { listSegments } from "../streams/files/journal-segments.js";
 import { reportFailure } from "../process/last-failure.js";
 import { usualModulusBytes, Vault } from "./vault/index.js";
 

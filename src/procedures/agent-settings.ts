@@ -18,7 +18,7 @@ import { readAgentState, settingsDigest, type AgentState } from "../deployment/a
 import { HsmError, reasonOf } from "../errors.js";
 import { readCluster } from "../identity/cluster.js";
 import { readIfPresent, writeFileDurably } from "../identity/secret-file.js";
-import type { WhenFull } from "../streams/eviction.js";
+import type { WhenFull } from "../streams/layout/eviction.js";
 import { dayMs } from "../util/durations.js";
 import { printIfTerminal } from "../process/terminal.js";
 import { asUserFor, actingUser } from "../process/service-user.js";

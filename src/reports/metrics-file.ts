@@ -8,7 +8,7 @@ import type { AuditSummary } from "../audit/index.js";
 import { describeError, HsmError } from "../errors.js";
 import { writeFileDurably } from "../identity/secret-file.js";
 import { metricsText, type Metric, type Sample } from "../metrics/open-metrics.js";
-import { streamMetrics } from "../streams/stream-usage.js";
+import { streamMetrics } from "../streams/layout/stream-usage.js";
 import { faultOf } from "../diagnosis/faults.js";
 import {
   warningCodes,

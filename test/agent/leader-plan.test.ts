@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { initialPlacement, planLeader, type Observation } from "../../src/agent/leader-plan.js";
-import { canChooseLeader } from "../../src/streams/server-versions.js";
+import { canChooseLeader } from "../../src/streams/connection/server-versions.js";
 
 const own = { name: "a", current: true, offline: false, active: 1e8, lag: 0 };
 const other = { ...own, name: "b" };

@@ -9,15 +9,15 @@ import { OpenReports } from "../../src/agent/open-reports.js";
 import { Ledger, ledgerSubjects, readLedger } from "../../src/evidence/ledger.js";
 import { silentLogger } from "../../src/log.js";
 import { signMessage, type SignedMessage } from "../../src/streams/wire/envelope.js";
-import { agreedMode } from "../../src/streams/eviction.js";
-import { provision } from "../../src/streams/provision.js";
-import { StreamReader } from "../../src/streams/read.js";
-import { infoOf } from "../../src/streams/shrink.js";
+import { agreedMode } from "../../src/streams/layout/eviction.js";
+import { provision } from "../../src/streams/layout/provision.js";
+import { StreamReader } from "../../src/streams/access/read.js";
+import { infoOf } from "../../src/streams/layout/shrink.js";
 import { eventually } from "../support/eventually.js";
 import { startNatsServer, type NatsServer } from "../support/nats-server.js";
 import { reportOnN1 } from "../support/reports.js";
 import { entryOf, keyOf, rosterCluster } from "../support/rosters.js";
-import { messageHeaders } from "../../src/streams/headers.js";
+import { messageHeaders } from "../../src/streams/connection/headers.js";
 
 describe("the agents' choice for full streams", () => {
   for (const [title, votes, servers, mode] of [

@@ -11,7 +11,7 @@ import { blockPath } from "../../src/agent/replica/blocks.js";
 import { CopyReader } from "../../src/agent/replica/copy.js";
 import { answer, ask, obstacleTo, type Question } from "../../src/agent/replica/evidence.js";
 import { streamFolder } from "../../src/deployment/server-store.js";
-import { readCertificates } from "../../src/streams/certificates.js";
+import { readCertificates } from "../../src/streams/connection/certificates.js";
 import { AgentCluster } from "../support/agents.js";
 import { eventually } from "../support/eventually.js";
 import { natsServers, versionOf } from "../support/nats-servers.js";

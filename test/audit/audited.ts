@@ -1,5 +1,5 @@
 /** @module An audit to its end, over a history in memory. */
-import { parseEntry } from "../../src/streams/entry-line.js";
+import { parseEntry } from "../../src/streams/files/entry-line.js";
 import type { Finding, FindingCode } from "../../src/audit/checks/findings.js";
 import { byStream, type HistorySource } from "../../src/audit/history/sources.js";
 import type { AuditSummary } from "../../src/audit/checks/audit-items.js";

@@ -19,7 +19,7 @@ import {
   publishWant,
   wantedIn,
   wantSubject,
-} from "../../src/streams/backup-relay.js";
+} from "../../src/streams/channels/backup-relay.js";
 import { keyOf, rosterCluster } from "../support/rosters.js";
 
 const hash = "ab".repeat(32);

@@ -20,7 +20,7 @@ import { formatNote, type Note } from "../../src/checkpoint/note.js";
 import { RequestTree } from "../../src/checkpoint/request-tree.js";
 import { Cluster } from "../../src/identity/cluster.js";
 import { assembleMessage } from "../../src/streams/wire/envelope.js";
-import { witnessedTree } from "../../src/streams/receipts.js";
+import { witnessedTree } from "../../src/streams/topics/receipts.js";
 import { toHex } from "../../src/util/encoding.js";
 import { failure } from "../support/errors.js";
 import { audited, memoryHistory } from "./audited.js";

@@ -19,7 +19,7 @@ import type { Dealt, Scheme, Signer, ThresholdKey } from "../../src/scheme/index
 import { prss } from "../support/ecdsa.js";
 import { carry } from "../../src/streams/wire/carried.js";
 import { signMessage, type SignedMessage } from "../../src/streams/wire/envelope.js";
-import type { StreamReader } from "../../src/streams/read.js";
+import type { StreamReader } from "../../src/streams/access/read.js";
 import { receiptOf, signRoundMessage } from "../../src/streams/wire/rounds.js";
 import { fiveNodes, identityOf, keyId, nodeNames } from "../client/simulated-nodes.js";
 

@@ -19,10 +19,10 @@ import {
   writeHistory,
 } from "../../src/audit/index.js";
 import { HsmError } from "../../src/errors.js";
-import { formatLine, segmentPath } from "../../src/streams/journal-segments.js";
-import { rotatedStreams } from "../../src/streams/eviction.js";
-import { provision } from "../../src/streams/provision.js";
-import { StreamReader } from "../../src/streams/read.js";
+import { formatLine, segmentPath } from "../../src/streams/files/journal-segments.js";
+import { rotatedStreams } from "../../src/streams/layout/eviction.js";
+import { provision } from "../../src/streams/layout/provision.js";
+import { StreamReader } from "../../src/streams/access/read.js";
 import { failure } from "../support/errors.js";
 import { startNatsServer } from "../support/nats-server.js";
 import { auditedSource, memoryHistory } from "./audited.js";

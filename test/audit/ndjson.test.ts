@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { gzipSync } from "node:zlib";
 import { expect } from "chai";
 import { exportedHistory } from "../../src/audit/history/ndjson.js";
-import { formatEntry, parseEntry } from "../../src/streams/entry-line.js";
+import { formatEntry, parseEntry } from "../../src/streams/files/entry-line.js";
 import { checkedExport, readManifest, writeHistory } from "../../src/audit/history/export.js";
 import { HsmError } from "../../src/errors.js";
 import { failure } from "../support/errors.js";

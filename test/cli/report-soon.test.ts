@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { expect } from "chai";
 import { isUnsettled } from "../../src/cli/report-soon.js";
-import { MachineReport } from "../../src/streams/machine-report.js";
+import { MachineReport } from "../../src/streams/channels/machine-report.js";
 
 const sent = (...findings: string[]) => ({
   report: Object.assign(new MachineReport(), { findings }),

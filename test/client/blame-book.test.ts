@@ -4,7 +4,7 @@ import { BlameBook } from "../../src/client/blame/blame-book.js";
 import { ledgerSubjects } from "../../src/evidence/ledger.js";
 import type { Cluster } from "../../src/identity/cluster.js";
 import { silentLogger } from "../../src/log.js";
-import type { StreamReader } from "../../src/streams/read.js";
+import type { StreamReader } from "../../src/streams/access/read.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 
 describe("one of a hundred clients that share misbehaviour reports", () => {

@@ -15,7 +15,7 @@ import { proposedNumbers } from "../../src/keys/group-key.js";
 import { newRecord } from "../../src/keys/key-life.js";
 import { silentLogger } from "../../src/log.js";
 import { schemeOfNew } from "../../src/scheme/schemes.js";
-import { lastsMs } from "../../src/streams/stream-usage.js";
+import { lastsMs } from "../../src/streams/layout/stream-usage.js";
 import { dayMs } from "../../src/util/durations.js";
 import { failure } from "../support/errors.js";
 import { replacements } from "../support/replace.js";

@@ -8,7 +8,7 @@ import { examples } from "../streams/examples.js";
 import { HistoryBuilder } from "../audit/history.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 import { memoryCluster, type MemberName } from "../node/memory-cluster.js";
-import { messageHeaders } from "../../src/streams/headers.js";
+import { messageHeaders } from "../../src/streams/connection/headers.js";
 
 const waitedMs = 3000;
 

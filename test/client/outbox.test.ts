@@ -10,7 +10,7 @@ import type { HsmError } from "../../src/errors.js";
 import { silentLogger } from "../../src/log.js";
 import type { SignedMessage } from "../../src/streams/wire/envelope.js";
 import { readAuditEvent } from "../../src/streams/wire/open.js";
-import { PublishError } from "../../src/streams/publish.js";
+import { PublishError } from "../../src/streams/access/publish.js";
 import { eventually } from "../support/eventually.js";
 import { failure } from "../support/errors.js";
 import { replacements } from "../support/replace.js";

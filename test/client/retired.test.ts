@@ -7,8 +7,8 @@ import { byStream, type HistorySource } from "../../src/audit/history/sources.js
 import { NodeHealth } from "../../src/client/signing/node-health.js";
 import type { Cluster } from "../../src/identity/cluster.js";
 import { signMessage } from "../../src/streams/wire/envelope.js";
-import { provision } from "../../src/streams/provision.js";
-import type { Entry } from "../../src/streams/read.js";
+import { provision } from "../../src/streams/layout/provision.js";
+import type { Entry } from "../../src/streams/access/read.js";
 import { retire, startCluster, testLimits, type TestCluster } from "../support/cluster.js";
 import { examples } from "../streams/examples.js";
 

@@ -16,25 +16,25 @@ import {
   rsaKeyOf,
   ShareSigner,
 } from "../../src/scheme/index.js";
-import { consume } from "../../src/streams/consume.js";
+import { consume } from "../../src/streams/access/consume.js";
 import {
   signMessage,
   type SignedMessage,
   type StoredMessage,
 } from "../../src/streams/wire/envelope.js";
-import { StreamFollower } from "../../src/streams/follow.js";
+import { StreamFollower } from "../../src/streams/access/follow.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { readRequest } from "../../src/streams/wire/open.js";
-import { Publisher } from "../../src/streams/publish.js";
-import { StreamReader } from "../../src/streams/read.js";
+import { Publisher } from "../../src/streams/access/publish.js";
+import { StreamReader } from "../../src/streams/access/read.js";
 import type { SignRequest } from "../../src/streams/wire/requests.js";
 import { createRecipientKey, type RecipientKey } from "../../src/streams/wire/sealing.js";
-import { nodeConsumer } from "../../src/streams/settings.js";
+import { nodeConsumer } from "../../src/streams/layout/settings.js";
 import { allKeys, formatSubject, streamNames } from "../../src/streams/wire/subjects.js";
 import type { TestCluster } from "../support/cluster.js";
 import { numbersOf, testKey, type TestKey } from "../support/keys.js";
-import { messageHeaders } from "../../src/streams/headers.js";
+import { messageHeaders } from "../../src/streams/connection/headers.js";
 import { thresholdKeyOf } from "../../src/keys/threshold-key.js";
 import { readEncryptedShare } from "../../src/streams/wire/share-message.js";
 

@@ -9,7 +9,7 @@ import { ClientOutbox } from "../../src/client/outbox/outbox.js";
 import { SessionRecord, type PublishedRequest } from "../../src/client/signing/session-record.js";
 import { silentLogger } from "../../src/log.js";
 import type { SignedMessage } from "../../src/streams/wire/envelope.js";
-import { PublishError, type PublishLimits } from "../../src/streams/publish.js";
+import { PublishError, type PublishLimits } from "../../src/streams/access/publish.js";
 import { audited } from "../audit/audited.js";
 import { HistoryBuilder } from "../audit/history.js";
 

@@ -10,7 +10,7 @@ import type { SignInput } from "../../src/client/api.js";
 import { NodeHealth } from "../../src/client/signing/node-health.js";
 import { fromBase64url, toBase64url } from "../../src/util/encoding.js";
 import { readAuditEvent } from "../../src/streams/wire/open.js";
-import { StreamReader } from "../../src/streams/read.js";
+import { StreamReader } from "../../src/streams/access/read.js";
 import type { SignRequest } from "../../src/streams/wire/requests.js";
 import { streamNames } from "../../src/streams/wire/subjects.js";
 import { startCluster, type TestCluster } from "../support/cluster.js";

@@ -2,8 +2,8 @@ import { expect } from "chai";
 import { BlameBook } from "../../src/client/blame/blame-book.js";
 import { Ledger, ledgerSubjects, readLedger } from "../../src/evidence/ledger.js";
 import { silentLogger } from "../../src/log.js";
-import { Publisher } from "../../src/streams/publish.js";
-import { StreamReader } from "../../src/streams/read.js";
+import { Publisher } from "../../src/streams/access/publish.js";
+import { StreamReader } from "../../src/streams/access/read.js";
 import { startCluster } from "../support/cluster.js";
 import { replacements } from "../support/replace.js";
 

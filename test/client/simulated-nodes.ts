@@ -25,7 +25,7 @@ import type { SignedMessage } from "../../src/streams/wire/envelope.js";
 import type { SignRequest } from "../../src/streams/wire/requests.js";
 import { readRoundMessage, receiptOf, signRoundMessage } from "../../src/streams/wire/rounds.js";
 import type { ShareMessage } from "../../src/streams/wire/shares.js";
-import { messageHeaders, signatureOf } from "../../src/streams/headers.js";
+import { messageHeaders, signatureOf } from "../../src/streams/connection/headers.js";
 
 export const nodeNames: readonly string[] = ["n1", "n2", "n3", "n4", "n5"];
 export const keyId: string = "c".repeat(32);

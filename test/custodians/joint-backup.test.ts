@@ -18,7 +18,7 @@ import type { KeyRecord } from "../../src/keys/key-record.js";
 import { signMessage } from "../../src/streams/wire/envelope.js";
 import { JointRecorded } from "../../src/streams/wire/joint.js";
 import { createRecipientKey } from "../../src/streams/wire/sealing.js";
-import { SentEnvelope } from "../../src/streams/share-channel.js";
+import { SentEnvelope } from "../../src/streams/channels/share-channel.js";
 import { validated } from "../../src/validation/validate.js";
 import { keyOf } from "../keys/members.js";
 import { examples } from "../streams/examples.js";

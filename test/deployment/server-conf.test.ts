@@ -10,7 +10,7 @@ import { installAgent, type AgentSettings } from "../../src/deployment/agent-fil
 import { ofRole, readPlan } from "../../src/deployment/cluster-plan.js";
 import { serverConfOf } from "../../src/deployment/server-conf.js";
 import { packageFolder } from "../../src/package.js";
-import { limitsFor } from "../../src/streams/settings.js";
+import { limitsFor } from "../../src/streams/layout/settings.js";
 import { dayMs } from "../../src/util/durations.js";
 import { AgentCluster } from "../support/agents.js";
 import { failure } from "../support/errors.js";

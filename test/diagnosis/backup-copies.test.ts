@@ -13,7 +13,7 @@ import {
   MachineReport,
   maxReportBytes,
   mostCopies,
-} from "../../src/streams/machine-report.js";
+} from "../../src/streams/channels/machine-report.js";
 import { validated } from "../../src/validation/validate.js";
 
 const [keyId, hash] = ["ab".repeat(16), "cd".repeat(32)];

@@ -10,11 +10,15 @@ import { createCluster } from "../../src/procedures/cluster/create.js";
 import { shellQuote } from "../../src/diagnosis/host/fix-commands.js";
 import { examine } from "../../src/diagnosis/host/examine.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
-import { eventsOf, fatalLineOf, noteProblems } from "../../src/diagnosis/host/service-log.js";
+import {
+  eventsOf,
+  fatalLineOf,
+  noteProblems,
+} from "../../src/diagnosis/host/services/service-log.js";
 import { createIdentity } from "../../src/cli/enroll.js";
 import { readPart } from "../../src/deployment/public-part.js";
-import { describeFailure, explainFailure } from "../../src/streams/connect-failure.js";
-import { knownVulnerabilities } from "../../src/streams/server-versions.js";
+import { describeFailure, explainFailure } from "../../src/streams/connection/connect-failure.js";
+import { knownVulnerabilities } from "../../src/streams/connection/server-versions.js";
 import { runThsm } from "../support/commands.js";
 import { run } from "../support/run.js";
 import { changeCluster, stepsAfterCreation } from "../../src/procedures/no-roster/index.js";

@@ -3,9 +3,13 @@ import { mkdir, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { privateKeysOf } from "../../src/diagnosis/host/knot-zones.js";
-import { checkStore } from "../../src/diagnosis/host/nats-store.js";
-import { explainPath, hostsEntries, type PathFacts } from "../../src/diagnosis/host/network.js";
+import { privateKeysOf } from "../../src/diagnosis/host/zones/knot-zones.js";
+import { checkStore } from "../../src/diagnosis/host/nats/nats-store.js";
+import {
+  explainPath,
+  hostsEntries,
+  type PathFacts,
+} from "../../src/diagnosis/host/nats/network.js";
 import { currentUser } from "../../src/process/users.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { keptStreams } from "../../src/streams/wire/subjects.js";

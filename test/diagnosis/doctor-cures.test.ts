@@ -10,9 +10,9 @@ import {
   comment,
 } from "../../src/diagnosis/host/fix-commands.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
-import { linkFault, probeLink } from "../../src/diagnosis/host/link.js";
-import { socketFix } from "../../src/diagnosis/host/login.js";
-import { ServerConfig, settingFaults } from "../../src/diagnosis/host/nats-settings.js";
+import { linkFault, probeLink } from "../../src/diagnosis/host/nats/link.js";
+import { socketFix } from "../../src/diagnosis/host/token/login.js";
+import { ServerConfig, settingFaults } from "../../src/diagnosis/host/nats/nats-settings.js";
 import { currentUser } from "../../src/process/users.js";
 import { renderNatsConfig, type NatsUser } from "../../src/deployment/nats-config.js";
 import { remedy } from "../../src/diagnosis/remedies.js";

@@ -1,8 +1,8 @@
 /** @module When the RSA keys that Knot was given in advance run out. The lines have the form of keymgr 3.4.8. */
 import { expect } from "chai";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
-import { checkSupply, supplyEndOf } from "../../src/diagnosis/host/knot-supply.js";
-import { privateKeysOf } from "../../src/diagnosis/host/knot-zones.js";
+import { checkSupply, supplyEndOf } from "../../src/diagnosis/host/zones/knot-supply.js";
+import { privateKeysOf } from "../../src/diagnosis/host/zones/knot-zones.js";
 import { dayMs } from "../../src/util/durations.js";
 
 const nowMs = 1000 * Math.floor(Date.now() / 1000);

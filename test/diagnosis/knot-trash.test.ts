@@ -3,7 +3,7 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { knotOf } from "../../src/diagnosis/host/applications.js";
+import { knotOf } from "../../src/diagnosis/host/token/applications.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { isExecutable, tools } from "../../src/process/find-program.js";
 import { need, needs } from "../support/needs.js";

@@ -12,10 +12,14 @@ import {
 import { findingsOfZoneKeys } from "../../src/diagnosis/cluster/zones.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { HostFacts } from "../../src/diagnosis/host/facts.js";
-import { judgeUnits, parseUnits } from "../../src/diagnosis/host/units.js";
+import { judgeUnits, parseUnits } from "../../src/diagnosis/host/services/units.js";
 import { KeyNames } from "../../src/diagnosis/key-names.js";
 import { currentUser } from "../../src/process/users.js";
-import { keepNewest, MachineReport, type OpenedReport } from "../../src/streams/machine-report.js";
+import {
+  keepNewest,
+  MachineReport,
+  type OpenedReport,
+} from "../../src/streams/channels/machine-report.js";
 import { dayMs } from "../../src/util/durations.js";
 import { validated } from "../../src/validation/validate.js";
 

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
-import { ServerConfig } from "../../src/diagnosis/host/nats-settings.js";
-import { checkSyncing } from "../../src/diagnosis/host/nats-store.js";
+import { ServerConfig } from "../../src/diagnosis/host/nats/nats-settings.js";
+import { checkSyncing } from "../../src/diagnosis/host/nats/nats-store.js";
 import { requireUpgradePath } from "../../src/procedures/join/packaged-server.js";
 
 describe("the change to the packaged nats-server", () => {

@@ -8,12 +8,16 @@ import { expect } from "chai";
 import { sealCredential, sealDropIn } from "../../src/deployment/layouts.js";
 import { reportWarnings } from "../../src/diagnosis/host/cluster-view.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
-import { loadModule, runNatsServerCheck } from "../../src/diagnosis/host/programs.js";
-import { checkReplaced } from "../../src/diagnosis/host/replaced-files.js";
-import { applyCommand, reportDown, type Service } from "../../src/diagnosis/host/service.js";
+import { loadModule, runNatsServerCheck } from "../../src/diagnosis/host/services/programs.js";
+import { checkReplaced } from "../../src/diagnosis/host/services/replaced-files.js";
+import {
+  applyCommand,
+  reportDown,
+  type Service,
+} from "../../src/diagnosis/host/services/service.js";
 import { currentUser } from "../../src/process/users.js";
-import { checkSeal } from "../../src/diagnosis/host/seal-check.js";
-import { checkServices, parseUnits } from "../../src/diagnosis/host/units.js";
+import { checkSeal } from "../../src/diagnosis/host/roles/seal-check.js";
+import { checkServices, parseUnits } from "../../src/diagnosis/host/services/units.js";
 
 const warningsOf = (run: DoctorRun): string[] =>
   run.warnings.map(({ warning, code }) => `${warning} ${code}`);

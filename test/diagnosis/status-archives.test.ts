@@ -3,7 +3,7 @@ import type { StreamInfo } from "@nats-io/jetstream";
 import { expect } from "chai";
 import { unarchivedOf } from "../../src/diagnosis/cluster/archives.js";
 import { findingsOf } from "../../src/diagnosis/cluster/warnings.js";
-import type { StoredReceipt } from "../../src/streams/receipts.js";
+import type { StoredReceipt } from "../../src/streams/topics/receipts.js";
 import { entryOf, rosterCluster } from "../support/rosters.js";
 
 describe("the unarchived part of a stream", () => {

@@ -6,7 +6,7 @@ import { signMessage } from "../../src/streams/wire/envelope.js";
 import { formatSubject, statusProbeSubject } from "../../src/streams/wire/subjects.js";
 import { HistoryBuilder } from "../audit/history.js";
 import { settled, VirtualClock } from "../support/virtual-clock.js";
-import { messageHeaders } from "../../src/streams/headers.js";
+import { messageHeaders } from "../../src/streams/connection/headers.js";
 
 describe("collecting heartbeats for thsm status", () => {
   const clock = new VirtualClock();

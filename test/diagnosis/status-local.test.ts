@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { HsmError } from "../../src/errors.js";
 import { healthOf } from "../../src/diagnosis/cluster/health.js";
-import { knotOf, openDnssecOf } from "../../src/diagnosis/host/applications.js";
+import { knotOf, openDnssecOf } from "../../src/diagnosis/host/token/applications.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { userWith } from "../../src/process/users.js";
 import { commonOffsetMs } from "../../src/client/clocks.js";

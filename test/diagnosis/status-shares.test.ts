@@ -21,7 +21,7 @@ import { clusterDigest, grantOf } from "../../src/streams/wire/cluster-digest.js
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";
 import { cluster, clusterWith, say, withoutEve } from "../keys/members.js";
 import { examples } from "../streams/examples.js";
-import { clusterFaultsOf } from "../../src/streams/faults.js";
+import { clusterFaultsOf } from "../../src/streams/layout/faults.js";
 import { findingsOfTags } from "../../src/diagnosis/cluster/round-tags.js";
 
 const keyId = String(examples["proposed"]?.body["key"]);

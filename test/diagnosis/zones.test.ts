@@ -9,22 +9,22 @@ import {
   withZoneFaults,
   zonesOf,
 } from "../../src/diagnosis/cluster/zones.js";
-import { bindZonesIn } from "../../src/diagnosis/host/bind-zones.js";
-import { KnotSettings } from "../../src/diagnosis/host/knot-settings.js";
-import { zoneFieldsOf } from "../../src/diagnosis/host/zone-lines.js";
-import type { Remote, WatchedZone } from "../../src/diagnosis/host/zone-types.js";
-import { excused, judgeZone } from "../../src/diagnosis/host/zone-verdict.js";
-import { failureAfter, loadsIn } from "../../src/diagnosis/host/signer-log.js";
-import { judgeTogether } from "../../src/diagnosis/host/zone-agreement.js";
-import { entriesOf } from "../../src/diagnosis/host/zone-entries.js";
-import { judgeRemote } from "../../src/diagnosis/host/zone-remotes.js";
+import { bindZonesIn } from "../../src/diagnosis/host/zones/bind-zones.js";
+import { KnotSettings } from "../../src/diagnosis/host/token/knot-settings.js";
+import { zoneFieldsOf } from "../../src/diagnosis/host/zones/zone-lines.js";
+import type { Remote, WatchedZone } from "../../src/diagnosis/host/zones/zone-types.js";
+import { excused, judgeZone } from "../../src/diagnosis/host/zones/zone-verdict.js";
+import { failureAfter, loadsIn } from "../../src/diagnosis/host/zones/signer-log.js";
+import { judgeTogether } from "../../src/diagnosis/host/zones/zone-agreement.js";
+import { entriesOf } from "../../src/diagnosis/host/zones/zone-entries.js";
+import { judgeRemote } from "../../src/diagnosis/host/zones/zone-remotes.js";
 import { formatViews, parseViews, type ZoneView } from "../../src/diagnosis/zone-views.js";
 import type { Answers } from "../../src/dns/samples.js";
 import { validateApex } from "../../src/dns/apex.js";
 import { dataOf, keyTagOfData, rsaKeyData } from "../../src/dns/dnskey.js";
 import { typeNumber, wireOf } from "../../src/dns/names.js";
 import type { Reply, WireRecord } from "../../src/dns/query.js";
-import type { MachineReport } from "../../src/streams/machine-report.js";
+import type { MachineReport } from "../../src/streams/channels/machine-report.js";
 import { dayMs } from "../../src/util/durations.js";
 
 const [zone, startMs] = ["a.test.", Date.parse("2027-01-01")];

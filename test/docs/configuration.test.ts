@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { AgentConfig } from "../../src/deployment/agent-config.js";
 import { ClientConfig } from "../../src/client/config.js";
-import { ZoneSettings } from "../../src/diagnosis/host/watched-zones.js";
+import { ZoneSettings } from "../../src/diagnosis/host/zones/watched-zones.js";
 import { MemberConfig } from "../../src/members/member.js";
 import { ClusterFile } from "../../src/identity/cluster.js";
 import { NodeEntry, TokenEntry } from "../../src/identity/membership.js";

@@ -12,7 +12,7 @@ import { readIdentityFile } from "../../src/identity/identity-file.js";
 import { readSecretFile } from "../../src/identity/secret-file.js";
 import { parseSecret } from "../../src/identity/secret-text.js";
 import { readSmallFile } from "../../src/util/small-file.js";
-import { readLogin } from "../../src/streams/login.js";
+import { readLogin } from "../../src/streams/connection/login.js";
 
 const utf16 = (text: string): Buffer => Buffer.from(text, "utf16le");
 const forms: Record<string, (text: string) => string | Buffer> = {

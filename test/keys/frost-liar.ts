@@ -25,7 +25,7 @@ import {
 import { softwareVersion } from "../../src/package.js";
 import { onRequestTo } from "../support/requests-to.js";
 import type { Harness } from "../node/harness.js";
-import { messageHeaders, signatureOf } from "../../src/streams/headers.js";
+import { messageHeaders, signatureOf } from "../../src/streams/connection/headers.js";
 
 const node = "n2";
 const party = 2;

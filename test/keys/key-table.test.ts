@@ -13,7 +13,7 @@ import { exposuresOf } from "../../src/keys/exposure.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { needsRecord } from "../../src/keys/key-summary.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
-import { stateVersion } from "../../src/streams/snapshot-file.js";
+import { stateVersion } from "../../src/streams/files/snapshot-file.js";
 import { summaryOf } from "./key-summary.js";
 import { cluster as members } from "./members.js";
 import { recordedStreams } from "./recorded-streams.js";

@@ -4,13 +4,13 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { silentLogger as log } from "../../src/log.js";
 import { readBacklog } from "../../src/node/storage/backlog.js";
-import { segmentPath } from "../../src/streams/journal-segments.js";
+import { segmentPath } from "../../src/streams/files/journal-segments.js";
 import { Journal } from "../../src/node/storage/journal.js";
 import { reconcile } from "../../src/node/storage/reconcile.js";
 import type { SignedMessage } from "../../src/streams/wire/envelope.js";
 import { memoryCluster } from "./memory-cluster.js";
 import { NodeOutbox } from "../../src/node/storage/outbox.js";
-import { ReadDenied } from "../../src/streams/questions.js";
+import { ReadDenied } from "../../src/streams/access/questions.js";
 
 const { cluster, keys } = memoryCluster();
 const day = (n: number): string => new Date(Date.UTC(2026, 0, n)).toISOString();

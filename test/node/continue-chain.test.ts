@@ -5,7 +5,7 @@ import { expect } from "chai";
 import { silentLogger as log } from "../../src/log.js";
 import { Answers } from "../../src/node/signing/answers.js";
 import { continueChain } from "../../src/node/storage/continue-chain.js";
-import { segmentPath } from "../../src/streams/journal-segments.js";
+import { segmentPath } from "../../src/streams/files/journal-segments.js";
 import { Journal } from "../../src/node/storage/journal.js";
 import type { SignedMessage } from "../../src/streams/wire/envelope.js";
 import { memoryCluster } from "./memory-cluster.js";

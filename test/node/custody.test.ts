@@ -5,7 +5,7 @@ import { toBase64url } from "../../src/util/encoding.js";
 import { groupKeyBytes } from "../../src/scheme/index.js";
 import type { KeyEvent } from "../../src/streams/wire/keys.js";
 import type { KeyProposed } from "../../src/streams/wire/key-attributes.js";
-import { keyLogName } from "../../src/streams/key-log.js";
+import { keyLogName } from "../../src/streams/files/key-log.js";
 import { eventually } from "../support/eventually.js";
 import { testKey } from "../support/keys.js";
 import { shareOf, type FakeClient } from "./fake-client.js";

@@ -15,8 +15,8 @@ import {
 import type { KeyEvent } from "../../src/streams/wire/keys.js";
 import type { KeyProposed } from "../../src/streams/wire/key-attributes.js";
 import { readKeyEvent, readShare, verifySender } from "../../src/streams/wire/open.js";
-import { Publisher } from "../../src/streams/publish.js";
-import { StreamReader, type Entry } from "../../src/streams/read.js";
+import { Publisher } from "../../src/streams/access/publish.js";
+import { StreamReader, type Entry } from "../../src/streams/access/read.js";
 import type { SignRequest } from "../../src/streams/wire/requests.js";
 import { encryptShare } from "../../src/streams/wire/sealing.js";
 import type { ShareMessage } from "../../src/streams/wire/shares.js";

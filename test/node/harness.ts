@@ -12,10 +12,10 @@ import { asInstalled } from "../../src/procedures/dev/programs.js";
 import { expect } from "chai";
 import type { Cluster } from "../../src/identity/cluster.js";
 import { silentLogger } from "../../src/log.js";
-import type { JournalEntry } from "../../src/streams/journal-segments.js";
+import type { JournalEntry } from "../../src/streams/files/journal-segments.js";
 import { Journal } from "../../src/node/storage/journal.js";
 import { verifyMessage, type StoredMessage } from "../../src/streams/wire/envelope.js";
-import { StreamReader } from "../../src/streams/read.js";
+import { StreamReader } from "../../src/streams/access/read.js";
 import {
   allAudit,
   allKeys,

@@ -16,7 +16,7 @@ import { reasonAfter } from "../../src/streams/wire/erasures.js";
 import type { SignRequest } from "../../src/streams/wire/requests.js";
 import { createRecipientKey } from "../../src/streams/wire/sealing.js";
 import { toBase64url } from "../../src/util/encoding.js";
-import { messageHeaders } from "../../src/streams/headers.js";
+import { messageHeaders } from "../../src/streams/connection/headers.js";
 import { shareMessage } from "../../src/streams/wire/share-message.js";
 import { confirmationProof } from "../support/confirmation.js";
 import { JointRig, keyId, nodes, type Body } from "./joint-rig.js";

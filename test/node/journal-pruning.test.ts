@@ -7,10 +7,10 @@ import { expect } from "chai";
 import { chainsIn } from "../../src/audit/archive/node-chains.js";
 import { silentLogger as log } from "../../src/log.js";
 import { pruneJournal, type PruningOptions } from "../../src/node/storage/journal-pruning.js";
-import { journalParts, listSegments } from "../../src/streams/journal-segments.js";
+import { journalParts, listSegments } from "../../src/streams/files/journal-segments.js";
 import { Journal, verifyJournal } from "../../src/node/storage/journal.js";
 import { signMessage, type SignedMessage } from "../../src/streams/wire/envelope.js";
-import type { StoredReceipt } from "../../src/streams/receipts.js";
+import type { StoredReceipt } from "../../src/streams/topics/receipts.js";
 import { dayMs } from "../../src/util/durations.js";
 import { entryOf, keyOf, rosterCluster } from "../support/rosters.js";
 

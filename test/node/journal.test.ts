@@ -11,7 +11,7 @@ import {
   verifyJournal,
   type JournalQuery,
 } from "../../src/node/storage/journal.js";
-import type { JournalEntry } from "../../src/streams/journal-segments.js";
+import type { JournalEntry } from "../../src/streams/files/journal-segments.js";
 import { verifyMessage } from "../../src/streams/wire/envelope.js";
 import { streamNames } from "../../src/streams/wire/subjects.js";
 import { codeOf } from "../support/errors.js";

@@ -7,9 +7,9 @@ import { silentLogger } from "../../src/log.js";
 import { Journal } from "../../src/node/storage/journal.js";
 import { KeyLog } from "../../src/node/keys/key-log.js";
 import { NodeOutbox } from "../../src/node/storage/outbox.js";
-import { formatEntry } from "../../src/streams/entry-line.js";
+import { formatEntry } from "../../src/streams/files/entry-line.js";
 import { assembleMessage, type StoredMessage } from "../../src/streams/wire/envelope.js";
-import { keyLogName, readKeyLog } from "../../src/streams/key-log.js";
+import { keyLogName, readKeyLog } from "../../src/streams/files/key-log.js";
 import { streamNames } from "../../src/streams/wire/subjects.js";
 import { memoryCluster, storedMessage } from "./memory-cluster.js";
 

@@ -21,12 +21,12 @@ import { nodeProjection, type NodeKeyState } from "../../src/node/keys/key-follo
 import { KeyLog } from "../../src/node/keys/key-log.js";
 import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";
-import { keyLogName } from "../../src/streams/key-log.js";
-import { formatEntry } from "../../src/streams/entry-line.js";
-import { replayKeyLog } from "../../src/streams/logged-history.js";
-import type { StreamReader } from "../../src/streams/read.js";
-import { SnapshotFile } from "../../src/streams/snapshot-file.js";
-import { Snapshots } from "../../src/streams/snapshots.js";
+import { keyLogName } from "../../src/streams/files/key-log.js";
+import { formatEntry } from "../../src/streams/files/entry-line.js";
+import { replayKeyLog } from "../../src/streams/files/logged-history.js";
+import type { StreamReader } from "../../src/streams/access/read.js";
+import { SnapshotFile } from "../../src/streams/files/snapshot-file.js";
+import { Snapshots } from "../../src/streams/files/snapshots.js";
 import { cluster, clusterWith } from "../keys/members.js";
 import { event, keyId, refreshedKey } from "../keys/refreshed-key.js";
 import { failure } from "../support/errors.js";

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { silentLogger } from "../../src/log.js";
 import { Journal } from "../../src/node/storage/journal.js";
 import { NodeOutbox } from "../../src/node/storage/outbox.js";
-import { PublishError } from "../../src/streams/publish.js";
+import { PublishError } from "../../src/streams/access/publish.js";
 import { streamNames } from "../../src/streams/wire/subjects.js";
 import { filesSyncedBy } from "../support/synced-files.js";
 import { memoryCluster } from "./memory-cluster.js";

@@ -3,7 +3,11 @@ import type { ConsumerInfo, StreamInfo } from "@nats-io/jetstream";
 import { expect } from "chai";
 import type { NatsConnection } from "nats";
 import { PathWatch, type PathAnswers } from "../../src/node/monitoring/path-watch.js";
-import { developmentLimits, streamSettings, nodeConsumers } from "../../src/streams/settings.js";
+import {
+  developmentLimits,
+  streamSettings,
+  nodeConsumers,
+} from "../../src/streams/layout/settings.js";
 import { formatFault, parseFault } from "../../src/streams/wire/fault-line.js";
 
 function stream(name: string, config: object = {}, more: object = {}): StreamInfo {

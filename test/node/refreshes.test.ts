@@ -25,7 +25,7 @@ import { timeFromNow } from "../support/ids.js";
 import { numbersOf, testKey } from "../support/keys.js";
 import { replacements } from "../support/replace.js";
 import { examples } from "../streams/examples.js";
-import { messageHeaders } from "../../src/streams/headers.js";
+import { messageHeaders } from "../../src/streams/connection/headers.js";
 import { thresholdKeyOf } from "../../src/keys/threshold-key.js";
 import { Vault } from "../../src/node/vault/index.js";
 import { partySchemeOf } from "../../src/scheme/party-schemes.js";

@@ -6,8 +6,8 @@ import type { Cluster } from "../../src/identity/cluster.js";
 import { silentLogger } from "../../src/log.js";
 import { RequestFeed } from "../../src/node/signing/request-feed.js";
 import { RequestPoll } from "../../src/node/signing/request-poll.js";
-import { ReadDenied } from "../../src/streams/questions.js";
-import type { Entry, StreamReader } from "../../src/streams/read.js";
+import { ReadDenied } from "../../src/streams/access/questions.js";
+import type { Entry, StreamReader } from "../../src/streams/access/read.js";
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 

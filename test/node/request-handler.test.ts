@@ -9,7 +9,7 @@ import { Answers, requestName } from "../../src/node/signing/answers.js";
 import { HistoryCheck } from "../../src/node/storage/history-check.js";
 import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
 import { Journal } from "../../src/node/storage/journal.js";
-import { readEntry } from "../../src/streams/journal-segments.js";
+import { readEntry } from "../../src/streams/files/journal-segments.js";
 import { KeyDirectory, type KeyEntry } from "../../src/node/keys/key-directory.js";
 import { KeyStore } from "../../src/node/vault/key-store.js";
 import { NodeOutbox } from "../../src/node/storage/outbox.js";
@@ -23,7 +23,7 @@ import type { SignedMessage, StoredMessage } from "../../src/streams/wire/envelo
 import { readRequest, readRequests, readShare, readShares } from "../../src/streams/wire/open.js";
 import { joinParts } from "../../src/streams/wire/parts.js";
 import { randomId } from "../support/ids.js";
-import type { PublishLimits, Stored } from "../../src/streams/publish.js";
+import type { PublishLimits, Stored } from "../../src/streams/access/publish.js";
 import type { ShareMessage } from "../../src/streams/wire/shares.js";
 import { streamNames } from "../../src/streams/wire/subjects.js";
 import { numbersOf, testKey } from "../support/keys.js";

@@ -19,7 +19,7 @@ import {
 import { parseSubject } from "../../src/streams/wire/subjects.js";
 import { rejection } from "../support/errors.js";
 import { replacements } from "../support/replace.js";
-import { messageHeaders } from "../../src/streams/headers.js";
+import { messageHeaders } from "../../src/streams/connection/headers.js";
 import { memoryCluster, type MemberName } from "./memory-cluster.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 

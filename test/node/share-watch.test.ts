@@ -12,7 +12,7 @@ import { KeyStore } from "../../src/node/vault/key-store.js";
 import { ShareGapFinder } from "../../src/node/keys/share-gaps.js";
 import { ShareWatch } from "../../src/node/keys/share-watch.js";
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";
-import { keyLogName } from "../../src/streams/key-log.js";
+import { keyLogName } from "../../src/streams/files/key-log.js";
 import { streamNames } from "../../src/streams/wire/subjects.js";
 import { examples } from "../streams/examples.js";
 import { failure } from "../support/errors.js";

@@ -22,9 +22,9 @@ import {
   readShare,
   verifySender,
 } from "../../src/streams/wire/open.js";
-import { StreamReader } from "../../src/streams/read.js";
+import { StreamReader } from "../../src/streams/access/read.js";
 import type { SignRequest } from "../../src/streams/wire/requests.js";
-import { listenForHeartbeats } from "../../src/streams/heartbeats.js";
+import { listenForHeartbeats } from "../../src/streams/channels/heartbeats.js";
 import {
   answerSubject,
   formatSubject,
@@ -32,7 +32,7 @@ import {
   streamNames,
 } from "../../src/streams/wire/subjects.js";
 import { testKey, privateKeyOf } from "../support/keys.js";
-import { messageHeaders, signatureOf } from "../../src/streams/headers.js";
+import { messageHeaders, signatureOf } from "../../src/streams/connection/headers.js";
 import { digest, type FakeClient, type ProposedKey } from "./fake-client.js";
 import { randomId, timeFromNow } from "../support/ids.js";
 import { eventually } from "../support/eventually.js";

@@ -2,8 +2,8 @@
 import { readFile, writeFile } from "node:fs/promises";
 import { expect } from "chai";
 import { recoverKeys } from "../../src/audit/history/recover.js";
-import { formatEntry } from "../../src/streams/entry-line.js";
-import { StreamReader } from "../../src/streams/read.js";
+import { formatEntry } from "../../src/streams/files/entry-line.js";
+import { StreamReader } from "../../src/streams/access/read.js";
 import { allKeys, streamNames } from "../../src/streams/wire/subjects.js";
 import { keyMessage } from "../streams/messages.js";
 import { startCluster, type TestCluster } from "../support/cluster.js";

@@ -8,7 +8,7 @@ import { expect } from "chai";
 import { collectReport, type CollectOptions } from "../../src/reports/audit-report/collect.js";
 import { renderPage } from "../../src/reports/audit-report/page.js";
 import { KeyNames } from "../../src/diagnosis/key-names.js";
-import { idDigits } from "../../src/streams/machine-report.js";
+import { idDigits } from "../../src/streams/channels/machine-report.js";
 import { memoryHistory } from "../audit/audited.js";
 import { HistoryBuilder } from "../audit/history.js";
 import { run } from "../support/run.js";

@@ -20,8 +20,8 @@ import { CheckpointResume } from "../../src/node/storage/checkpoint-resume.js";
 import { Checkpoints } from "../../src/node/storage/checkpoints.js";
 import type { JournaledMessage } from "../../src/node/storage/outbox.js";
 import { chainStart, signMessage, type StoredMessage } from "../../src/streams/wire/envelope.js";
-import type { StreamReader } from "../../src/streams/read.js";
-import { signedIn, type SignedCheckpoint } from "../../src/streams/witnesses.js";
+import type { StreamReader } from "../../src/streams/access/read.js";
+import { signedIn, type SignedCheckpoint } from "../../src/streams/topics/witnesses.js";
 import { toHex } from "../../src/util/encoding.js";
 import { entryOf, keyOf, rosterCluster } from "../support/rosters.js";
 

@@ -7,9 +7,9 @@ import {
   type SignedMessage,
   type StoredMessage,
 } from "../../src/streams/wire/envelope.js";
-import type { StreamReader } from "../../src/streams/read.js";
+import type { StreamReader } from "../../src/streams/access/read.js";
 import { allKeys, storedSubject, streamNames } from "../../src/streams/wire/subjects.js";
-import { signatureOf } from "../../src/streams/headers.js";
+import { signatureOf } from "../../src/streams/connection/headers.js";
 import type { Broker, Listener } from "./broker.js";
 import { never } from "./clock.js";
 

@@ -24,7 +24,7 @@ export const pureFunctions: Readonly<Record<string, Readonly<Record<string, Key>
   "keys/guard-terms.js": { kskOf: (...all: unknown[]) => JSON.stringify(all) },
   "streams/wire/subjects.js": { parseSubject: (text: string) => text },
   "streams/wire/open.js": { readKeyEvent: ({ hash }: Hashed) => hash },
-  "streams/entry-line.js": {
+  "streams/files/entry-line.js": {
     formatEntry: ({ message }: { message: object }) => message,
     parseEntry: (_stream: string, line: string) => line,
   },

@@ -3,7 +3,7 @@ import { publishDecision } from "../../src/client/keys/decisions.js";
 import { nodesWithShare } from "../../src/keys/dealing.js";
 import { guardGaps, statementWith, vetoOf } from "../../src/keys/guard-record.js";
 import { planRecovery } from "../../src/keys/recovery.js";
-import { keyLogName } from "../../src/streams/key-log.js";
+import { keyLogName } from "../../src/streams/files/key-log.js";
 import { reasonAfter } from "../../src/streams/wire/erasures.js";
 import { order, restartAccepting } from "./administrator.js";
 import { copyOf, type Store } from "./broker.js";

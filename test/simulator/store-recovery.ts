@@ -4,7 +4,7 @@ import { HsmError } from "../../src/errors.js";
 import { oneHistory } from "../../src/keys/histories.js";
 import { planRecovery, type KeySource, type RecoveryPlan } from "../../src/keys/recovery.js";
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";
-import { keyLogName, readKeyLog } from "../../src/streams/key-log.js";
+import { keyLogName, readKeyLog } from "../../src/streams/files/key-log.js";
 import { restartAccepting } from "./administrator.js";
 import { copyOf, type Store } from "./broker.js";
 import type { Dice } from "./dice.js";

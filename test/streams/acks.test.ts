@@ -4,14 +4,14 @@ import { expect } from "chai";
 import type { NatsConnection } from "nats";
 import type { HsmErrorCode } from "../../src/errors.js";
 import { silentLogger } from "../../src/log.js";
-import { connectNats } from "../../src/streams/connection.js";
+import { connectNats } from "../../src/streams/connection/connection.js";
 import {
   Publisher,
   PublishError,
   type PublishLimits,
   type Stored,
-} from "../../src/streams/publish.js";
-import { StreamReader } from "../../src/streams/read.js";
+} from "../../src/streams/access/publish.js";
+import { StreamReader } from "../../src/streams/access/read.js";
 import { startCluster, type TestCluster } from "../support/cluster.js";
 import { failure } from "../support/errors.js";
 import { NatsProxy } from "../support/proxy.js";

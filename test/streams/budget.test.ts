@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { burstUnits, paceOf, unitsPerSecond } from "../../src/streams/budget.js";
+import { burstUnits, paceOf, unitsPerSecond } from "../../src/streams/access/budget.js";
 
 describe("a member's outgoing rate limit", () => {
   /** How many of `most` messages it may send at once, and how many the time that has passed accounts for. */

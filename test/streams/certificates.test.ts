@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { setImmediate as turn } from "node:timers/promises";
 import { expect } from "chai";
 import { Authority } from "../../src/deployment/tls.js";
-import { expiringFiles, serverExpiries } from "../../src/streams/certificates.js";
+import { expiringFiles, serverExpiries } from "../../src/streams/connection/certificates.js";
 
 describe("the check of a NATS server's certificate", () => {
   it("survives a server that sends its greeting and then stalls", async () => {

@@ -1,9 +1,9 @@
 import { join } from "node:path";
 import { expect } from "chai";
 import { silentLogger as log } from "../../src/log.js";
-import { connectNats } from "../../src/streams/connection.js";
-import { consume } from "../../src/streams/consume.js";
-import { nodeConsumer } from "../../src/streams/settings.js";
+import { connectNats } from "../../src/streams/connection/connection.js";
+import { consume } from "../../src/streams/access/consume.js";
+import { nodeConsumer } from "../../src/streams/layout/settings.js";
 import { startCluster } from "../support/cluster.js";
 import { eventually } from "../support/eventually.js";
 import { NatsProxy } from "../support/proxy.js";

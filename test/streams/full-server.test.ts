@@ -8,8 +8,8 @@ import { createUser } from "@nats-io/nkeys";
 import { expect } from "chai";
 import { Authority } from "../../src/deployment/tls.js";
 import { silentLogger } from "../../src/log.js";
-import { connectNats } from "../../src/streams/connection.js";
-import { limitErrorOf } from "../../src/streams/greetings.js";
+import { connectNats } from "../../src/streams/connection/connection.js";
+import { limitErrorOf } from "../../src/streams/connection/greetings.js";
 import { startNatsServer } from "../support/nats-server.js";
 
 describe("a NATS server with TLS that has reached max_connections", function () {

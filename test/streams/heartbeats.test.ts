@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import type { MsgHdrs } from "nats";
 import { HeartbeatSender } from "../../src/node/monitoring/heartbeats.js";
-import { listenForHeartbeats, reportsOf } from "../../src/streams/heartbeats.js";
+import { listenForHeartbeats, reportsOf } from "../../src/streams/channels/heartbeats.js";
 import { memoryCluster } from "../node/memory-cluster.js";
 import { randomId } from "../support/ids.js";
 import { VirtualClock } from "../support/virtual-clock.js";

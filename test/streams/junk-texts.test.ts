@@ -1,8 +1,8 @@
 /** @module Bookmarks hash the error message of a junk entry, so these texts must stay as releases 0.1.0 and 0.2.0 have them. */
 import { expect } from "chai";
 import { headers, type Msg } from "nats";
-import { parseEntry } from "../../src/streams/entry-line.js";
-import { entryOf, type Entry } from "../../src/streams/replies.js";
+import { parseEntry } from "../../src/streams/files/entry-line.js";
+import { entryOf, type Entry } from "../../src/streams/access/replies.js";
 
 function textOf(entry: Entry | undefined): string | undefined {
   return entry !== undefined && "junk" in entry ? entry.junk.message : undefined;

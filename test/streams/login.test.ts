@@ -5,7 +5,7 @@ import { createUser, fromSeed } from "@nats-io/nkeys";
 import { expect } from "chai";
 import { nkeyAuthenticator } from "nats";
 import { createLogin } from "../../src/deployment/member-files.js";
-import { readLogin } from "../../src/streams/login.js";
+import { readLogin } from "../../src/streams/connection/login.js";
 
 describe("the login to NATS", () => {
   it("answers a server's nonce exactly as the library's authenticator does", async () => {

@@ -31,7 +31,7 @@ import {
 } from "../../src/streams/wire/subjects.js";
 import { parseJson } from "../../src/validation/validate.js";
 import { failure } from "../support/errors.js";
-import { signatureOf } from "../../src/streams/headers.js";
+import { signatureOf } from "../../src/streams/connection/headers.js";
 import { readEncryptedShare } from "../../src/streams/wire/share-message.js";
 import { examples, type Example } from "./examples.js";
 import { isSlow } from "../support/slow.js";

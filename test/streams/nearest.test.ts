@@ -2,8 +2,8 @@
 import { join } from "node:path";
 import { expect } from "chai";
 import { silentLogger } from "../../src/log.js";
-import { connectNats, isConnected } from "../../src/streams/connection.js";
-import { SearchSchedule } from "../../src/streams/nearest.js";
+import { connectNats, isConnected } from "../../src/streams/connection/connection.js";
+import { SearchSchedule } from "../../src/streams/connection/nearest.js";
 import { startCluster } from "../support/cluster.js";
 import { eventually } from "../support/eventually.js";
 import { Gate } from "../support/gate.js";

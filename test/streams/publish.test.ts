@@ -1,12 +1,12 @@
 import { expect } from "chai";
 import type { NatsConnection } from "nats";
 import { provisioner } from "../../src/deployment/nats-permissions.js";
-import { burstUnits } from "../../src/streams/budget.js";
-import { isConnected } from "../../src/streams/connection.js";
+import { burstUnits } from "../../src/streams/access/budget.js";
+import { isConnected } from "../../src/streams/connection/connection.js";
 import { signMessage } from "../../src/streams/wire/envelope.js";
-import { provision } from "../../src/streams/provision.js";
-import { Publisher } from "../../src/streams/publish.js";
-import { StreamReader } from "../../src/streams/read.js";
+import { provision } from "../../src/streams/layout/provision.js";
+import { Publisher } from "../../src/streams/access/publish.js";
+import { StreamReader } from "../../src/streams/access/read.js";
 import { formatSubject, streamNames } from "../../src/streams/wire/subjects.js";
 import { startCluster, testLimits, type TestCluster } from "../support/cluster.js";
 import { failure } from "../support/errors.js";

@@ -1,14 +1,14 @@
 import { expect } from "chai";
 import { headers, type NatsConnection } from "nats";
 import { silentLogger } from "../../src/log.js";
-import { StreamFollower } from "../../src/streams/follow.js";
-import { Publisher } from "../../src/streams/publish.js";
-import { StreamReader, type Entry } from "../../src/streams/read.js";
+import { StreamFollower } from "../../src/streams/access/follow.js";
+import { Publisher } from "../../src/streams/access/publish.js";
+import { StreamReader, type Entry } from "../../src/streams/access/read.js";
 import { allKeys, streamNames } from "../../src/streams/wire/subjects.js";
 import { startCluster, type TestCluster } from "../support/cluster.js";
 import { eventually } from "../support/eventually.js";
 import { failure } from "../support/errors.js";
-import { messageHeaders } from "../../src/streams/headers.js";
+import { messageHeaders } from "../../src/streams/connection/headers.js";
 import { keyMessage } from "./messages.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 

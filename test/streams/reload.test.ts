@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { createLogin } from "../../src/deployment/member-files.js";
 import { silentLogger } from "../../src/log.js";
-import { connectNats, type NatsOptions } from "../../src/streams/connection.js";
+import { connectNats, type NatsOptions } from "../../src/streams/connection/connection.js";
 import { failure } from "../support/errors.js";
 import { reservePort } from "../support/ports.js";
 

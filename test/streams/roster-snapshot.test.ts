@@ -4,9 +4,9 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { silentLogger as log } from "../../src/log.js";
-import type { StreamReader } from "../../src/streams/read.js";
-import { SnapshotFile } from "../../src/streams/snapshot-file.js";
-import { Snapshots, type Snapshot } from "../../src/streams/snapshots.js";
+import type { StreamReader } from "../../src/streams/access/read.js";
+import { SnapshotFile } from "../../src/streams/files/snapshot-file.js";
+import { Snapshots, type Snapshot } from "../../src/streams/files/snapshots.js";
 import { eventually } from "../support/eventually.js";
 import { adoption, advance, rosterCluster } from "../support/rosters.js";
 

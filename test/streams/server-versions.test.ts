@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { knownVulnerabilities } from "../../src/streams/server-versions.js";
+import { knownVulnerabilities } from "../../src/streams/connection/server-versions.js";
 
 describe("releases of nats-server", () => {
   it("are classified by whether they have known vulnerabilities", () => {

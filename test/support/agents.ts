@@ -23,11 +23,11 @@ import {
   signClusterEvent,
   type ClusterEventFields,
 } from "../../src/streams/wire/cluster-events.js";
-import { connectNats } from "../../src/streams/connection.js";
-import { Publisher } from "../../src/streams/publish.js";
-import { StreamReader } from "../../src/streams/read.js";
-import { provision } from "../../src/streams/provision.js";
-import { limitsFor } from "../../src/streams/settings.js";
+import { connectNats } from "../../src/streams/connection/connection.js";
+import { Publisher } from "../../src/streams/access/publish.js";
+import { StreamReader } from "../../src/streams/access/read.js";
+import { provision } from "../../src/streams/layout/provision.js";
+import { limitsFor } from "../../src/streams/layout/settings.js";
 import { eventually } from "./eventually.js";
 import { reservePort } from "./ports.js";
 import { stepOf, type Change } from "./rosters.js";

@@ -16,13 +16,13 @@ import { parseCluster, readCluster, type Cluster } from "../../src/identity/clus
 import { createIdentityFile, readIdentityFile } from "../../src/identity/identity-file.js";
 import type { IdentityKey } from "../../src/identity/identity-key.js";
 import { silentLogger } from "../../src/log.js";
-import { connectNats } from "../../src/streams/connection.js";
-import { provision } from "../../src/streams/provision.js";
+import { connectNats } from "../../src/streams/connection/connection.js";
+import { provision } from "../../src/streams/layout/provision.js";
 import {
   sharedConsumerName,
   streamSettings,
   type StreamLimits,
-} from "../../src/streams/settings.js";
+} from "../../src/streams/layout/settings.js";
 import { streamNames } from "../../src/streams/wire/subjects.js";
 import { eventually } from "./eventually.js";
 import { startNatsServer, type NatsServer } from "./nats-server.js";

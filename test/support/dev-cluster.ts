@@ -21,7 +21,7 @@ import { Processes } from "../../src/procedures/dev/processes.js";
 import { connect, type HsmClient, type KeyInfo } from "../../src/client/index.js";
 import { readIdentityFile } from "../../src/identity/identity-file.js";
 import type { Logger } from "../../src/log.js";
-import type { StreamLimits } from "../../src/streams/settings.js";
+import type { StreamLimits } from "../../src/streams/layout/settings.js";
 import { withCheapPin } from "./cheap-pin.js";
 import { runThsm, succeedThsm } from "./commands.js";
 import { evidenceLogger, keepLogsBelow } from "./evidence.js";

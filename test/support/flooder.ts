@@ -5,7 +5,7 @@
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type NatsConnection } from "nats";
-import { readLogin } from "../../src/streams/login.js";
+import { readLogin } from "../../src/streams/connection/login.js";
 
 const [dir = "", name = "", servers = "", mode, most, subject = ""] = process.argv.slice(2);
 // On a busy machine, some hundred logins take more than a minute.

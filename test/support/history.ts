@@ -12,10 +12,10 @@ import { openHistory, witnessedCheckpoint, type OpenHistory } from "../../src/in
 import type { VerifyOptions } from "../../src/audit/checks/verify.js";
 import { readCluster } from "../../src/identity/cluster.js";
 import { silentLogger } from "../../src/log.js";
-import { connectNats } from "../../src/streams/connection.js";
+import { connectNats } from "../../src/streams/connection/connection.js";
 import { assembleMessage, type StoredMessage } from "../../src/streams/wire/envelope.js";
-import { Publisher } from "../../src/streams/publish.js";
-import { StreamReader } from "../../src/streams/read.js";
+import { Publisher } from "../../src/streams/access/publish.js";
+import { StreamReader } from "../../src/streams/access/read.js";
 import { auditedSource, type Audited } from "../audit/audited.js";
 import type { TestCluster } from "./dev-cluster.js";
 import { settled } from "./settled.js";

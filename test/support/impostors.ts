@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { readKeys } from "../../src/diagnosis/cluster/key-state.js";
 import { readIdentityFile } from "../../src/identity/identity-file.js";
 import { openMember } from "../../src/members/member.js";
-import { messageHeaders } from "../../src/streams/headers.js";
+import { messageHeaders } from "../../src/streams/connection/headers.js";
 import { signRoundMessage, type RoundMessageBody } from "../../src/streams/wire/rounds.js";
 import { formatSubject, roundMessagesTo } from "../../src/streams/wire/subjects.js";
 import { FakeClient } from "../node/fake-client.js";

@@ -21,7 +21,7 @@ import {
   type GroupKey,
   type Hash,
 } from "../../src/scheme/index.js";
-import { connectNats } from "../../src/streams/connection.js";
+import { connectNats } from "../../src/streams/connection/connection.js";
 import {
   assembleMessage,
   signMessage,
@@ -30,12 +30,12 @@ import {
 } from "../../src/streams/wire/envelope.js";
 import type { KeyProposed } from "../../src/streams/wire/key-attributes.js";
 import { readRequest } from "../../src/streams/wire/open.js";
-import { Publisher } from "../../src/streams/publish.js";
-import { StreamReader } from "../../src/streams/read.js";
+import { Publisher } from "../../src/streams/access/publish.js";
+import { StreamReader } from "../../src/streams/access/read.js";
 import type { SignRequest } from "../../src/streams/wire/requests.js";
 import type { ShareMessage } from "../../src/streams/wire/shares.js";
 import { answerSubject, formatSubject, streamNames } from "../../src/streams/wire/subjects.js";
-import { messageHeaders } from "../../src/streams/headers.js";
+import { messageHeaders } from "../../src/streams/connection/headers.js";
 import { thresholdKeyOf } from "../../src/keys/threshold-key.js";
 import { onRequestTo } from "./requests-to.js";
 import type { TestCluster } from "./dev-cluster.js";

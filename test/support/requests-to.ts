@@ -2,8 +2,8 @@
 import type { NatsConnection } from "nats";
 import type { Cluster } from "../../src/identity/cluster.js";
 import { silentLogger } from "../../src/log.js";
-import { consume, onPushedRequest } from "../../src/streams/consume.js";
-import { nodeConsumer } from "../../src/streams/settings.js";
+import { consume, onPushedRequest } from "../../src/streams/access/consume.js";
+import { nodeConsumer } from "../../src/streams/layout/settings.js";
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";
 
 interface Receiver {

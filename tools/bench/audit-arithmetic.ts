@@ -6,7 +6,7 @@ import { exportedHistory } from "../../src/audit/history/ndjson.js";
 import { combine, parseSignatureShare } from "../../src/scheme/index.js";
 import { signatureClaim, type SignatureClaim } from "../../src/streams/wire/envelope.js";
 import { readRequest, readShare } from "../../src/streams/wire/open.js";
-import type { Entry } from "../../src/streams/read.js";
+import type { Entry } from "../../src/streams/access/read.js";
 import { HistoryBuilder } from "../../test/audit/history.js";
 import { testKey } from "../../test/support/keys.js";
 import { auditedKey } from "./audited-key.js";

@@ -9,7 +9,7 @@ import type { KeyInfo } from "../../src/client/index.js";
 import { toBase64url } from "../../src/util/encoding.js";
 import { readCluster } from "../../src/identity/cluster.js";
 import { silentLogger } from "../../src/log.js";
-import { connectNats } from "../../src/streams/connection.js";
+import { connectNats } from "../../src/streams/connection/connection.js";
 import { formatSubject, type Subject } from "../../src/streams/wire/subjects.js";
 
 const perAcknowledgement = 200;

@@ -11,7 +11,7 @@ import { bringUp, startNats } from "../../src/procedures/dev/cluster.js";
 import { currentMembers } from "../../src/procedures/dev/layout.js";
 import { asInstalled, findNatsServer } from "../../src/procedures/dev/programs.js";
 import { packageFolder } from "../../src/package.js";
-import { developmentLimits } from "../../src/streams/settings.js";
+import { developmentLimits } from "../../src/streams/layout/settings.js";
 import { majorityOf } from "../../src/util/threshold.js";
 import { withCheapPin } from "../../test/support/cheap-pin.js";
 import { TestCluster, thsmProgram } from "../../test/support/dev-cluster.js";

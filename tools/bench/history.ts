@@ -9,7 +9,7 @@ import { startNats } from "../../src/procedures/dev/cluster.js";
 import type { HsmClient, KeyInfo } from "../../src/client/index.js";
 import { readCluster } from "../../src/identity/cluster.js";
 import { beatMs } from "../../src/node/monitoring/heartbeats.js";
-import { developmentLimits } from "../../src/streams/settings.js";
+import { developmentLimits } from "../../src/streams/layout/settings.js";
 import { TestCluster } from "../../test/support/dev-cluster.js";
 import { until } from "../../test/support/until.js";
 import { configureAgent } from "../faults/install.js";

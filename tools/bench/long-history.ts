@@ -14,7 +14,7 @@ import {
 import { GrowingTree } from "../../src/checkpoint/merkle.js";
 import { formatNote } from "../../src/checkpoint/note.js";
 import { byStream } from "../../src/audit/history/sources.js";
-import { formatEntry } from "../../src/streams/entry-line.js";
+import { formatEntry } from "../../src/streams/files/entry-line.js";
 import { assembleMessage } from "../../src/streams/wire/envelope.js";
 import { SignRequest } from "../../src/streams/wire/requests.js";
 import { HistoryBuilder, type HistoryOptions, type Stored } from "../../test/audit/history.js";

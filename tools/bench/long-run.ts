@@ -1,7 +1,7 @@
 /** @module Stream capacity and progress for benchmarks in which another program signs for a long time. */
 import type { openLive } from "../../src/audit/index.js";
-import { listenForHeartbeats } from "../../src/streams/heartbeats.js";
-import { developmentLimits, type StreamLimits } from "../../src/streams/settings.js";
+import { listenForHeartbeats } from "../../src/streams/channels/heartbeats.js";
+import { developmentLimits, type StreamLimits } from "../../src/streams/layout/settings.js";
 
 /** Bytes that a signature alone in its request leaves in a stream, at most: docs/operate/storage.md. */
 export const perSignature: Omit<StreamLimits, "keys" | "deals"> = {

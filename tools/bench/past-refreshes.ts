@@ -10,12 +10,12 @@ import { readIdentityFile } from "../../src/identity/identity-file.js";
 import { silentLogger as log } from "../../src/log.js";
 import { KeyStore } from "../../src/node/vault/key-store.js";
 import { Journal } from "../../src/node/storage/journal.js";
-import { connectNats } from "../../src/streams/connection.js";
+import { connectNats } from "../../src/streams/connection/connection.js";
 import { signMessage, type SignedMessage } from "../../src/streams/wire/envelope.js";
-import { StreamReader } from "../../src/streams/read.js";
+import { StreamReader } from "../../src/streams/access/read.js";
 import { keySubject, streamNames } from "../../src/streams/wire/subjects.js";
 import type { TestCluster } from "../../test/support/dev-cluster.js";
-import { messageHeaders } from "../../src/streams/headers.js";
+import { messageHeaders } from "../../src/streams/connection/headers.js";
 
 const names = ["n1", "n2", "n3"];
 const anyKey = `${"B".repeat(42)}A`;

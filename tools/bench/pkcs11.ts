@@ -4,7 +4,7 @@
  * in turns. Run it on an idle machine.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { StreamReader } from "../../src/streams/read.js";
+import { StreamReader } from "../../src/streams/access/read.js";
 import { streamNames } from "../../src/streams/wire/subjects.js";
 import { compile } from "../../test/support/compile.js";
 import { succeed } from "../../test/support/run.js";

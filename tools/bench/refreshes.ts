@@ -4,7 +4,7 @@
  */
 import { truncate } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
-import { developmentLimits } from "../../src/streams/settings.js";
+import { developmentLimits } from "../../src/streams/layout/settings.js";
 import { TestCluster } from "../../test/support/dev-cluster.js";
 import { until } from "../../test/support/until.js";
 import { note, readFlags, tableOf } from "./command-line.js";

@@ -5,9 +5,9 @@
 import { createHash, randomBytes, type X509Certificate } from "node:crypto";
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import type { AgentBeat } from "../../streams/agent-beats.js";
-import { readCertificates, type TlsFiles } from "../../streams/certificates.js";
-import { serverOf, signAsServer } from "../../streams/server-signature.js";
+import type { AgentBeat } from "../../streams/channels/agent-beats.js";
+import { readCertificates, type TlsFiles } from "../../streams/connection/certificates.js";
+import { serverOf, signAsServer } from "../../streams/channels/server-signature.js";
 import { blockIndexes, readBlock } from "./blocks.js";
 import type { Copy } from "./copy.js";
 

@@ -1,5 +1,5 @@
 /** @module Decides whether this server's copy of THSM_KEY is damaged, and whether the server must leave JetStream. Pure. */
-import type { AgentBeat } from "../../streams/agent-beats.js";
+import type { AgentBeat } from "../../streams/channels/agent-beats.js";
 import type { Copy } from "./copy.js";
 
 /** A record that the server is writing looks corrupt for a moment. */

@@ -10,10 +10,10 @@ import { activeStore, raftFolder, streamFolder } from "../../deployment/server-s
 import { readIfPresent, writeFileDurably } from "../../identity/secret-file.js";
 import type { Logger } from "../../log.js";
 import { rm } from "../../process/files.js";
-import type { AgentBeat } from "../../streams/agent-beats.js";
-import { isConnected } from "../../streams/connection.js";
-import { keepsUp } from "../../streams/replicas.js";
-import { canChooseLeader } from "../../streams/server-versions.js";
+import type { AgentBeat } from "../../streams/channels/agent-beats.js";
+import { isConnected } from "../../streams/connection/connection.js";
+import { keepsUp } from "../../streams/layout/replicas.js";
+import { canChooseLeader } from "../../streams/connection/server-versions.js";
 import { keptStreams, streamNames } from "../../streams/wire/subjects.js";
 import type { LocalFiles } from "../local-files.js";
 import { CopyReader, type Copy } from "./copy.js";

@@ -1,7 +1,7 @@
 /** @module Hands a receipt to the agents, and waits until THSM_KEY has it. */
 import { setTimeout as delay } from "node:timers/promises";
-import { handOverSubject } from "../../streams/receipts.js";
-import { messageHeaders } from "../../streams/headers.js";
+import { handOverSubject } from "../../streams/topics/receipts.js";
+import { messageHeaders } from "../../streams/connection/headers.js";
 import type { Archiver } from "./append.js";
 import type { Segment } from "./segment.js";
 

@@ -6,7 +6,7 @@ import { RequestTree } from "../../checkpoint/request-tree.js";
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { Archived } from "../../streams/wire/receipt-event.js";
-import { witnessedTree } from "../../streams/receipts.js";
+import { witnessedTree } from "../../streams/topics/receipts.js";
 import { toHex } from "../../util/encoding.js";
 import { majorityOf } from "../../util/threshold.js";
 import { treeAfterGap, witnessedCheckpoint } from "../checkpoints/witnessed.js";

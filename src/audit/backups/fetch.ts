@@ -4,7 +4,7 @@ import type { NatsConnection } from "nats";
 import { backupHash } from "../../custodians/backup.js";
 import { HsmError } from "../../errors.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
-import { copySubject, mostWanted, publishWant } from "../../streams/backup-relay.js";
+import { copySubject, mostWanted, publishWant } from "../../streams/channels/backup-relay.js";
 
 export interface Asker {
   readonly auditor: string;

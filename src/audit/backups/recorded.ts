@@ -6,9 +6,9 @@ import { isFinished } from "../../keys/backups.js";
 import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
 import { KeyTracker, type TrackerState } from "../../keys/key-tracker.js";
 import { silentLogger } from "../../log.js";
-import type { StreamReader } from "../../streams/read.js";
-import { SnapshotFile } from "../../streams/snapshot-file.js";
-import { Snapshots } from "../../streams/snapshots.js";
+import type { StreamReader } from "../../streams/access/read.js";
+import { SnapshotFile } from "../../streams/files/snapshot-file.js";
+import { Snapshots } from "../../streams/files/snapshots.js";
 import { allKeys, streamNames } from "../../streams/wire/subjects.js";
 
 /** The backup of a completed dealing. */

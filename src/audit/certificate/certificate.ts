@@ -8,7 +8,7 @@ import { openMember } from "../../members/member.js";
 import { carry, IsCarriedList, type CarriedMessage } from "../../streams/wire/carried.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
 import type { KeyEventType } from "../../streams/wire/keys.js";
-import { StreamReader } from "../../streams/read.js";
+import { StreamReader } from "../../streams/access/read.js";
 import { keySubject, streamNames } from "../../streams/wire/subjects.js";
 import { decodeText, readSmallFile } from "../../util/small-file.js";
 import { parseJson, validated } from "../../validation/validate.js";

@@ -12,7 +12,7 @@ import { HsmError, reasonOf } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { rsaPublicKeyOf } from "../../keys/group-key.js";
 import type { NodeCheckpoint, NodeTree } from "../../streams/wire/audit-events.js";
-import { Witnesses } from "../../streams/witnesses.js";
+import { Witnesses } from "../../streams/topics/witnesses.js";
 import { publicKeyDer } from "../../keys/public-key.js";
 import type { Read } from "../checks/admit.js";
 import { toHex } from "../../util/encoding.js";

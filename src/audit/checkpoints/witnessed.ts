@@ -6,7 +6,7 @@ import { formatNote, type Note } from "../../checkpoint/note.js";
 import type { RequestTree } from "../../checkpoint/request-tree.js";
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { signedIn, Witnesses } from "../../streams/witnesses.js";
+import { signedIn, Witnesses } from "../../streams/topics/witnesses.js";
 import type { HistorySource } from "../history/sources.js";
 
 /** How many checkpoints may wait for more signatures. A node may lag by this many intervals. */

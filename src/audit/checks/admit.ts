@@ -22,12 +22,12 @@ import {
   readShares,
 } from "../../streams/wire/open.js";
 import { mapParts, type NonEmpty } from "../../streams/wire/parts.js";
-import type { Entry } from "../../streams/read.js";
+import type { Entry } from "../../streams/access/read.js";
 import type { SignRequest } from "../../streams/wire/requests.js";
 import type { ShareMessage } from "../../streams/wire/shares.js";
 import { parseSubject, type KeptStream } from "../../streams/wire/subjects.js";
 import { parseJson } from "../../validation/validate.js";
-import { adoptIfNext } from "../../streams/topic-reader.js";
+import { adoptIfNext } from "../../streams/topics/topic-reader.js";
 import type { FindingCode, Reporter } from "./findings.js";
 import {
   isClusterEvent,

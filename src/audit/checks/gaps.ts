@@ -2,7 +2,7 @@
  * @module Finds the entries that the streams evicted before anyone had copied them, and decides which findings that
  * explains. It sees each stream's next entry before the checks do, so it knows a gap when their first finding arrives.
  */
-import type { Entry } from "../../streams/read.js";
+import type { Entry } from "../../streams/access/read.js";
 import type { KeptStream } from "../../streams/wire/subjects.js";
 import { byStream, type HistoryBounds, type HistorySource } from "../history/sources.js";
 import type { Lack, Reporter } from "./findings.js";

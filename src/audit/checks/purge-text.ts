@@ -1,7 +1,7 @@
 /** @module Describes the entries that a rotation purged or a receipt covers, for findings and for `thsm audit tail`. */
 import type { Rotated } from "../../streams/wire/audit-events.js";
 import type { Archived } from "../../streams/wire/receipt-event.js";
-import { rangeOf } from "../../streams/receipts.js";
+import { rangeOf } from "../../streams/topics/receipts.js";
 import { keptStreams } from "../../streams/wire/subjects.js";
 
 /** For example "THSM_REQ up to entry 4 (exported up to 9)". */

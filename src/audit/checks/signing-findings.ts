@@ -1,7 +1,7 @@
 /** @module Turns the verdict on one signing into findings. */
 import type { Cluster } from "../../identity/cluster.js";
 import type { SigningResult } from "../../streams/wire/audit-events.js";
-import { rotatedStreams } from "../../streams/eviction.js";
+import { rotatedStreams } from "../../streams/layout/eviction.js";
 import type { Blames } from "./blames.js";
 import {
   lackAt,

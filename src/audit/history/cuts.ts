@@ -3,12 +3,12 @@ import { jetstreamManager, type JetStreamManager } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
 import { HsmError, reasonOf } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { nodeConsumer } from "../../streams/settings.js";
-import { Witnesses } from "../../streams/witnesses.js";
+import { nodeConsumer } from "../../streams/layout/settings.js";
+import { Witnesses } from "../../streams/topics/witnesses.js";
 import { Ledger } from "../../evidence/ledger.js";
 import type { HistorySource } from "./sources.js";
 import type { KeptStream } from "../../streams/wire/subjects.js";
-import { rotatedStreams, type RotatedStream } from "../../streams/eviction.js";
+import { rotatedStreams, type RotatedStream } from "../../streams/layout/eviction.js";
 
 export interface KeepOptions {
   /** Entries within this time of the newest exported entry are kept. */

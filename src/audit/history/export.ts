@@ -13,9 +13,9 @@ import { createGzip } from "node:zlib";
 import { HsmError, reasonOf } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { parseJson, validated } from "../../validation/validate.js";
-import type { Entry } from "../../streams/read.js";
-import { formatEntry, parseEntry } from "../../streams/entry-line.js";
-import { longestLine } from "../../streams/lines.js";
+import type { Entry } from "../../streams/access/read.js";
+import { formatEntry, parseEntry } from "../../streams/files/entry-line.js";
+import { longestLine } from "../../streams/files/lines.js";
 import { createWriteStream, mkdir, rename, rm, truncate } from "../../process/files.js";
 import {
   exportedHistory,

@@ -2,8 +2,8 @@
  * @module Reads exports from earlier rotations and the current streams as one audit log. Parts may overlap. If
  * two differ at the same sequence number, both entries are yielded and the audit reports the duplicate.
  */
-import type { Entry } from "../../streams/read.js";
-import { formatEntry } from "../../streams/entry-line.js";
+import type { Entry } from "../../streams/access/read.js";
+import { formatEntry } from "../../streams/files/entry-line.js";
 import { evictionsAfter } from "./evictions.js";
 import {
   byStream,

@@ -5,9 +5,9 @@ import type { Cluster } from "../../identity/cluster.js";
 import { OmissionFilter, type Omission, type OmittedKey } from "../../keys/omission.js";
 import type { KeySource } from "../../keys/recovery.js";
 import type { StoredMessage } from "../../streams/wire/envelope.js";
-import { readKeyLog } from "../../streams/key-log.js";
+import { readKeyLog } from "../../streams/files/key-log.js";
 import { streamNames } from "../../streams/wire/subjects.js";
-import { adoptIfNext } from "../../streams/topic-reader.js";
+import { adoptIfNext } from "../../streams/topics/topic-reader.js";
 import { exportedHistory, unreadable } from "./ndjson.js";
 import { isClusterEvent, readClusterEvent } from "../../streams/wire/cluster-events.js";
 

@@ -3,7 +3,7 @@
  * messages stay in memory. Related messages that are further apart than the audit's memory limit are reported
  * separately.
  */
-import type { Entry } from "../../streams/read.js";
+import type { Entry } from "../../streams/access/read.js";
 import type { HistorySource } from "./sources.js";
 import type { KeptStream } from "../../streams/wire/subjects.js";
 

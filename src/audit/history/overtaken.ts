@@ -1,6 +1,6 @@
 /** @module Tells a trim that overtakes a reader from a deletion, which leaves the same gap. */
 import { HsmError } from "../../errors.js";
-import type { StreamReader } from "../../streams/read.js";
+import type { StreamReader } from "../../streams/access/read.js";
 import { lastEvicted } from "./evictions.js";
 import type { HistorySource } from "./sources.js";
 

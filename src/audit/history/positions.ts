@@ -3,7 +3,7 @@
  * digests with the previous audit's, and saves them for the next.
  */
 import { hash } from "node:crypto";
-import type { Entry } from "../../streams/read.js";
+import type { Entry } from "../../streams/access/read.js";
 import type { Reporter } from "../checks/findings.js";
 import type { SequenceCheck } from "../checks/sequence.js";
 import { byStream } from "./sources.js";

@@ -10,9 +10,9 @@ import {
 } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
 import { describeError, HsmError, reasonOf } from "../../errors.js";
-import type { Entry } from "../../streams/read.js";
+import type { Entry } from "../../streams/access/read.js";
 import type { VerifyProgress } from "../checks/audit-items.js";
-import { messageHeaders } from "../../streams/headers.js";
+import { messageHeaders } from "../../streams/connection/headers.js";
 import { merge } from "./merge.js";
 import { byStream, filters, type HistorySource } from "./sources.js";
 import { keptStreams, type KeptStream } from "../../streams/wire/subjects.js";

@@ -9,12 +9,12 @@ import { oneHistory } from "../../keys/histories.js";
 import type { Omission } from "../../keys/omission.js";
 import { describeState, planRecovery } from "../../keys/recovery.js";
 import { openMember, type OpenMember } from "../../members/member.js";
-import { readAck } from "../../streams/acks.js";
+import { readAck } from "../../streams/access/acks.js";
 import type { StoredMessage } from "../../streams/wire/envelope.js";
-import { signatureHeaders } from "../../streams/headers.js";
-import { listenForHeartbeats } from "../../streams/heartbeats.js";
+import { signatureHeaders } from "../../streams/connection/headers.js";
+import { listenForHeartbeats } from "../../streams/channels/heartbeats.js";
 import { maxKeyMessageBytes } from "../../streams/wire/keys.js";
-import { StreamReader } from "../../streams/read.js";
+import { StreamReader } from "../../streams/access/read.js";
 import { allKeys, parseSubject, streamNames } from "../../streams/wire/subjects.js";
 import { omissionWarnings, readSources, type ReadSource } from "./key-sources.js";
 

@@ -2,7 +2,7 @@
  * @module Reads a stream that removes its oldest entries meanwhile. `StreamReader.replay` retries each missing entry,
  * and so would never get ahead of the eviction.
  */
-import type { Entry, StreamReader } from "../../streams/read.js";
+import type { Entry, StreamReader } from "../../streams/access/read.js";
 import type { KeptStream } from "../../streams/wire/subjects.js";
 import type { Range } from "../checks/ranges.js";
 

@@ -4,8 +4,8 @@
  */
 import { jetstreamManager } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
-import { evicts, rotatedStreams } from "../../streams/eviction.js";
-import { StreamReader, type Entry } from "../../streams/read.js";
+import { evicts, rotatedStreams } from "../../streams/layout/eviction.js";
+import { StreamReader, type Entry } from "../../streams/access/read.js";
 import type { Archived } from "../../streams/wire/receipt-event.js";
 import {
   allAudit,

@@ -7,7 +7,7 @@ import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { isDealing } from "../../keys/dealing.js";
 import { KeyTracker } from "../../keys/key-tracker.js";
-import { StreamReader, type Entry } from "../../streams/read.js";
+import { StreamReader, type Entry } from "../../streams/access/read.js";
 import { formatSubject, type KeptStream } from "../../streams/wire/subjects.js";
 import { admit, open, type Admitted } from "../checks/admit.js";
 import type { FindingFacts } from "../checks/findings.js";

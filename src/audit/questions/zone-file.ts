@@ -3,7 +3,7 @@ import { createReadStream } from "node:fs";
 import { zoneRecords, type ZoneRecord } from "../../dns/master-file.js";
 import { TransferWatch } from "../../dns/zone-transfer.js";
 import { HsmError, reasonOf } from "../../errors.js";
-import { linesOf } from "../../streams/lines.js";
+import { linesOf } from "../../streams/files/lines.js";
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` */
 export async function* readZone(file: string): AsyncGenerator<ZoneRecord> {

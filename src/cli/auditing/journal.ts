@@ -1,7 +1,7 @@
 /** @module `thsm audit journal`: shows who signed with which key, from copies of the nodes' journals. */
 import type { Command } from "commander";
 import { summariseJournal, type JournalSummary } from "../../audit/index.js";
-import { journalParts } from "../../streams/journal-segments.js";
+import { journalParts } from "../../streams/files/journal-segments.js";
 import { oneLine } from "../../util/one-line.js";
 import { alignColumns } from "../../util/columns.js";
 import { print, type GlobalOptions } from "../context.js";

@@ -9,7 +9,7 @@ import { findingsIn } from "../../diagnosis/cluster/machines.js";
 import { codeOf, describeError } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { becomeUser } from "../../process/users.js";
-import type { MachineReport } from "../../streams/machine-report.js";
+import type { MachineReport } from "../../streams/channels/machine-report.js";
 import { print, type GlobalOptions } from "../context.js";
 import { integerBetween } from "../parse.js";
 import { viewerOf } from "../status/command.js";

@@ -16,8 +16,8 @@ import {
 import { carry } from "../../streams/wire/carried.js";
 import { signAs, type SignedMessage } from "../../streams/wire/envelope.js";
 import { cutReason, formatVersion } from "../../streams/wire/fields.js";
-import type { Publisher } from "../../streams/publish.js";
-import type { StreamReader } from "../../streams/read.js";
+import type { Publisher } from "../../streams/access/publish.js";
+import type { StreamReader } from "../../streams/access/read.js";
 import {
   allBlames,
   allClears,

@@ -8,7 +8,7 @@ import type { Cluster } from "../../identity/cluster.js";
 import type { Logger } from "../../log.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
 import { readShares, verifySender } from "../../streams/wire/open.js";
-import type { StreamReader } from "../../streams/read.js";
+import type { StreamReader } from "../../streams/access/read.js";
 import { streamNames } from "../../streams/wire/subjects.js";
 import type { Answer } from "../signing/collector.js";
 import type { Slot } from "../signing/slots.js";

@@ -10,7 +10,7 @@ import {
 } from "../../custodians/joint-backup.js";
 import { receiverNames, type DealingRecord } from "../../keys/dealing.js";
 import type { CustodianSet, KeyRecord } from "../../keys/key-record.js";
-import { listenForEnvelopes } from "../../streams/share-channel.js";
+import { listenForEnvelopes } from "../../streams/channels/share-channel.js";
 import type { Bus } from "../bus.js";
 import type { Disputes } from "./disputes.js";
 import { ChangeFailed, type ChangeDriver } from "./driver.js";

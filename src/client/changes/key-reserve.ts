@@ -1,10 +1,10 @@
 /** @module Checks for room in THSM_KEY, and keeps new keys and refreshes out of its reserve. */
 import { setTimeout as delay } from "node:timers/promises";
 import { HsmError } from "../../errors.js";
-import { enlargeKeys, reserveFault, clusterFaultsOf } from "../../streams/faults.js";
-import { reportsOf } from "../../streams/heartbeats.js";
-import { ReadDenied } from "../../streams/questions.js";
-import { bytesPerShare, reserve } from "../../streams/settings.js";
+import { enlargeKeys, reserveFault, clusterFaultsOf } from "../../streams/layout/faults.js";
+import { reportsOf } from "../../streams/channels/heartbeats.js";
+import { ReadDenied } from "../../streams/access/questions.js";
+import { bytesPerShare, reserve } from "../../streams/layout/settings.js";
 import { statusProbeSubject, streamNames } from "../../streams/wire/subjects.js";
 import type { Bus } from "../bus.js";
 import { awaitHeartbeats } from "./waiting.js";

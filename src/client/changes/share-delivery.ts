@@ -4,7 +4,7 @@ import { HsmError } from "../../errors.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { oneLine } from "../../util/one-line.js";
 import { clusterDigest } from "../../streams/wire/cluster-digest.js";
-import { reportsOf } from "../../streams/heartbeats.js";
+import { reportsOf } from "../../streams/channels/heartbeats.js";
 import { streamNames } from "../../streams/wire/subjects.js";
 import type { BackupWish } from "../api.js";
 import type { Bus } from "../bus.js";

@@ -15,7 +15,7 @@ import {
   prefixOf,
   wantedIn,
   wantSubject,
-} from "../../streams/backup-relay.js";
+} from "../../streams/channels/backup-relay.js";
 
 /** With at most one file every 5 ms, answers take under a quarter of a member's budget, and leave the link to signing. */
 const bytesPerMs = 1024;

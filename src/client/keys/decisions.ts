@@ -11,7 +11,7 @@ import {
   type KeyEvent,
   type StepEvent,
 } from "../../streams/wire/keys.js";
-import type { PublishLimits } from "../../streams/publish.js";
+import type { PublishLimits } from "../../streams/access/publish.js";
 import { keySubject, streamNames, type StreamName } from "../../streams/wire/subjects.js";
 import type { Bus } from "../bus.js";
 import type { Written } from "../../streams/wire/written.js";

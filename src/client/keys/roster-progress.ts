@@ -4,9 +4,9 @@ import { needsRecord } from "../../keys/key-summary.js";
 import { successionOf, whyNotAutomatic } from "../../keys/replacement.js";
 import { silentLogger } from "../../log.js";
 import type { OpenMember } from "../../members/member.js";
-import { listenForHeartbeats, reportsOf } from "../../streams/heartbeats.js";
-import { StreamReader } from "../../streams/read.js";
-import { clientSnapshotFile } from "../../streams/snapshot-file.js";
+import { listenForHeartbeats, reportsOf } from "../../streams/channels/heartbeats.js";
+import { StreamReader } from "../../streams/access/read.js";
+import { clientSnapshotFile } from "../../streams/files/snapshot-file.js";
 import { isRejected } from "../../keys/roster-tracker.js";
 import { KeyRecords, type KeysSnapshotFile } from "./key-records.js";
 

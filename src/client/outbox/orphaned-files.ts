@@ -10,7 +10,7 @@ import type { Logger } from "../../log.js";
 import type { AuditEvent } from "../../streams/wire/audit-events.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
 import { readAuditEvent, readRequests, verifySender } from "../../streams/wire/open.js";
-import type { StreamReader } from "../../streams/read.js";
+import type { StreamReader } from "../../streams/access/read.js";
 import { formatSubject, parseSubject, streamNames } from "../../streams/wire/subjects.js";
 import type { IdentityLock } from "../identity-lock.js";
 import { SessionChain, type SessionEventFields } from "../signing/session-chain.js";

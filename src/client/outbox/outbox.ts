@@ -11,7 +11,7 @@ import {
   type Publisher,
   type PublishLimits,
   type Stored,
-} from "../../streams/publish.js";
+} from "../../streams/access/publish.js";
 import type { StreamName } from "../../streams/wire/subjects.js";
 import { atMost } from "../deadline.js";
 import { forgottenLine, headLine, messageLine, type SessionHead } from "./lines.js";

@@ -4,7 +4,7 @@ import { fingerprintsOf } from "../../identity/approvals.js";
 import { presentBackup } from "../../keys/backups.js";
 import { requireDealer } from "../../keys/dealers.js";
 import type { EncryptedShare } from "../../streams/wire/deals.js";
-import { listenForShares } from "../../streams/share-channel.js";
+import { listenForShares } from "../../streams/channels/share-channel.js";
 import type { RedealOptions, RedealResult, RedealWish } from "../api.js";
 import { custodianSetOf, requireBackup } from "../changes/backup.js";
 import { inBatches } from "../changes/bulk.js";

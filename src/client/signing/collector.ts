@@ -9,7 +9,7 @@ import type { Logger } from "../../log.js";
 import { assembleMessage, type SignedMessage } from "../../streams/wire/envelope.js";
 import { readShares, verifySender } from "../../streams/wire/open.js";
 import { hasParts } from "../../streams/wire/parts.js";
-import type { StreamReader } from "../../streams/read.js";
+import type { StreamReader } from "../../streams/access/read.js";
 import type { ShareMessage } from "../../streams/wire/shares.js";
 import {
   answeredSubject,
@@ -18,7 +18,7 @@ import {
   streamNames,
 } from "../../streams/wire/subjects.js";
 import { parseJson } from "../../validation/validate.js";
-import { signatureOf } from "../../streams/headers.js";
+import { signatureOf } from "../../streams/connection/headers.js";
 
 /** An authentic answer for one key, and the message it came in. */
 export interface Answer {

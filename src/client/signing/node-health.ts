@@ -7,7 +7,7 @@ import type { Cluster } from "../../identity/cluster.js";
 import { Counts } from "../../metrics/measures.js";
 import type { Heartbeat, CapabilityAnnouncement } from "../../streams/wire/beats.js";
 import { AdaptiveTimeout, maxAdaptiveTimeoutMs, waitLimitMs } from "../../util/adaptive-timeout.js";
-import { listenForHeartbeats } from "../../streams/heartbeats.js";
+import { listenForHeartbeats } from "../../streams/channels/heartbeats.js";
 import type { AnswerKind } from "../../streams/wire/shares.js";
 import type { NodeCapability } from "../../streams/wire/capabilities.js";
 import { maxClockOffsetMs } from "../clocks.js";

@@ -2,7 +2,7 @@
  * @module Writes a session's audit trail: its opening, its numbered requests, their outcomes, and its closing.
  */
 import { describeError, HsmError } from "../../errors.js";
-import { unacknowledgedText } from "../../streams/refusals.js";
+import { unacknowledgedText } from "../../streams/access/refusals.js";
 import { signAs, type SignedMessage } from "../../streams/wire/envelope.js";
 import { formatVersion } from "../../streams/wire/fields.js";
 import {

@@ -1,8 +1,8 @@
 /** @module What the agents' heartbeats tell about the NATS servers. */
 import type { NatsConnection } from "nats";
 import type { Cluster } from "../../identity/cluster.js";
-import { agentBeatMs, onAgentBeat, type AgentBeat } from "../../streams/agent-beats.js";
-import { addressOf, type Greeting } from "../../streams/greetings.js";
+import { agentBeatMs, onAgentBeat, type AgentBeat } from "../../streams/channels/agent-beats.js";
+import { addressOf, type Greeting } from "../../streams/connection/greetings.js";
 import { oneLine } from "../../util/one-line.js";
 import type { StatusFinding } from "../findings.js";
 import type { ClusterStatus } from "./types.js";

@@ -1,10 +1,10 @@
 /** @module Measures what is not yet archived, and warns if archiving has ended or an auditor has no recent receipt. */
 import type { StreamInfo } from "@nats-io/jetstream";
 import type { Cluster } from "../../identity/cluster.js";
-import type { StreamReader } from "../../streams/read.js";
-import { rangeOf, Receipts } from "../../streams/receipts.js";
-import { isRotated } from "../../streams/eviction.js";
-import { usageOf } from "../../streams/stream-usage.js";
+import type { StreamReader } from "../../streams/access/read.js";
+import { rangeOf, Receipts } from "../../streams/topics/receipts.js";
+import { isRotated } from "../../streams/layout/eviction.js";
+import { usageOf } from "../../streams/layout/stream-usage.js";
 import { allKeys, streamNames } from "../../streams/wire/subjects.js";
 import { dayMs, hourMs } from "../../util/durations.js";
 import type { StatusFinding } from "../findings.js";

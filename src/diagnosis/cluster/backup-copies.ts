@@ -11,7 +11,7 @@ import {
   copyDigits,
   copyMark,
   type MachineReport,
-} from "../../streams/machine-report.js";
+} from "../../streams/channels/machine-report.js";
 import { keysText, type NamedKey } from "../../util/key-groups.js";
 import { findingsByKeys, type StatusFinding } from "../findings.js";
 import type { KeysRead } from "./key-state.js";

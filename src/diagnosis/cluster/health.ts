@@ -2,7 +2,7 @@
  * @module Computes the first line of `thsm status`: whether signing works, and how many more failures it
  * tolerates. Pure.
  */
-import { addressOf, type Greeting } from "../../streams/greetings.js";
+import { addressOf, type Greeting } from "../../streams/connection/greetings.js";
 import type { DealingRecord } from "../../keys/dealing.js";
 import { streamNames } from "../../streams/wire/subjects.js";
 import { majorityOf } from "../../util/threshold.js";

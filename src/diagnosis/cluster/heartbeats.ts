@@ -2,7 +2,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import type { Heartbeat } from "../../streams/wire/beats.js";
 import { secretMarks } from "../../streams/wire/capabilities.js";
-import { listenForHeartbeats } from "../../streams/heartbeats.js";
+import { listenForHeartbeats } from "../../streams/channels/heartbeats.js";
 import { statusProbeSubject } from "../../streams/wire/subjects.js";
 import type { NodeStatus } from "./types.js";
 import { atMost } from "../../client/deadline.js";

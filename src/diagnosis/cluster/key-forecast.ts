@@ -1,8 +1,8 @@
 /** @module Forecasts when THSM_KEY reaches its reserve, from a few of its entries. */
 import type { StreamInfo } from "@nats-io/jetstream";
-import type { StreamReader } from "../../streams/read.js";
-import { reserve } from "../../streams/settings.js";
-import { keyCycleMs } from "../../streams/stream-usage.js";
+import type { StreamReader } from "../../streams/access/read.js";
+import { reserve } from "../../streams/layout/settings.js";
+import { keyCycleMs } from "../../streams/layout/stream-usage.js";
 import { allKeys, streamNames } from "../../streams/wire/subjects.js";
 
 /**

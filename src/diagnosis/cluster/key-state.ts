@@ -3,15 +3,15 @@ import { unlessRefused } from "../../errors.js";
 import type { KeyTimes } from "../../keys/key-times.js";
 import { KeyTracker, type TrackerState } from "../../keys/key-tracker.js";
 import { silentLogger } from "../../log.js";
-import type { NodeState } from "../../streams/logged-history.js";
-import type { StreamReader } from "../../streams/read.js";
+import type { NodeState } from "../../streams/files/logged-history.js";
+import type { StreamReader } from "../../streams/access/read.js";
 import {
   clientSnapshotFile,
   nodeSnapshotFile,
   SnapshotFile,
   snapshotPath,
-} from "../../streams/snapshot-file.js";
-import { Snapshots, type Snapshot } from "../../streams/snapshots.js";
+} from "../../streams/files/snapshot-file.js";
+import { Snapshots, type Snapshot } from "../../streams/files/snapshots.js";
 import { allKeys, streamNames } from "../../streams/wire/subjects.js";
 import type { Viewer } from "./viewer.js";
 

@@ -1,6 +1,6 @@
 /** @module What `thsm status` concludes from the reports that machines make of themselves. Pure. */
 import type { Cluster } from "../../identity/cluster.js";
-import type { MachineReport } from "../../streams/machine-report.js";
+import type { MachineReport } from "../../streams/channels/machine-report.js";
 import { faults, hostWarnings, warningCodes } from "../faults.js";
 import type { StatusFinding } from "../findings.js";
 import { roundedSpan } from "../../util/durations.js";

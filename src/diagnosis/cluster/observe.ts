@@ -2,20 +2,24 @@
 import { HsmError, unlessRefused } from "../../errors.js";
 import { Ledger, ledgerSubjects, readLedger } from "../../evidence/ledger.js";
 import type { NodeReport } from "../../streams/wire/beats.js";
-import { fileExpiries, serverExpiries, type Expiry } from "../../streams/certificates.js";
-import type { Greeting } from "../../streams/greetings.js";
-import { reportsOf } from "../../streams/heartbeats.js";
+import {
+  fileExpiries,
+  serverExpiries,
+  type Expiry,
+} from "../../streams/connection/certificates.js";
+import type { Greeting } from "../../streams/connection/greetings.js";
+import { reportsOf } from "../../streams/channels/heartbeats.js";
 import {
   keepNewest,
   openReport,
   type MachineReport,
   type OpenedReport,
-} from "../../streams/machine-report.js";
+} from "../../streams/channels/machine-report.js";
 import { readShares } from "../../streams/wire/open.js";
-import { StreamReader } from "../../streams/read.js";
-import { Receipts } from "../../streams/receipts.js";
-import { overdueCertificate } from "../../streams/renewals.js";
-import { askForReports, type RelayOutcome } from "../../streams/report-relay.js";
+import { StreamReader } from "../../streams/access/read.js";
+import { Receipts } from "../../streams/topics/receipts.js";
+import { overdueCertificate } from "../../streams/connection/renewals.js";
+import { askForReports, type RelayOutcome } from "../../streams/channels/report-relay.js";
 import { answeredSubject, streamNames } from "../../streams/wire/subjects.js";
 import { unchecked, type StatusFinding } from "../findings.js";
 import { observeAgents, type AgentsSeen } from "./agents.js";

@@ -1,6 +1,6 @@
 /** @module NATS has no name for a replica that has been down since the stream's leader started. */
 import type { ClusterInfo } from "@nats-io/jetstream";
-import { addressOf, type Greeting } from "../../streams/greetings.js";
+import { addressOf, type Greeting } from "../../streams/connection/greetings.js";
 
 const placeholder = /Server name unknown at this time \(peerID: \w+\)/;
 

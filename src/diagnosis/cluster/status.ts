@@ -5,8 +5,8 @@
 import { NodeDataConfig } from "../../approvals/mailbox.js";
 import { HsmError } from "../../errors.js";
 import { readConfig } from "../../identity/settings-file.js";
-import { explainFailure } from "../../streams/connect-failure.js";
-import { greetings, type Greeting, addressOf } from "../../streams/greetings.js";
+import { explainFailure } from "../../streams/connection/connect-failure.js";
+import { greetings, type Greeting, addressOf } from "../../streams/connection/greetings.js";
 import { clusterDigest } from "../../streams/wire/cluster-digest.js";
 import { commonOffsetMs, clockAlarmMs } from "../../client/clocks.js";
 import { ClientConfig, readClientConfig } from "../../client/config.js";
@@ -34,7 +34,7 @@ import { unarchivedOf, archiveDeadlines } from "./archives.js";
 import { findingsOfCustodians } from "./custodians.js";
 import { findingsOfGuards, guardedKeysOf } from "./guards.js";
 import { rosterFingerprint } from "../../identity/roster-text.js";
-import { clusterFaultsOf } from "../../streams/faults.js";
+import { clusterFaultsOf } from "../../streams/layout/faults.js";
 import { connectViewer, readMachine, type Viewer } from "./viewer.js";
 import { fetchReports, observe, type Observed } from "./observe.js";
 import { noKeys, overviewOf, type KeyOverview } from "./key-overview.js";
@@ -59,8 +59,8 @@ import {
   zonesOf,
 } from "./zones.js";
 import { KeyNames } from "../key-names.js";
-import type { MachineReport } from "../../streams/machine-report.js";
-import type { Expiry } from "../../streams/certificates.js";
+import type { MachineReport } from "../../streams/channels/machine-report.js";
+import type { Expiry } from "../../streams/connection/certificates.js";
 import { notesOnSettings } from "./features.js";
 
 export interface StatusOptions {

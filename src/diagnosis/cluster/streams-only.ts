@@ -1,5 +1,5 @@
 /** @module The part of the status that a provisioner or a node of any cluster may see. */
-import { clusterFaultsOf } from "../../streams/faults.js";
+import { clusterFaultsOf } from "../../streams/layout/faults.js";
 import type { StatusFinding } from "../findings.js";
 import { healthOf } from "./health.js";
 import {

@@ -12,14 +12,14 @@ import {
 } from "@nats-io/jetstream";
 import { PermissionViolationError, RequestError, type MsgHdrs, type NatsConnection } from "nats";
 import { type Cluster, type Role } from "../../identity/cluster.js";
-import { inboxPrefixOf } from "../../streams/connection.js";
+import { inboxPrefixOf } from "../../streams/connection/connection.js";
 import { formatBytes } from "../../util/byte-sizes.js";
-import { evicts } from "../../streams/eviction.js";
-import { enlargeKeys, streamOf, consumerFaultsOf } from "../../streams/faults.js";
-import { probeHeaders } from "../../streams/probe.js";
-import { StreamReader } from "../../streams/read.js";
-import { lastsMs } from "../../streams/stream-usage.js";
-import { consumedStreams, nodeConsumer, nodeConsumers } from "../../streams/settings.js";
+import { evicts } from "../../streams/layout/eviction.js";
+import { enlargeKeys, streamOf, consumerFaultsOf } from "../../streams/layout/faults.js";
+import { probeHeaders } from "../../streams/access/probe.js";
+import { StreamReader } from "../../streams/access/read.js";
+import { lastsMs } from "../../streams/layout/stream-usage.js";
+import { consumedStreams, nodeConsumer, nodeConsumers } from "../../streams/layout/settings.js";
 import {
   keptStreams,
   sharesTo,
@@ -31,10 +31,10 @@ import type { Fault } from "../../streams/wire/fault-line.js";
 import { keysLastMs } from "./key-forecast.js";
 import type { StreamCopies } from "./health.js";
 import { unchecked, type StatusFinding } from "../findings.js";
-import { isStandalone, missingResponderCheck } from "../../streams/refusals.js";
+import { isStandalone, missingResponderCheck } from "../../streams/access/refusals.js";
 import { withoutPlaceholder } from "./server-names.js";
 import type { StreamStatus } from "./types.js";
-import { keepsUp } from "../../streams/replicas.js";
+import { keepsUp } from "../../streams/layout/replicas.js";
 
 const answerMs = 3000;
 /** A client asks several times, because a stream may be electing its leader, or a frozen server may get the question. */

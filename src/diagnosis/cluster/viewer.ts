@@ -7,10 +7,10 @@ import { agentNames } from "../../deployment/server-conf.js";
 import { readCluster, type Cluster, type Role } from "../../identity/cluster.js";
 import { silentLogger } from "../../log.js";
 import { connectMember, readMember, type MemberConfig } from "../../members/member.js";
-import { readCertificates, type TlsFiles } from "../../streams/certificates.js";
-import { connectNats } from "../../streams/connection.js";
-import { endpointOf } from "../../streams/greetings.js";
-import { leaderProbe } from "../../streams/probe.js";
+import { readCertificates, type TlsFiles } from "../../streams/connection/certificates.js";
+import { connectNats } from "../../streams/connection/connection.js";
+import { endpointOf } from "../../streams/connection/greetings.js";
+import { leaderProbe } from "../../streams/access/probe.js";
 
 export interface Machine {
   readonly name: string;

@@ -1,7 +1,7 @@
 /** @module Derives the warnings and notes of `thsm status` from the collected state. */
 import { unprovenAdvice } from "../../keys/settlement.js";
-import { addressOf, type Greeting } from "../../streams/greetings.js";
-import { knownVulnerabilities } from "../../streams/server-versions.js";
+import { addressOf, type Greeting } from "../../streams/connection/greetings.js";
+import { knownVulnerabilities } from "../../streams/connection/server-versions.js";
 import { streamNames } from "../../streams/wire/subjects.js";
 import { compareClocks, commonOffsetMs } from "../../client/clocks.js";
 import type { Standing } from "./health.js";
@@ -15,7 +15,7 @@ import {
 import { isBehind } from "../../client/keys/margins.js";
 import { keyText } from "../../util/key-groups.js";
 import { dayMs } from "../../util/durations.js";
-import { isRotated } from "../../streams/eviction.js";
+import { isRotated } from "../../streams/layout/eviction.js";
 import { alarmShare } from "./streams.js";
 
 const fullWarningMs = 14 * dayMs;

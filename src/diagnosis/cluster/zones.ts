@@ -1,5 +1,5 @@
 /** @module What `thsm status` concludes from the zones in the name servers' reports. Pure. */
-import { idDigits, type MachineReport } from "../../streams/machine-report.js";
+import { idDigits, type MachineReport } from "../../streams/channels/machine-report.js";
 import { groupKeys, listText } from "../../util/key-groups.js";
 import type { StatusFinding, WarningCode } from "../findings.js";
 import { parseZone, zoneKeyName } from "../key-names.js";

@@ -1,5 +1,5 @@
 /** @module Shows the warnings of `thsm status` as the doctor's findings, each with a suggested command. */
-import { sizedStreams, sizeFlagsLike } from "../../streams/settings.js";
+import { sizedStreams, sizeFlagsLike } from "../../streams/layout/settings.js";
 import { streamNames } from "../../streams/wire/subjects.js";
 import type { ClusterStatus } from "../cluster/types.js";
 import { faultOf, faults, type DoctorCode } from "../faults.js";

@@ -6,10 +6,16 @@
 import { existsSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
 import { HsmError } from "../../errors.js";
-import { knotOf, openDnssecOf, readerOf, type Application, type Knot } from "./applications.js";
-import { readerFor } from "./authors.js";
-import { bindOf } from "./bind-zones.js";
-import { checkClient } from "./client.js";
+import {
+  knotOf,
+  openDnssecOf,
+  readerOf,
+  type Application,
+  type Knot,
+} from "./token/applications.js";
+import { readerFor } from "./files/authors.js";
+import { bindOf } from "./zones/bind-zones.js";
+import { checkClient } from "./roles/client.js";
 import { edit } from "./fix-commands.js";
 import {
   checkDaemon,
@@ -17,26 +23,26 @@ import {
   type Daemon,
   hasApplicationUsers,
   isDaemonExpected,
-} from "./daemon.js";
-import { knotRestart, usualKnotConfig } from "./knot-settings.js";
-import { readZoneSettings, settingsFileOf, ZoneSettings } from "./watched-zones.js";
-import type { Signer } from "./zone-types.js";
-import { checkZones } from "./zones.js";
-import { checkApplication, type LocalComponents } from "./login.js";
-import { checkLogin, readMember, type Member } from "./member.js";
-import { moduleConfigPath, readModuleConfig } from "./module-config.js";
-import { checkNatsServer } from "./nats-server.js";
-import { checkNode } from "./node.js";
+} from "./token/daemon.js";
+import { knotRestart, usualKnotConfig } from "./token/knot-settings.js";
+import { readZoneSettings, settingsFileOf, ZoneSettings } from "./zones/watched-zones.js";
+import type { Signer } from "./zones/zone-types.js";
+import { checkZones } from "./zones/zones.js";
+import { checkApplication, type LocalComponents } from "./token/login.js";
+import { checkLogin, readMember, type Member } from "./roles/member.js";
+import { moduleConfigPath, readModuleConfig } from "./token/module-config.js";
+import { checkNatsServer } from "./nats/nats-server.js";
+import { checkNode } from "./roles/node.js";
 import { asOwner, currentUser, userNamed, type Owner } from "../../process/users.js";
-import { isRightPin, readPin } from "./pin.js";
-import { findConfigFiles, type ConfigFile } from "./config-files.js";
-import { installedModule, loadModule, checkP11Kit, trySigning } from "./programs.js";
+import { isRightPin, readPin } from "./token/pin.js";
+import { findConfigFiles, type ConfigFile } from "./files/config-files.js";
+import { installedModule, loadModule, checkP11Kit, trySigning } from "./services/programs.js";
 import { faults } from "../faults.js";
 import { DoctorRun, type Purpose } from "./doctor-run.js";
-import { applyCommand, findService } from "./service.js";
-import { checkPlan } from "./workstation.js";
-import { forecastDisks } from "./disk-forecast.js";
-import { checkUnits } from "./units.js";
+import { applyCommand, findService } from "./services/service.js";
+import { checkPlan } from "./roles/workstation.js";
+import { forecastDisks } from "./files/disk-forecast.js";
+import { checkUnits } from "./services/units.js";
 import { clockLimitMs, reportWarnings } from "./cluster-view.js";
 import { runJob } from "../jobs/run-job.js";
 import { bundleName } from "../../deployment/bundle.js";

@@ -12,7 +12,7 @@ import {
   mostCopies,
   mostFindings,
   type MachineReport,
-} from "../../streams/machine-report.js";
+} from "../../streams/channels/machine-report.js";
 import { oneLine } from "../../util/one-line.js";
 import type { DoctorCode, PartName, WarningCode } from "../faults.js";
 import { existsSync } from "node:fs";
@@ -22,8 +22,8 @@ import { installedConfig, layouts, reportTimer } from "../../deployment/layouts.
 import { bundleName } from "../../deployment/bundle.js";
 import { listText } from "../../util/key-groups.js";
 import { zoneKeyName } from "../key-names.js";
-import { plainZone, zoneFieldsOf } from "./zone-lines.js";
-import type { CheckedZone } from "./zone-types.js";
+import { plainZone, zoneFieldsOf } from "./zones/zone-lines.js";
+import type { CheckedZone } from "./zones/zone-types.js";
 import { publicText, type Wording } from "./public-text.js";
 
 /** A finding as `thsm status` shows it. */

@@ -3,11 +3,15 @@ import type { NatsConnection } from "nats";
 import { HsmError, unlessRefused } from "../../errors.js";
 import { readCluster, type Role } from "../../identity/cluster.js";
 import { silentLogger } from "../../log.js";
-import { serverExpiries, type Expiry, type TlsFiles } from "../../streams/certificates.js";
-import { explainFailure } from "../../streams/connect-failure.js";
-import { connectNats } from "../../streams/connection.js";
+import {
+  serverExpiries,
+  type Expiry,
+  type TlsFiles,
+} from "../../streams/connection/certificates.js";
+import { explainFailure } from "../../streams/connection/connect-failure.js";
+import { connectNats } from "../../streams/connection/connection.js";
 import { verifyMessage } from "../../streams/wire/envelope.js";
-import { StreamReader } from "../../streams/read.js";
+import { StreamReader } from "../../streams/access/read.js";
 import { streamNames } from "../../streams/wire/subjects.js";
 import { parseJson } from "../../validation/validate.js";
 import { streamFindings } from "../cluster/streams-only.js";

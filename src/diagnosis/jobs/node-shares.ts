@@ -1,7 +1,7 @@
 /** @module Lists the shares that a node's files show as active. */
 import { readCluster } from "../../identity/cluster.js";
 import { ActiveShares, type ShareList } from "../../keys/active-shares.js";
-import { replayKeyLog } from "../../streams/logged-history.js";
+import { replayKeyLog } from "../../streams/files/logged-history.js";
 
 /** @throws HsmError `ERR_JOURNAL`, `ERR_INVALID_CONFIG` */
 export async function listNodeShares(input: {

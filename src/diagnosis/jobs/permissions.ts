@@ -2,7 +2,7 @@
 import { PermissionViolationError } from "nats";
 import { permissionsByRole, provisionerPermissions } from "../../deployment/nats-permissions.js";
 import type { Role } from "../../identity/cluster.js";
-import { probeHeaders } from "../../streams/probe.js";
+import { probeHeaders } from "../../streams/access/probe.js";
 import { keptStreams } from "../../streams/wire/subjects.js";
 import type { Asker } from "../cluster/streams.js";
 

@@ -1,8 +1,8 @@
 /** @module Signs a machine's report, and passes it to the agents. */
 import { HsmError } from "../../errors.js";
-import { signReport, type MachineReport } from "../../streams/machine-report.js";
-import { StreamReader } from "../../streams/read.js";
-import { publishReport, reportSubjects } from "../../streams/report-relay.js";
+import { signReport, type MachineReport } from "../../streams/channels/machine-report.js";
+import { StreamReader } from "../../streams/access/read.js";
+import { publishReport, reportSubjects } from "../../streams/channels/report-relay.js";
 import { fetchReports, latencyOf } from "../cluster/observe.js";
 import { connectViewer, readMachine } from "../cluster/viewer.js";
 import { KeyNames } from "../key-names.js";

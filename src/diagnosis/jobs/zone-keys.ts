@@ -2,8 +2,8 @@
 import { hash } from "node:crypto";
 import { readClientConfig } from "../../client/config.js";
 import { dnskeyNameOf } from "../../keys/group-key.js";
-import { idDigits } from "../../streams/machine-report.js";
-import { StreamReader } from "../../streams/read.js";
+import { idDigits } from "../../streams/channels/machine-report.js";
+import { StreamReader } from "../../streams/access/read.js";
 import { readKeys } from "../cluster/key-state.js";
 import { connectViewer, readMachine } from "../cluster/viewer.js";
 

@@ -7,7 +7,7 @@ import { asHsmError } from "../../errors.js";
 import { expiryOf } from "../../keys/change.js";
 import { jointBehind } from "../../keys/key-record.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
-import { envelopeMessage, sendShare } from "../../streams/share-channel.js";
+import { envelopeMessage, sendShare } from "../../streams/channels/share-channel.js";
 import type { Vault } from "../vault/index.js";
 import type { KeyEntry } from "./key-directory.js";
 import type { RefreshesOptions } from "./refreshes.js";

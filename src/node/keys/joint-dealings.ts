@@ -9,7 +9,7 @@ import { openJoints, participantsOf, viewOf } from "../../keys/joint.js";
 import { jointBehind, type JointRecord } from "../../keys/key-record.js";
 import type { EncryptedShare } from "../../streams/wire/deals.js";
 import { cutReason } from "../../streams/wire/fields.js";
-import { sendShare } from "../../streams/share-channel.js";
+import { sendShare } from "../../streams/channels/share-channel.js";
 import {
   ParticipantError,
   type JointParticipant,

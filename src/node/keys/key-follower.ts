@@ -1,10 +1,10 @@
 /** @module Feeds THSM_KEY to the node's key log and key directory, starting from the node's snapshot if it can. */
 import type { Cluster } from "../../identity/cluster.js";
 import type { TrackerState } from "../../keys/key-tracker.js";
-import { StreamFollower, type FollowOptions } from "../../streams/follow.js";
-import type { NodeState } from "../../streams/logged-history.js";
-import { nodeSnapshotFile } from "../../streams/snapshot-file.js";
-import { Snapshots, type Projection } from "../../streams/snapshots.js";
+import { StreamFollower, type FollowOptions } from "../../streams/access/follow.js";
+import type { NodeState } from "../../streams/files/logged-history.js";
+import { nodeSnapshotFile } from "../../streams/files/snapshot-file.js";
+import { Snapshots, type Projection } from "../../streams/files/snapshots.js";
 import { allKeys, streamNames } from "../../streams/wire/subjects.js";
 import type { DirectoryState, KeyDirectory } from "./key-directory.js";
 import type { KeyLog } from "./key-log.js";

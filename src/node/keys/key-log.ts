@@ -10,14 +10,14 @@ import { describeError, HsmError, reasonOf } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { isMissing, syncDirectory } from "../../identity/secret-file.js";
 import type { Logger } from "../../log.js";
-import { formatEntry } from "../../streams/entry-line.js";
+import { formatEntry } from "../../streams/files/entry-line.js";
 import {
   claimedSender,
   verifyMessage,
   type SignedMessage,
   type StoredMessage,
 } from "../../streams/wire/envelope.js";
-import { keyLogName, offsetBefore, readKeyLog } from "../../streams/key-log.js";
+import { keyLogName, offsetBefore, readKeyLog } from "../../streams/files/key-log.js";
 import { parseJson } from "../../validation/validate.js";
 
 /** A node that was away for long has more lines to write than a string can hold. */

@@ -29,7 +29,7 @@ import { usesResharing, whyNoDealer } from "../../keys/resharing.js";
 import { whyNotRetired } from "../../keys/survivors.js";
 import type { Logger } from "../../log.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
-import { sendShare } from "../../streams/share-channel.js";
+import { sendShare } from "../../streams/channels/share-channel.js";
 import { unmetRequirement } from "../../streams/wire/capabilities.js";
 import type { HistoryCheck } from "../storage/history-check.js";
 import type { Vault } from "../vault/index.js";

@@ -14,7 +14,7 @@ import type { Logger } from "../../log.js";
 import type { Refresh } from "../../scheme/index.js";
 import type { EncryptedShare } from "../../streams/wire/deals.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
-import { sendShare } from "../../streams/share-channel.js";
+import { sendShare } from "../../streams/channels/share-channel.js";
 import { cutReason } from "../../streams/wire/fields.js";
 import type { HistoryCheck } from "../storage/history-check.js";
 import type { IgnoredMessages } from "../monitoring/ignored.js";

@@ -15,7 +15,7 @@ import type { Logger } from "../../log.js";
 import { signClusterEvent, type ClusterEventFields } from "../../streams/wire/cluster-events.js";
 import { storedSubject } from "../../streams/wire/subjects.js";
 import type { HistoryCheck } from "../storage/history-check.js";
-import { messageHeaders } from "../../streams/headers.js";
+import { messageHeaders } from "../../streams/connection/headers.js";
 import type { ShownProposal } from "../../approvals/requests.js";
 import { Mailbox } from "../../approvals/mailbox.js";
 import type { KeyDirectory } from "./key-directory.js";

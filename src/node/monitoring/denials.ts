@@ -1,9 +1,9 @@
 /** @module Tracks the operations that NATS has denied this node's login, and the effect of each denial. */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { PermissionViolationError, type NatsConnection } from "nats";
-import { isConnected } from "../../streams/connection.js";
-import { isHint } from "../../streams/hints.js";
-import { probeHeaders } from "../../streams/probe.js";
+import { isConnected } from "../../streams/connection/connection.js";
+import { isHint } from "../../streams/access/hints.js";
+import { probeHeaders } from "../../streams/access/probe.js";
 import type { Fault } from "../../streams/wire/fault-line.js";
 
 /** The node repeats a refused publication within 10 s, so one that has not recurred for this long is permitted again. */

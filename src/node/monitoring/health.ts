@@ -8,7 +8,7 @@ import {
   type NodeReport,
 } from "../../streams/wire/beats.js";
 import { clusterDigest, grantsOf } from "../../streams/wire/cluster-digest.js";
-import { overdueCertificate } from "../../streams/renewals.js";
+import { overdueCertificate } from "../../streams/connection/renewals.js";
 import { streamNames } from "../../streams/wire/subjects.js";
 import {
   formatFault,

@@ -12,7 +12,7 @@ import type {
 import { signAs, type SignedMessage } from "../../streams/wire/envelope.js";
 import { formatVersion } from "../../streams/wire/fields.js";
 import { formatSubject } from "../../streams/wire/subjects.js";
-import { messageHeaders } from "../../streams/headers.js";
+import { messageHeaders } from "../../streams/connection/headers.js";
 
 export const beatMs = 1000;
 

@@ -1,7 +1,7 @@
 /** @module A node's metrics, with their names and help texts. docs/reference/metrics.md is generated from them. */
 import { labelled, type Metric } from "../../metrics/open-metrics.js";
 import { shareCauses } from "../../streams/wire/beats.js";
-import { lastsMs, streamMetrics } from "../../streams/stream-usage.js";
+import { lastsMs, streamMetrics } from "../../streams/layout/stream-usage.js";
 import { faultCodes } from "../../streams/wire/fault-line.js";
 import type { NodeSnapshot } from "./snapshot.js";
 

@@ -10,8 +10,8 @@ import {
   type StreamInfo,
 } from "@nats-io/jetstream";
 import { PermissionViolationError, type NatsConnection } from "nats";
-import { streamFaultsOf, consumerFaultsOf, recreateConsumer } from "../../streams/faults.js";
-import { nodeConsumer } from "../../streams/settings.js";
+import { streamFaultsOf, consumerFaultsOf, recreateConsumer } from "../../streams/layout/faults.js";
+import { nodeConsumer } from "../../streams/layout/settings.js";
 import { streamNames, type StreamName } from "../../streams/wire/subjects.js";
 import type { RequestProgress } from "../signing/request-sources.js";
 import type { Fault } from "../../streams/wire/fault-line.js";

@@ -7,7 +7,7 @@ import { parseSubject, streamNames } from "../../streams/wire/subjects.js";
 import { hasParts } from "../../streams/wire/parts.js";
 import type { SignRequest } from "../../streams/wire/requests.js";
 import type { Journal } from "../storage/journal.js";
-import type { JournalEntry, JournalLocation } from "../../streams/journal-segments.js";
+import type { JournalEntry, JournalLocation } from "../../streams/files/journal-segments.js";
 
 export interface RememberedAnswer {
   /** Hash of the request message. */

@@ -7,8 +7,8 @@ import { setTimeout as delay } from "node:timers/promises";
 import { describeError, HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { Logger } from "../../log.js";
-import { ReadDenied } from "../../streams/questions.js";
-import type { Entry, StreamReader } from "../../streams/read.js";
+import { ReadDenied } from "../../streams/access/questions.js";
+import type { Entry, StreamReader } from "../../streams/access/read.js";
 import { streamNames } from "../../streams/wire/subjects.js";
 
 /**

@@ -22,7 +22,7 @@ import { requestName, type RememberedAnswer, type Answers } from "./answers.js";
 import { SigningDecision, failureOf, type DecisionOptions } from "./decisions.js";
 import type { HistoryCheck } from "../storage/history-check.js";
 import type { IgnoredMessages } from "../monitoring/ignored.js";
-import { readEntry } from "../../streams/journal-segments.js";
+import { readEntry } from "../../streams/files/journal-segments.js";
 import type { KeyDirectory, KeyEntry } from "../keys/key-directory.js";
 import type { NodeOutbox, JournaledMessage } from "../storage/outbox.js";
 import { SharedRound } from "./shared-round.js";

@@ -5,7 +5,7 @@
  */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Cluster } from "../../identity/cluster.js";
-import type { StreamReader } from "../../streams/read.js";
+import type { StreamReader } from "../../streams/access/read.js";
 import { allRequests, streamNames } from "../../streams/wire/subjects.js";
 import { untilGrid } from "../../util/every.js";
 import type { RequestFeed } from "./request-feed.js";

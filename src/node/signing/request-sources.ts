@@ -1,9 +1,9 @@
 /** @module Connects the request feed to its sources: the shared consumer, the node's own consumer, and the poll. */
 import type { NatsConnection } from "nats";
 import type { Cluster } from "../../identity/cluster.js";
-import { consume, onPushedRequest, type Junk } from "../../streams/consume.js";
-import type { Entry, StreamReader } from "../../streams/read.js";
-import { nodeConsumer } from "../../streams/settings.js";
+import { consume, onPushedRequest, type Junk } from "../../streams/access/consume.js";
+import type { Entry, StreamReader } from "../../streams/access/read.js";
+import { nodeConsumer } from "../../streams/layout/settings.js";
 import { streamNames } from "../../streams/wire/subjects.js";
 import { RequestFeed, type FeedOptions } from "./request-feed.js";
 import { RequestPoll } from "./request-poll.js";

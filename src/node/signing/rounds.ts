@@ -18,7 +18,7 @@ import {
   type SignedRoundMessage,
 } from "../../streams/wire/rounds.js";
 import { formatSubject, parseSubject, roundMessagesTo } from "../../streams/wire/subjects.js";
-import { messageHeaders, signatureOf } from "../../streams/headers.js";
+import { messageHeaders, signatureOf } from "../../streams/connection/headers.js";
 import { FairQuota } from "../../util/fair-quota.js";
 import type { IgnoredMessages } from "../monitoring/ignored.js";
 import { mayLogIn } from "../../identity/membership.js";

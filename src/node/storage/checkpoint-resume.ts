@@ -5,10 +5,10 @@
  */
 import { RequestTree } from "../../checkpoint/request-tree.js";
 import type { Cluster } from "../../identity/cluster.js";
-import type { Entry, StreamReader, StreamState } from "../../streams/read.js";
-import { isContinuedBy, Receipts, witnessedTree } from "../../streams/receipts.js";
+import type { Entry, StreamReader, StreamState } from "../../streams/access/read.js";
+import { isContinuedBy, Receipts, witnessedTree } from "../../streams/topics/receipts.js";
 import { formatSubject, streamNames } from "../../streams/wire/subjects.js";
-import { Witnesses } from "../../streams/witnesses.js";
+import { Witnesses } from "../../streams/topics/witnesses.js";
 import type { Checkpoints } from "./checkpoints.js";
 
 /** Requests per disk write. */

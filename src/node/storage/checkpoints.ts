@@ -23,7 +23,7 @@ import type {
   NodeTree,
 } from "../../streams/wire/audit-events.js";
 import { formatVersion } from "../../streams/wire/fields.js";
-import type { Entry } from "../../streams/read.js";
+import type { Entry } from "../../streams/access/read.js";
 import { formatSubject, streamNames } from "../../streams/wire/subjects.js";
 import { toHex } from "../../util/encoding.js";
 import {

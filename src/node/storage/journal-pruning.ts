@@ -8,9 +8,13 @@ import type { Cluster } from "../../identity/cluster.js";
 import { syncDirectory } from "../../identity/secret-file.js";
 import type { Logger } from "../../log.js";
 import { chainRunsOf, type ChainRun } from "../../streams/wire/receipt-event.js";
-import type { Receipts } from "../../streams/receipts.js";
+import type { Receipts } from "../../streams/topics/receipts.js";
 import { dayMs } from "../../util/durations.js";
-import { listSegments, unconfirmedPrefix, type Segment } from "../../streams/journal-segments.js";
+import {
+  listSegments,
+  unconfirmedPrefix,
+  type Segment,
+} from "../../streams/files/journal-segments.js";
 import { allOf, setAside, type Journal } from "./journal.js";
 
 export interface PruningOptions {

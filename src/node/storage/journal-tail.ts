@@ -12,7 +12,7 @@ import {
   listSegments,
   parseLine,
   type WrittenEntry,
-} from "../../streams/journal-segments.js";
+} from "../../streams/files/journal-segments.js";
 
 const newline = 10;
 /** A start parses the newest chunks completely and only searches the others, so the chunks grow. */

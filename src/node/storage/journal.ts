@@ -22,7 +22,7 @@ import {
   type JournalEntry,
   type Segment,
   type WrittenEntry,
-} from "../../streams/journal-segments.js";
+} from "../../streams/files/journal-segments.js";
 import { chunksBefore, type JournalEnd } from "./journal-tail.js";
 import { cutUnfinished, endOfLines, SegmentFile } from "./segment-file.js";
 

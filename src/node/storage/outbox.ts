@@ -10,10 +10,10 @@ import { writeFileDurably } from "../../identity/secret-file.js";
 import { every } from "../../util/every.js";
 import type { Logger } from "../../log.js";
 import { Histogram } from "../../metrics/measures.js";
-import type { Publisher } from "../../streams/publish.js";
+import type { Publisher } from "../../streams/access/publish.js";
 import type { StreamName } from "../../streams/wire/subjects.js";
 import type { Journal } from "./journal.js";
-import type { JournalEntry, WrittenEntry } from "../../streams/journal-segments.js";
+import type { JournalEntry, WrittenEntry } from "../../streams/files/journal-segments.js";
 import type { Unchained } from "../../streams/wire/written.js";
 import type { AuditEvent } from "../../streams/wire/audit-events.js";
 

@@ -6,13 +6,13 @@
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { verifyMessage, type SignedMessage } from "../../streams/wire/envelope.js";
-import type { StreamReader, StreamState } from "../../streams/read.js";
+import type { StreamReader, StreamState } from "../../streams/access/read.js";
 import { formatSubject, streamNames, type StreamName } from "../../streams/wire/subjects.js";
 import { parseJson } from "../../validation/validate.js";
 import { allOf, type ChainEnd, type Journal } from "./journal.js";
-import type { JournalEntry } from "../../streams/journal-segments.js";
+import type { JournalEntry } from "../../streams/files/journal-segments.js";
 import type { NodeOutbox } from "./outbox.js";
-import { ReadDenied } from "../../streams/questions.js";
+import { ReadDenied } from "../../streams/access/questions.js";
 
 /** NATS servers sync their files at least every two minutes, so messages older than this are safe. */
 const lossWindowMs = 600_000;

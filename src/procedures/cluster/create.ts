@@ -33,7 +33,7 @@ import { HsmError } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { readText } from "../../identity/settings-file.js";
 import { printWarning } from "../../process/terminal.js";
-import type { WhenFull } from "../../streams/eviction.js";
+import type { WhenFull } from "../../streams/layout/eviction.js";
 import { assembleCluster } from "../no-roster/index.js";
 import { keysIn, type KeysFlags } from "./keys-plan.js";
 import { chooseThreshold } from "./threshold.js";

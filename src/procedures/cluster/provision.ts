@@ -6,9 +6,9 @@ import { readCluster, type Cluster } from "../../identity/cluster.js";
 import { LoginSettings } from "../../identity/login-settings.js";
 import { readConfig } from "../../identity/settings-file.js";
 import { createLogger } from "../../log.js";
-import { connectNats } from "../../streams/connection.js";
-import { isTransient, provision, type Provisioned } from "../../streams/provision.js";
-import type { StreamLimits } from "../../streams/settings.js";
+import { connectNats } from "../../streams/connection/connection.js";
+import { isTransient, provision, type Provisioned } from "../../streams/layout/provision.js";
+import type { StreamLimits } from "../../streams/layout/settings.js";
 import { printMessage } from "../../process/terminal.js";
 import { provisioner } from "../../deployment/nats-permissions.js";
 

@@ -8,7 +8,7 @@ import { readCluster } from "../../identity/cluster.js";
 import { LoginSettings } from "../../identity/login-settings.js";
 import { memberName } from "../../identity/names.js";
 import { readConfig } from "../../identity/settings-file.js";
-import { keyLogName } from "../../streams/key-log.js";
+import { keyLogName } from "../../streams/files/key-log.js";
 import { Matches } from "../../validation/validators.js";
 import { actingFor, actingUser } from "../../process/service-user.js";
 import { timeOf } from "../../util/time.js";

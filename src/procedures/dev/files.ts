@@ -17,7 +17,7 @@ import {
   type Workstation,
 } from "../../deployment/workstation.js";
 import { writeFileDurably, writeSecretFile } from "../../identity/secret-file.js";
-import type { StreamLimits } from "../../streams/settings.js";
+import type { StreamLimits } from "../../streams/layout/settings.js";
 import { assembleCluster } from "../no-roster/index.js";
 import { newestOf } from "../roster/proposal.js";
 import { keysIn, type KeysFlags } from "../cluster/keys-plan.js";

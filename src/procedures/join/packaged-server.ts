@@ -4,10 +4,14 @@ import { join } from "node:path";
 import { agentFiles, packagedServer, readAgentConfig } from "../../deployment/agent-config.js";
 import { serversIn, type Bundle } from "../../deployment/bundle.js";
 import { HsmError } from "../../errors.js";
-import { greetings, type Greeting } from "../../streams/greetings.js";
-import { canSync, interimServer, needsInterimServer } from "../../streams/server-versions.js";
+import { greetings, type Greeting } from "../../streams/connection/greetings.js";
+import {
+  canSync,
+  interimServer,
+  needsInterimServer,
+} from "../../streams/connection/server-versions.js";
 import { oneLine } from "../../util/one-line.js";
-import { runProgram } from "../../diagnosis/host/programs.js";
+import { runProgram } from "../../diagnosis/host/services/programs.js";
 import type { Host } from "./host.js";
 
 const greetMs = 3000;

@@ -15,7 +15,7 @@ import { fillDirectory } from "../../deployment/new-directory.js";
 import { HsmError } from "../../errors.js";
 import { isLoopback } from "../../identity/names.js";
 import { writeSecretFile } from "../../identity/secret-file.js";
-import { sizeFlags } from "../../streams/settings.js";
+import { sizeFlags } from "../../streams/layout/settings.js";
 import { keysIn, type KeysFlags } from "../cluster/keys-plan.js";
 import { chooseThreshold, type PartiesFlags } from "../cluster/threshold.js";
 import { imageUid } from "../../process/users.js";

@@ -3,7 +3,7 @@ import { caFolder, writeCertificates } from "../../deployment/cluster-certificat
 import type { ClusterPlan } from "../../deployment/cluster-plan.js";
 import type { PublicPart } from "../../deployment/public-part.js";
 import { requireAuthorities } from "../../deployment/workstation.js";
-import { sizeFlags } from "../../streams/settings.js";
+import { sizeFlags } from "../../streams/layout/settings.js";
 
 /** A cluster without TLS has no CA and no certificates. */
 export function stepsAfterCreation(

@@ -14,7 +14,7 @@ import { connect, headers as newHeaders, nkeyAuthenticator, type NatsConnection 
 import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import { readCluster } from "../../../src/identity/cluster.js";
 import { FrameReader } from "../../../src/pkcs11-bridge/rpc/framing.js";
-import { sharedConsumer } from "../../../src/streams/settings.js";
+import { sharedConsumer } from "../../../src/streams/layout/settings.js";
 import { succeed, type Outcome } from "../../support/run.js";
 import { Chance, seed } from "../../support/random.js";
 import { nodeProgram, TestCluster } from "../../support/dev-cluster.js";

@@ -16,10 +16,10 @@ import { toBase64url } from "../../../src/util/encoding.js";
 import { readIdentityFile } from "../../../src/identity/identity-file.js";
 import type { IdentityKey } from "../../../src/identity/identity-key.js";
 import { silentLogger, type Logger } from "../../../src/log.js";
-import { connectNats } from "../../../src/streams/connection.js";
+import { connectNats } from "../../../src/streams/connection/connection.js";
 import { chainStart, signMessage, type StoredMessage } from "../../../src/streams/wire/envelope.js";
-import { Publisher } from "../../../src/streams/publish.js";
-import { StreamReader } from "../../../src/streams/read.js";
+import { Publisher } from "../../../src/streams/access/publish.js";
+import { StreamReader } from "../../../src/streams/access/read.js";
 import type { SignRequest } from "../../../src/streams/wire/requests.js";
 import { formatSubject, streamNames } from "../../../src/streams/wire/subjects.js";
 import { rejection } from "../../support/errors.js";
@@ -32,7 +32,7 @@ import { publicKeyOf } from "../../support/sign-loop.js";
 import { until } from "../../support/until.js";
 import { randomId, timeFromNow } from "../../support/ids.js";
 import { signRequest } from "../../support/requests.js";
-import { messageHeaders } from "../../../src/streams/headers.js";
+import { messageHeaders } from "../../../src/streams/connection/headers.js";
 
 const nodes = ["n1", "n2", "n3", "n4", "n5"];
 /** Not n2, which other tests replace. */

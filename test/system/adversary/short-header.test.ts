@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { expect } from "chai";
 import { openMember } from "../../../src/members/member.js";
-import { StreamReader } from "../../../src/streams/read.js";
+import { StreamReader } from "../../../src/streams/access/read.js";
 import { keptStreams, type StreamName } from "../../../src/streams/wire/subjects.js";
 import { rawHeaders } from "../../streams/raw-headers.js";
 import { TestCluster } from "../../support/dev-cluster.js";

@@ -12,10 +12,10 @@ import type { NatsConnection } from "nats";
 import type { HsmClient } from "../../../src/client/index.js";
 import { readCluster, type Cluster } from "../../../src/identity/cluster.js";
 import { silentLogger } from "../../../src/log.js";
-import { connectNats } from "../../../src/streams/connection.js";
+import { connectNats } from "../../../src/streams/connection/connection.js";
 import type { KeyRecord } from "../../../src/keys/key-record.js";
 import { KeyTracker } from "../../../src/keys/key-tracker.js";
-import { StreamReader } from "../../../src/streams/read.js";
+import { StreamReader } from "../../../src/streams/access/read.js";
 import { allKeys, streamNames } from "../../../src/streams/wire/subjects.js";
 import { TestCluster, type ClusterOptions } from "../../support/dev-cluster.js";
 import {

@@ -14,7 +14,7 @@ import { startNats } from "../../../src/procedures/dev/cluster.js";
 import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import { HsmError } from "../../../src/errors.js";
 import { readCluster } from "../../../src/identity/cluster.js";
-import { sharedConsumer } from "../../../src/streams/settings.js";
+import { sharedConsumer } from "../../../src/streams/layout/settings.js";
 import { succeed } from "../../support/run.js";
 import { nodeProgram, TestCluster } from "../../support/dev-cluster.js";
 import { Clusters } from "../../support/clusters.js";

@@ -12,8 +12,8 @@ import {
 } from "../../../src/deployment/agent-config.js";
 import { placementCalls } from "../../../src/deployment/agent-permissions.js";
 import { silentLogger } from "../../../src/log.js";
-import { canChooseLeader } from "../../../src/streams/server-versions.js";
-import { infoOf } from "../../../src/streams/shrink.js";
+import { canChooseLeader } from "../../../src/streams/connection/server-versions.js";
+import { infoOf } from "../../../src/streams/layout/shrink.js";
 import { AgentCluster } from "../../support/agents.js";
 import { eventually } from "../../support/eventually.js";
 import { natsServers, versionOf } from "../../support/nats-servers.js";

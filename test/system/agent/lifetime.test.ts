@@ -1,15 +1,15 @@
 /** Renewals, crashes and supervision, with nodes that sign. */
 import { X509Certificate } from "node:crypto";
 import { readFile, rm, writeFile } from "node:fs/promises";
-import { processesOf } from "../../../src/diagnosis/host/processes.js";
+import { processesOf } from "../../../src/diagnosis/host/services/processes.js";
 import { silentLogger } from "../../../src/log.js";
-import { Renewals } from "../../../src/streams/renewals.js";
+import { Renewals } from "../../../src/streams/connection/renewals.js";
 import { expect } from "chai";
 import { renewCertificates } from "../../../src/procedures/cluster/renew.js";
 import { connect } from "../../../src/client/index.js";
 import { Authority } from "../../../src/deployment/tls.js";
-import { serverExpiries } from "../../../src/streams/certificates.js";
-import { limitsFor } from "../../../src/streams/settings.js";
+import { serverExpiries } from "../../../src/streams/connection/certificates.js";
+import { limitsFor } from "../../../src/streams/layout/settings.js";
 import { dayMs } from "../../../src/util/durations.js";
 import { AgentCluster } from "../../support/agents.js";
 import { natsServers } from "../../support/nats-servers.js";

@@ -6,7 +6,11 @@ import { stringify } from "smol-toml";
 import { readAgentConfig } from "../../../src/deployment/agent-config.js";
 import { installAgent } from "../../../src/deployment/agent-files.js";
 import { readCluster } from "../../../src/identity/cluster.js";
-import { agentBeatSubject, onAgentBeat, type AgentBeat } from "../../../src/streams/agent-beats.js";
+import {
+  agentBeatSubject,
+  onAgentBeat,
+  type AgentBeat,
+} from "../../../src/streams/channels/agent-beats.js";
 import { AgentCluster } from "../../support/agents.js";
 import { failure } from "../../support/errors.js";
 import { keyOf, stepOf } from "../../support/rosters.js";

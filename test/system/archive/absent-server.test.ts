@@ -3,7 +3,7 @@ import { expect } from "chai";
 import { jetstream } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
 import { runArchive } from "../../../src/audit/index.js";
-import { infoOf } from "../../../src/streams/shrink.js";
+import { infoOf } from "../../../src/streams/layout/shrink.js";
 import { AgentCluster } from "../../support/agents.js";
 import { natsServers } from "../../support/nats-servers.js";
 import { procedure } from "../../support/steps.js";

@@ -5,7 +5,7 @@ import { expect } from "chai";
 import type { ArchiveAudit } from "../../../src/audit/archive/archive-audit.js";
 import { openHistory, readBookmark, runArchive, writeBookmark } from "../../../src/audit/index.js";
 import { HsmError } from "../../../src/errors.js";
-import { rangeOf, Receipts } from "../../../src/streams/receipts.js";
+import { rangeOf, Receipts } from "../../../src/streams/topics/receipts.js";
 import { dayMs } from "../../../src/util/durations.js";
 import { failure } from "../../support/errors.js";
 import { eventually } from "../../support/eventually.js";

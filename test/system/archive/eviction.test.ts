@@ -17,9 +17,9 @@ import {
 } from "../../../src/audit/index.js";
 import { readNodeConfig } from "../../../src/node/config.js";
 import { packageFolder } from "../../../src/package.js";
-import { rotatedStreams, type RotatedStream } from "../../../src/streams/eviction.js";
+import { rotatedStreams, type RotatedStream } from "../../../src/streams/layout/eviction.js";
 import type { Archived } from "../../../src/streams/wire/receipt-event.js";
-import { fractionOf, rangeOf, Receipts } from "../../../src/streams/receipts.js";
+import { fractionOf, rangeOf, Receipts } from "../../../src/streams/topics/receipts.js";
 import { dayMs } from "../../../src/util/durations.js";
 import { programOf } from "../../support/agents.js";
 import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";

@@ -7,11 +7,11 @@ import { segmentName, writeReceipt } from "../../../src/audit/archive/segment.js
 import { runArchive } from "../../../src/audit/index.js";
 import { clusterStatus } from "../../../src/diagnosis/index.js";
 import { renewCertificates } from "../../../src/procedures/cluster/renew.js";
-import { messageHeaders } from "../../../src/streams/headers.js";
-import { JetStreamRequests } from "../../../src/streams/questions.js";
-import { StreamReader } from "../../../src/streams/read.js";
-import { Receipts } from "../../../src/streams/receipts.js";
-import { TopicReader } from "../../../src/streams/topic-reader.js";
+import { messageHeaders } from "../../../src/streams/connection/headers.js";
+import { JetStreamRequests } from "../../../src/streams/access/questions.js";
+import { StreamReader } from "../../../src/streams/access/read.js";
+import { Receipts } from "../../../src/streams/topics/receipts.js";
+import { TopicReader } from "../../../src/streams/topics/topic-reader.js";
 import { signClusterEvent } from "../../../src/streams/wire/cluster-events.js";
 import type { SignedMessage } from "../../../src/streams/wire/envelope.js";
 import { keySubject } from "../../../src/streams/wire/subjects.js";

@@ -7,7 +7,7 @@ import { expect } from "chai";
 import type { KeyInfo, TailLine } from "../../../src/index.js";
 import { HsmError } from "../../../src/errors.js";
 import { silentLogger } from "../../../src/log.js";
-import { connectNats } from "../../../src/streams/connection.js";
+import { connectNats } from "../../../src/streams/connection/connection.js";
 import { rejection } from "../../support/errors.js";
 import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { until } from "../../support/until.js";

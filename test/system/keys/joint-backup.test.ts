@@ -25,7 +25,7 @@ import {
 } from "../../../src/custodians/joint-backup.js";
 import { createCustodian, openCustodian } from "../../../src/custodians/key-file.js";
 import { answerText, readRequest } from "../../../src/custodians/restore-request.js";
-import { envelopeMessage, type SentEnvelope } from "../../../src/streams/share-channel.js";
+import { envelopeMessage, type SentEnvelope } from "../../../src/streams/channels/share-channel.js";
 import { failure } from "../../support/errors.js";
 import { NatsProxy, type Packet } from "../../support/proxy.js";
 import { replacements } from "../../support/replace.js";

@@ -6,11 +6,11 @@ import { openLive, tailHistory } from "../../../src/audit/index.js";
 import { auditorConfigOf } from "../../../src/procedures/dev/cluster.js";
 import type { HsmClient, KeyInfo, RedealResult, RedealWish } from "../../../src/client/index.js";
 import { toHex } from "../../../src/util/encoding.js";
-import { listenForShares } from "../../../src/streams/share-channel.js";
+import { listenForShares } from "../../../src/streams/channels/share-channel.js";
 import { readCluster } from "../../../src/identity/cluster.js";
 import { readIdentityFile } from "../../../src/identity/identity-file.js";
 import { orderErasure } from "../../../src/procedures/console/erasures.js";
-import { connectNats } from "../../../src/streams/connection.js";
+import { connectNats } from "../../../src/streams/connection/connection.js";
 import { signMessage } from "../../../src/streams/wire/envelope.js";
 import { formatSubject } from "../../../src/streams/wire/subjects.js";
 import { silentLogger } from "../../../src/log.js";
@@ -20,7 +20,7 @@ import { addNodes, configOf, destroyNode, sayAt, shownAt } from "../../support/n
 import { buildApplication, SignLoop } from "../../support/sign-loop.js";
 import { until } from "../../support/until.js";
 import { procedure } from "../../support/steps.js";
-import { messageHeaders } from "../../../src/streams/headers.js";
+import { messageHeaders } from "../../../src/streams/connection/headers.js";
 
 describe("a key that outlives its nodes", function () {
   this.timeout(600_000);

@@ -10,7 +10,7 @@ import { readIdentityFile } from "../../../src/identity/identity-file.js";
 import type { IdentityKey } from "../../../src/identity/identity-key.js";
 import { readCluster } from "../../../src/identity/cluster.js";
 import { silentLogger } from "../../../src/log.js";
-import { connectNats } from "../../../src/streams/connection.js";
+import { connectNats } from "../../../src/streams/connection/connection.js";
 import { signMessage } from "../../../src/streams/wire/envelope.js";
 import type { RefreshReady } from "../../../src/streams/wire/refreshes.js";
 import { encryptShare } from "../../../src/streams/wire/sealing.js";
@@ -23,7 +23,7 @@ import { until } from "../../support/until.js";
 import { isSlow } from "../../support/slow.js";
 import { procedure } from "../../support/steps.js";
 import { storedBodies } from "../../support/stored-bodies.js";
-import { messageHeaders } from "../../../src/streams/headers.js";
+import { messageHeaders } from "../../../src/streams/connection/headers.js";
 
 type Ready = Readonly<Pick<RefreshReady, "proposal" | "sealingKey">>;
 const nodes = ["n1", "n2", "n3", "n4", "n5"];

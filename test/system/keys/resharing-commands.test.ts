@@ -8,7 +8,7 @@ import { readKeys } from "../../../src/diagnosis/cluster/key-state.js";
 import { exposuresOf } from "../../../src/keys/exposure.js";
 import type { KeyRecord } from "../../../src/keys/key-record.js";
 import { openMember } from "../../../src/members/member.js";
-import { StreamReader } from "../../../src/streams/read.js";
+import { StreamReader } from "../../../src/streams/access/read.js";
 import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { run } from "../../support/run.js";
 import { until } from "../../support/until.js";

@@ -3,7 +3,7 @@ import { rename } from "node:fs/promises";
 import { jetstreamManager } from "@nats-io/jetstream";
 import { readCluster } from "../../../src/identity/cluster.js";
 import { silentLogger } from "../../../src/log.js";
-import { connectNats } from "../../../src/streams/connection.js";
+import { connectNats } from "../../../src/streams/connection/connection.js";
 import { createCustodians } from "../../support/custodians.js";
 import { eventually } from "../../support/eventually.js";
 import { hosts, nodes, servers, type Machines } from "../../support/joined-cluster.js";

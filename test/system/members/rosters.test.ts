@@ -17,15 +17,15 @@ import { codeOfHash, proposalFor, proposalHash } from "../../../src/identity/ros
 import { acceptHistory } from "../../../src/node/storage/history-check.js";
 import { signClusterEvent } from "../../../src/streams/wire/cluster-events.js";
 import { signMessage, type SignedMessage } from "../../../src/streams/wire/envelope.js";
-import { provision } from "../../../src/streams/provision.js";
-import { StreamReader } from "../../../src/streams/read.js";
+import { provision } from "../../../src/streams/layout/provision.js";
+import { StreamReader } from "../../../src/streams/access/read.js";
 import { keySubject } from "../../../src/streams/wire/subjects.js";
 import { startServing, type NodeProcess } from "../../node/harness.js";
 import { nodeNames, startCluster, testLimits, type TestCluster } from "../../support/cluster.js";
 import { eventually } from "../../support/eventually.js";
 import { stepOf, type Change } from "../../support/rosters.js";
 import { procedure } from "../../support/steps.js";
-import { messageHeaders } from "../../../src/streams/headers.js";
+import { messageHeaders } from "../../../src/streams/connection/headers.js";
 import { runThsm, succeedThsm } from "../../support/commands.js";
 
 describe("a cluster with a roster", function () {

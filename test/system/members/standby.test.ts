@@ -6,7 +6,7 @@ import { connect, type HsmClient } from "../../../src/client/index.js";
 import { readCluster } from "../../../src/identity/cluster.js";
 import { readIdentityFile } from "../../../src/identity/identity-file.js";
 import { silentLogger } from "../../../src/log.js";
-import { connectNats } from "../../../src/streams/connection.js";
+import { connectNats } from "../../../src/streams/connection/connection.js";
 import { signMessage } from "../../../src/streams/wire/envelope.js";
 import { formatSubject } from "../../../src/streams/wire/subjects.js";
 import { evidenceLogger } from "../../support/evidence.js";
@@ -20,7 +20,7 @@ import { signText } from "../../support/sign-text.js";
 import { until } from "../../support/until.js";
 import { storedBodies } from "../../support/stored-bodies.js";
 import { withoutReceipts } from "../../support/history.js";
-import { messageHeaders } from "../../../src/streams/headers.js";
+import { messageHeaders } from "../../../src/streams/connection/headers.js";
 
 const data = createHash("sha256").update("what to sign").digest();
 

@@ -8,7 +8,7 @@ import {
 } from "../../../src/client/index.js";
 import type { SignInput } from "../../../src/client/api.js";
 import { readAuditEvent } from "../../../src/streams/wire/open.js";
-import { StreamReader } from "../../../src/streams/read.js";
+import { StreamReader } from "../../../src/streams/access/read.js";
 import { streamNames } from "../../../src/streams/wire/subjects.js";
 import { startCluster, type TestCluster } from "../../support/cluster.js";
 import { eventually } from "../../support/eventually.js";

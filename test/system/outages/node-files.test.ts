@@ -4,7 +4,7 @@ import { readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
 import type { HsmClient } from "../../../src/client/index.js";
-import { segmentPath } from "../../../src/streams/journal-segments.js";
+import { segmentPath } from "../../../src/streams/files/journal-segments.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { procedure } from "../../support/steps.js";
 import { waitForNode } from "../../../src/procedures/dev/cluster.js";

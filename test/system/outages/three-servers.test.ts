@@ -9,15 +9,15 @@ import { jetstreamManager, type ClusterInfo } from "@nats-io/jetstream";
 import { expect } from "chai";
 import { connect, type HsmClient } from "../../../src/client/index.js";
 import { silentLogger } from "../../../src/log.js";
-import { connectNats } from "../../../src/streams/connection.js";
-import { nodeConsumer, sharedConsumerName } from "../../../src/streams/settings.js";
+import { connectNats } from "../../../src/streams/connection/connection.js";
+import { nodeConsumer, sharedConsumerName } from "../../../src/streams/layout/settings.js";
 import { streamNames } from "../../../src/streams/wire/subjects.js";
 import { startServing, type NodeProcess } from "../../node/harness.js";
 import { oldestAndNewest } from "../../support/nats-servers.js";
 import { nodeNames, startCluster, type TestCluster } from "../../support/cluster.js";
 import { isSlow } from "../../support/slow.js";
 import { until } from "../../support/until.js";
-import { keepsUp } from "../../../src/streams/replicas.js";
+import { keepsUp } from "../../../src/streams/layout/replicas.js";
 
 const keys = isSlow ? 10 : 3;
 

@@ -8,7 +8,7 @@ import { connect, type HsmClient, type KeyInfo } from "../../../src/client/index
 import { KeyStore } from "../../../src/node/vault/key-store.js";
 import { splitBytes } from "../../../src/scheme/math/bytes.js";
 import { keyAlgorithms } from "../../../src/scheme/types.js";
-import { StreamReader } from "../../../src/streams/read.js";
+import { StreamReader } from "../../../src/streams/access/read.js";
 import { startServing, type NodeProcess } from "../../node/harness.js";
 import { startCluster, type TestCluster } from "../../support/cluster.js";
 import { findInMemory } from "../../support/process-memory.js";

@@ -7,7 +7,7 @@ import { HostFacts } from "../../../src/diagnosis/host/facts.js";
 import type { ZoneStatus } from "../../../src/diagnosis/index.js";
 import { publishOwnReport } from "../../../src/diagnosis/jobs/publish.js";
 import { currentUser } from "../../../src/process/users.js";
-import type { MachineReport } from "../../../src/streams/machine-report.js";
+import type { MachineReport } from "../../../src/streams/channels/machine-report.js";
 import type { TestCluster } from "../../support/dev-cluster.js";
 import { Pager } from "../../support/pager.js";
 import type { Reference } from "./reference.js";

@@ -5,7 +5,7 @@ import { liveHistory } from "../../../src/audit/history/sources.js";
 import { maxCarriedBytes } from "../../../src/client/blame/blame-book.js";
 import { carry } from "../../../src/streams/wire/carried.js";
 import { readRequest, readShare } from "../../../src/streams/wire/open.js";
-import { StreamReader } from "../../../src/streams/read.js";
+import { StreamReader } from "../../../src/streams/access/read.js";
 import { allRequests, answerSubject, streamNames } from "../../../src/streams/wire/subjects.js";
 import { toHex } from "../../../src/util/encoding.js";
 import type { KeyRecord } from "../../../src/keys/key-record.js";

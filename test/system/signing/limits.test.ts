@@ -10,7 +10,7 @@ import {
   type SigningSession,
 } from "../../../src/client/index.js";
 import { readRequest } from "../../../src/streams/wire/open.js";
-import { StreamReader } from "../../../src/streams/read.js";
+import { StreamReader } from "../../../src/streams/access/read.js";
 import type { SignRequest } from "../../../src/streams/wire/requests.js";
 import { allRequests, streamNames } from "../../../src/streams/wire/subjects.js";
 import {

@@ -3,7 +3,7 @@ import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
 import { connect, type HsmClient } from "../../../src/client/index.js";
-import { Publisher } from "../../../src/streams/publish.js";
+import { Publisher } from "../../../src/streams/access/publish.js";
 import { nodeNames, startHarness, startServing, type Harness } from "../../node/harness.js";
 import { runThsm } from "../../support/commands.js";
 import { eventually } from "../../support/eventually.js";

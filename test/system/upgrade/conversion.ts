@@ -3,7 +3,7 @@ import { jetstreamManager, type StreamConfig } from "@nats-io/jetstream";
 import { expect } from "chai";
 import type { NatsConnection } from "nats";
 import { openMember } from "../../../src/members/member.js";
-import { evicts } from "../../../src/streams/eviction.js";
+import { evicts } from "../../../src/streams/layout/eviction.js";
 import { eventually } from "../../support/eventually.js";
 import { servers, type Machines } from "../../support/joined-cluster.js";
 

@@ -2,8 +2,8 @@
 import { join } from "node:path";
 import { expect } from "chai";
 import { packageFolder, softwareVersion } from "../../../src/package.js";
-import { evicts } from "../../../src/streams/eviction.js";
-import { askForReports, reportSubjects } from "../../../src/streams/report-relay.js";
+import { evicts } from "../../../src/streams/layout/eviction.js";
+import { askForReports, reportSubjects } from "../../../src/streams/channels/report-relay.js";
 import { previous, previousBuild } from "../../released/releases.js";
 import { eventually } from "../../support/eventually.js";
 import { hosts, Machines, nodes, servers } from "../../support/joined-cluster.js";

@@ -1,0 +1,76 @@
+/** @module Packet loss and delay between this machine and a NATS server. */
+import { addressOf, endpointOf } from "../../../streams/connection/greetings.js";
+import { isLoopback } from "../../../identity/names.js";
+import { shellQuote } from "../fix-commands.js";
+import type { DoctorRun } from "../doctor-run.js";
+import { addressesOf, connectTimeMs, routeOf } from "./network.js";
+import { responseTimeoutMs } from "./servers.js";
+
+const probes = 20;
+/** Linux repeats an unanswered SYN after one second. */
+const retransmittedMs = 900;
+const toleratedLosses = 2;
+/** A signature takes several round trips. */
+const slowMs = 500;
+const tickMs = 50;
+const toleratedStallMs = 400;
+
+export interface LinkFault {
+  readonly text: string;
+  /** Other checks would fail at random over this link, and name wrong causes. */
+  readonly isUnusable: boolean;
+}
+
+/** `timesMs`: how long each TCP handshake took, or Infinity. The server's kernel answers even if nats-server is busy. */
+export function linkFault(timesMs: readonly number[]): LinkFault | undefined {
+  const fastestMs = Math.min(...timesMs);
+  if (fastestMs === Infinity) return undefined;
+  const lost = timesMs.filter((ms) => ms - fastestMs > retransmittedMs).length;
+  if (lost > toleratedLosses) {
+    const text = `loses packets: ${lost} of ${timesMs.length} TCP handshakes had to be repeated or failed`;
+    return { text, isUnusable: lost > 2 * toleratedLosses };
+  }
+  if (fastestMs < slowMs) return undefined;
+  return { text: `is slow: a round trip takes ${Math.round(fastestMs)} ms`, isUnusable: false };
+}
+
+/** Gives no verdict on a slow link if this process has had to wait for a processor, which looks like lost packets. */
+export async function probeLink(
+  handshakeMs: () => Promise<number>,
+  clock: () => number = () => performance.now(),
+): Promise<LinkFault | "unchecked" | undefined> {
+  let [lastMs, stalledMs] = [clock(), 0];
+  const tick = (): void => {
+    const nowMs = clock();
+    stalledMs += Math.max(0, nowMs - lastMs - 2 * tickMs);
+    lastMs = nowMs;
+  };
+  const timer = setInterval(tick, tickMs);
+  const times = await Promise.all(Array.from({ length: probes }, handshakeMs)).finally(() =>
+    clearInterval(timer),
+  );
+  tick();
+  const fault = linkFault(times);
+  return fault && stalledMs > toleratedStallMs ? "unchecked" : fault;
+}
+
+/** Returns whether the link is good enough for other checks. */
+export async function checkLink(run: DoctorRun, server: string): Promise<boolean> {
+  const { host, port } = endpointOf(server);
+  const [address] = isLoopback(host) ? [] : await addressesOf(host);
+  if (address === undefined) return true;
+  run.recordCheck(`packet loss and delay on the way to ${addressOf(server)}`);
+  const fault = await probeLink(() => connectTimeMs(address, port, responseTimeoutMs));
+  if (fault === "unchecked")
+    run.report(
+      "UNCHECKED",
+      `could not measure the network to ${addressOf(server)}: this machine is too busy`,
+      "thsm doctor",
+    );
+  if (typeof fault !== "object") return true;
+  const device = shellQuote(/\bdev (\S+)/.exec((await routeOf(address))?.text ?? "")?.[1] ?? "DEV");
+  const text = `the network between this machine and the NATS server ${addressOf(server)} ${fault.text}. If other members have no such finding, the fault is on this machine's side`;
+  const command = `ping -c 20 ${address}; ip -s link show ${device}; tc qdisc show dev ${device}; nft list ruleset    # repair the link, or remove what shapes or drops its traffic`;
+  run.report("SERVER_AWAY", text, command, addressOf(server));
+  return !fault.isUnusable;
+}

@@ -1,0 +1,325 @@
+/** @module The machine of a NATS server: its configuration, certificates and disk, its process, and its routes. */
+import { isolates } from "../../../deployment/nats-config.js";
+import { statfs } from "node:fs/promises";
+import { isIP } from "node:net";
+import { dirname } from "node:path";
+import { storageIn } from "../../../deployment/server-conf.js";
+import { readText } from "../../../identity/settings-file.js";
+import { readCertificates } from "../../../streams/connection/certificates.js";
+import { addressOf, endpointOf, greetings } from "../../../streams/connection/greetings.js";
+import { checkAgent } from "./agent.js";
+import { readerFor } from "../files/authors.js";
+import { checkCertificates } from "../files/certificates.js";
+import { chain, edit, shellQuote, comment } from "../fix-commands.js";
+import { checkDirectory, checkContents, roughly } from "../files/directories.js";
+import { canRead, checkSharedSecret } from "../files/files.js";
+import { connectTimeMs } from "./network.js";
+import { ServerConfig, settingFaults } from "./nats-settings.js";
+import { checkStore, checkSyncing, reservedBytes } from "./nats-store.js";
+import { asOwner, packagedUser, type Owner } from "../../../process/users.js";
+import { runNatsServerCheck } from "../services/programs.js";
+import type { DoctorRun } from "../doctor-run.js";
+import { responseTimeoutMs, checkVersion, reportLeftovers } from "./servers.js";
+import { readLog } from "../services/service-log.js";
+import {
+  applyCommand,
+  changedSince,
+  findFrozen,
+  findService,
+  lastFailureOf,
+  checkRunningService,
+  ownService,
+  reportDown,
+  sandboxOf,
+  startCommand,
+  type Service,
+} from "../services/service.js";
+import { ownerOf } from "../../../process/trust.js";
+import { hasAgent } from "../../../deployment/layouts.js";
+
+export async function checkNatsServer(run: DoctorRun, path: string): Promise<void> {
+  const reader = readerFor(run, path);
+  if (reader === undefined || !(await canRead(run, reader, path, "public"))) return;
+  const config = new ServerConfig(path, await asOwner(reader, () => readText(path)));
+  const { service, owner } = ownService(
+    run,
+    await findService("nats-server", path),
+    reader,
+    packagedUser("nats", path, "/etc/nats"),
+    ownerOf([...config.paths("key_file"), ...config.paths("store_dir"), path]),
+  );
+  const isManaged = hasAgent(path);
+  run.hasRoster ||= isManaged;
+  const isValid = await run.passes(path, () =>
+    run.withRestart(applyCommand(service, owner), () => checkFiles(run, config, owner, service)),
+  );
+  const [store] = config.paths("store_dir");
+  const hasStore =
+    store === undefined ||
+    (await run.passes(store, () =>
+      checkStore(run, owner, store, config.text, startCommand(service, owner)),
+    ));
+  const changes = config.text.match(
+    /\$JS\.API\.(STREAM\.(UPDATE|DELETE|PURGE|MSG\.DELETE)|CONSUMER\.DELETE)\.[^"\s]+/g,
+  );
+  // An agent has such permissions itself, and warns while the provisioner does.
+  if (isManaged)
+    await run.passes("the agent", () =>
+      checkAgent(run, dirname(path), owner, service.unit !== undefined),
+    );
+  else if (changes !== null) reportLeftovers(run, path, [...new Set(changes)]);
+  const [, host = "", port] = /^(?:(.*):)?(\d+)$/.exec(config.values("listen")[0] ?? "") ?? [];
+  if (port === undefined) {
+    run.note(
+      `did not try to connect to the NATS server: ${path} has no listen setting with a port`,
+    );
+    return;
+  }
+  const address = `${["", "0.0.0.0", "[::]"].includes(host) ? "127.0.0.1" : host}:${port}`;
+  await checkProcess(run.of("serverProcess"), config, service, owner, {
+    address,
+    port,
+    isValid,
+    hasStore,
+  });
+}
+
+async function checkProcess(
+  run: DoctorRun,
+  config: ServerConfig,
+  service: Service,
+  owner: Owner,
+  {
+    address,
+    port,
+    isValid,
+    hasStore,
+  }: { address: string; port: string; isValid: boolean; hasStore: boolean },
+): Promise<void> {
+  if (findFrozen(run, service)) return;
+  // The status greets the server, and sees its routes and streams.
+  if (run.isLight && service.running.length > 0) {
+    await checkRunningService(run.of("server"), service, owner);
+    return;
+  }
+  run.recordCheck(`the NATS server ${address}`);
+  const [greeting] = await greetings([`nats://${address}`], responseTimeoutMs);
+  const [first] = service.running;
+  if (greeting !== undefined && greeting.absence === undefined) {
+    checkVersion(run, greeting);
+    checkSyncing(run, config, greeting.version ?? "", startCommand(service, owner));
+    await checkRunning(run, config, service, owner, {
+      // A restart on the wrong store would stop signing.
+      isValid: isValid && hasStore,
+      hasJetStream: greeting.hasJetStream,
+    });
+  } else if (first === undefined && greeting?.failure !== "refused") {
+    const text = `nats-server is not running, and cannot start while another program uses ${address} (${greeting?.absence})`;
+    run.report(
+      "SERVER_AWAY",
+      text,
+      `ss -ltnp sport = :${port}    # stop that program; then: ${startCommand(service, owner)}`,
+    );
+  } else {
+    const state =
+      first === undefined
+        ? "nats-server is not running"
+        : `nats-server (process ${first.pid}) does not answer on ${address}: ${greeting?.absence}`;
+    reportDown(run, service, owner, state, await lastFailureOf(service, owner), !isValid);
+  }
+}
+
+async function checkFiles(
+  run: DoctorRun,
+  config: ServerConfig,
+  owner: Owner,
+  service: Service,
+): Promise<void> {
+  const { path, folder } = config;
+  const correct = run.hasRoster
+    ? run.remedy("regenerateServerConf")
+    : chain(
+        edit(path),
+        comment(`the generated file is ${folder}/server.conf on the admin workstation`),
+      );
+  const [keys, authorities] = [config.paths("key_file"), config.paths("ca_file")];
+  const isReadable = await run.passes(`the TLS files of ${path}`, async () => {
+    await canRead(run, owner, path, "public");
+    for (const [index, certFile] of config.paths("cert_file").entries()) {
+      const files = {
+        certFile,
+        keyFile: keys[index] ?? "",
+        caFile: authorities[index] ?? certFile,
+      };
+      const canOpen = [await checkSharedSecret(run, owner, files.keyFile)];
+      for (const file of [certFile, files.caFile]) {
+        const fetch = run.fetch(
+          owner,
+          `${folder}/tls/${shellQuote(file.split("/").at(-1) ?? "")}`,
+          file,
+        );
+        canOpen.push(await canRead(run, owner, file, "public", fetch));
+      }
+      if (!canOpen.every(Boolean)) continue;
+      await asOwner(owner, async () => {
+        if (await checkCertificates(run, files, `${folder}/tls`, path))
+          await checkHostName(run, config, certFile);
+      });
+    }
+  });
+  const isAccepted =
+    isReadable &&
+    (await run.passes(path, () => asOwner(owner, () => runNatsServerCheck(run, path, correct))));
+  const [store] = config.paths("store_dir");
+  if (store === undefined) {
+    const text = `${path} has no jetstream section with a store_dir, so this server stores nothing`;
+    if (isAccepted) run.report("JETSTREAM_OFF", text, correct, path);
+    return;
+  }
+  if (isAccepted) {
+    const [hosts, reserved] = await asOwner(owner, () =>
+      Promise.all([hostsOf(config), reservedBytes(store)]),
+    );
+    for (const fault of settingFaults(config, hosts, reserved))
+      run.report("SETTING_WRONG", `${path} ${fault}`, correct);
+  }
+  const directory = {
+    path: store,
+    setting: "store_dir",
+    isCreated: true,
+    service: sandboxOf(service),
+  };
+  await checkDirectory(run, owner, directory);
+  const used = await checkContents(run, owner, store);
+  const disk = await statfs(store).catch(() => undefined);
+  const storage = hasAgent(path)
+    ? storageIn(config.text, config.text.split("nats-route:").length)
+    : undefined;
+  const limit = storage === undefined ? config.amount("max_file") : 2 * storage;
+  if (disk === undefined || limit === undefined) return;
+  const capacity = used + disk.bavail * disk.bsize;
+  if (limit <= capacity) return;
+  const text = `${path} lets JetStream store ${roughly(limit)} (max_file, twice --storage), but the disk of ${store} has room for only ${roughly(capacity)}. A full disk disables JetStream: enlarge the disk, or keep the streams' capacities and ${storage ? "any mirrors" : "max_file"} below its size (docs/operate/storage.md, “Stream capacity”)`;
+  run.report("DISK_SMALL", text, `df -h ${shellQuote(store)}`);
+}
+
+/** The names and addresses in the certificate that members see. */
+async function hostsOf(config: ServerConfig): Promise<string[]> {
+  const [file] = config.paths("cert_file");
+  const [own] = file === undefined ? [] : await readCertificates(file).catch(() => []);
+  return own?.subjectAltName?.split(", ").map((one) => one.slice(one.indexOf(":") + 1)) ?? [];
+}
+
+/** Members and the other servers know a server by the name that it advertises. */
+async function checkHostName(
+  run: DoctorRun,
+  config: ServerConfig,
+  certFile: string,
+): Promise<void> {
+  const [, host] = /^\[?(.*?)\]?:\d+$/.exec(config.values("advertise")[0] ?? "") ?? [];
+  const [own] = await readCertificates(certFile);
+  if (host === undefined || own === undefined) return;
+  if ((isIP(host) === 0 ? own.checkHost(host) : own.checkIP(host)) !== undefined) return;
+  const text = `${certFile} is for ${own.subjectAltName ?? "no host"}, but this server advertises ${host}: the certificate or server.conf is not this server's`;
+  run.report(
+    "CERTIFICATE_WRONG",
+    text,
+    run.fetch(run.user, "cluster/NAME/.", dirname(config.path)),
+  );
+}
+
+async function checkRunning(
+  run: DoctorRun,
+  config: ServerConfig,
+  service: Service,
+  owner: Owner,
+  {
+    isValid,
+    hasJetStream,
+  }: { readonly isValid: boolean; readonly hasJetStream: boolean | undefined },
+): Promise<void> {
+  const { path } = config;
+  await checkRunningService(run, service, owner);
+  const lines = await readLog(service.unit, service.running[0]?.pid);
+  const start = lines.findLastIndex((line) => line.includes("Starting nats-server"));
+  // The doctor's own probes close their connections before the TLS handshake.
+  const probed = /TLS handshake error: (EOF|.*(reset by peer|broken pipe))/;
+  const errors = lines.slice(start + 1).filter((one) => one.includes("[ERR]") && !probed.test(one));
+  const logged = (pattern: RegExp): string => {
+    const line = errors.findLast((one) => pattern.test(one));
+    return line === undefined ? "" : `; it logged: ${line.slice(line.indexOf("[ERR]") + 6)}`;
+  };
+  const [restart, reload] = [startCommand(service, owner), run.remedy("reloadServer")];
+  if (hasJetStream === false && isolates(config.text)) {
+    const text = "nats-server runs without JetStream, because its copy of THSM_KEY is damaged";
+    run.report("JETSTREAM_OFF", text, run.remedy("repairReplica"), path);
+  } else if (hasJetStream === false) {
+    const text = `nats-server is running, but JetStream is disabled until it is restarted with enough disk space and its jetstream section${logged(/JetStream/)}`;
+    run.report("JETSTREAM_OFF", text, restart, path);
+  }
+  const [, port] = /(\d+)$/.exec(config.values("http")[0] ?? "") ?? [];
+  run.recordCheck(`the health, routes and connections of the NATS server`);
+  if (port === undefined) {
+    if (config.text.includes("nats-route:"))
+      run.note(
+        `did not check the health and routes of the NATS server: ${path} has no http setting`,
+      );
+    return;
+  }
+  const varz = await monitor(port, "varz");
+  const files = [
+    path,
+    ...["cert_file", "key_file", "ca_file"].flatMap((name) => config.paths(name)),
+  ];
+  const changed = await changedSince(files, Date.parse(String(varz["config_load_time"])) + 1000);
+  if (changed.length > 0 && isValid && !hasAgent(path)) {
+    const text = `${changed.join(", ")} changed after nats-server last loaded its configuration${logged(/reload/)}`;
+    run.report("RESTART_NEEDED", text, changed.includes(path) ? restart : reload);
+  }
+  const [connections, limit] = [Number(varz["connections"]), Number(varz["max_connections"])];
+  if (connections >= 0.9 * limit) {
+    const text = `nats-server has ${connections} connections, and max_connections is ${limit}: ${hasAgent(path) ? "" : "raise it, or "}stop the program that holds them`;
+    run.report(
+      "SERVER_REFUSES",
+      text,
+      hasAgent(path) ? "ss -tnp state established" : chain(edit(path), reload),
+    );
+  }
+  const routes = [...config.text.matchAll(/nats-route:\/\/([^"\s]+)/g)].map(
+    ([, one]) => `nats://${one}`,
+  );
+  if (Number(varz["remotes"]) < routes.length) {
+    const unreachable = (await Promise.all(routes.map(closedRoute))).flat();
+    const why =
+      unreachable.join("; ") ||
+      `their route ports answer, so compare tls/route.crt, tls/route-ca.crt and the cluster name on all servers${logged(/route|TLS/i)}`;
+    const text = `nats-server is connected to only ${Number(varz["remotes"])} of the ${routes.length} other servers (${why}). Each server must run, allow its route port in the firewall, and have route certificates from the same CA`;
+    run.report("SERVER_AWAY", text, "thsm doctor    # on each of the other servers");
+    return;
+  }
+  const health = await monitor(port, "healthz");
+  if (health["status"] !== "ok" && hasJetStream !== false) {
+    const text = `nats-server reports that it is not healthy: ${String(health["error"])}${logged(/./)}. A server that is catching up recovers by itself`;
+    run.report("JETSTREAM_OFF", text, restart, path);
+  }
+}
+
+/** A route port starts with TLS, not a greeting, so only TCP is tested. */
+async function closedRoute(route: string): Promise<string[]> {
+  const { host, port } = endpointOf(route);
+  const isOpen = (await connectTimeMs(host, port, responseTimeoutMs)) < Infinity;
+  return isOpen ? [] : [`${addressOf(route)} accepts no connection`];
+}
+
+/** A page of the server's monitoring endpoint, which the generated configuration binds to the loopback address. */
+async function monitor(port: string, page: string): Promise<Record<string, unknown>> {
+  const url = `http://127.0.0.1:${port}/${page}`;
+  const body = await fetch(url, {
+    signal: AbortSignal.timeout(responseTimeoutMs),
+    redirect: "error",
+  })
+    .then((reply) => reply.json())
+    .catch(() => undefined);
+  if (!(body instanceof Object)) throw new Error(`nats-server does not answer at ${url}`);
+  return Object.fromEntries(Object.entries(body));
+}

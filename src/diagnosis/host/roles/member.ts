@@ -1,0 +1,252 @@
+/**
+ * Checks common to all members: the configuration, keys that match cluster.toml, and the login to NATS.
+ *
+ * @module
+ */
+import { existsSync } from "node:fs";
+import { basename, dirname, join } from "node:path";
+import { provisioner } from "../../../deployment/nats-permissions.js";
+import { readCluster, type Cluster, roles } from "../../../identity/cluster.js";
+import { readIdentityFile } from "../../../identity/identity-file.js";
+import { LoginSettings } from "../../../identity/login-settings.js";
+import { IsPath, readConfig, readText } from "../../../identity/settings-file.js";
+import { readLogin } from "../../../streams/connection/login.js";
+import { IsInt, IsOptional, IsString } from "../../../validation/validators.js";
+import { keptBackupsOf } from "../../../members/member.js";
+import { noteCopies } from "./backups.js";
+import { checkCertificates } from "../files/certificates.js";
+import {
+  edit,
+  folderOf,
+  restore,
+  substitute,
+  shellQuote,
+  type Fix,
+  commandOf,
+} from "../fix-commands.js";
+import { canRead, checkSecret, checkSettings } from "../files/files.js";
+import { checkDirectory, checkSpace } from "../files/directories.js";
+import { mayLogIn } from "../../../identity/membership.js";
+import { checkLink } from "../nats/link.js";
+import { checkPath } from "../nats/network.js";
+import { asOwner, packagedUser, type Owner } from "../../../process/users.js";
+import type { DoctorRun } from "../doctor-run.js";
+import { checkServers, type Login, type Unreachable } from "../nats/servers.js";
+import { ownService, sandboxOf, type Service } from "../services/service.js";
+import { ownerOf, statOf } from "../../../process/trust.js";
+import type { Logins } from "../../jobs/logins.js";
+import { bundleName } from "../../../deployment/bundle.js";
+
+/** The settings that the doctor checks in every member's configuration. Each program validates the rest. */
+class MemberFile extends LoginSettings {
+  @IsOptional() @IsString() readonly name?: string;
+  @IsOptional() @IsPath() readonly identityFile?: string;
+  /** Nodes only. */
+  @IsOptional() @IsPath() readonly dataDir?: string;
+  @IsOptional() @IsInt() readonly maxRequestLifetimeMs?: number;
+  /** Clients only. */
+  @IsOptional() @IsPath() readonly pinAttemptsFile?: string;
+  /** Auditors only. */
+  @IsOptional() @IsPath() readonly archive?: string;
+  @IsOptional() @IsPath() readonly backupDirectory?: string;
+}
+
+export interface Member {
+  readonly path: string;
+  readonly file: MemberFile;
+  readonly owner: Owner;
+  /** The daemon that uses this configuration, or else the node that does. */
+  readonly service: Service;
+  /** Undefined if a finding on its files keeps the member from connecting. */
+  readonly login: Login | undefined;
+}
+
+/** `reader` is from `readerFor`. Returns undefined if the configuration cannot be read. */
+export async function readMember(
+  run: DoctorRun,
+  path: string,
+  reader: Owner,
+  found: Service,
+): Promise<Member | undefined> {
+  run.hasRoster ||= existsSync(join(dirname(path), bundleName));
+  const regenerate = run.fetch(reader, `cluster/NAME/${shellQuote(basename(path))}`, path);
+  if (!(await canRead(run, reader, path, "public", regenerate))) return undefined;
+  const file = await asOwner(reader, () =>
+    run.attempt("SETTING_WRONG", edit(path), () => readConfig(MemberFile, path, true)),
+  );
+  if (file === undefined) return undefined;
+  // An auditor signs its bookmarks with this key, although auditor.toml does not name it.
+  const implied = join(dirname(path), "identity.json");
+  if (basename(path) === "auditor.toml" && existsSync(implied)) {
+    Object.assign(file, { identityFile: file.identityFile ?? implied });
+  }
+  const { identityFile, loginFile, tlsKey, dataDir, pinAttemptsFile } = file;
+  const secrets = [identityFile, loginFile, tlsKey].flatMap((one) => one ?? []);
+  const account = dataDir === undefined ? pinAttemptsFile && "thsm" : "thsm-node";
+  const packaged = account ? packagedUser(account, path, "/etc/thsm") : undefined;
+  const filesOwner = ownerOf([...secrets, ...(dataDir === undefined ? [] : [dataDir])]);
+  if (packaged === undefined && filesOwner === undefined) {
+    const text = `none of these files exists: ${secrets.join(", ")}`;
+    run.report("FILE_MISSING", text, `ls -l ${shellQuote(dirname(path))}`);
+    return undefined;
+  }
+  const { service, owner } = ownService(run, found, reader, packaged, filesOwner);
+  const member = { path, file, owner, service, login: undefined };
+  // From the text, so that this also works while the file is invalid.
+  const isFile = statOf(file.cluster)?.isFile() === true;
+  run.hasRoster ||=
+    isFile &&
+    /^\[roster\]/m.test(await asOwner(reader, () => readText(file.cluster)).catch(() => ""));
+  const isReadable = await run.passes(path, async () => {
+    for (const secret of secrets) await checkSecret(run, owner, secret);
+    for (const one of [path, file.cluster, file.tlsCert ?? []].flat()) {
+      await checkSettings(run, owner, one, copyCommand(run, member, one));
+    }
+  });
+  const login = isReadable ? await readLoginOf(run, member) : undefined;
+  const { archive } = file;
+  if (archive !== undefined) {
+    const kept = login?.role === "auditor" ? keptBackupsOf(file, archive) : undefined;
+    // The first run of the timer creates the directories.
+    for (const directory of [archive, kept ?? []].flat().filter((one) => existsSync(one)))
+      await run.passes(directory, () => asOwner(owner, () => checkSpace(run, directory)));
+    if (login && kept) await noteCopies(run, { name: login.name, owner }, kept);
+  }
+  // A member with a fault in its files may still be able to report it.
+  const role =
+    login?.role ??
+    (dataDir === undefined ? roles.find((one) => basename(path) === `${one}.toml`) : "node");
+  if (file.name !== undefined && role !== undefined && role !== "provisioner")
+    run.facts.add({ name: file.name, role, configFile: path, owner });
+  return { ...member, login };
+}
+
+/** Returns the command that copies a non-secret file from the admin workstation. */
+function copyCommand(run: DoctorRun, { file, owner }: Member, path: string): Fix {
+  return run.fetch(
+    owner,
+    `${folderOf(file.name ?? provisioner)}/${shellQuote(basename(path))}`,
+    path,
+  );
+}
+
+async function readLoginOf(run: DoctorRun, member: Member): Promise<Login | undefined> {
+  const { path, file, owner } = member;
+  const { name = provisioner, loginFile, cluster: clusterFile } = file;
+  const fetch = copyCommand(run, member, clusterFile);
+  const cluster = await asOwner(owner, () =>
+    run.attempt("SETTING_WRONG", fetch, () => readCluster(clusterFile)),
+  );
+  if (cluster === undefined) return undefined;
+  const written = cluster.roster === undefined ? [] : [clusterFile, file.tlsCert ?? clusterFile];
+  for (const directory of new Set(written.map((one) => dirname(one)))) {
+    const setting = "for new rosters and certificates";
+    await checkDirectory(run, owner, {
+      path: directory,
+      setting,
+      service: sandboxOf(member.service),
+    });
+  }
+  const role = cluster.members.find((one) => one.name === name)?.role ?? "provisioner";
+  let login: Login | undefined;
+  const isOwn = await run.passes(`the keys of ${name}`, () =>
+    asOwner(owner, () => checkKeys(run, member, cluster)),
+  );
+  await run.attempt("SETTING_WRONG", edit(path), async () => {
+    const tls = cluster.tlsOf(file);
+    if (tls !== undefined) {
+      if (!(await canRead(run, owner, tls.caFile, "public", copyCommand(run, member, tls.caFile))))
+        return;
+      const folder = folderOf(name);
+      if (!(await asOwner(owner, () => checkCertificates(run, tls, folder, member.file.cluster))))
+        return;
+    }
+    login = { name, role, cluster, clusterFile, loginFile, tls };
+  });
+  if (role === "operator" || role === "auditor")
+    await asOwner(owner, () => checkContexts(run, owner, dirname(loginFile)));
+  return isOwn ? login : undefined;
+}
+
+async function checkKeys(run: DoctorRun, member: Member, cluster: Cluster): Promise<void> {
+  const { path, file, owner } = member;
+  const { name, loginFile, identityFile, cluster: clusterFile } = file;
+  run.recordCheck(`whether the keys of ${name ?? provisioner} match ${clusterFile}`);
+  const nkey = (
+    await run.attempt("KEY_WRONG", restore(owner, loginFile), () => readLogin(loginFile))
+  )?.().nkey;
+  const identity =
+    identityFile === undefined
+      ? undefined
+      : await run.attempt("KEY_WRONG", restore(owner, identityFile), () =>
+          readIdentityFile(identityFile),
+        );
+  const listed = cluster.members.find((one) => one.name === name);
+  const byLogin = cluster.members.find(({ login }) => login === nkey);
+  const byIdentity = identity && cluster.byKeyId(identity.publicKey.keyId);
+  // Only the provisioner has no name, and cluster.toml does not list it.
+  if (name === undefined && byLogin === undefined) return;
+  const areAnothers = byLogin !== listed && (listed === undefined || byIdentity === byLogin);
+  if (byLogin !== undefined && areAnothers) {
+    const text = `${path} has ${name === undefined ? "no name" : `name = "${name}"`}, but its keys are those of ${byLogin.role} ${byLogin.name}: correct the name, or restore this member's own keys`;
+    run.report("SETTING_WRONG", text, edit(path));
+  } else if (listed === undefined || (nkey !== undefined && !byLogin && identity && !byIdentity)) {
+    const lack = listed === undefined ? `has no member ${name}` : `lists other keys for ${name}`;
+    const text = `${clusterFile} ${lack}: the file is outdated or from another cluster, or the keys were generated again and never added with thsm cluster change`;
+    run.report("SETTING_WRONG", text, copyCommand(run, member, clusterFile));
+  } else if (!mayLogIn(listed, Date.now())) {
+    const text = `${clusterFile} lists ${name} as retired, so it cannot log in; disable its service, or add this machine under a new name (docs/operate/members.md)`;
+    const command = {
+      node: "systemctl disable --now thsm-node@node",
+      client: "systemctl disable --now thsm-pkcs11d.socket thsm-pkcs11d",
+      auditor: "systemctl disable --now thsm-archive.timer",
+      operator: "thsm enroll operator NAME --out DIR",
+    }[listed.role];
+    run.report("KEY_WRONG", text, command);
+  } else {
+    const keys = [
+      ["login key", nkey && loginFile, byLogin],
+      ["identity", identity && identityFile, byIdentity],
+    ] as const;
+    for (const [kind, key, holder] of keys) {
+      if (!key || holder === listed) continue;
+      const whose = holder === undefined ? "no member" : `${holder.role} ${holder.name}`;
+      const text = `${key} is not the ${kind} that ${clusterFile} lists for ${name}; it belongs to ${whose}. Restore the original file. If it is lost, replace the member (docs/operate/members.md)`;
+      run.report("KEY_WRONG", text, restore(owner, key));
+    }
+  }
+}
+
+/** A `nats` CLI context contains absolute paths, which become wrong when the directory is moved. */
+async function checkContexts(run: DoctorRun, owner: Owner, directory: string): Promise<void> {
+  for (const name of ["nats-context.json", "nats-archive-context.json"]) {
+    const file = join(directory, name);
+    if (statOf(file)?.isFile() !== true) continue;
+    const [, named] =
+      /"nkey": "(\/[^"]*)\/[^"/]+"/.exec(await readText(file).catch(() => "")) ?? [];
+    if (named === undefined || named === directory) continue;
+    const command = substitute(owner, file, `"${named}/`, `"${directory}/`);
+    run.note(
+      `${file} makes the nats command use the keys in ${named}; to correct it, run: ${commandOf(command)}`,
+    );
+  }
+}
+
+/** The status logs in by itself, so its run takes a login for granted. */
+export async function checkLogin(
+  run: DoctorRun,
+  { owner, login, service }: Member,
+): Promise<Omit<Logins, "outcomes">> {
+  if (login === undefined || run.purpose === "status") return { isConnected: login !== undefined };
+  run.user = owner;
+  const unreachable: Unreachable[] = [];
+  const { servers } = login.cluster;
+  const areUsable = await Promise.all(
+    servers.map(async (server) => run.isLight || (await checkLink(run, server))),
+  );
+  const usable = servers.filter((_, i) => areUsable[i]);
+  const logins = await checkServers(run.of("connection"), owner, login, usable, unreachable);
+  for (const one of run.isLight ? [] : unreachable)
+    await checkPath(run.of("connection"), owner, one, servers, service.running[0]?.pid);
+  return logins;
+}

@@ -1,0 +1,62 @@
+/** @module The roles and problems of one of two signers, as `thsm-knot-watch.service` has found them. */
+import {
+  patienceMs,
+  problemsIn,
+  readReport,
+  watchUnit,
+  type ZoneReport,
+} from "../../../knot/report.js";
+import { directoryIn, keyZones, secondariesGroup } from "../../../knot/setup.js";
+import { asOwner } from "../../../process/users.js";
+import { listText } from "../../../util/key-groups.js";
+import type { Knot } from "../token/applications.js";
+import type { DoctorRun } from "../doctor-run.js";
+import { publicly } from "../public-text.js";
+import type { Remote, SignedZone, WatchedZone } from "./zone-types.js";
+
+/** Returns the service's report on each zone. Undefined unless Knot is one of two signers. */
+export async function checkPair(
+  run: DoctorRun,
+  { settings, user, running }: Knot,
+): Promise<Map<string, ZoneReport> | undefined> {
+  if (!keyZones.some((zone) => settings.section("zone").has(zone))) return undefined;
+  if (running === undefined) return new Map();
+  run.recordCheck("this signer's role");
+  const directory = directoryIn(settings.get("database", "storage"));
+  const report = await asOwner(user, () => readReport(directory));
+  if (report === undefined) {
+    const text = publicly`${watchUnit} has not finished a round recently. Without it, the standby gets no keys, and a reload of Knot ends the transfers to the secondaries`;
+    run.reportRisk("KNOT_ZONE", text, `systemctl status ${watchUnit}`);
+  } else if (report.timeMs - (report.troubledSinceMs ?? Infinity) >= patienceMs) {
+    const text = publicly`thsm knot status has shown a problem for ten minutes or more: ${listText(problemsIn(report), 3)}`;
+    run.reportRisk("KNOT_ZONE", text, "thsm knot status");
+  }
+  return new Map(report?.zones.map((one) => [one.zone, one]));
+}
+
+/** Knot's configuration names the other servers of such a zone. Without a report, the zone keeps its role. */
+export function pairedZone(
+  { settings }: Knot,
+  name: string,
+  report: ZoneReport | undefined,
+  known: WatchedZone | undefined,
+): Pick<SignedZone, "role" | "rolls" | "remotes"> {
+  const entry = settings.zone(name);
+  if (!entry.has("serial-modulo")) return {};
+  const remotesOf = (kind: Remote["kind"], ids: string | undefined): Remote[] =>
+    settings.addressesOf(ids).map((addresses) => ({ kind, addresses }));
+  const parents = settings.get(
+    "submission",
+    "parent",
+    settings.policyOf(entry).get("ksk-submission"),
+  );
+  const told = report?.role ?? known?.role ?? "shadow";
+  // A signer that has lost its lists of keys looks like a shadow signer, but the secondaries still depend on it.
+  const wasPaired = known?.role === "active" || known?.role === "standby";
+  const passive = told === "shadow" && !wasPaired ? "shadow" : "standby";
+  return {
+    role: told === "shadow" || told === "standby" ? passive : "active",
+    rolls: report?.rollovers === "automatic",
+    remotes: [...remotesOf("secondary", secondariesGroup), ...remotesOf("parent", parents)],
+  };
+}

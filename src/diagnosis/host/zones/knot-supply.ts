@@ -1,0 +1,97 @@
+/** @module How long the RSA keys last that Knot was given in advance. Only Knot's policy and key database show that. */
+import { dayMs } from "../../../util/durations.js";
+import { groupKeys, listText } from "../../../util/key-groups.js";
+import { secondsIn } from "../../../util/time.js";
+import { zoneKeyName } from "../../key-names.js";
+import type { DoctorRun } from "../doctor-run.js";
+import { publicly } from "../public-text.js";
+import { chain, comment } from "../fix-commands.js";
+import type { WatchedZone } from "./zone-types.js";
+import type { KnotEntry } from "../token/knot-settings.js";
+
+/** Time to arrange a visit to the ceremony host. */
+const noticeMs = 60 * dayMs;
+const mostNamed = 5;
+
+/** When a rollover is due for which `keymgr list` shows no key. Undefined if the policy rolls no RSA key. */
+export function supplyEndOf(list: string, policy: KnotEntry): number | undefined {
+  const algorithm = policy.get("algorithm")?.toUpperCase().replaceAll("-", "_") ?? "";
+  if (!algorithm.startsWith("RSA")) return undefined;
+  const isManual = policy.get("manual") === "on";
+  const roles = policy.get("single-type-signing") === "on" ? ["CSK"] : ["KSK", "ZSK"];
+  const ends = roles.flatMap((role) => {
+    const kind = role === "ZSK" ? "zsk" : "ksk";
+    if (isManual && kind === "ksk") return [];
+    // A manual policy shows only by an explicit lifetime that its ZSK is meant to roll.
+    const text = policy.get(`${kind}-lifetime`) ?? (kind === "zsk" && !isManual ? "30d" : "0");
+    const lifetime = secondsIn(text) ?? Number(text);
+    const keys = list
+      .split("\n")
+      .filter((line) => line.includes(` ${role} `) && !line.includes(" public-only"));
+    // Knot ignores a spare key of another algorithm or size.
+    const fitting = ` ${algorithm}/${policy.get(`${kind}-size`) ?? 2048} for-later`;
+    const spare = keys.filter((line) => line.includes(fitting)).length;
+    const starts = keys.flatMap((line) => startOf(line, kind === "ksk", isManual) ?? []);
+    const gaps = isManual ? gapsIn(keys) : [];
+    if (gaps.length > 0) return gaps;
+    return lifetime > 0 && starts.length > 0 ? Math.max(...starts) + (spare + 1) * lifetime : [];
+  });
+  return ends.length === 0 ? undefined : 1000 * Math.min(...ends);
+}
+
+/** When a key retires without a successor, as after the deletion of scheduled keys. Gaps that have ended do not count. */
+function gapsIn(keys: readonly string[]): number[] {
+  const signsAt = (time: number): boolean =>
+    keys.some(
+      (line) =>
+        (timerOf(line, "active") ?? Infinity) <= time &&
+        time < (timerOf(line, "retire") ?? Infinity),
+    );
+  const ends = keys.flatMap((line) => timerOf(line, "retire") ?? []);
+  return ends.filter((end) => !signsAt(Math.max(end, Date.now() / 1000)));
+}
+
+/** The time from which Knot counts a key's lifetime, or a little earlier during its rollover. */
+function startOf(line: string, isKsk: boolean, isManual: boolean): number | undefined {
+  const timer = (name: string): number | undefined => timerOf(line, name);
+  const start = timer("active") ?? timer("publish") ?? timer("pre-active");
+  // An automatic policy does not follow a schedule.
+  if (start === undefined || (!isManual && 1000 * start > Date.now())) return undefined;
+  return isKsk ? (timer("created") ?? start) : start;
+}
+
+function timerOf(line: string, name: string): number | undefined {
+  return Number(new RegExp(` ${name}=(\\d+)`).exec(line)?.[1]) || undefined;
+}
+
+/** For a name server that may not deal. */
+export function checkSupply(
+  run: DoctorRun,
+  zones: readonly Pick<WatchedZone, "zone" | "listing">[],
+  nowMs: number = Date.now(),
+): void {
+  const ends = zones
+    .flatMap(({ zone, listing: { supplyEndMs: timeMs, isManual } = {} }) =>
+      timeMs === undefined ? [] : { zone, timeMs, isManual },
+    )
+    .toSorted((a, b) => a.timeMs - b.timeMs);
+  for (const { zone, timeMs } of ends.slice(0, mostNamed))
+    run.facts.deadlines.push({ kind: "keys", subject: zoneKeyName(zone), timeMs });
+  const due = groupKeys(
+    ends.filter(({ timeMs }) => timeMs - nowMs < noticeMs),
+    ({ isManual }) =>
+      isManual === true
+        ? "If keymgr lists a retire time for the ZSK on that day, Knot then stops signing. Otherwise that key stays in use"
+        : "Knot then stops signing, because this client may not deal, unless you set the policy's key lifetimes to 0",
+  );
+  for (const [effect, same] of due) {
+    const names = same.map(
+      ({ zone, timeMs }) => `${zoneKeyName(zone)} on ${new Date(timeMs).toJSON().slice(0, 10)}`,
+    );
+    // The report has these zones and dates anyway.
+    run.facts.checked.add(listText(names, mostNamed)).add(effect);
+    const text = publicly`Knot has no RSA key for the rollover of ${listText(names, mostNamed)}. ${effect}. Deal more keys with thsm key pregenerate (docs/keys/rsa-in-advance.md)`;
+    const fix = chain("thsm key pregenerate --help", comment("on the ceremony host"));
+    run.reportAs("keys-run-out", "KNOT_KEYS", text, fix);
+  }
+}

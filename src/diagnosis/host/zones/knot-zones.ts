@@ -1,0 +1,312 @@
+/** @module Asks Knot for its zones, what it is doing with each, and their keys. */
+import { join, resolve } from "node:path";
+import { keymgrZone } from "../../../dns/names.js";
+import { apexRecordsIn } from "../../../dns/apex.js";
+import type { WireRecord } from "../../../dns/query.js";
+import { codeOf } from "../../../errors.js";
+import { statusIn, type ZoneStatus } from "../../../knot/control.js";
+import { open } from "../../../process/files.js";
+import { statOf } from "../../../process/trust.js";
+import { asOwner, type Owner } from "../../../process/users.js";
+import { idDigits } from "../../../streams/channels/machine-report.js";
+import { dayMs } from "../../../util/durations.js";
+import type { ZoneKey } from "../../key-names.js";
+import type { Knot } from "../token/applications.js";
+import type { DoctorRun } from "../doctor-run.js";
+import { publicly } from "../public-text.js";
+import { chain, chown, comment, restore, runAs, shellQuote } from "../fix-commands.js";
+import { checkPair, pairedZone } from "./knot-pair.js";
+import { configFlag, knotc, runKnotTool, type KnotEntry } from "../token/knot-settings.js";
+import { supplyEndOf } from "./knot-supply.js";
+import { listenersOf } from "./listeners.js";
+import { loadsOf, signingOf } from "./signer-log.js";
+import type { Listing, SignedZone, Signer, WatchedZone } from "./zone-types.js";
+
+/** keymgr needs a process for each zone, so a run lists only those that were listed longest ago. */
+const mostListed = 20;
+/** A report omits a zone with more keys. */
+const mostZoneKeys = 32;
+const firstCeremonyMs = 14 * dayMs;
+
+interface KnotZone {
+  readonly name: string;
+  readonly policy: KnotEntry;
+  readonly isSigned: boolean;
+  /** Those of the policy that have our module. */
+  readonly keystores: readonly string[];
+  /** Its line of `knotc zone-status`. */
+  readonly state: ZoneStatus | undefined;
+  /** The policy has no other keystore. */
+  readonly isOnToken: boolean;
+}
+
+export async function askKnot(
+  run: DoctorRun,
+  knot: Knot,
+  saved: ReadonlyMap<string, WatchedZone>,
+  insecure: ReadonlySet<string> = new Set(),
+): Promise<Signer> {
+  const { configFile, user, running, restart, settings, isInstalled } = knot;
+  const [database = "", journal = ""] = Object.entries({ kasp: "keys", journal: "journal" }).map(
+    ([kind, usual]) =>
+      resolve(
+        settings.get("database", "storage") ?? "/var/lib/knot",
+        settings.get("database", `${kind}-db`) ?? usual,
+      ),
+  );
+  const status = running && (await knotc(user, configFile, "zone-status"));
+  const zones = zonesOf(knot, status?.out ?? "");
+  const ours = zones.filter(({ keystores }) => keystores.length > 0);
+  const signed = ours.filter(({ isSigned }) => isSigned);
+  // keymgr would create the database.
+  const hasKeys = statOf(join(database, "data.mdb")) !== undefined;
+  const keymgr = async (...args: string[]): Promise<string | undefined> => {
+    const result = hasKeys
+      ? await runKnotTool(user, "keymgr", ["-D", database, ...args])
+      : undefined;
+    if (result === undefined || result.code === 0) return result?.out;
+    const text = publicly`could not read Knot's keys with keymgr: ${result.unfinished ?? result.error}`;
+    run.report("UNCHECKED", text, `${runAs(user)}keymgr -l`, database);
+    return undefined;
+  };
+  if (signed.length > 0) {
+    // keymgr leaves files that Knot cannot open if it is run as root.
+    for (const path of [database, journal]) await checkDatabase(run, user, path, restart);
+    if (isInstalled && running !== undefined) run.facts.units.set("knot.service", "UNIT");
+    if (isInstalled && running === undefined) {
+      const text = publicly`Knot is not running; to start it, run: ${restart}`;
+      run.note(text, { warning: "knot-fault", code: "KNOT_ZONE" });
+    }
+    if (status !== undefined && status.code !== 0)
+      run.report("UNCHECKED", publicly`could not ask Knot for its zones: ${status.error}`, restart);
+    if (!hasKeys && signed.some(isLoaded)) {
+      const text = publicly`Knot's key database in ${database} is gone. Do not restart Knot, which would generate keys that match no DS record: put the directory back`;
+      run.add({ code: "KNOT_ZONE", ...text, fix: restore(user, database), blocksRestart: true });
+    }
+  }
+  const pair = await checkPair(run, knot);
+  const listings = new Map([...saved].map(([name, { listing }]) => [name, listing]));
+  const ageOf = (zone: KnotZone): number =>
+    isStuck(zone) ? -1 : (listings.get(zone.name)?.listedMs ?? 0);
+  const waiting = new Map<string, "KNOT_NO_SKR" | "KNOT_ZONE">();
+  const keyFiles = join(database, "keys");
+  const withFiles: string[] = [];
+  // Stuck zones come first, but must not keep the others from their turn.
+  const byAge = ours.toSorted((a, b) => ageOf(a) - ageOf(b));
+  const due = [byAge.filter(isStuck), byAge.filter((zone) => !isStuck(zone))];
+  for (const zone of due.flatMap((some) => some.slice(0, mostListed))) {
+    const { name, policy } = zone;
+    run.recordCheck(`the keys of ${name}`);
+    const [listedMs, list] = [Date.now(), await keymgr(keymgrZone(name), "list")];
+    if (list === undefined) continue;
+    listings.set(name, { ...listingOf(knot, zone, list), listedMs });
+    const hasFile = (id: string): boolean => statOf(join(keyFiles, `${id}.pem`)) !== undefined;
+    if (zone.isOnToken && list.match(/^[0-9a-f]+(?= )/gm)?.some(hasFile)) withFiles.push(name);
+    const isNew = !isLoaded(zone) && (saved.get(name)?.keys.length ?? 0) === 0;
+    if (
+      isNew &&
+      zone.isSigned &&
+      policy.get("offline-ksk") === "on" &&
+      (await keymgr(keymgrZone(name), "show-offline"))?.trim() === ""
+    )
+      waiting.set(name, isFirstCeremony(list) ? "KNOT_NO_SKR" : "KNOT_ZONE");
+  }
+  reportWaiting(run, waiting);
+  // The note has no command, because a file is the only copy of a key whose import has failed.
+  if (withFiles.length > 0) {
+    run.note(
+      `Knot still has private key files of ${run.facts.named(withFiles)} in ${keyFiles}, and anyone who reads them can sign. Complete the checks in docs/guides/move.md, “Remove Knot's key files”, before you destroy them`,
+    );
+  }
+  const idle = ours.filter(
+    ({ name, isSigned }) => !isSigned && !insecure.has(name) && listings.get(name)?.keys.length,
+  );
+  if (idle.length > 0) {
+    const text = publicly`Knot has keys for ${run.facts.named(idle.map(({ name }) => name))}, but dnssec-signing is off, so it renews no signature. If that is intended, remove the zone's dnssec-policy too`;
+    run.report("KNOT_ZONE", text, knot.change);
+  }
+  const { file, logsSuccess } = settings.log;
+  const loads = await loadsOf(running, file === undefined ? [] : [file]);
+  const told = zones.map((zone): [string, SignedZone] => {
+    const { name, policy, isSigned, keystores, isOnToken } = zone;
+    const listing = keystores.length > 0 ? listings.get(name) : undefined;
+    const load = loads.get(name);
+    // A plain secondary also asks the standby, whose serial is outdated.
+    if (!isSigned)
+      return [name, { listing, load: load?.outcome === "untransferred" ? undefined : load }];
+    const keys = isOnToken ? "token" : keystores.length === 0 ? "elsewhere" : undefined;
+    const hint = waiting.has(name) ? "no-skr" : running === undefined ? "stopped" : hintOf(zone);
+    const isOffline = policy.get("offline-ksk") === "on";
+    const refreshMs = 1000 * Number(policy.get("rrsig-refresh") ?? 0) || undefined;
+    const part = {
+      rolls: policy.get("manual") !== "on",
+      ...(pair && pairedZone(knot, name, pair.get(name), saved.get(name))),
+    };
+    return [
+      name,
+      {
+        refreshMs,
+        isScheduled: true,
+        keys,
+        hint,
+        isOffline,
+        listing,
+        load,
+        signing: loads.get(signingOf(name)),
+        ...part,
+      },
+    ];
+  });
+  const tool = `${runAs(user)}knotc ${configFlag(configFile)} ${shellQuote(configFile)}`;
+  return {
+    source: configFile,
+    isKnot: true,
+    isComplete: status?.code === 0,
+    listeners: await listenersOf(running),
+    logsEndOf: logsSuccess ? ["rejected", "untransferred"] : [],
+    zones: new Map(told),
+    read: () => readApexes(knot),
+    knotc: tool,
+    fix: `${tool} zone-keys-load    # after correcting any other findings; Knot's log says why it fails`,
+  };
+}
+
+/** `status` is the output of `knotc zone-status`, which adds the members of catalogs. */
+function zonesOf({ settings, keystores: ours }: Knot, status: string): KnotZone[] {
+  const lines = status.matchAll(/^\[(\S+)\] (role: .*)$/gm);
+  const states = new Map(Array.from(lines, ([, name = "", state = ""]) => [name, statusIn(state)]));
+  return [...new Set([...settings.section("zone").keys(), ...states.keys()])].flatMap((name) => {
+    const state = states.get(name);
+    const [, catalog, group = ""] = /^(\S*?\.)(?:#(\S*))?$/.exec(state?.get("catalog") ?? "") ?? [];
+    const isMember = catalog !== undefined && !settings.section("zone").has(name);
+    const entry = (isMember ? settings.member(catalog, group) : undefined) ?? settings.zone(name);
+    // Each query for such a zone would make signatures.
+    if (entry.get("module")?.includes("onlinesign") === true) return [];
+    const policy = settings.policyOf(entry);
+    const all = policy.get("keystore")?.split("\n") ?? [];
+    const keystores = all.filter((id) => ours.has(id));
+    const isOnToken = keystores.length > 0 && keystores.length === all.length;
+    return {
+      name,
+      policy,
+      isSigned: entry.get("dnssec-signing") === "on",
+      keystores,
+      isOnToken,
+      state,
+    };
+  });
+}
+
+function isLoaded({ state }: KnotZone): boolean {
+  return /^\d/.test(state?.get("serial") ?? "");
+}
+
+const isDue = (event: string): boolean => /^(running|pending)/.test(event);
+
+/** Knot runs, but has not loaded the zone, or does not mean to sign it again. */
+function isStuck(zone: KnotZone): boolean {
+  const { state, isSigned } = zone;
+  if (state === undefined || !isSigned) return false;
+  const signing = state.get("re-sign") ?? state.get("DNSSEC re-sign") ?? "-";
+  if (state.get("freeze") === "yes" || (state.get("transaction") === "open" && isDue(signing)))
+    return true;
+  return ![...state.values()].some(isDue) && (!isLoaded(zone) || /^(-|not )/.test(signing));
+}
+
+/** Knot may not have read a new zone's settings yet, or have no control socket while it signs its first zones. */
+function hintOf(zone: KnotZone): SignedZone["hint"] {
+  if (isStuck(zone)) return "stalled";
+  return isLoaded(zone) ? undefined : "loading";
+}
+
+function listingOf(knot: Knot, zone: KnotZone, list: string): Omit<Listing, "listedMs"> {
+  const { policy, keystores, isSigned, isOnToken } = zone;
+  // With another keystore in the policy, only a failure to sign shows that a key is lost.
+  const isNeeded = isSigned && ((isOnToken && keystores.length === 1) || isStuck(zone));
+  return {
+    token: isNeeded ? knot.keystores.get(keystores[0] ?? "")?.token : undefined,
+    keys: privateKeysOf(list).slice(0, mostZoneKeys),
+    supplyEndMs: isSigned && isOnToken ? supplyEndOf(list, policy) : undefined,
+    isManual: policy.get("manual") === "on",
+  };
+}
+
+/** The command fails if a zone is not loaded, but prints the others. */
+async function readApexes({ user, configFile }: Knot): Promise<WireRecord[] | undefined> {
+  const { code, out, error } = await knotc(user, configFile, "zone-read", "--", "@");
+  if (code !== 0 && !/^error: [[(]/m.test(out + error)) return undefined;
+  return await apexRecordsIn(out.match(/(?<=^\[\S+\] )\S+ \d+ (SOA|DNSKEY|RRSIG) .*/gm) ?? []);
+}
+
+function reportWaiting(
+  run: DoctorRun,
+  waiting: ReadonlyMap<string, "KNOT_NO_SKR" | "KNOT_ZONE">,
+): void {
+  for (const code of new Set(waiting.values())) {
+    const zones = [...waiting].flatMap(([zone, one]) => (one === code ? zone : []));
+    const caveat =
+      code === "KNOT_ZONE"
+        ? ". If Knot has signed that zone before, restore its key database instead"
+        : "";
+    run.facts.checked.add(caveat);
+    const text = publicly`Knot cannot load ${run.facts.named(zones)} until you import an SKR for the offline KSK (docs/keys/ceremony.md)${caveat}`;
+    run.reportRisk(code, text, comment("keymgr ZONE import-skr FILE, as Knot's user"));
+  }
+}
+
+/**
+ * Whether `keymgr list` shows only ZSKs, of which the first became active recently. A zone without keys may have lost all its files,
+ * and one with older keys may have lost its key sets.
+ */
+export function isFirstCeremony(list: string, nowMs: number = Date.now()): boolean {
+  const starts = Array.from(
+    list.matchAll(/ active=([1-9]\d*)/g),
+    ([, time]) => 1000 * Number(time),
+  );
+  const isRecent = Math.abs(nowMs - Math.min(...starts)) < firstCeremonyMs;
+  return isRecent && privateKeysOf(list, 0).every(({ role }) => role === "ZSK");
+}
+
+async function checkDatabase(
+  run: DoctorRun,
+  user: Owner,
+  path: string,
+  restart: string,
+): Promise<void> {
+  for (const file of [join(path, "data.mdb"), join(path, "lock.mdb")]) {
+    if (statOf(file)?.isFile() === false) continue;
+    const error: unknown = await asOwner(user, async () => (await open(file, "r+")).close()).catch(
+      (cause: unknown) => cause,
+    );
+    if (codeOf(error) !== "EACCES") continue;
+    const text = `Knot runs as ${user.name}, who cannot open its database in ${path}`;
+    run.reportWithRestart(
+      "FILE_OWNER",
+      text,
+      chain(chown(user, path, true), `${runAs(user)}chmod -R u+rwX ${shellQuote(path)}`),
+      restart,
+      path,
+    );
+  }
+}
+
+/** The keys that `keymgr list` shows, except those whose private part is elsewhere, or that have left the zone. Future keys come last. */
+export function privateKeysOf(list: string, now: number = Date.now() / 1000): ZoneKey[] {
+  const isRemoved = (line: string): boolean => Number(/ remove=([1-9]\d*)/.exec(line)?.[1]) <= now;
+  const neededAt = (line: string): number =>
+    Math.max(now, Number(/[ -](?:publish|active)=([1-9]\d*)/.exec(line)?.[1] ?? Number.MAX_VALUE));
+  const lines = list
+    .split("\n")
+    .filter((line) => !/public-only(=yes| |$)/.test(line) && !isRemoved(line))
+    .toSorted((a, b) => neededAt(a) - neededAt(b));
+  return lines.flatMap((line) => {
+    const [, id] = /^([0-9a-f]+) /.exec(line) ?? [];
+    // Knot 3.1 prints `ksk=yes zsk=no tag=…`.
+    const [, tag] = / tag=(\d+)/.exec(line) ?? /^\S+ +(\d+) /.exec(line) ?? [];
+    const [isKsk, isZsk] = [/ ([KC]SK |ksk=yes)/.test(line), / ([ZC]SK |zsk=yes)/.test(line)];
+    const role = isKsk ? (isZsk ? "CSK" : "KSK") : "ZSK";
+    return id === undefined || tag === undefined
+      ? []
+      : { id: id.slice(0, idDigits), role, tag: Number(tag) };
+  });
+}

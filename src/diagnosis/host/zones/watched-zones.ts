@@ -1,0 +1,176 @@
+/** @module Which zones a name server watches: those that its signers or zones.toml name, and those that it has seen before. */
+import { existsSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { absolute } from "../../../dns/names.js";
+import { isServerAddress } from "../../../dns/query.js";
+import { isMissing, writeFileDurably } from "../../../identity/secret-file.js";
+import { IsPath, readConfig } from "../../../identity/settings-file.js";
+import { asOwner } from "../../../process/users.js";
+import { readSmallFile } from "../../../util/small-file.js";
+import { secondsIn } from "../../../util/time.js";
+import { Setting } from "../../../validation/setting.js";
+import { IsArray, IsOptional, ValidateBy } from "../../../validation/validators.js";
+import type { DoctorRun } from "../doctor-run.js";
+import { publicly } from "../public-text.js";
+import { edit, shellQuote } from "../fix-commands.js";
+import type { Member } from "../roles/member.js";
+import type { WatchedZone } from "./zone-types.js";
+
+function Satisfies(
+  test: (text: string) => boolean,
+  form: string,
+  each: boolean = false,
+): PropertyDecorator {
+  const validate = (value: unknown): boolean => typeof value === "string" && test(value);
+  return ValidateBy(
+    { name: "form", validator: { validate } },
+    { each, message: `$property ${form}` },
+  );
+}
+
+const IsServer = (): PropertyDecorator => Satisfies(isServerAddress, "must be ADDRESS[@PORT]");
+
+const zoneName = /^(?=.{1,254}$)(\.|([\w/-]{1,63}(\.|$))+)$/;
+
+const IsDuration = (): PropertyDecorator =>
+  Satisfies((text) => secondsIn(text) !== undefined, 'must be a duration, such as "3d"');
+const AreZones = (): PropertyDecorator =>
+  Satisfies((text) => zoneName.test(text), "must be domain names, in ASCII", true);
+const AreServers = (): PropertyDecorator =>
+  Satisfies(
+    (text) =>
+      text.split(/ +/).every((word, i) => (i === 0 ? isServerAddress(word) : zoneName.test(word))),
+    'must have entries of the form "ADDRESS[@PORT]" or "ADDRESS[@PORT] ZONE…"',
+    true,
+  );
+
+/** zones.toml, beside client.toml. */
+export class ZoneSettings {
+  @Setting("zones to watch, besides those that Knot or BIND names", "none")
+  @IsOptional()
+  @IsArray()
+  @AreZones()
+  readonly zones?: string[];
+
+  @Setting(
+    "the DNS server to query, as ADDRESS or ADDRESS@PORT",
+    "where the signer listens, or this host's port 53",
+  )
+  @IsOptional()
+  @IsServer()
+  readonly server?: string;
+
+  @Setting(
+    "a resolver or parent server that answers for the zones' DS and NS records",
+    "the parents of the reference setup, or none",
+  )
+  @IsOptional()
+  @IsServer()
+  readonly resolver?: string;
+
+  @Setting(
+    "the secondaries, each as ADDRESS or ADDRESS@PORT, followed by its zones unless it has all",
+    "those of the reference setup, or none",
+  )
+  @IsOptional()
+  @IsArray()
+  @AreServers()
+  readonly secondaries?: string[];
+
+  @Setting("the servers of a second provider that signs the zones itself, in the same form", "none")
+  @IsOptional()
+  @IsArray()
+  @AreServers()
+  readonly providers?: string[];
+
+  @Setting(
+    "how long a secondary may stay behind, and how long transfers from the source may fail",
+    "15m",
+  )
+  @IsOptional()
+  @IsDuration()
+  readonly maxLag?: string;
+
+  @Setting("zones that this host signs without publishing them", "none")
+  @IsOptional()
+  @IsArray()
+  @AreZones()
+  readonly shadow?: string[];
+
+  @Setting("zones for which you are turning DNSSEC off", "none")
+  @IsOptional()
+  @IsArray()
+  @AreZones()
+  readonly insecure?: string[];
+
+  @Setting("zones that you are moving to keys outside the token", "none")
+  @IsOptional()
+  @IsArray()
+  @AreZones()
+  readonly leaving?: string[];
+
+  @Setting(
+    "how long before their expiry the signer renews RRSIGs, such as 3d, unless its own settings say so",
+    "derived from each RRSIG",
+  )
+  @IsOptional()
+  @IsDuration()
+  readonly refresh?: string;
+
+  @Setting("a further Knot's configuration file or database", "none")
+  @IsOptional()
+  @IsPath()
+  readonly knot?: string;
+
+  @Setting("a further BIND's named.conf", "none")
+  @IsOptional()
+  @IsPath()
+  readonly bind?: string;
+}
+
+export function zoneSet(names: readonly string[] = []): Set<string> {
+  return new Set(names.map((zone) => absolute(zone, ".")));
+}
+
+export function settingsFileOf({ path }: Member): string {
+  return join(dirname(path), "zones.toml");
+}
+
+export async function readZoneSettings(run: DoctorRun, client: Member): Promise<ZoneSettings> {
+  const file = settingsFileOf(client);
+  const read = (): Promise<ZoneSettings> => readConfig(ZoneSettings, file);
+  const settings = existsSync(file)
+    ? await asOwner(client.owner, () => run.attempt("SETTING_WRONG", edit(file), read))
+    : undefined;
+  return settings ?? new ZoneSettings();
+}
+
+const mostBytes = 256 << 20;
+
+function stateFileOf({ path, file }: Member): string {
+  return join(dirname(file.pinAttemptsFile ?? file.identityFile ?? path), "watched-zones.json");
+}
+
+/** Undefined if the file cannot be read. It must then not be replaced. */
+export async function readWatchedZones(
+  run: DoctorRun,
+  client: Member,
+): Promise<Map<string, WatchedZone> | undefined> {
+  const file = stateFileOf(client);
+  try {
+    const text = await asOwner(client.owner, () => readSmallFile(file, mostBytes));
+    const zones: WatchedZone[] = JSON.parse(text.toString());
+    return new Map(zones.map((one) => [absolute(one.zone, "."), { ...one, keys: [...one.keys] }]));
+  } catch (error) {
+    if (isMissing(error)) return new Map();
+    const text = publicly`could not check the zones that were seen earlier, because ${file} is unreadable or damaged: correct its mode, or delete it`;
+    run.reportAs("zone-check-fails", "UNCHECKED", text, `ls -l ${shellQuote(file)}`);
+    return undefined;
+  }
+}
+
+export async function saveWatchedZones(client: Member, zones: WatchedZone[]): Promise<void> {
+  const file = stateFileOf(client);
+  if (zones.length > 0 || existsSync(file))
+    await asOwner(client.owner, () => writeFileDurably(file, JSON.stringify(zones), 0o644));
+}

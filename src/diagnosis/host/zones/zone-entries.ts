@@ -1,0 +1,91 @@
+/** @module Combines what the signers, zones.toml and the last check say about each zone. Pure. */
+import { secondsIn } from "../../../util/time.js";
+import { zoneSet, type ZoneSettings } from "./watched-zones.js";
+import type { Remote, SignedZone, Signer, Verdict, WatchedZone } from "./zone-types.js";
+
+export interface Entry {
+  watched: WatchedZone;
+  /** Undefined if no signer has named the zone in this run. */
+  readonly signer?: Signer;
+  readonly told?: SignedZone;
+  /** As declared in zones.toml. */
+  readonly isInsecure: boolean;
+  readonly isLeaving: boolean;
+  verdict: Verdict;
+}
+
+/** `signers` start with the one whose word counts most. */
+export function entriesOf(
+  settings: ZoneSettings,
+  signers: readonly Signer[],
+  saved: ReadonlyMap<string, WatchedZone>,
+): Entry[] {
+  const [named, shadow] = [zoneSet(settings.zones), zoneSet(settings.shadow)];
+  const [insecure, leaving] = [zoneSet(settings.insecure), zoneSet(settings.leaving)];
+  const remotesOf = remotesIn(settings);
+  const refreshMs = 1000 * (secondsIn(settings.refresh ?? "") ?? 0) || undefined;
+  const names = new Set([...saved.keys(), ...signers.flatMap(({ zones }) => [...zones.keys()])]);
+  return [...names].map((zone): Entry => {
+    const known = saved.get(zone);
+    const having = signers.filter(({ zones }) => zones.has(zone));
+    const signer = having.find(({ zones }) => zones.get(zone)?.keys === "token") ?? having[0];
+    const told = signer?.zones.get(zone);
+    const usesToken = told?.keys === "token" || known?.usesToken === true;
+    const isOurs = usesToken || named.has(zone) || known?.isOurs === true;
+    // A zone that is no longer signed keeps the margin that it had.
+    const margin =
+      told === undefined || (known?.isScheduled === true && !told.isScheduled) ? known : told;
+    // Status excuses every key that was destroyed after the oldest listing, so a dropped zone must not keep its own.
+    const mayReturn = signers.some((one) => one.source === known?.source && !one.isComplete);
+    const listing = told === undefined && mayReturn ? known?.listing : told?.listing;
+    // A forgotten declaration must not hide a zone that has been taken over.
+    const role = (told ?? known)?.role ?? (shadow.has(zone) ? "shadow" : undefined);
+    const remotes = isOurs && role !== "shadow" ? remotesOf(zone, told?.remotes ?? []) : [];
+    const watched: WatchedZone = {
+      keys: [],
+      ...known,
+      zone,
+      source: signer?.source ?? known?.source ?? "",
+      isKnot: signer === undefined ? known?.isKnot === true : signer.isKnot === true,
+      isOurs,
+      usesToken,
+      refreshMs: told?.refreshMs ?? refreshMs ?? margin?.refreshMs,
+      isScheduled: margin?.isScheduled === true,
+      isOffline: margin?.isOffline === true,
+      listing: leaving.has(zone) ? undefined : listing,
+      role,
+      // Each provider rolls its own keys.
+      rolls: told?.rolls === true && remotes.every(({ kind }) => kind !== "provider"),
+      remotes: remotes.map(
+        (remote) => known?.remotes?.find((one) => nameOf(one) === nameOf(remote)) ?? remote,
+      ),
+    };
+    const [isInsecure, isLeaving] = [insecure.has(zone), leaving.has(zone)];
+    return { watched, verdict: {}, isInsecure, isLeaving, ...(signer && told && { signer, told }) };
+  });
+}
+
+const nameOf = ({ kind, addresses }: Remote): string => `${kind} ${addresses.join()}`;
+
+/** Each setting replaces the servers of its kind that the signer names. */
+function remotesIn({
+  secondaries,
+  providers,
+  resolver,
+}: ZoneSettings): (zone: string, told: readonly Remote[]) => Remote[] {
+  const lists = new Map<Remote["kind"], readonly string[] | undefined>([
+    ["secondary", secondaries],
+    ["provider", providers],
+    ["parent", resolver === undefined ? undefined : [resolver]],
+  ]);
+  const all = [...lists].flatMap(([kind, entries = []]) =>
+    entries.map((entry) => {
+      const [address = "", ...zones] = entry.split(/ +/);
+      return { remote: { kind, addresses: [address] }, zones: zoneSet(zones) };
+    }),
+  );
+  return (zone, told) => [
+    ...all.flatMap(({ remote, zones }) => (zones.size === 0 || zones.has(zone) ? remote : [])),
+    ...told.filter(({ kind }) => lists.get(kind) === undefined),
+  ];
+}

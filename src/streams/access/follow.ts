@@ -1,0 +1,152 @@
+/**
+ * @module Follows a stream from its beginning or from a snapshot, in order and without gaps. Hints announce new
+ * messages. A poll finds those whose hint was lost or never sent.
+ */
+import type { NatsConnection, Subscription } from "nats";
+import { describeError, HsmError } from "../../errors.js";
+import type { Logger } from "../../log.js";
+import { every } from "../../util/every.js";
+import type { StoredMessage } from "../wire/envelope.js";
+import { linkOf } from "../connection/link.js";
+import type { StreamReader } from "./read.js";
+import { storedSubject, type StreamName } from "../wire/subjects.js";
+import type { Snapshots } from "../files/snapshots.js";
+
+const pollMs = 5000;
+/** A replica may receive a message slightly later than its hint. */
+const lagMs = 100;
+/** After this many hints without a new message, further ones wait for the read that follows after `lagMs`. */
+const maxIdleHints = 4;
+
+export interface FollowOptions {
+  readonly connection: NatsConnection;
+  readonly reader: StreamReader;
+  readonly stream: StreamName;
+  /** The filter that the stream captures, e.g. `thsm.v1.key.>`. */
+  readonly filter: string;
+  readonly log: Logger;
+  /**
+   * Returns the stream's authoritative last sequence number. By default any server is asked, and it may lag.
+   */
+  readonly end?: () => Promise<number>;
+  /** Restores the state before the first message is applied, and saves it from time to time. */
+  readonly snapshots?: Pick<Snapshots, "resume" | "note" | "saveIfDue" | "close"> | undefined;
+  /** Called in stream order, one at a time. A rejection is logged and skipped, never fatal. */
+  readonly apply: (message: StoredMessage) => Promise<void> | void;
+}
+
+export class StreamFollower {
+  readonly #options: FollowOptions;
+  readonly #subscription: Subscription;
+  readonly #stopPolling: () => void;
+  #recheck: NodeJS.Timeout | undefined;
+  #applied = 0;
+  #idleHints = 0;
+  #running: Promise<void> | undefined;
+  #hasResumed = false;
+  #closed = false;
+  #isNotified = false;
+
+  constructor(options: FollowOptions) {
+    this.#options = options;
+    this.#subscription = options.connection.subscribe(storedSubject(options.filter), {
+      callback: () => {
+        if (++this.#idleHints > maxIdleHints) return;
+        this.#notify();
+        clearTimeout(this.#recheck);
+        this.#recheck = setTimeout(() => {
+          this.#idleHints = 0;
+          this.#notify();
+        }, lagMs).unref();
+      },
+    });
+    linkOf(options.connection)?.onReconnect(() => this.#notify());
+    this.#stopPolling = every(pollMs, () => this.#notify());
+  }
+
+  /** Sequence number of the last message applied. */
+  get applied(): number {
+    return this.#applied;
+  }
+
+  /**
+   * Resolves when everything that the stream held at the time of the call has been applied.
+   * @throws HsmError `ERR_BROKER_UNREACHABLE`, `ERR_AUDIT_MISMATCH` when the stream has become
+   * shorter than what was read from it
+   */
+  async catchUp(): Promise<void> {
+    // A read in progress may have fetched the last sequence number before the caller's message was stored.
+    await this.#running?.catch(() => undefined);
+    await this.#run();
+  }
+
+  /** Stops at once. Resolves when a snapshot that is being written is on disk. */
+  async close(): Promise<void> {
+    this.#closed = true;
+    this.#stopPolling();
+    clearTimeout(this.#recheck);
+    this.#subscription.unsubscribe();
+    await this.#options.snapshots?.close();
+  }
+
+  #notify(): void {
+    if (this.#closed) return;
+    this.#isNotified = true;
+    this.#run().catch((error: unknown) => {
+      const { log, stream } = this.#options;
+      if (!this.#closed)
+        log.warn(
+          { event: "cannot-follow-stream", stream, error: describeError(error) },
+          "cannot read new messages from a stream",
+        );
+    });
+  }
+
+  #run(): Promise<void> {
+    if (this.#running === undefined) this.#isNotified = false;
+    this.#running ??= this.#advance().finally(() => {
+      this.#running = undefined;
+      // A hint may announce a message after the end that was fetched. A new run reads it, so that hints cannot hold up `catchUp`.
+      if (this.#isNotified) this.#notify();
+    });
+    return this.#running;
+  }
+
+  async #advance(): Promise<void> {
+    const { reader, stream, filter, apply, log, snapshots } = this.#options;
+    const fromAnyReplica = (): Promise<number> => reader.lastSeq(stream, filter, this.#applied);
+    if (snapshots !== undefined && !this.#hasResumed) this.#applied = await snapshots.resume();
+    this.#hasResumed = true;
+    for (;;) {
+      this.#isNotified = false;
+      const end = await (this.#options.end ?? fromAnyReplica)();
+      if (end < this.#applied) {
+        throw new HsmError(
+          "ERR_AUDIT_MISMATCH",
+          `${stream} ends at message ${end}, but this process has already read up to message ${this.#applied}`,
+        );
+      }
+      const last = Math.max(end, reader.reached(stream));
+      if (last === this.#applied) {
+        snapshots?.saveIfDue();
+        return;
+      }
+      for await (const entry of reader.replay(stream, this.#applied + 1, last)) {
+        if (this.#closed) throw new HsmError("ERR_ABORTED", `no longer following ${stream}`);
+        try {
+          if ("junk" in entry) throw entry.junk;
+          snapshots?.note(entry.message);
+          await apply(entry.message);
+        } catch (error) {
+          log.warn(
+            { event: "message-ignored", stream, seq: entry.seq, error: describeError(error) },
+            "message ignored",
+          );
+        }
+        this.#applied = entry.seq;
+      }
+      this.#applied = last;
+      this.#idleHints = 0;
+    }
+  }
+}

@@ -1,0 +1,250 @@
+/**
+ * @module Saves the state that a member derives from THSM_KEY, so that its next start reads only the later events. A
+ * member that starts from a snapshot knows what it would know had it never stopped. So a snapshot also preserves what a
+ * dishonest server once hid, and must be compared with the stream. Each comparison reads a few blocks of it, in turn.
+ */
+import { hash } from "node:crypto";
+import { describeError, HsmError } from "../../errors.js";
+import type { Logger } from "../../log.js";
+import { dayMs } from "../../util/durations.js";
+import type { StoredMessage } from "../wire/envelope.js";
+import type { StreamReader } from "../access/read.js";
+import type { SnapshotFile } from "./snapshot-file.js";
+import { allKeys, streamNames } from "../wire/subjects.js";
+
+/** If no process has compared a snapshot with the stream for this long, a comparison precedes its use. */
+const longestUncheckedMs = 7 * dayMs;
+/** The first comparison waits, so that it slows neither a start nor a short command. */
+const firstCheckMs = 30_000;
+const checkEveryMs = 3_600_000;
+const retryMs = 600_000;
+const eventsPerBlock = 2048;
+const blocksPerCheck = 2;
+/** A command ends before the first regular comparison, so it makes only this one. */
+const blocksWhenOverdue = 32;
+/** Replaying this many events takes about a tenth of a second. */
+const defaultInterval = 256;
+/** A large state is saved less often, so that saving costs less than applying the events. */
+const bytesPerEvent = 32_768;
+
+/** State that is derived from the stream. */
+export interface Projection<State> {
+  /** The state as plain data, or undefined if it must not be saved now. */
+  snapshot(): State | undefined;
+  /** Called before any event is applied. `seq` is the last event in the state. Returns false to refuse the state. */
+  restore(state: State, seq: number): Promise<boolean> | boolean;
+  /** Called instead, if the whole stream will be replayed. */
+  startOver?(): Promise<unknown>;
+  /** A further test that each block's messages must pass in a comparison. */
+  isIntact?(messages: readonly StoredMessage[]): Promise<boolean>;
+}
+
+interface Position {
+  readonly seq: number;
+  /** Identifies the message at `seq`, including the time at which this store received it. */
+  readonly last: string;
+  /** The first one has the events from 1 to `eventsPerBlock`. */
+  readonly blocks: Block[];
+  /** The block whose turn is next. */
+  turn: number;
+}
+
+interface Block {
+  /** A hash chain over its messages. */
+  readonly digest: string;
+  /** Since it last grew. */
+  isCompared: boolean;
+}
+
+export interface Snapshot<State> extends Position {
+  /** When it was last compared with the stream. */
+  readonly checkedAt: number;
+  readonly state: State;
+}
+
+type Source<State> = Pick<SnapshotFile<Snapshot<State>>, "read" | "writtenMs" | "isObsolete">;
+
+export interface SnapshotsOptions<State> {
+  /** Undefined if this user has no place for one. */
+  readonly file: SnapshotFile<Snapshot<State>> | undefined;
+  /** A service's snapshot, which a command may start from. It gets the same checks, and is never changed. */
+  readonly borrowed?: Source<State> | undefined;
+  readonly projection: Projection<State>;
+  readonly reader: StreamReader;
+  readonly log: Logger;
+  /** The fewest events between two snapshots. */
+  readonly interval?: number | undefined;
+}
+
+export class Snapshots<State = unknown> {
+  readonly #options: SnapshotsOptions<State>;
+  #position: Position = { seq: 0, last: "", blocks: [], turn: 0 };
+  #checkedAt = Date.now();
+  #saved = { seq: 0, bytes: 0, checkedAt: this.#checkedAt };
+  /** The file that `#saved` describes. */
+  #source: Source<State> | undefined;
+  #writing: Promise<void> | undefined;
+  #timer: NodeJS.Timeout | undefined;
+  #isStopped = false;
+  #hasWarned = false;
+
+  constructor(options: SnapshotsOptions<State>) {
+    this.#options = options;
+  }
+
+  /**
+   * Restores the newest snapshot if the stream still has its last event. Returns that event's sequence number, or else 0.
+   * @throws HsmError `ERR_BROKER_UNREACHABLE`; it may then be called again
+   */
+  async resume(): Promise<number> {
+    const { file, borrowed, projection } = this.#options;
+    const isBorrowedNewer =
+      borrowed !== undefined && (await borrowed.writtenMs()) > ((await file?.writtenMs()) ?? 0);
+    for (const source of isBorrowedNewer ? [borrowed, file] : [file, borrowed]) {
+      const seq = source && (await this.#resumeFrom(source));
+      if (seq !== undefined) return seq;
+    }
+    await projection.startOver?.();
+    this.#checkIn(checkEveryMs);
+    return 0;
+  }
+
+  async #resumeFrom(source: Source<State>): Promise<number | undefined> {
+    const { projection, log } = this.#options;
+    const { content, bytes = 0 } = (await source.read()) ?? {};
+    const isCurrent = content !== undefined && (await this.#isCurrent(content));
+    if (!isCurrent || !(await projection.restore(content.state, content.seq))) return undefined;
+    this.#source = source;
+    const { seq, last, blocks, turn, checkedAt } = content;
+    this.#position = { seq, last, blocks, turn };
+    if (isRecent(checkedAt)) this.#checkedAt = checkedAt;
+    this.#saved = { seq, bytes, checkedAt };
+    log.info({ event: "snapshot-loaded", seq }, "continuing from a snapshot of THSM_KEY");
+    this.#checkIn(firstCheckMs);
+    return seq;
+  }
+
+  /** Call this for each message, in stream order. */
+  note(message: StoredMessage): void {
+    const [{ blocks }, at] = [this.#position, Math.floor((message.seq - 1) / eventsPerBlock)];
+    // A server may have withheld whole blocks.
+    while (blocks.length < at) blocks.push({ digest: "", isCompared: false });
+    blocks[at] = { digest: chained(blocks[at]?.digest ?? "", message), isCompared: false };
+    Object.assign(this.#position, { seq: message.seq, last: nameOf(message) });
+  }
+
+  /** Call this when every noted message has been applied. It starts to write a snapshot if one is due. */
+  saveIfDue(): void {
+    const { file, projection, interval = defaultInterval } = this.#options;
+    const [{ seq }, saved, checkedAt] = [this.#position, this.#saved, this.#checkedAt];
+    const isOutdated = seq - saved.seq >= Math.max(interval, saved.bytes / bytesPerEvent);
+    const isStale =
+      Math.abs(checkedAt - saved.checkedAt) >= dayMs || this.#source?.isObsolete === true;
+    const isDue = isOutdated || (saved.seq > 0 && isStale);
+    if (file === undefined || !isDue || this.#isStopped || this.#writing !== undefined) return;
+    const state = projection.snapshot();
+    if (state === undefined) return;
+    const { bytes, written } = file.write({ ...this.#position, checkedAt, state });
+    [this.#saved, this.#source] = [{ seq, bytes, checkedAt }, file];
+    this.#writing = written
+      .catch((error: unknown) => this.#warn(file.path, error))
+      .finally(() => (this.#writing = undefined));
+  }
+
+  /**
+   * Reads the next blocks again, and discards the snapshot if this process has seen other messages.
+   * @throws HsmError `ERR_BROKER_UNREACHABLE`
+   */
+  async check(): Promise<void> {
+    const { file, projection, log } = this.#options;
+    if (this.#saved.seq === 0) return;
+    if (await this.#agrees(this.#position, blocksPerCheck, projection)) {
+      this.#checkedAt = Date.now();
+      return;
+    }
+    log.error(
+      { event: "snapshot-differs-from-stream", path: file?.path },
+      "THSM_KEY differs from what this process read earlier, or the node's key log is damaged: run thsm audit verify, then restart this process",
+    );
+    await this.close();
+    await file?.remove();
+  }
+
+  /** Resolves when a write in progress has ended. */
+  async close(): Promise<void> {
+    this.#isStopped = true;
+    clearTimeout(this.#timer);
+    await this.#writing;
+  }
+
+  async #isCurrent(snapshot: Snapshot<State>): Promise<boolean> {
+    const [{ reader }, { seq, last, checkedAt }] = [this.#options, snapshot];
+    if ((await reader.lastSeq(streamNames.keys, allKeys, seq)) < seq) return false;
+    const entry = await reader.at(streamNames.keys, seq);
+    if (entry === undefined || !("message" in entry) || nameOf(entry.message) !== last)
+      return false;
+    return isRecent(checkedAt) || (await this.#agrees(snapshot, blocksWhenOverdue));
+  }
+
+  /** Compares the newest block that was never compared, and the next ones in turn. */
+  async #agrees(
+    position: Position,
+    count: number,
+    projection?: Projection<State>,
+  ): Promise<boolean> {
+    const [{ reader }, { seq, blocks }] = [this.#options, position];
+    const newest = blocks.findLastIndex(({ isCompared }) => !isCompared);
+    const due = new Set(newest < 0 ? [] : [newest]);
+    let { turn } = position;
+    while (due.size < Math.min(count, blocks.length)) due.add(turn++ % blocks.length);
+    const compared = [...blocks.entries()].filter(([at]) => due.has(at));
+    if ((await reader.lastSeq(streamNames.keys, allKeys, seq)) < seq) {
+      throw new HsmError("ERR_BROKER_UNREACHABLE", "the NATS server that answered is behind");
+    }
+    for (const [at, block] of compared) {
+      const [first, last] = [at * eventsPerBlock + 1, Math.min(seq, (at + 1) * eventsPerBlock)];
+      const messages: StoredMessage[] = [];
+      for await (const entry of reader.replay(streamNames.keys, first, last)) {
+        if (this.#isStopped) return true;
+        if ("message" in entry) messages.push(entry.message);
+      }
+      if (messages.reduce(chained, "") !== block.digest) return false;
+      if ((await projection?.isIntact?.(messages)) === false) return false;
+      block.isCompared = true;
+    }
+    position.turn = turn % Math.max(1, blocks.length);
+    return true;
+  }
+
+  #checkIn(ms: number): void {
+    if (this.#isStopped) return;
+    this.#timer = setTimeout(() => {
+      this.check().then(
+        () => this.#checkIn(checkEveryMs),
+        () => this.#checkIn(retryMs),
+      );
+    }, ms).unref();
+  }
+
+  #warn(path: string, error: unknown): void {
+    const { log } = this.#options;
+    if (this.#hasWarned) return;
+    this.#hasWarned = true;
+    log.warn(
+      { event: "cannot-write-a-snapshot", path, error: describeError(error) },
+      "cannot write a snapshot of THSM_KEY, so the next start will take longer",
+    );
+  }
+}
+
+function isRecent(checkedAt: number): boolean {
+  return checkedAt <= Date.now() && Date.now() <= checkedAt + longestUncheckedMs;
+}
+
+function nameOf({ hash: messageHash, signature, time }: StoredMessage): string {
+  return `${messageHash} ${signature} ${time}`;
+}
+
+function chained(digest: string, { seq, hash: messageHash, signature }: StoredMessage): string {
+  return hash("sha256", `${digest} ${seq} ${messageHash} ${signature}`);
+}

@@ -1,0 +1,155 @@
+/** @module Finds faults in the streams and in the consumers of a node. */
+import type { ConsumerInfo, StreamInfo } from "@nats-io/jetstream";
+import { evicts } from "./eviction.js";
+import {
+  bytesPerShare,
+  developmentLimits,
+  reserve,
+  streamSettings,
+  nodeConsumers,
+} from "./settings.js";
+import { usageOf } from "./stream-usage.js";
+import { streamNames, type StreamName } from "../wire/subjects.js";
+import { type Fault, parseFault, isClusterFault } from "../wire/fault-line.js";
+
+/** The size of a typical request or answer with its headers. A stream with less free space refuses them. */
+const usualBytes = 2048;
+export const enlargeKeys =
+  "run thsm agent set --key-storage SIZE on each NATS server, or without a roster thsm cluster provision --grow --keys SIZE (docs/operate/storage.md, “Enlarge the streams”)";
+export const reserveFault: Fault = {
+  code: "stream-filling",
+  stops: "nothing",
+  text: `THSM_KEY has reached its reserve of 10 %, so no key is generated, imported or refreshed, and a rollover will stop its zone: ${enlargeKeys}`,
+};
+const declared = streamSettings(developmentLimits, 1);
+
+/**
+ * `stops` is `signing` if the stream refuses messages, whether or not signing needs this stream. `hasAgents`: they
+ * decide whether a stream evicts, and undo any other change of that setting.
+ */
+export function streamFaultsOf(
+  { config, state }: Pick<StreamInfo, "config" | "state">,
+  hasAgents: boolean = false,
+  nodes: number = 0,
+): Fault[] {
+  const { name } = config;
+  const wanted = declared.find((one) => one.name === name);
+  const isFull =
+    (config.max_bytes > 0 && state.bytes + usualBytes > config.max_bytes) ||
+    (config.max_msgs > 0 && state.messages >= config.max_msgs);
+  const [subject = ""] = wanted?.subjects ?? [];
+  const refusing = labelsOf({
+    "it is sealed": config.sealed,
+    "no_ack is set": config.no_ack === true,
+    [`its subjects lack ${subject}`]: !(config.subjects ?? []).includes(subject),
+    [`max_msg_size is ${config.max_msg_size}`]:
+      config.max_msg_size > 0 && config.max_msg_size < usualBytes,
+  });
+  const isKept = name !== streamNames.deals;
+  const drifted = labelsOf({
+    [`retention is ${config.retention}`]: config.retention !== wanted?.retention,
+    [`discard is ${config.discard}`]:
+      config.discard !== wanted?.discard && !(hasAgents && evicts(config)),
+    [`max_msgs is ${config.max_msgs}`]: isKept && config.max_msgs > 0,
+    "max_age is set": isKept && config.max_age > 0,
+    "allow_direct is not set": isKept && !config.allow_direct,
+    "republish is not set":
+      !hasAgents && wanted?.republish !== undefined && config.republish === undefined,
+  });
+  const faults: Fault[] = [];
+  if (isFull && config.discard === wanted?.discard) {
+    const text = `${name} is full and refuses messages (docs/repair/troubleshooting.md, “A full stream”)`;
+    faults.push({ code: "stream-full", stops: "signing", text });
+  }
+  // With agents, clients refuse the key that would reach the reserve, so the stream stops short of it.
+  const bytes = state.bytes + (hasAgents ? nodes * bytesPerShare : 0);
+  if (name === streamNames.keys && usageOf({ config, state: { ...state, bytes } }) >= 1 - reserve)
+    faults.push(reserveFault);
+  if (refusing.length + drifted.length > 0) {
+    faults.push({
+      code: "stream-misconfigured",
+      stops: refusing.length > 0 ? "signing" : "nothing",
+      text: `${name} is not configured as thsm cluster provision created it (${[...refusing, ...drifted].join(", ")}): restore its settings with nats stream edit, which needs a temporary permission (docs/operate/storage.md, “Allow stream changes temporarily”). A sealed stream cannot be edited (docs/repair/recovery.md)`,
+    });
+  }
+  return faults;
+}
+
+export const recreateConsumer = "(docs/repair/troubleshooting.md, “Recreate a node's consumer”)";
+
+/** The texts follow the node's name. `mayRead`: the node may read requests without its consumer. */
+export function consumerFaultsOf(
+  node: string,
+  stream: StreamName,
+  info: Pick<ConsumerInfo, "config" | "paused"> | "absent",
+  mayRead: boolean = true,
+): Fault[] {
+  const isVital = stream === streamNames.requests;
+  if (info === "absent") {
+    const text = `its consumer on ${stream} does not exist: run thsm cluster provision, unless an agent creates it`;
+    return [{ code: "consumer-missing", stops: isVital && !mayRead ? "signing" : "nothing", text }];
+  }
+  const wanted = new Map(nodeConsumers(node)).get(stream);
+  const [altered] = (
+    ["filter_subject", "ack_policy", "deliver_policy", "headers_only"] as const
+  ).filter((field) => (info.config[field] || "") !== (wanted?.[field] ?? ""));
+  const state =
+    info.paused === true
+      ? "is paused: run nats consumer resume"
+      : altered && `has the ${altered} ${info.config[altered]} ${recreateConsumer}`;
+  if (state === undefined) return [];
+  // Another policy may only repeat or skip old requests.
+  const isStopped = isVital && (info.paused === true || !altered?.endsWith("_policy"));
+  const text = `its consumer on ${stream} ${state}`;
+  return [{ code: "node-stalled", stops: isStopped ? "signing" : "nothing", text }];
+}
+
+function labelsOf(conditions: Readonly<Record<string, boolean>>): string[] {
+  return Object.keys(conditions).filter((label) => conditions[label]);
+}
+
+/**
+ * The faults of streams and servers. What the asker cannot see itself counts if most of the reporting nodes agree, so
+ * that a single node cannot change the verdict.
+ */
+export function clusterFaultsOf(
+  infos: readonly StreamInfo[],
+  reports: readonly { readonly faults: readonly string[] }[],
+  hasAgents: boolean = false,
+  nodes: number = 0,
+): Fault[] {
+  const relayed = reports.map(({ faults }) => faults.map(parseFault).filter(isClusterFault));
+  const agreed = [...new Set(relayed.flat().map(nameOf))].flatMap((name) => {
+    const same = relayed.flatMap((own) => own.find((one) => nameOf(one) === name) ?? []);
+    // During an upgrade, a single node may be the only one that reports.
+    return same.length >= 2 && 2 * same.length > reports.length ? mostCommon(same) : [];
+  });
+  const seen = infos.flatMap((info) => streamFaultsOf(info, hasAgents, nodes));
+  // A stream that nodes publish to can refuse them before its figures show it, for example at the account's limit.
+  const published: string[] = [streamNames.shares, streamNames.audit];
+  const isNew = (fault: Fault): boolean =>
+    infos.length === 0 ||
+    (published.includes(streamOf(fault)) && !seen.some((one) => nameOf(one) === nameOf(fault)));
+  return [...seen, ...agreed.filter(isNew)];
+}
+
+/** The fault whose text most nodes sent. If all texts differ, one node could have written the advice in any of them. */
+function mostCommon(faults: readonly Fault[]): Fault[] {
+  const votes = ({ text }: Fault): number => faults.filter((one) => one.text === text).length;
+  return faults
+    .toSorted((one, other) => votes(other) - votes(one))
+    .slice(0, 1)
+    .map((one) =>
+      votes(one) > 1 ? one : { ...one, text: `${one.text} (as one of the nodes describes it)` },
+    );
+}
+
+/** Identifies a fault independently of the node that reports it. */
+function nameOf({ code, stops, text }: Fault): string {
+  return [code, stops, code === "server-away" ? text : streamOf({ text })].join(" ");
+}
+
+/** For a `stream-` code. */
+export function streamOf({ text }: Pick<Fault, "text">): string {
+  return text.split(" ", 1)[0] ?? "";
+}

@@ -1,0 +1,367 @@
+/**
+ * @module Creates missing streams and consumers, grows streams on request, migrates those of earlier releases,
+ * and fails if a stream differs from its declaration. The provisioner's login can only create, unless it is
+ * temporarily granted more.
+ */
+import {
+  DiscardPolicy,
+  JetStreamApiError,
+  jetstreamManager,
+  type JetStreamManager,
+  type StreamConfig,
+} from "@nats-io/jetstream";
+import { errors, type NatsConnection } from "nats";
+import { formatBytes } from "../../util/byte-sizes.js";
+import { HsmError, reasonOf } from "../../errors.js";
+import { evicts } from "./eviction.js";
+import {
+  consumedStreams,
+  developmentLimits,
+  nodeConsumers,
+  sizedStreams,
+  sizeFlagsLike,
+  streamSettings,
+  type StreamLimits,
+} from "./settings.js";
+import { streamNames } from "../wire/subjects.js";
+
+/** Settings that may be migrated in an existing stream. None of them erases the audit log. */
+const migrated = ["max_age", "allow_direct"] as const;
+/** JetStream API error codes. */
+const apiErrors = {
+  noSuitablePeers: 10005,
+  temporarilyUnavailable: 10008,
+  consumerNotFound: 10014,
+  insufficientStorage: 10047,
+  streamNotFound: 10059,
+} as const;
+
+export interface ProvisionedStream {
+  readonly name: string;
+  readonly maxBytes: number;
+  readonly replicas: number;
+  /** "updated": it had the settings of an earlier version. */
+  readonly done: "created" | "grown" | "updated" | "unchanged";
+  /** An earlier release created it with a lower message size limit or as write-once. Growing it fixes that. */
+  readonly isOutgrown?: true;
+}
+
+export interface Provisioned {
+  readonly streams: readonly ProvisionedStream[];
+  /** The nodes whose consumers exist now. */
+  readonly nodes: readonly string[];
+}
+
+export interface ProvisionRules {
+  /** Raise the limits of streams that exist; the login must have been allowed to. */
+  readonly grow?: boolean;
+  /** Use `replicas` only if no stream exists yet. Otherwise keep the existing replication factor. */
+  readonly keepReplicas?: boolean;
+  /** The cluster has agents, which purge archived entries. */
+  readonly isTrimmed?: boolean;
+}
+
+/**
+ * Idempotent. An omitted limit keeps its current value or gets its default, so a rerun needs no options.
+ * @throws HsmError `ERR_BROKER` if the server refuses, or reports other settings than requested (older servers
+ * silently drop settings that they do not know)
+ */
+export async function provision(
+  connection: NatsConnection,
+  limits: Partial<StreamLimits>,
+  nodes: readonly string[],
+  replicas: number,
+  { grow = false, keepReplicas = false, isTrimmed = false }: ProvisionRules = {},
+): Promise<Provisioned> {
+  const manager = await jetstreamManager(connection, { checkAPI: false, timeout: 5000 });
+  const existing = new Map<string, StreamConfig>();
+  for (const name of Object.values(streamNames)) {
+    const settings = await settingsOf(manager, name);
+    if (settings !== undefined) existing.set(name, settings);
+  }
+  requireSizes(existing, limits);
+  const limitOf = (kind: keyof StreamLimits): number =>
+    limits[kind] ?? existing.get(streamNames[kind])?.max_bytes ?? developmentLimits[kind];
+  const wanted = {
+    requests: limitOf("requests"),
+    shares: limitOf("shares"),
+    audit: limitOf("audit"),
+    keys: limitOf("keys"),
+    deals: limitOf("deals"),
+  };
+  const [first] = existing.values();
+  const copies = keepReplicas ? (first?.num_replicas ?? replicas) : replicas;
+  const declared = streamSettings(wanted, copies, isTrimmed).map(({ name = "", ...all }) => ({
+    ...all,
+    ...(existing.get(name)?.deny_purge === true && { deny_purge: true }),
+    // The agents decide whether a stream evicts.
+    ...(isTrimmed && evicts(existing.get(name) ?? {}) && { discard: DiscardPolicy.Old }),
+    name,
+  }));
+  const growth = grow ? growthOf(existing, declared) : new Map<string, Partial<StreamConfig>>();
+  const changed = declared.filter((one) => {
+    const found = existing.get(one.name);
+    return growth.has(one.name) || (found !== undefined && fieldsToMigrate(one, found).length > 0);
+  });
+  const names = changed.map(({ name }) => name);
+  const change: ChangeStream = (name, changes, what) =>
+    changing(names, what, async () => (await manager.streams.update(name, changes)).config);
+  try {
+    // Grow first, so that a misconfigured stream does not prevent the others from growing.
+    for (const [name, more] of growth) {
+      existing.set(name, await change(name, more, `grow ${name}`));
+    }
+    const streams: ProvisionedStream[] = [];
+    for (const settings of declared) {
+      const { name, max_bytes: maxBytes = 0 } = settings;
+      const found = existing.get(name);
+      const made = await ensureStream(manager, settings, found, change);
+      const isOutgrown = found !== undefined && (isShorter(settings, found) || isWriteOnce(found));
+      streams.push({
+        name,
+        maxBytes,
+        replicas: copies,
+        done: growth.has(name) ? "grown" : made,
+        ...(isOutgrown ? { isOutgrown } : {}),
+      });
+    }
+    return { streams, nodes: await ensureConsumers(manager, nodes, isTrimmed) };
+  } catch (error) {
+    throw withAdvice(error, wanted, copies);
+  }
+}
+
+/** A lost stream of a large cluster must not come back with the default capacity, which would soon stop signing. */
+function requireSizes(
+  existing: ReadonlyMap<string, StreamConfig>,
+  limits: Partial<StreamLimits>,
+): void {
+  const sizeOf = (kind: keyof StreamLimits): number | undefined =>
+    existing.get(streamNames[kind])?.max_bytes;
+  const unsized = sizedStreams.filter((kind) => (sizeOf(kind) ?? limits[kind]) === undefined);
+  const sizes = Object.fromEntries(sizedStreams.map((kind) => [kind, sizeOf(kind)]));
+  const flags = sizeFlagsLike(sizes, unsized);
+  if (flags === "") return;
+  const names = unsized.map((kind) => streamNames[kind]).join(", ");
+  throw new HsmError(
+    "ERR_INVALID_ARGUMENT",
+    `cannot create ${names} with the default capacity, because the other streams are larger: specify the previous capacity, or ${flags}, which is in proportion to the others`,
+  );
+}
+
+/** Whether the error is transient: the servers are starting, or have not yet elected a leader. */
+export function isTransient(error: unknown): boolean {
+  if (!(error instanceof HsmError)) return false;
+  const { code, cause } = error;
+  if (cause instanceof JetStreamApiError) {
+    const { noSuitablePeers, temporarilyUnavailable } = apiErrors;
+    return cause.code === noSuitablePeers || cause.code === temporarilyUnavailable;
+  }
+  return (
+    code === "ERR_BROKER_UNREACHABLE" ||
+    cause instanceof errors.TimeoutError ||
+    // Not exported by the library.
+    (cause instanceof Error && cause.name === "JetStreamNotEnabled")
+  );
+}
+
+/** The limits to raise, by stream name. Limits are never lowered, because that would erase messages. */
+function growthOf(
+  existing: ReadonlyMap<string, StreamConfig>,
+  declared: readonly NamedStream[],
+): Map<string, Partial<StreamConfig>> {
+  const growth = new Map<string, Partial<StreamConfig>>();
+  for (const { name, max_bytes = 0, max_msg_size = 0 } of declared) {
+    const now = existing.get(name);
+    if (now === undefined || name === streamNames.deals) continue;
+    const isEnough = now.max_bytes >= max_bytes && now.max_msg_size >= max_msg_size;
+    if (isEnough && !isWriteOnce(now)) continue;
+    growth.set(name, {
+      max_bytes: Math.max(now.max_bytes, max_bytes),
+      max_msg_size: Math.max(now.max_msg_size, max_msg_size),
+      ...(isWriteOnce(now) ? { max_msgs_per_subject: -1, discard_new_per_subject: false } : {}),
+    });
+  }
+  return growth;
+}
+
+function isWriteOnce(settings: StreamConfig): boolean {
+  return settings.max_msgs_per_subject === 1;
+}
+
+/** Adds advice to an error about insufficient storage. */
+function withAdvice(error: unknown, wanted: StreamLimits, copies: number): unknown {
+  if (!(error instanceof HsmError) || !(error.cause instanceof JetStreamApiError)) return error;
+  if (error.cause.code !== apiErrors.insufficientStorage) return error;
+  const sum = Object.values(wanted).reduce((total: number, limit: number) => total + limit, 0);
+  const advice = `with replication factor ${copies}, the streams reserve ${formatBytes(sum * copies)}: choose smaller limits, or run thsm agent set --storage on every NATS server. Without a roster, raise max_file for jetstream and for account THSM in server.conf, keeping it below the free disk space`;
+  return new HsmError("ERR_BROKER", `${error.message}; ${advice}`, { cause: error });
+}
+
+/** Returns the nodes that have their consumers now. */
+async function ensureConsumers(
+  manager: JetStreamManager,
+  nodes: readonly string[],
+  hasAgents: boolean,
+): Promise<string[]> {
+  const outdated: string[] = [];
+  const served: string[] = [];
+  for (const node of nodes) {
+    try {
+      for (const [stream, wanted] of nodeConsumers(node, consumedStreams(hasAgents))) {
+        const name = wanted.durable_name ?? "";
+        const what = `consumer ${name} of ${stream}`;
+        const found = await policyOf(manager, stream, name);
+        if (found === undefined || found === wanted.deliver_policy) {
+          await attempt(`create ${what}`, () => manager.consumers.add(stream, wanted));
+        } else {
+          outdated.push(`${what} (deliver_policy ${found}, expected ${wanted.deliver_policy})`);
+        }
+      }
+      served.push(node);
+    } catch (error) {
+      // The servers have a newer roster, which retires this node. Their agents create the consumers of its successor.
+      if (!hasAgents || !/permission/i.test(reasonOf(error))) throw error;
+    }
+  }
+  if (outdated.length > 0) {
+    throw new HsmError(
+      "ERR_BROKER",
+      `these consumers have outdated settings that NATS cannot change in place: ${outdated.join(", ")}; ` +
+        "remove them and run thsm cluster provision again (docs/repair/troubleshooting.md, “Recreate a node's consumer”)",
+    );
+  }
+  return served;
+}
+
+/** Returns the stream's new settings. */
+type ChangeStream = (
+  name: string,
+  changes: Partial<StreamConfig>,
+  what: string,
+) => Promise<StreamConfig>;
+
+/**
+ * Changes an existing stream, which needs a temporary permission. `streams` lists all streams that the command
+ * will change, so that the administrator can permit them at once.
+ * @throws HsmError `ERR_BROKER` that names the permissions to add
+ */
+export async function changing<T>(
+  streams: readonly string[],
+  what: string,
+  action: () => Promise<T>,
+): Promise<T> {
+  try {
+    return await action();
+  } catch (cause) {
+    const reason = reasonOf(cause);
+    const calls = streams.map((name) => `"$JS.API.STREAM.UPDATE.${name}"`).join(", ");
+    const advice = /permission/i.test(reason)
+      ? `; first run thsm agent set --unlock on every NATS server. Without a roster, temporarily add ${calls} to the provisioner's publish permissions in server.conf, reload the servers, and run this command again`
+      : "";
+    throw new HsmError("ERR_BROKER", `cannot ${what}: ${reason}${advice}`, { cause });
+  }
+}
+
+type NamedStream = Partial<StreamConfig> & { readonly name: string };
+
+async function ensureStream(
+  manager: JetStreamManager,
+  wanted: NamedStream,
+  found: StreamConfig | undefined,
+  change: ChangeStream,
+): Promise<"created" | "updated" | "unchanged"> {
+  const { name } = wanted;
+  if (found === undefined) {
+    // The library mutates its argument.
+    const made = await attempt(`create stream ${name}`, () => manager.streams.add({ ...wanted }));
+    requireSame(wanted, made.config);
+    return "created";
+  }
+  const old = fieldsToMigrate(wanted, found);
+  const { max_age = 0, allow_direct = false, max_msg_size = 0 } = wanted;
+  const same = { max_age, allow_direct, ...(isShorter(wanted, found) ? { max_msg_size } : {}) };
+  requireSame(wanted, { ...found, ...same });
+  if (old.length === 0) return "unchanged";
+  const settings = old.map((field) => `${field} = ${String(found[field] ?? false)}`);
+  const what = `update stream ${name}, which an earlier version created (${settings.join(", ")})`;
+  const updated = await change(name, { max_age, allow_direct }, what);
+  requireSame(wanted, { ...updated, ...same });
+  return "updated";
+}
+
+function fieldsToMigrate(wanted: NamedStream, found: StreamConfig): (typeof migrated)[number][] {
+  return migrated.filter((field) => (found[field] || false) !== (wanted[field] || false));
+}
+
+/** A stream from an earlier release may have a lower message size limit until it is grown. */
+function isShorter({ max_msg_size = 0 }: NamedStream, found: StreamConfig): boolean {
+  return found.max_msg_size > 0 && found.max_msg_size < max_msg_size;
+}
+
+/**
+ * Undefined if the stream does not exist. Creating an existing stream would also succeed, but a cluster would
+ * report a new creation time after its next restart, which nodes can mistake for a replaced stream.
+ */
+async function settingsOf(
+  manager: JetStreamManager,
+  name: string,
+): Promise<StreamConfig | undefined> {
+  return await attempt(`look up stream ${name}`, async () => {
+    try {
+      return (await manager.streams.info(name)).config;
+    } catch (error) {
+      if (error instanceof JetStreamApiError && error.code === apiErrors.streamNotFound)
+        return undefined;
+      throw error;
+    }
+  });
+}
+
+async function policyOf(
+  manager: JetStreamManager,
+  stream: string,
+  name: string,
+): Promise<string | undefined> {
+  return await attempt(`look up consumer ${name} of ${stream}`, async () => {
+    try {
+      return (await manager.consumers.info(stream, name)).config.deliver_policy;
+    } catch (error) {
+      if (error instanceof JetStreamApiError && error.code === apiErrors.consumerNotFound)
+        return undefined;
+      throw error;
+    }
+  });
+}
+
+function requireSame(wanted: NamedStream, got: StreamConfig): void {
+  const actual = new Map<string, unknown>(Object.entries(got));
+  for (const [field, value] of Object.entries(wanted)) {
+    // The server omits settings that are false.
+    const found = actual.get(field) ?? false;
+    if (JSON.stringify(found) !== JSON.stringify(value)) {
+      const advice =
+        field === "max_bytes"
+          ? "; use --grow to raise the limit of an existing stream; a limit cannot be lowered"
+          : "";
+      throw new HsmError(
+        "ERR_BROKER",
+        `stream ${wanted.name}: expected ${field} = ${JSON.stringify(value)}, got ${JSON.stringify(found)}${advice}`,
+      );
+    }
+  }
+}
+
+async function attempt<T>(what: string, action: () => Promise<T>): Promise<T> {
+  try {
+    return await action();
+  } catch (cause) {
+    const advice =
+      cause instanceof errors.TimeoutError
+        ? "; JetStream has no leader until most NATS servers run and reach each other"
+        : /permission/i.test(reasonOf(cause))
+          ? "; run thsm doctor on the NATS servers. Without a roster, install the current server.conf on every NATS server, and reload it"
+          : "";
+    throw new HsmError("ERR_BROKER", `cannot ${what}: ${reasonOf(cause)}${advice}`, { cause });
+  }
+}
