@@ -47,8 +47,10 @@ describe("the commands in the manual", () => {
       (file) => file.endsWith(".md") && !exempt.test(file),
     );
     const found = pages.flatMap((page) =>
-      // The first line of a statement only looks like a command.
-      invocations(readFileSync(page, "utf8").replaceAll("thsm statement 1", "")).map((one) => ({
+      // The first line of a statement only looks like a command. One upgrade step exists only for older clusters.
+      invocations(
+        readFileSync(page, "utf8").replaceAll(/thsm statement 1|^\| `dealerless` .*/gm, ""),
+      ).map((one) => ({
         page,
         one,
       })),
