@@ -12,7 +12,7 @@ import { run, succeed } from "./support/run.js";
 const releasedForm = /^\d{1,6}\.\d{1,6}\.\d{1,6}(-[0-9A-Za-z.-]{1,32})?$/;
 const commitAll = "git add -A; git -c user.name=t -c user.email=t@example.org commit -qm t";
 
-describe("the version", () => {
+describe("the product's version string", () => {
   for (const program of ["thsm", "thsm-node", "thsm-pkcs11d", "thsm-agent"]) {
     it(`is printed by ${program}`, async () => {
       const programs = join(packageFolder, "dist/programs");
@@ -22,7 +22,7 @@ describe("the version", () => {
     });
   }
 
-  needs(installed("dpkg")).it("sorts by age in Debian packages", async () => {
+  needs(installed("dpkg")).it("makes newer Debian packages sort after older packages", async () => {
     let earlier = "0.3.0";
     for (const build of [
       ["0.4.0-dev-gffffffff-modified", "1000"],
@@ -42,29 +42,34 @@ describe("the version", () => {
     ["node24.9.0", "node24.24.0", "node24.24.1", "node26.1.0"],
     ["nats2.15.3 go1.26.8", "nats2.15.3 go1.26.11", "nats2.15.10 go1.26.8", "nats2.16.0 go1.27.0"],
   ]) {
-    needs(installed("dpkg")).it(`rises in a rebuild with a successor of ${oldest}`, async () => {
-      let earlier = "0.4.0";
-      for (const build of [
-        "0.5.0-dev-gffffffff 1000",
-        "0.5.0-dev-g00000000 1001",
-        "0.5.0-g11111111-archive 1002",
-        "0.5.0-g11111111 1002",
-        "0.5.1-dev-g22222222 1003",
-        "0.5.1-g33333333 1004",
-      ]) {
-        for (const bundled of [oldest, ...newer]) {
-          const words = `${build} ${bundled}`.split(" ");
-          const later = (await succeed(`${packageFolder}packaging/deb-version`, words)).text.trim();
-          const { code, text } = await run("dpkg", ["--compare-versions", earlier, "lt", later]);
-          expect([code, text], `${earlier} < ${later}`).to.deep.equal([0, ""]);
-          earlier = later;
+    needs(installed("dpkg")).it(
+      `sorts later in Debian packages that are rebuilt with a newer bundled release than ${oldest}`,
+      async () => {
+        let earlier = "0.4.0";
+        for (const build of [
+          "0.5.0-dev-gffffffff 1000",
+          "0.5.0-dev-g00000000 1001",
+          "0.5.0-g11111111-archive 1002",
+          "0.5.0-g11111111 1002",
+          "0.5.1-dev-g22222222 1003",
+          "0.5.1-g33333333 1004",
+        ]) {
+          for (const bundled of [oldest, ...newer]) {
+            const words = `${build} ${bundled}`.split(" ");
+            const later = (
+              await succeed(`${packageFolder}packaging/deb-version`, words)
+            ).text.trim();
+            const { code, text } = await run("dpkg", ["--compare-versions", earlier, "lt", later]);
+            expect([code, text], `${earlier} < ${later}`).to.deep.equal([0, ""]);
+            earlier = later;
+          }
         }
-      }
-    });
+      },
+    );
   }
 });
 
-needs(installed("git")).describe("the version of a source tree", () => {
+needs(installed("git")).describe("the version string that is computed for a source tree", () => {
   let cwd: string, commit: string;
   const shell = (script: string): string =>
     execFileSync("sh", ["-ec", script], {
@@ -100,7 +105,7 @@ needs(installed("git")).describe("the version of a source tree", () => {
     });
   }
 
-  it("replaces an earlier commit in the build", () => {
+  it("names the new commit when the tree is built again after a commit", () => {
     shell(`mkdir -p dist/programs; bin/version --write; ${commitAll}; bin/version --write`);
     const next = shell("git rev-parse --short=8 HEAD");
     expect(shell("cat dist/programs/VERSION")).to.equal(`1.2.3-dev-g${next}`);

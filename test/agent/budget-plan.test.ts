@@ -46,30 +46,30 @@ class Server {
   }
 }
 
-describe("the resource budget of a NATS login", () => {
+describe("the agent's limits on each NATS login", () => {
   let server: Server;
   const tooMany = (): Listed[] => server.connections(maxConnections + 1);
   beforeEach(() => (server = new Server()));
 
   describe("for connections", () => {
-    it("allows half of the server's connection limit, however many other logins use", () => {
+    it("let one login use half of the server's connection limit, however many connections other logins have", () => {
       const others = server.connections(200, { authorized_user: "alice" });
       const list = [...server.connections(maxConnections), ...others];
       expect(server.read(list).read(list)).to.include({ isSuspended: false, reported: undefined });
     });
 
-    it("suspends the login at the first measurement above the limit", () => {
+    it("suspend a login at the first measurement above its connection limit", () => {
       expect(server.read(tooMany())).to.include({ isSuspended: true, reported: "connections" });
     });
 
-    it("reports frequent logins, and does not suspend for them", () => {
+    it("report a member that logs in too often, but do not suspend its login", () => {
       const closed = (): Listed[] => server.connections(30, { reason: "Client Closed" });
       expect(server.read(closed()).reported).to.equal(undefined);
       expect(server.read(closed())).to.include({ isSuspended: false, reported: "logins" });
       expect(server.read([], 30).reported).to.equal(undefined);
     });
 
-    it("allows more logins to our own programs, and to an operator's", () => {
+    it("allow thsm's own programs, and operators, to log in more often without a report", () => {
       const reported = (name: string, role: string): string | undefined => {
         server = Object.assign(new Server(), { role });
         const closed = (): Listed[] => server.connections(10, { name, reason: "Client Closed" });
@@ -80,12 +80,12 @@ describe("the resource budget of a NATS login", () => {
       expect(reported("nats", "operator")).to.equal(undefined);
     });
 
-    it("counts a closed connection once", () => {
+    it("count a closed connection only once", () => {
       const closed = server.connections(64, { reason: "Client Closed" });
       expect(server.read(closed).read(closed).read(closed).reported).to.equal(undefined);
     });
 
-    it("ignores connections on which another member has claimed the login", () => {
+    it("do not count failed connections, in which another member may have claimed the login", () => {
       for (const reason of ["Authentication Failure", "Protocol Violation", "Write Error"]) {
         server.read(server.connections(64, { reason })).read(server.connections(64, { reason }));
         expect(server.reported, reason).to.equal(undefined);
@@ -131,14 +131,14 @@ describe("the resource budget of a NATS login", () => {
     };
     for (const [what, rates] of Object.entries(floods)) {
       for (const role of ["client", "node"]) {
-        it(`suspends a ${role} at the second reading of a flood of ${what}`, () => {
+        it(`suspend a ${role}'s login at the second measurement that shows a flood of ${what}`, () => {
           server.role = role;
           expect(suspendedAfter(60, ...rates)).to.equal(2);
         });
       }
     }
 
-    it("suspends for a slow flood once its burst is spent", () => {
+    it("suspend a login for a slow flood once the login's burst allowance is spent", () => {
       expect(suspendedAfter(60, sending(3000, 0))).to.equal(12);
     });
 
@@ -158,33 +158,33 @@ describe("the resource budget of a NATS login", () => {
       "an operator's recovery": ["operator", 600, sending(10_000, 2000, 35)],
     };
     for (const [what, [role, seconds, ...rates]] of Object.entries(honest)) {
-      it(`allows ${what}`, () => {
+      it(`do not suspend a login for ${what}`, () => {
         server.role = role;
         expect(suspendedAfter(seconds, ...rates)).to.equal(undefined);
         expect(server.standing.seen).to.equal(undefined);
       });
     }
 
-    it("does not compare a connection with that of the same number before a restart", () => {
+    it("do not confuse two connections that have the same id before and after a server restart", () => {
       const connection = (start: string, out_bytes: number): Listed[] => [
         { cid: 1, authorized_user: "bob", name: "thsm bob", start, out_bytes },
       ];
       expect(server.read(connection("a", 1e8)).read(connection("b", 0)).standing.debt).to.equal(0);
     });
 
-    it("does not suspend for one reading, however large", () => {
+    it("do not suspend a login for a single measurement, however large", () => {
       const list = server.connections(1, sending(1e9, 1000));
       expect(server.read(list).read(list)).to.include({ isSuspended: false, reported: undefined });
     });
 
-    it("does not suspend when a closing connection is missed once and then reappears with its total traffic", () => {
+    it("do not suspend a login if a measurement misses a closing connection, which then reappears with its total traffic", () => {
       const [old, next] = server.connections(2, { name: "thsm bob" }) as [Listed, Listed];
       const closed = { ...old, in_msgs: 1e7, reason: "Read Error" };
       server.read([]).read([closed, next]).read([closed, next]);
       expect(server).to.include({ isSuspended: false, reported: undefined });
     });
 
-    it("counts connections that were closed between two readings", () => {
+    it("count the traffic of connections that were closed between two measurements", () => {
       const brief = (): Listed[] =>
         server.connections(2, { ...sending(20_000, 100), reason: "Client Closed" });
       expect(server.read(brief()).read(brief())).to.include({
@@ -194,20 +194,20 @@ describe("the resource budget of a NATS login", () => {
     });
   });
 
-  describe("a suspension", () => {
+  describe("when a login is suspended: the suspension", () => {
     it("ends after a minute, also if the server does not respond", () => {
       server.read(tooMany()).read([], 59);
       expect(server).to.include({ isSuspended: true, reported: "connections" });
       expect(server.read(undefined)).to.include({ isSuspended: false, reported: undefined });
     });
 
-    it("doubles up to 16 minutes, and is reset after an equally long quiet period", () => {
+    it("doubles in length with each repetition up to 16 minutes, and is reset after an equally long quiet period", () => {
       const minutes = (pauseS: number): number =>
         server.read(tooMany(), server.standing.periodMs / 1000 + pauseS).standing.periodMs / 60_000;
       expect([1, 1, 1, 1, 1, 1, 960].map(minutes)).to.deep.equal([1, 2, 4, 8, 16, 16, 1]);
     });
 
-    it("does not grow while the server has yet to load it", () => {
+    it("is not prolonged while the NATS server has yet to load the suspension", () => {
       const list = tooMany();
       expect(server.read(list).read(list).standing.untilMs).to.equal(61_000);
     });
@@ -220,7 +220,7 @@ describe("the resource budget of a NATS login", () => {
     });
   });
 
-  describe("a node is not needed for signing", () => {
+  describe("when deciding whether signing can do without a node: the node", () => {
     const key = (threshold: number, ...parties: string[]) => ({
       keyId: `${threshold} of ${parties.length}`,
       dealing: {
@@ -231,21 +231,21 @@ describe("the resource budget of a NATS login", () => {
     });
     const usual = key(2, "n1", "n2", "n3");
 
-    it("if the other holders reach every threshold", () => {
+    it("is dispensable if the other holders reach every key's threshold", () => {
       expect(isSpare("n1", [usual, key(2, "n2", "n3")], () => true)).to.equal(true);
     });
 
-    it("unless one key needs all its holders", () => {
+    it("is needed if one key needs all its holders", () => {
       expect(isSpare("n1", [usual, key(3, "n1", "n2", "n3")], () => true)).to.equal(false);
     });
 
-    it("unless another party never got its share", () => {
+    it("is needed if another node of the key never got its share", () => {
       const { keyId, dealing } = key(3, "n1", "n2", "n3", "n4");
       const short = { keyId, dealing: { ...dealing, holders: [1, 2, 3] } };
       expect(isSpare("n1", [short], () => true)).to.equal(false);
     });
 
-    it("unless another holder cannot sign", () => {
+    it("is needed if another holder cannot sign", () => {
       expect(isSpare("n1", [usual], (holder) => holder !== "n2")).to.equal(false);
       expect(isSpare("n4", [usual], (holder) => holder !== "n2")).to.equal(true);
     });

@@ -33,7 +33,7 @@ function counts(report: { roster?: string }): Promise<boolean> {
   return result;
 }
 
-describe("turning off NATS republishing", () => {
+describe("the agent's decision to turn off the republishing of stored messages by NATS", () => {
   it("waits while any node has no roster", async () => {
     const reports = [{}, { roster: `1 ${hash}${hash}` }];
     expect(await Promise.all(reports.map(counts))).to.deep.equal([false, true]);

@@ -1,8 +1,8 @@
 import { expect } from "chai";
 import { LastChange } from "../../src/agent/last-change.js";
 
-describe("the time since a server changed", () => {
-  it("starts again with a restart or a roster, but not in a crash loop", () => {
+describe("the agent's timer since the last change of its NATS server", () => {
+  it("is reset by a server restart or a new roster, but not by the restarts of a crash loop", () => {
     const last = new LastChange();
     const seconds = (at: number, id: string, roster = "1"): number =>
       last.observe(id, roster, 1000 * at) / 1000;

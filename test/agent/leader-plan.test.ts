@@ -28,8 +28,8 @@ function moves(passes: number, changeAt: (pass: number) => Change, passMs = 1000
   });
 }
 
-describe("the placement of the stream leader", () => {
-  it("moves a distant leader to the signing client after 30 stable passes", () => {
+describe("the agent's placement of the NATS stream leader near the signing client", () => {
+  it("moves a distant leader to the client's site after 30 stable checks in a row", () => {
     expect(moves(600, () => ({}))).to.deep.equal([30]);
   });
 
@@ -45,27 +45,27 @@ describe("the placement of the stream leader", () => {
     "the replicas may differ": { mayHaveDiverged: true },
   };
   for (const [name, change] of Object.entries(obstacles)) {
-    it(`restarts its count of stable passes if ${name}`, () => {
+    it(`starts counting the stable checks before a move again if ${name}`, () => {
       expect(moves(600, () => change)).to.deep.equal([]);
       expect(moves(600, (pass) => (pass === 25 ? change : {}))).to.deep.equal([55]);
     });
   }
 
-  it("restarts its count of stable passes after an election", () => {
+  it("starts counting the stable checks before a move again after a leader election", () => {
     expect(moves(600, (pass) => (pass < 25 ? { leader: "d" } : {}))).to.deep.equal([55]);
   });
 
-  it("waits for a pass in which no entry is in transit", () => {
+  it("moves the leader only when no stream entry is in transit", () => {
     const behind = follower({ current: false, lag: 2 });
     expect(moves(600, (pass) => (pass === 40 ? {} : behind))).to.deep.equal([40]);
   });
 
-  it("needs 20 requests, however rare they are", () => {
+  it("moves the leader only after 20 signing requests, however rarely they come", () => {
     const found = moves(2000, (pass) => ({ isRequestLocal: pass % 100 === 0 || undefined }));
     expect(found).to.deep.equal([1900]);
   });
 
-  it("leaves the leader if clients at two sites sign at once or in turns", () => {
+  it("does not move the leader if clients at two sites sign at once or in turns", () => {
     expect(moves(5000, (pass) => ({ isRequestLocal: pass % 5 > 0 }))).to.deep.equal([]);
     expect(moves(5000, (pass) => ({ isRequestLocal: pass % 480 >= 240 }))).to.deep.equal([]);
   });
@@ -83,7 +83,7 @@ describe("the placement of the stream leader", () => {
     expect(found).to.deep.equal([30, 40, 60, 2030, 2040]);
   });
 
-  it("needs nats-server 2.11", () => {
+  it("moves the leader only with nats-server 2.11 or later", () => {
     const versions = ["", "2.9.10", "2.10.27", "2.11.0", "2.15.3-RC.1", "3.0.0"];
     expect(versions.filter(canChooseLeader)).to.deep.equal(versions.slice(3));
   });

@@ -19,14 +19,14 @@ import { reportOnN1 } from "../support/reports.js";
 import { entryOf, keyOf, rosterCluster } from "../support/rosters.js";
 import { messageHeaders } from "../../src/streams/connection/headers.js";
 
-describe("the agents' choice for full streams", () => {
+describe("the agents' vote on whether a full stream evicts old entries or refuses new ones", () => {
   for (const [title, votes, servers, mode] of [
-    ["is a single server's", ["evict"], 1, "evict"],
-    ["is the majority's", ["evict", "refuse", "evict"], 3, "evict"],
-    ["is not that of one server in three", ["evict", "refuse", "refuse"], 3, "refuse"],
-    ["does not need a dead server", ["evict", "evict"], 3, "evict"],
-    ["is open for an isolated agent", ["refuse"], 3, undefined],
-    ["is open in a tie", ["evict", "refuse"], 3, undefined],
+    ["follows the only vote if there is a single server", ["evict"], 1, "evict"],
+    ["follows the majority", ["evict", "refuse", "evict"], 3, "evict"],
+    ["is not decided by one server in three", ["evict", "refuse", "refuse"], 3, "refuse"],
+    ["is decided without the vote of a dead server", ["evict", "evict"], 3, "evict"],
+    ["is undecided for an isolated agent", ["refuse"], 3, undefined],
+    ["is undecided in a tie", ["evict", "refuse"], 3, undefined],
   ] as const) {
     it(title, () => void expect(agreedMode(votes, servers)).to.equal(mode));
   }
@@ -90,12 +90,12 @@ describe("an unresolved misbehaviour report in a stream that evicts old entries"
     await rm(dir, { recursive: true, force: true });
   });
 
-  it("is lost without an agent", async () => {
+  it("is lost if no agent stores the report again", async () => {
     await flood(120);
     expect(await open()).to.deep.equal([]);
   });
 
-  it("is stored again once, by three agents, when it is among the oldest entries", async () => {
+  it("is stored again exactly once when it nears eviction, although three agents run", async () => {
     agents = [1, 2, 3].map(() => new OpenReports(cluster, connection, "agent", silentLogger));
     await flood(90);
     await passUntilRead();
@@ -103,7 +103,7 @@ describe("an unresolved misbehaviour report in a stream that evicts old entries"
     expect((await info()).state.last_seq).to.equal(192);
   });
 
-  it("returns after a flood that replaced the whole stream between two passes", async () => {
+  it("is stored again after a flood has replaced the whole stream between two of the agent's checks", async () => {
     await passUntilRead();
     expect(await open()).to.deep.equal([101]);
     await flood(300);
@@ -111,7 +111,7 @@ describe("an unresolved misbehaviour report in a stream that evicts old entries"
     expect(await open()).to.deep.equal([402]);
   });
 
-  it("is found behind junk on its subject", async () => {
+  it("is found by the agent although junk messages were stored on the report's subject", async () => {
     await connection.request("thsm.v1.audit.blame.alice.n1", "junk", { timeout: 30_000 });
     await flood(89);
     await passUntilRead();
@@ -131,7 +131,7 @@ describe("an unresolved misbehaviour report in a stream that evicts old entries"
     expect((await info()).state.last_seq).to.equal(last);
   });
 
-  it("is stored again although the junk about its node is not read yet", async () => {
+  it("is stored again even before the agent has read a backlog of junk messages about the reported node", async () => {
     for (let i = 0; i < 40; i++)
       await connection.request("thsm.v1.audit.operator.op.n1", "", { timeout: 30_000 });
     await flood(90);
@@ -143,7 +143,7 @@ describe("an unresolved misbehaviour report in a stream that evicts old entries"
     ["withdrawn", () => report("withdrawn")],
     ["cleared", clear],
   ] as const) {
-    it(`does not return once it is ${how}`, async () => {
+    it(`is not stored again once the report is ${how}`, async () => {
       await passUntilRead();
       await end();
       await passUntilRead();

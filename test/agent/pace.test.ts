@@ -2,7 +2,7 @@ import { setImmediate as turn } from "node:timers/promises";
 import { expect } from "chai";
 import { Pace } from "../../src/agent/pace.js";
 
-describe("a task of an agent", () => {
+describe("an agent's periodic task", () => {
   let pace: Pace;
   let stop: AbortController;
   let done: Promise<void>;
@@ -32,7 +32,7 @@ describe("a task of an agent", () => {
     expect(await runsIn(60)).to.equal(4);
   });
 
-  it("runs at the tick that shows a change, and at the next ones", async () => {
+  it("runs at once when the agent notices a change, and again at the next timer ticks", async () => {
     expect([await runsIn(1, "new"), await runsIn(13, "new")]).to.deep.equal([1, 7]);
   });
 

@@ -10,7 +10,7 @@ import { formatFault, type Fault } from "../../src/streams/wire/fault-line.js";
 const { cluster, keys } = memoryCluster();
 const keyId = "0".repeat(32);
 
-describe("the quorum check during a node's flood: another share holder", () => {
+describe("the agent's check that a quorum remains if a flooding node is suspended: another node", () => {
   const clock = new VirtualClock();
   let sender: HeartbeatSender;
   let canSign: (keyId: string) => boolean;
@@ -63,7 +63,7 @@ describe("the quorum check during a node's flood: another share holder", () => {
     expect(await counts(1, {}, { code: "permission-denied", stops: "signing" })).to.equal(false);
   });
 
-  it("stops counting at once when its disk is full", async () => {
+  it("counts as unavailable as soon as its disk is full", async () => {
     await counts(1, { lacks: "streams" });
     expect(await counts(1, { lacks: "room" })).to.equal(false);
   });

@@ -9,11 +9,16 @@ import { Reloader } from "../../src/agent/reloader.js";
 import type { ServerConf } from "../../src/deployment/server-conf.js";
 import { silentLogger } from "../../src/log.js";
 
-describe("an agent whose server was down", () => {
+describe("an agent whose NATS server was down", () => {
   for (const [what, isLong, afterMs, signal] of [
-    ["does not reload it while it starts", true, 1000, "SIGTERM"],
-    ["does not reload it while it starts after a short outage", false, 1000, "SIGTERM"],
-    ["reloads it if it still does not admit the agent", true, 60_000, "SIGHUP"],
+    ["does not reload the server while the server starts", true, 1000, "SIGTERM"],
+    [
+      "does not reload the server while the server starts after a short outage",
+      false,
+      1000,
+      "SIGTERM",
+    ],
+    ["reloads the server if the server still refuses the agent's login", true, 60_000, "SIGHUP"],
   ] as const) {
     it(what, async () => {
       const dir = await mkdtemp(join(tmpdir(), "thsm-reload-"));

@@ -18,7 +18,7 @@ import { natsServers, versionOf } from "../support/nats-servers.js";
 import { reservePort } from "../support/ports.js";
 import { replacements } from "../support/replace.js";
 
-describe("the files of THSM_KEY", function () {
+describe("the agent's check of the files in which NATS stores THSM_KEY", function () {
   this.timeout(120_000);
   const site = new AgentCluster({ servers: 3 });
   const replace = replacements();
@@ -72,7 +72,7 @@ describe("the files of THSM_KEY", function () {
   after(() => site.close());
 
   for (const binary of natsServers) {
-    it(`are intact as nats-server ${versionOf(binary)} writes them`, async () => {
+    it(`finds no damage in the files that nats-server ${versionOf(binary)} writes`, async () => {
       const { summary } = await read(block);
       expect(await read(await written(binary))).to.deep.equal({
         last: 40,
@@ -85,7 +85,7 @@ describe("the files of THSM_KEY", function () {
     });
   }
 
-  it("show a change of any byte of a record, and keep the later entries readable", async () => {
+  it("detects a change of any byte of a record, and still reads the later entries", async () => {
     const whole = await read(block);
     for (let at = endOf(2); at < endOf(3); at++) {
       const { summary, fault, runs } = await read(changedAt(at));
@@ -97,7 +97,7 @@ describe("the files of THSM_KEY", function () {
     }
   });
 
-  it("show missing and repeated entries, also to a reader that has seen them intact", async () => {
+  it("detects missing and repeated entries, also in files that were intact at an earlier check", async () => {
     const reader = new CopyReader(await folderWith(block));
     for (const [bytes, fault] of [
       [block, undefined],
@@ -110,7 +110,7 @@ describe("the files of THSM_KEY", function () {
     }
   });
 
-  it("look the same to a reader that has seen them grow as to a new one", async () => {
+  it("gives the same result whether it reads the files as they grow or all at once", async () => {
     const reader = new CopyReader(await folderWith(block));
     for (const bytes of [
       block.subarray(0, endOf(5)),
@@ -127,7 +127,7 @@ describe("the files of THSM_KEY", function () {
     }
   });
 
-  it("reveal at once that the last entries are recorded as deleted", async () => {
+  it("detects at once that the last entries are recorded as deleted", async () => {
     const folder = await folderWith(block.subarray(0, endOf(6)));
     // As nats-server 2.15.3 wrote it after the truncation of a block with 14 entries.
     const tombstone = "1e0000000e000000000000400005b3037d81f6180000d49e17985fadfa0c";
@@ -141,7 +141,7 @@ describe("the files of THSM_KEY", function () {
     ["readdir", -5, true],
     ["readFile", -24, false],
   ] as const) {
-    it(`are ${isDamage ? "damaged" : "unchecked"} if ${call} fails with ${errno}`, async () => {
+    it(`reports the files as ${isDamage ? "damaged" : "unchecked"} if ${call} fails with ${errno}`, async () => {
       const reader = new CopyReader(await folderWith(block));
       const error = Object.assign(new Error(), { errno, code: `Unknown system error ${errno}` });
       replace.value(files, call, () => Promise.reject(error));
@@ -152,7 +152,7 @@ describe("the files of THSM_KEY", function () {
     });
   }
 
-  describe("may be set aside for a repair", () => {
+  describe("before a repair: the damaged files", () => {
     const asking = async (bytes: Buffer) =>
       await ask(await folderWith(bytes), await read(bytes), 40);
     async function from(server: string, { text }: Question, bytes = block, signer = server) {
@@ -169,7 +169,7 @@ describe("the files of THSM_KEY", function () {
         await readCertificates(site.at("s3/tls/ca.crt")),
       );
 
-    it("only on fresh, signed answers of two servers with intact copies", async () => {
+    it("are set aside only after fresh, signed answers from two servers with intact copies", async () => {
       const [asked, earlier] = [await asking(changedAt(200)), await asking(changedAt(200))];
       const first = from("s1", asked);
       expect(await obstacle(asked, first, from("s2", asked))).to.equal(undefined);
@@ -184,7 +184,7 @@ describe("the files of THSM_KEY", function () {
         expect(await obstacle(asked, first, second)).to.include("have yet to confirm");
     });
 
-    it("not on the answers of servers whose certificates have expired", async () => {
+    it("are not set aside if the answering servers' certificates have expired", async () => {
       const asked = await asking(changedAt(200));
       const answers = [from("s1", asked), from("s2", asked)];
       expect(await obstacle(asked, ...answers)).to.equal(undefined);
@@ -193,7 +193,7 @@ describe("the files of THSM_KEY", function () {
       expect(await obstacle(asked, ...answers)).to.include("have yet to confirm");
     });
 
-    it("only if the peers hold the entries behind the damage, and agree on the rest", async () => {
+    it("are set aside only if the other servers hold the entries after the damage, and agree on the rest", async () => {
       const short = block.subarray(0, endOf(39));
       const [long, cut] = [await asking(changedAt(200)), await asking(block.subarray(0, 500))];
       expect(await obstacle(long, from("s1", long), from("s2", long, short))).to.equal(

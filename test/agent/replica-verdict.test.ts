@@ -6,7 +6,7 @@ import {
   type ReplicaAssessment,
 } from "../../src/agent/replica/verdict.js";
 
-describe("the verdict on a copy of THSM_KEY", () => {
+describe("the agent's damage assessment of its NATS server's replica of THSM_KEY", () => {
   const [intact, damaged, ofRelease] = [{ copy: "9 a" }, { damage: "a gap" }, {}];
   const seen = (summary: string, peers: Peer[], fault?: string, isCurrent = true): Observation => ({
     copy: { last: parseInt(summary), summary, fault },
@@ -66,7 +66,7 @@ describe("the verdict on a copy of THSM_KEY", () => {
     expect(outcome(judge(confirmed, gap(intact, damaged), 70_000))).to.equal("reported");
   });
 
-  it("keeps the damage that a comparison has shown until another copy agrees", () => {
+  it("treats a replica that failed a comparison as damaged until another server's replica agrees with it", () => {
     const outvoted = lasting(seen("9 b", [intact, intact]));
     const next = (one: Observation) => outcome(lasting(one, outvoted));
     const needed = lasting({ ...seen("9 b", [intact]), led: undefined }, outvoted);
@@ -84,7 +84,7 @@ describe("the verdict on a copy of THSM_KEY", () => {
     expect(later({ ...seen("9 a", []), isOnlyServer: true })).to.equal("sound");
   });
 
-  it("ends an isolation only when the copy is replaced, or the others have no leader", () => {
+  it("ends a damaged server's isolation only when its replica is replaced, or the other servers have no leader", () => {
     const next = (one: Observation) => outcome(lasting(one, lasting(gap(intact))));
     expect(next(gap())).to.equal("isolated");
     expect(next(seen("9 b", []))).to.equal("isolated");

@@ -14,7 +14,7 @@ const nodes = ["n1", "n2", "n3"];
 const [previous, current] = ["0.4.0", "0.5.0-dev"];
 const cluster = rosterCluster({ node: nodes.map(entryOf), roster: { quorum: 2 } });
 
-describe("the consumers of THSM_REQ", () => {
+describe("the agent's management of the nodes' NATS consumers of THSM_REQ", () => {
   const clock = new VirtualClock();
   let present: Set<string>;
   let calls: string[];
@@ -87,14 +87,14 @@ describe("the consumers of THSM_REQ", () => {
     return calls.splice(0);
   }
 
-  it("are created only by the agent of the stream's leader", async () => {
+  it("creates consumers only if the agent's server leads the stream", async () => {
     [present, leader] = [new Set(), "s2"];
     expect(await run(15)).to.deep.equal([]);
     leader = "s1";
     expect(await run(15)).to.deep.equal(["create nodes"]);
   });
 
-  it("follow each node's release, and stay while a node is silent", async () => {
+  it("creates or removes a node's own consumer as the node's release requires, and keeps the consumer of a silent node", async () => {
     for (const node of nodes) present.add(`node-${node}`);
     running = { n1: [current], n2: [previous] };
     expect(await run(5)).to.deep.equal(["remove node-n1"]);
@@ -102,18 +102,18 @@ describe("the consumers of THSM_REQ", () => {
     expect(await run(15)).to.deep.equal(["create node-n1", "remove node-n2"]);
   });
 
-  it("ignore a heartbeat that another node has signed", async () => {
+  it("ignores a node's heartbeat that another node has signed", async () => {
     present.add("node-n1");
     running = { n1: [current, "n3"], n2: [previous, "n3"] };
     expect(await run(40)).to.deep.equal([]);
   });
 
-  it("ignore a replayed heartbeat", async () => {
+  it("ignores a replayed heartbeat", async () => {
     running = { n1: [previous, "n1", 3_600_000] };
     expect(await run(40)).to.deep.equal([]);
   });
 
-  it("stay while an agent of the previous release, or a silent one, might create them again", async () => {
+  it("removes no consumer while a silent agent, or an agent of the previous release, might create the consumer again", async () => {
     present.add("node-n1");
     running = { n1: [current] };
     for (const agents of [[{ software: current }, { software: previous }], undefined]) {
@@ -138,14 +138,14 @@ describe("the consumers of THSM_REQ", () => {
     "is stuck": { push_bound: true, num_pending: 3 },
   };
   for (const [fault, info] of Object.entries(faults)) {
-    it(`include a new shared one if that ${fault} for longer than an election`, async () => {
+    it(`recreates the shared consumer if that consumer ${fault} for longer than a leader election takes`, async () => {
       shared = info;
       expect(await run(20)).to.deep.equal([]);
       expect(await run(30)).to.deep.equal(["remove nodes", "create nodes"]);
     });
   }
 
-  it("include a shared one that follows the stream's leader, at most once a minute and only with placement", async () => {
+  it("moves the shared consumer's leader to the stream's leader, at most once a minute and only if leader placement is on", async () => {
     const replicas = ["s1", "s3"].map((name) => ({ name, active: 1e6 }));
     shared = { cluster: { leader: "s2", replicas } };
     goal = { ...goal, mayLead: false };

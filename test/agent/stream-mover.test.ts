@@ -10,7 +10,7 @@ import { silentLogger } from "../../src/log.js";
 import { keptStreams, streamNames } from "../../src/streams/wire/subjects.js";
 import { rejection } from "../support/errors.js";
 
-describe("the copy of a single server's streams", () => {
+describe("the agent's copying of a single NATS server's streams into a NATS cluster", () => {
   let dir: string;
   let deleted: string[];
   /** What a request for a stream's state gets. By default, the stream is not found. */
@@ -72,13 +72,13 @@ describe("the copy of a single server's streams", () => {
   });
   afterEach(() => rm(dir, { recursive: true }));
 
-  it("removes an unfinished copy that does not answer", async () => {
+  it("deletes a partly copied stream that does not answer", async () => {
     states.set("THSM_KEY", "silent");
     await attempt();
     expect(deleted).to.deep.equal(["THSM_KEY"]);
   });
 
-  it("removes the assignment that a failed restore has left", async () => {
+  it("deletes the leftover of a failed stream restore, which blocks the stream's name", async () => {
     answer = nameInUse;
     expect(await attempt()).to.contain("still being removed");
     expect(deleted).to.deep.equal(["THSM_KEY"]);
@@ -98,7 +98,7 @@ describe("the copy of a single server's streams", () => {
     expect(deleted).to.deep.equal([]);
   });
 
-  it("copies again after the operator has emptied the file", async () => {
+  it("copies the streams again after the operator has emptied the file awaitStreams", async () => {
     await loseLastReply();
     await writeFile(join(dir, "awaitStreams"), "");
     await loseLastReply();

@@ -3,8 +3,8 @@ import { finished } from "node:stream/promises";
 import { expect } from "chai";
 import { forward } from "../../src/agent/supervise.js";
 
-describe("the log of a supervised program", () => {
-  it("is read to its end after its reader has gone", async () => {
+describe("the log output of a program that the agent supervises", () => {
+  it("is still drained to its end after the process that read the log has gone", async () => {
     const lines: string[] = [];
     const reader = new Writable({
       write(chunk: Buffer, _encoding, done): void {
@@ -19,7 +19,7 @@ describe("the log of a supervised program", () => {
     expect(lines).to.deep.equal(["first", "second"]);
   });
 
-  it("is dropped while its reader is stalled", async () => {
+  it("is dropped while the process that reads the log is stalled", async () => {
     const [log, reader] = [new PassThrough(), new Writable({ write: () => undefined })];
     forward(log, reader);
     for (let count = 0; count < 100; count++) log.write(Buffer.alloc(100_000));

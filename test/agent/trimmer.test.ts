@@ -53,21 +53,25 @@ function noteOf(tree: GrowingTree, nodes: readonly string[]): string {
   });
 }
 
-describe("the plan of a trim", () => {
+describe("the agent's choice of how many stream entries to trim", () => {
   const facts = { first: 1, last: 8000, used: 0.1, archived: 8000, expired: 0, unneeded: Infinity };
   for (const [title, change, upTo] of [
-    ["keeps the retention period", { expired: 3000, used: 0.69 }, 3000],
-    ["shortens it for a stream that fills", { used: 0.8 }, 3000],
+    ["keeps the entries within the retention period", { expired: 3000, used: 0.69 }, 3000],
+    ["shortens the retention period for a stream that is filling up", { used: 0.8 }, 3000],
     ["leaves a margin of archived entries", { used: 0.99, archived: 2809 }, 2000],
-    ["keeps 1000 entries", { expired: 8000 }, 7000],
-    ["keeps what members need", { used: 0.8, unneeded: 500 }, 500],
-    ["gives that up before signing stops", { used: 1, unneeded: 500 }, 4000],
+    ["keeps at least 1000 entries", { expired: 8000 }, 7000],
+    ["keeps the entries that members still need", { used: 0.8, unneeded: 500 }, 500],
+    [
+      "trims even entries that members need if a full stream would stop signing",
+      { used: 1, unneeded: 500 },
+      4000,
+    ],
   ] as const) {
     it(title, () => void expect(planTrim({ ...facts, ...change })).to.equal(upTo));
   }
 });
 
-describe("trimming by a purge", function () {
+describe("trimming of the streams by a NATS purge", function () {
   trimmingTests.call(this, true);
 });
 
@@ -225,7 +229,7 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
     return found.join("\n");
   }
 
-  it("needs a genuine receipt of every archiving auditor for this history", async () => {
+  it("removes entries only with a genuine receipt for this audit log from every archiving auditor", async () => {
     await receipt("aud", 1, 200);
     await receipt("aud2", 1, 200, { signer: "aud" });
     expect(await trim()).to.deep.equal([1, 1, 1]);
@@ -234,7 +238,7 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
     expect(await trim()).to.deep.equal([1, 1, 1]);
   });
 
-  it("stops at the lowest receipt, the checkpoint and an open report, and ignores a retired auditor", async () => {
+  it("goes no further than the lowest archive receipt, the checkpoint or an unresolved misbehaviour report, and ignores a retired auditor", async () => {
     await receipt("aud", 1, 200);
     await receipt("aud2", 1, 120);
     expect(await trim(3_600_000)).to.deep.equal([1, 1, 1]);
@@ -297,7 +301,7 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
     expect(await audit()).to.match(/^AUDIT_SEQUENCE_GAP.* end at entry 120$/);
   });
 
-  it("is not justified by receipts of a lost store that a recovery has republished", async () => {
+  it("is not justified by archive receipts that belong to a lost NATS store and were republished by a recovery", async () => {
     for (const auditor of ["aud", "aud2"])
       await receipt(auditor, 1, 5000, { hash: "1".repeat(64) });
     await receipt("aud", 2, 120);
@@ -305,7 +309,7 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
     expect(await audit()).to.match(/^AUDIT_SEQUENCE_GAP.* end at entry 120$/);
   });
 
-  it("blames no node for the checkpoint in a lost store's receipt", async () => {
+  it("causes no node to be blamed for a checkpoint in an archive receipt from a lost NATS store", async () => {
     requests.reverse();
     await receipt("aud", 1, 5000, { hash: "1".repeat(64) });
     requests.reverse();
@@ -326,7 +330,7 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
     expect(await audit(/CHECKPOINT/)).to.equal("");
   });
 
-  it("hides no wrong checkpoint and no gap in a chain after the receipts", async () => {
+  it("does not hide from the audit a wrong checkpoint or a hash chain gap after the archived entries", async () => {
     for (const auditor of ["aud", "aud2"]) await receipt(auditor, 1, 200);
     await cut("THSM_REQ", 40);
     const wrong = treeOf(99);
@@ -359,7 +363,7 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
     await failure(audit(/./, unlessOvertaken(live, live, reader)), "ERR_CONFLICT");
   });
 
-  it("lets a new node continue from a checkpoint of an earlier roster's nodes", async () => {
+  it("lets a replacement node resume checkpointing after trimmed requests, from a checkpoint that the previous roster's nodes signed", async () => {
     await receipt("aud", 1, 200);
     await cut("THSM_REQ", 40);
     advance(cluster, adding("node", "n6", { replaces: "n1" }));

@@ -16,14 +16,14 @@ interface Manifest {
 
 const root = resolve(".");
 
-describe("the package", function () {
+describe("the npm package", function () {
   this.timeout(60_000);
 
   it("offers the client and its errors to programs", () => {
     expect(api).to.include.keys("connect", "HsmError", "QuorumError", "verifyHistory");
   });
 
-  it("offers the audit and the administration separately, and no new internal name", () => {
+  it("exports the audit and administration APIs separately, and exports no new internal name", () => {
     expect(audit)
       .to.include.keys("openHistory", "verifyHistory")
       .and.not.have.any.keys("connect", "hourMs");
@@ -35,7 +35,7 @@ describe("the package", function () {
     expect(scheme).to.include.keys("dealKey", "combine", "ShareSigner", "parseGroupKey");
   });
 
-  it("contains what its manifest points at", async () => {
+  it("contains the files that its package.json refers to", async () => {
     const { exports, bin, files } = JSON.parse(await readFile("package.json", "utf8")) as Manifest;
     for (const path of [...Object.values(exports).flatMap(Object.values), ...Object.values(bin)]) {
       await access(path);

@@ -4,7 +4,7 @@ import { nameOf, spentVerdicts, type Action, type Verdict } from "../../src/appr
 import { requestLifetimeMs } from "../../src/identity/approvals.js";
 import { hasExpired, type OpenProposal } from "../../src/keys/roster-tracker.js";
 
-describe("a rejection of a redeal", () => {
+describe("a node administrator's stored rejection of a redeal", () => {
   const verdict = (action: Action, ...covers: string[]): Verdict => ({
     kind: "redeal",
     action,
@@ -17,7 +17,7 @@ describe("a rejection of a redeal", () => {
       (name) => all.findIndex((one) => nameOf(one) === name),
     );
 
-  it("stays while an approval covers its request, and is removed after that approval", () => {
+  it("is kept while a stored approval covers the same request, and is removed after that approval is gone", () => {
     expect(spent("a")).to.deep.equal([]);
     expect(spent("b")).to.deep.equal([1, 0]);
   });

@@ -37,7 +37,7 @@ function answerWithoutRequest(history: HistoryBuilder): void {
 }
 
 describe("the acknowledgement of an audit finding", () => {
-  it("covers its findings while the log grows, but no later one with the same code", async () => {
+  it("still applies as the audit log grows, but not to a later finding with the same code", async () => {
     const history = honestHistory();
     answerWithoutRequest(history);
     const known = await open(history);
@@ -50,7 +50,7 @@ describe("the acknowledgement of an audit finding", () => {
     expect((await audit(history, known)).codes).to.deep.equal(["AUDIT_SHARE_WITHOUT_REQUEST"]);
   });
 
-  it("covers a gap whose explanation changes, but not one that has grown", async () => {
+  it("still applies to a gap in the log whose explanation changes, but not to a gap that has grown", async () => {
     const history = honestHistory();
     cut(history, 2);
     const known = await open(history);
@@ -81,7 +81,7 @@ describe("the acknowledgement of an audit finding", () => {
       .and.have.length(1);
   });
 
-  it("of a rotation's gap ends the skipping of checks, which would hide later findings", async () => {
+  it("about a gap from a stream rotation makes the audit resume its skipped checks, so that later faults are found", async () => {
     const history = honestHistory();
     cut(history, 1);
     rotated(history, 1);
@@ -92,7 +92,7 @@ describe("the acknowledgement of an audit finding", () => {
     expect((await audit(history, known)).codes).to.deep.equal(["AUDIT_SHARE_WITHOUT_REQUEST"]);
   });
 
-  it("covers a lost store's checkpoint while the new stream is shorter", async () => {
+  it("about a checkpoint beyond the stream's end still applies while the stream grows but stays shorter than the checkpoint", async () => {
     const history = honestHistory();
     publish(history, "ada", noteOf(history, "ada", 100), 100);
     const known = await open(history);

@@ -33,10 +33,10 @@ function wantOf(keeper: string, signer: string): Msg {
   return message as Msg;
 }
 
-describe("a list of backups that an auditor requests", () => {
+describe("the list of backup files that an auditor asks a client to send", () => {
   const cluster = rosterCluster({ roster: { quorum: 3, archiving: ["aud"], backupCopies: true } });
 
-  it("counts only if an auditor that keeps backups has signed and sent it", () => {
+  it("is accepted only if an auditor that keeps backups has signed and sent the list", () => {
     const want = wantOf("aud", "aud");
     expect(wantedIn(want, cluster)).to.deep.equal([prefixOf(hash)]);
     expect(wantedIn(wantOf("aud", "eve"), cluster)).to.deep.equal([]);
@@ -45,7 +45,7 @@ describe("a list of backups that an auditor requests", () => {
     expect(wantedIn(want, rosterCluster())).to.deep.equal([]);
   });
 
-  it("and its answers are accessible only to clients and auditors that keep backups", () => {
+  it("is accessible, like the answers, only to clients and to auditors that keep backups", () => {
     const agent = { backupKeepers: ["aud"], nodes: [] } as unknown as AgentInput;
     const granted = (role: Role, name: string): string[] => {
       const { publish, subscribe } = withAgent(agent, role, name, permissionsByRole[role](name));
@@ -62,7 +62,7 @@ describe("a list of backups that an auditor requests", () => {
       expect(granted(role, "other"), role).to.deep.equal([]);
   });
 
-  it("always has the most urgent files, and sooner or later each of the others", () => {
+  it("always names the most urgent files if not all fit, and names each other file sooner or later", () => {
     const all = Array.from({ length: mostWanted + 2 }, (_, i) => `${i}`);
     const lists = Array.from({ length: 10 }, () => selectionOf(all));
     for (const list of lists) expect([list.length, list[0]]).to.deep.equal([mostWanted, "0"]);
@@ -83,7 +83,7 @@ describe("an auditor's backup directory", () => {
     ]);
   });
 
-  it("leaves one client about a fifth of the disk, and room for the others", () => {
+  it("limits one client's backups to about a fifth of the disk, which leaves space for other clients", () => {
     const [free, file] = [1000 << 20, 1 << 20];
     const allowances = new Allowances(free, [], []);
     let files = 0;
@@ -95,7 +95,7 @@ describe("an auditor's backup directory", () => {
     expect(new Allowances(800 * file, [recorded], [copy]).hasRoom("eve")).to.equal(false);
   });
 
-  it("has a changed file read again at once, and any other after a day", async () => {
+  it("is rechecked at once for a changed file, and after a day for an unchanged file", async () => {
     const hashOf = async (name: string): Promise<string | undefined> =>
       (await listBackups(directory)).copies.find((one) => one.name === name)?.hash;
     for (let i = 0; i < 101; i++) await writeFile(join(directory, `${i}.backup`), `${i}\n`);

@@ -158,7 +158,7 @@ describe("a node that a client blames in a signing result", () => {
     expect(codes).to.not.include("AUDIT_RESULT_FALSE_BLAME");
   });
 
-  it("is shown with the signing, marked as the client's claim", async () => {
+  it("is listed with the signing, and the blame is marked as the client's claim", async () => {
     const stage = begin();
     const { history, session } = stage;
     const { asked, shown } = twoWithOneNumber(stage);

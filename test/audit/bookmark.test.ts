@@ -35,7 +35,7 @@ describe("an audit that continues from a bookmark", () => {
     expect((await marked(history, { bookmark: mark })).codes).to.include("AUDIT_BAD_SIGNATURE");
   });
 
-  it("checks requests on slot subjects that an older auditor could not read", async () => {
+  it("checks requests that an older auditor could not read because they use reusable NATS subjects", async () => {
     const history = honestHistory();
     const session = history.openSession();
     const asked = history.request(session, {}, 3);
@@ -47,7 +47,7 @@ describe("an audit that continues from a bookmark", () => {
     expect(unknown.summary.verifiedBefore).to.equal(known.summary.verifiedBefore - 1);
   });
 
-  it("repeats earlier findings", async () => {
+  it("reports the findings from before the bookmark again", async () => {
     const history = honestHistory();
     const session = history.openSession();
     const asked = history.request(session);
@@ -80,7 +80,7 @@ describe("an audit that continues from a bookmark", () => {
     expect(finding?.text).to.include("entry 2 is stored after entry ");
   });
 
-  it("recombines what an audit without recombination left out", async () => {
+  it("recombines the signature shares that the earlier audit did not recombine", async () => {
     const history = honestHistory();
     const { mark } = await marked(history, { recombine: false });
     const { summary } = await marked(history, { bookmark: mark });
@@ -88,7 +88,7 @@ describe("an audit that continues from a bookmark", () => {
   });
 });
 
-describe("a bookmark's file", () => {
+describe("an auditor's bookmark file", () => {
   const history = honestHistory();
   const owner = { cluster: history.cluster, auditor: "eva" };
   let dir = "";
@@ -106,7 +106,7 @@ describe("a bookmark's file", () => {
     expect(await readdir(dir)).to.deep.equal(["one"]);
   });
 
-  it("is refused when any byte of it changed, or another signed it", async () => {
+  it("is refused if any byte has changed, or if another identity signed the file", async () => {
     const path = join(dir, "two");
     const { mark } = await marked(history);
     await writeBookmark(path, mark, owner, history.identity("eva"));

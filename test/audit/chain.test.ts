@@ -51,8 +51,8 @@ const shuffled = fc.integer({ min: 1, max: 40 }).chain((length) => {
   return fc.shuffledSubarray(links, { minLength: length, maxLength: length });
 });
 
-describe("contiguous ranges of a hash chain", () => {
-  it("stay sorted, in whatever order they are added and removed", () => {
+describe("the audit's list of the ranges of a hash chain that it has read", () => {
+  it("stays sorted, in whatever order ranges are added and removed", () => {
     const numbers = fc.uniqueArray(fc.nat({ max: 5000 }), { minLength: 1200, maxLength: 2000 });
     fc.assert(
       fc.property(numbers, fc.nat({ max: 5000 }), (firsts, n) => {

@@ -69,7 +69,7 @@ function withGap(sizes: readonly number[], skipped = 0) {
   return { streams, cluster, source: memoryHistory(streams), notes, tree, publish, reports };
 }
 
-describe("after a gap in THSM_REQ", () => {
+describe("checkpoint verification after a gap in THSM_REQ:", () => {
   it("the audit compares later checkpoints, and names only a node that signs another tree", async () => {
     const { reports, publish, tree, notes } = withGap([2, 4, 7, 12]);
     expect(await reports([notes.get(2)!, notes.get(12)!])).to.deep.equal([]);
@@ -87,7 +87,7 @@ describe("after a gap in THSM_REQ", () => {
     );
   });
 
-  it("the audit reports that one node's tree is not enough to continue from", async () => {
+  it("the audit reports that it cannot continue from a Merkle tree that only one node has signed", async () => {
     const { reports, publish, tree, source, cluster } = withGap([2]);
     const note = publish(["bob"], tree);
     expect(await reports()).to.deep.equal(["AUDIT_CHECKPOINT_BAD"]);
@@ -95,7 +95,7 @@ describe("after a gap in THSM_REQ", () => {
   });
 
   for (const skipped of [0, 7]) {
-    it(`proofs and receipts continue ${skipped > 0 ? "in a restarted" : "the"} tree`, async () => {
+    it(`Merkle proofs and archive receipts still work in ${skipped > 0 ? "a restarted" : "the continued"} Merkle tree`, async () => {
       const { source, cluster, notes, tree } = withGap([7, 9, 12], skipped);
       const newest = notes.get(12)!;
       const proofs = await Promise.all([
@@ -112,7 +112,7 @@ describe("after a gap in THSM_REQ", () => {
     });
   }
 
-  it("a receipt takes no checkpoint that the later requests contradict", async () => {
+  it("an auditor puts no checkpoint into its receipt if the requests after the gap do not match the checkpoint's Merkle root", async () => {
     const { source, cluster, streams } = withGap([7, 12]);
     streams.THSM_REQ.push({
       ...streams.THSM_REQ.splice(-2, 2, streams.THSM_REQ.at(-2)!)[0]!,
@@ -121,7 +121,7 @@ describe("after a gap in THSM_REQ", () => {
     expect(await checkpointFor(source, cluster, 1, [])).to.equal(undefined);
   });
 
-  it("a checkpoint's origin line accepts a first entry only between 2 and the tree's end plus 1", async () => {
+  it("a checkpoint is refused unless the first entry that it names is between 2 and the tree's size plus 1", async () => {
     const { cluster, notes } = withGap([7], 7);
     const named = (first: string): Note => ({
       text: notes.get(7)!.text.replace("REQ/8", `REQ/${first}`),
@@ -132,7 +132,7 @@ describe("after a gap in THSM_REQ", () => {
       await failure(() => checkpointIn(cluster, named(first)), "ERR_INVALID_ARGUMENT");
   });
 
-  it("a tree's subtrees replace its leaves in every proof", () => {
+  it("Merkle proofs are unchanged if subtree hashes stand in for the lost leaves", () => {
     const all = (index: number): Uint8Array => leafHash(Buffer.of(index));
     fc.assert(
       fc.property(fc.nat(70), fc.nat(40), fc.nat(40), (lost, ahead, rest) => {

@@ -17,8 +17,8 @@ function begin(): { history: HistoryBuilder; size: number } {
   return { history, size };
 }
 
-describe("checkpoints", () => {
-  it("of honest nodes match the log, and are merged into one note with all their signatures", async () => {
+describe("the audit of the nodes' checkpoints", () => {
+  it("finds that honest nodes' checkpoints match the log, and merges them into one checkpoint with all signatures", async () => {
     const { history, size } = begin();
     publish(history, "ada", noteOf(history, "ada", 3), 3);
     const note = await witnessedCheckpoint(memoryHistory(history.streams), history.cluster, 2);
@@ -35,7 +35,7 @@ describe("checkpoints", () => {
     expect(message).to.contain(`ada: ${size}, bob: ${size}, cyd: ${size}`);
   });
 
-  it("identify a node that has seen another history, or signs a malformed checkpoint", async () => {
+  it("identifies a node that has seen a different audit log, or signs a malformed checkpoint", async () => {
     const { history, size } = begin();
     publish(history, "bob", noteOf(history, "bob", 4, 1), 4);
     publish(history, "cyd", noteOf(history, "ada", size), size);
@@ -45,7 +45,7 @@ describe("checkpoints", () => {
     expect(named.map(({ node }) => node)).to.have.members(["bob", "cyd"]);
   });
 
-  it("are compared on arrival, also with another node's of the same or a smaller size", async () => {
+  it("compares each checkpoint on arrival, also with another node's checkpoint of the same or a smaller size", async () => {
     const history = new HistoryBuilder();
     const session = history.openSession();
     history.makeKey(session);
@@ -68,7 +68,7 @@ describe("checkpoints", () => {
     ]);
   });
 
-  it("are judged at once, however many entries a sequence number leaves out", async () => {
+  it("finishes promptly even if a sequence number skips a huge number of entries", async () => {
     const { history } = begin();
     const [last, size] = [history.streams.THSM_REQ.at(-1), 2 ** 52];
     if (last === undefined) throw new RangeError("no request");
@@ -79,7 +79,7 @@ describe("checkpoints", () => {
     expect(summary.byCode.AUDIT_CHECKPOINT_BAD).to.equal(1);
   });
 
-  it("report that a node refuses to sign them because it saw another history", async () => {
+  it("reports a node that refuses to sign checkpoints because it saw a different audit log", async () => {
     const { history } = begin();
     const body = {
       version: 1,
@@ -93,7 +93,7 @@ describe("checkpoints", () => {
     expect((await audited(history)).codes).to.deep.equal(["AUDIT_NODE_INCONSISTENT"]);
   });
 
-  it("that are kept elsewhere reveal a simultaneous truncation of all streams", async () => {
+  it("detects a simultaneous truncation of all streams with a checkpoint that was kept elsewhere", async () => {
     const { history, size } = begin();
     const kept = parseNote(
       await witnessedCheckpoint(memoryHistory(history.streams), history.cluster, 2),
@@ -113,7 +113,7 @@ describe("checkpoints", () => {
     expect(cut?.text).to.contain(`covers ${size} requests, but THSM_REQ has only 4`);
   });
 
-  it("of unknown signers and of other clusters are rejected", async () => {
+  it("rejects checkpoints of unknown signers and of other clusters", async () => {
     const { history, size } = begin();
     const note = noteOf(history, "ada", size);
     const stranger = noteOf(history, "knot", size);
@@ -124,7 +124,7 @@ describe("checkpoints", () => {
     }
   });
 
-  it("are rejected if their key is unknown or is not a checkpoint key", async () => {
+  it("rejects a checkpoint whose signing key is unknown or is not a checkpoint key", async () => {
     const { history, size } = begin();
     const note = noteOf(history, "ada", size);
     const [proposed] = history.streams.THSM_KEY;

@@ -51,8 +51,8 @@ function receiptOf(history: HistoryBuilder): Archived {
   } as unknown as Archived;
 }
 
-describe("an audit that continues after an audited segment", () => {
-  it("is clean for a session, chains and checkpoints that continue", async () => {
+describe("an audit that starts after an already audited archive segment", () => {
+  it("has no findings if a session, hash chains and checkpoints continue across the segment's end", async () => {
     const codes = await codesAfter((history) =>
       publish(history, "ada", noteOf(history, "ada", 4), 4),
     );
@@ -71,5 +71,6 @@ describe("an audit that continues after an audited segment", () => {
     },
   };
   for (const [code, spoil] of Object.entries(faults))
-    it(`reports ${code}`, async () => expect(await codesAfter(spoil)).to.include(code));
+    it(`still reports a fault with the code ${code}`, async () =>
+      expect(await codesAfter(spoil)).to.include(code));
 });

@@ -119,7 +119,7 @@ function spoil(
 const codesOf = ({ findings }: { findings: readonly FindingFacts[] }): string[] =>
   findings.map(({ code, node = "" }) => `${code} ${node}`.trim());
 
-describe("the audit of an elliptic signing", () => {
+describe("the audit of ECDSA and Ed25519 signatures", () => {
   for (const scheme of [frost, prss]) {
     it(`finds a recorded ${scheme.algorithm} signature that the stored shares do not make`, async () => {
       const parties = await Parties.deal(scheme);

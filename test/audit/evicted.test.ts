@@ -60,7 +60,7 @@ function evicting(history: HistoryBuilder, ...evictions: Eviction[]): HistorySou
   return { ...memoryHistory(streams), evictions: () => evictions };
 }
 
-describe("evicted entries", function () {
+describe("entries that a full stream has evicted", function () {
   this.timeout(60_000);
   let dir: string;
   let history: HistoryBuilder;
@@ -79,7 +79,7 @@ describe("evicted entries", function () {
   const audit = (source = evicting(history, gap)) =>
     auditedSource(source, history.cluster, { openInputs: 3, heldInputs: 1 });
 
-  it("are one finding with exact ranges, also in an export", async () => {
+  it("cause one audit finding with their exact ranges, also in an export", async () => {
     await writeHistory(evicting(history, gap), dir);
     for (const source of [evicting(history, gap), checkedExport(dir)]) {
       const { findings } = await audit(source);
@@ -92,7 +92,7 @@ describe("evicted entries", function () {
     }
   });
 
-  it("are reported as deletions if no reader saw that the streams evict", async () => {
+  it("are reported as deleted if nothing shows that the streams are set to evict", async () => {
     const { codes } = await audit({ ...evicting(history, gap), evictions: () => [] });
     expect(codes).to.include.members([
       "AUDIT_SEQUENCE_GAP",
@@ -101,7 +101,7 @@ describe("evicted entries", function () {
     ]);
   });
 
-  it("keep their finding's id, and a later gap is a separate finding", async () => {
+  it("keep the same finding id in later audits, and a later gap is a separate finding", async () => {
     const [first] = (await audit()).findings;
     const later = addGap(history, session, true);
     const { findings, summary } = await audit(evicting(history, gap, later));
@@ -111,7 +111,7 @@ describe("evicted entries", function () {
     expect(findings[1]?.text).to.contain(`--since ${findings[1]?.gap?.since} --until`);
   });
 
-  it("are no finding if an earlier copy has them", async () => {
+  it("cause no audit finding if an earlier copy of the log has them", async () => {
     const { codes, summary } = await audit(
       joinedHistory([memoryHistory(history.streams), evicting(history, gap)]),
     );
@@ -139,13 +139,13 @@ describe("evicted entries", function () {
     AUDIT_SEQUENCE_GAP: () => void history.streams.THSM_SHARE.splice(gap[2]!.last, 1),
   };
   for (const [code, spoil] of Object.entries(faults)) {
-    it(`do not excuse ${code} after the gap`, async () => {
+    it(`do not suppress the audit finding ${code} for a fault after the gap`, async () => {
       spoil();
       expect((await audit()).codes).to.deep.equal([code, "AUDIT_EVICTED"].toSorted());
     });
   }
 
-  it("do not excuse a later fault if junk follows the gap", async () => {
+  it("do not suppress the finding for a later fault if junk messages follow the gap", async () => {
     faults["AUDIT_RESULT_WITHOUT_REQUEST"]!();
     const whole = evicting(history, gap);
     const junk = new HsmError("ERR_INVALID_MESSAGE", "junk");
@@ -165,7 +165,7 @@ describe("evicted entries", function () {
     ]);
   });
 
-  it("are no gap in an archive, if two imports lack different ones", async () => {
+  it("leave no gap in an archive if each of two imported exports has the entries that the other lacks", async () => {
     const directory = join(dir, "archive");
     await mkdir(directory);
     for (const first of [2, 4]) {

@@ -87,7 +87,7 @@ describe("the audit's explanation of a signature", () => {
     expect(twice).to.deep.equal(byRid);
   });
 
-  it("has both signings when the same was signed twice", async () => {
+  it("shows both signings if the same data was signed twice", async () => {
     const { history, slow } = escalated();
     const session = history.openSession();
     const other = history.signed(session, { inputs: slow.body.inputs });
@@ -166,7 +166,7 @@ describe("the audit's explanation of a signature", () => {
     expect(otherFindings.map(({ code }) => code)).to.include("AUDIT_BAD_SIGNATURE");
   });
 
-  it("is found by a signature that its client never recorded", async () => {
+  it("can be looked up by a signature that the client never recorded", async () => {
     const { history } = escalated();
     const asked = history.request(history.openSession());
     for (const party of asked.body.parties) history.answer(party, asked);

@@ -49,7 +49,7 @@ describe("an export of the audit log", () => {
 
   for (const compress of [false, true]) {
     const how = compress ? "packed" : "plain";
-    it(`${how}, wiped and imported has the same verdict, and is exported to the same bytes`, async () => {
+    it(`${how}, wiped and imported gives the same audit result, and is exported again to the same bytes`, async () => {
       const before = verdictOf(await auditedSource(source, history.cluster));
       await writeHistory(source, at("one"), { compress });
       const direct = await auditedSource(exportedHistory(at("one")), history.cluster);
@@ -99,7 +99,7 @@ describe("an export of the audit log", () => {
     }
   });
 
-  it("that was cut within a line continues with that line", async () => {
+  it("that was interrupted in the middle of a line resumes with that line", async () => {
     await writeHistory(source, at("whole"));
     await writeHistory(source, at("cut"));
     await rm(at("cut", "manifest.json"));
@@ -213,7 +213,7 @@ describe("an export of the audit log", () => {
       await server?.stop();
     });
 
-    it("has the same verdict there, and the same sequence numbers where some are missing", async () => {
+    it("gives the same audit result there, and keeps its sequence numbers even across gaps", async () => {
       const streams = structuredClone(history.streams);
       // What a broker's owner does, and what rotation leaves.
       streams.THSM_REQ.splice(3, 2);
@@ -236,7 +236,7 @@ describe("an export of the audit log", () => {
       }
     });
 
-    it("is refused when so much is missing that filling it would take forever", async () => {
+    it("is refused if its gaps in the sequence numbers are too large to fill in reasonable time", async () => {
       const streams = structuredClone(history.streams);
       const last = streams.THSM_REQ.at(-1);
       if (last === undefined) throw new RangeError("empty");

@@ -15,8 +15,8 @@ const logOf = ({ streams }: GuardedHistory) =>
     ...assembleMessage("THSM_KEY", one.subject, one.payload, one.signature),
   }));
 
-describe("the rules for guards since release 0.3.0", () => {
-  it("let no vetoes of statements with SHA-1 keys displace another veto", () => {
+describe("the rules for KSK guards that were added after release 0.3.0", () => {
+  it("still record a veto after 256 vetoes of statements with SHA-1 keys have filled the key's veto list", () => {
     const history = new GuardedHistory();
     history.guard();
     const { tag } = parseStatement(history.guardText()).key;
@@ -33,7 +33,7 @@ describe("the rules for guards since release 0.3.0", () => {
     expect(vetoOf(history.record, statementId(text))?.hash).to.be.a("string");
   });
 
-  it("let no vetoes of guards with a repair displace another veto", () => {
+  it("still record a veto after 256 vetoes of guards that repair a share have filled the key's veto list", () => {
     const history = new GuardedHistory();
     history.guard();
     const repair = { nodes: history.nodes.slice(0, 1), epoch: 0 };
@@ -44,7 +44,7 @@ describe("the rules for guards since release 0.3.0", () => {
     expect(history.record.vetoes).to.have.length(257);
   });
 
-  it("recover the history that has the key's newest guard", () => {
+  it("make a recovery of THSM_KEY choose the version of the log that has the key's newest guard", () => {
     const history = new GuardedHistory();
     history.guard();
     const shared = history.streams.THSM_KEY.length;
@@ -58,7 +58,7 @@ describe("the rules for guards since release 0.3.0", () => {
     expect(recovered.map(({ hash }) => hash)).to.include(log.at(-1)!.hash);
   });
 
-  it("recover the history in which a rolled-back guard was vetoed", () => {
+  it("make a recovery of THSM_KEY choose the version of the log in which a rolled-back guard was vetoed", () => {
     const history = new GuardedHistory();
     history.guard();
     const text = history.submit(history.guardText());
@@ -71,7 +71,7 @@ describe("the rules for guards since release 0.3.0", () => {
     expect(recovered).to.include(veto.hash).and.not.include(log.at(-1)!.hash);
   });
 
-  it("let a redeal declare a former holder lost, but not a restore", () => {
+  it("let a redeal request declare a former holder lost, but refuse a restore request that does so", () => {
     const { cluster, record: first } = new GuardedHistory("open");
     const parties = first.dealing.parties.slice(0, 2);
     const former = {

@@ -53,7 +53,7 @@ describe("the audit of guarded keys", () => {
     expect(await verify()).to.include("is locked");
   });
 
-  it("accepts only approved RRsets with their own digests", async () => {
+  it("accepts a signature only for an approved RRset whose digest matches the request", async () => {
     history.guard();
     const input = cdsInputOf(history.submit(history.signText()));
     sign(input);
@@ -70,7 +70,7 @@ describe("the audit of guarded keys", () => {
     await verify();
   });
 
-  it("applies a first guard to each node from its receipt on", async () => {
+  it("holds each node to a key's first guard only after that node's receipt for the guard", async () => {
     history = new GuardedHistory("open");
     sign({});
     const guard = history.guard(["bob"]);
@@ -80,7 +80,7 @@ describe("the audit of guarded keys", () => {
     await verify();
   });
 
-  it("applies a veto to each node from its first receipt on", async () => {
+  it("holds each node to a veto only after that node's first receipt for the veto", async () => {
     history.guard();
     const text = history.submit(history.signText());
     history.veto(text);
@@ -91,7 +91,7 @@ describe("the audit of guarded keys", () => {
     expect(await verify()).to.include("had stored the veto");
   });
 
-  it("allows either guard's statements until a node's receipt for the new guard", async () => {
+  it("lets a node sign statements of both the old and the new guard until its receipt for the new guard", async () => {
     const first = history.guard();
     const old = cdsInputOf(history.submit(history.signText()));
     sign(old);
@@ -102,7 +102,7 @@ describe("the audit of guarded keys", () => {
     expect(await verify()).to.include("had ended statement");
   });
 
-  it("accepts a statement from before a change of nodes, until its veto or other terms", async () => {
+  it("accepts a statement approved before the key's nodes changed, until it is vetoed or the guard's other terms change", async () => {
     history.guard();
     const [kept, vetoed] = [history.submit(history.signText()), history.signText()];
     history.guard(all, { move: { lost: [] } });
@@ -115,7 +115,7 @@ describe("the audit of guarded keys", () => {
     await verify();
   });
 
-  it("checks the limit on future expirations against the time of the answer", async () => {
+  it("checks the guard's look-ahead against the time at which the node answered", async () => {
     history.guard();
     const input = cdsInputOf(history.submit(history.signText([190])));
     sign(input, all);
@@ -124,7 +124,7 @@ describe("the audit of guarded keys", () => {
     await verify();
   });
 
-  it("does not let a later guard and statement excuse an answer", async () => {
+  it("reports an unapproved signature share even if a later guard and statement would allow it", async () => {
     const draft = history.signText();
     const { guardId } = history.record;
     sign(cdsInputOf(draft), all);
@@ -133,7 +133,7 @@ describe("the audit of guarded keys", () => {
     expect(await verify()).to.include("submitted only later");
   });
 
-  it("needs no receipt from a node whose share comes from a restore", () => {
+  it("reports a node that uses a restored share for a statement from before the restore, even without a receipt from that node", () => {
     history = new GuardedHistory("open");
     history.guard([]);
     const { body } = history.request(
@@ -158,7 +158,7 @@ describe("the audit of guarded keys", () => {
     expect(withNew).to.include("a restore had ended");
   });
 
-  it("defers an answer whose statement may have been stored while the audit began", async () => {
+  it("postpones judging a node's answer if the approving statement may have been stored just as the audit began", async () => {
     history.guard();
     const settled = history.streams.THSM_SHARE.length;
     sign(cdsInputOf(history.signText()));

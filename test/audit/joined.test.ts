@@ -14,7 +14,7 @@ import type { KeptStream } from "../../src/streams/wire/subjects.js";
 const rotated = ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT"] as const;
 const manifest = "ab".repeat(32);
 
-describe("exports and streams as one history", () => {
+describe("an audit that joins several exports and the live streams into one log", () => {
   const history = honestHistory();
   const half = (stream: KeptStream): number => Math.floor(history.streams[stream].length / 2);
   const letGo = rotated.map((stream) => `${stream} ${half(stream)} ${half(stream) + 2}`);
@@ -48,7 +48,7 @@ describe("exports and streams as one history", () => {
     stored.payload[stored.payload.length - 3] = 0x30;
   }
 
-  it("pass the audit in any order, also with duplicates or with gaps that another source fills", async () => {
+  it("passes with the sources in any order, also with duplicates or with gaps that another source fills", async () => {
     const { archive, live } = parts();
     expect((await verdictOn([archive, live])).codes).to.deep.equal([]);
     expect((await verdictOn([live, archive, archive])).codes).to.deep.equal([]);
@@ -57,7 +57,7 @@ describe("exports and streams as one history", () => {
   });
 
   for (const stream of rotated) {
-    it(`reveal tampering with ${stream}`, async () => {
+    it(`detects tampering with ${stream}`, async () => {
       const changes: Record<string, (of: ReturnType<typeof parts>) => void> = {
         "dropped from the export": ({ archive }) => archive[stream].splice(1, 1),
         "dropped from both": ({ archive, live }) => {
@@ -87,7 +87,7 @@ describe("exports and streams as one history", () => {
     });
   }
 
-  it("are not accepted if they come from two different histories of the same members", async () => {
+  it("does not accept sources from two different audit logs of the same members", async () => {
     const { archive, live } = parts();
     const other = honestHistory({ modulusBits: 2048 });
     expect((await verdictOn([parts(other).archive, live])).codes).not.to.deep.equal([]);
@@ -98,7 +98,7 @@ describe("exports and streams as one history", () => {
     }
   });
 
-  it("continue with the bookmark from before the rotation, which shows what was changed", async () => {
+  it("continues from a bookmark made before the streams were rotated, and detects an entry changed since then", async () => {
     let bookmark: Mark | undefined;
     await auditedSource(memoryHistory(streams), cluster, { onMark: (mark) => (bookmark = mark) });
     if (bookmark === undefined) throw new Error("no bookmark");
@@ -113,7 +113,7 @@ describe("exports and streams as one history", () => {
     expect(withoutExport.codes).to.deep.equal(["AUDIT_SEQUENCE_GAP"]);
   });
 
-  it("name the export that is missing between them, and accuse nobody of having deleted it", async () => {
+  it("names an export that is missing between the sources, and accuses nobody of deleting entries", async () => {
     const { archive, live } = parts();
     for (const stream of rotated) archive[stream].splice(2);
     const { findings } = await verdictOn([archive, live]);

@@ -13,7 +13,7 @@ async function keyed(
 }
 
 describe("the audit of a key's life cycle: a key", () => {
-  it("may be abandoned and erased", async () => {
+  it("that is abandoned and erased causes no finding", async () => {
     const { codes } = await keyed(({ history }) => {
       history.propose();
       history.clientKeyEvent("abandoned", { reason: "cyd is away" });
@@ -74,7 +74,7 @@ describe("the audit of a key's life cycle: a key", () => {
     expect(summary).to.include({ keys: 1, signaturesValid: 6, signaturesRecombined: 6 });
   });
 
-  it("is refreshed by its holders, redealt, and refreshed again", async () => {
+  it("may be refreshed by its holders, redealt, and refreshed again", async () => {
     const { codes, summary } = await keyed(({ history, session }) => {
       history.makeKey(session);
       history.refresh(session);

@@ -59,7 +59,7 @@ describe("an audit of a nats-server", () => {
     return connection;
   }
 
-  it("follows the nodes of the accepted dealing, although a refused one claimed its epoch", async () => {
+  it("checks signatures against the accepted dealing's nodes, although a refused dealing claimed the same epoch", async () => {
     const { streams, cluster } = historyWithClaimedEpochs();
     const options = { last: 1000, signal: new AbortController().signal };
     const quorums: unknown[] = [];
@@ -144,7 +144,7 @@ describe("an audit of a nats-server", () => {
       expect(codes).to.include("AUDIT_BAD_SIGNATURE");
     });
 
-    it("is found when it answers with an older entry under the number of another", async () => {
+    it("is detected when it returns an older entry under another entry's sequence number", async () => {
       let older: Packet | undefined;
       const { codes, summary } = await lied((one) => {
         if (isShare(one, 3)) older = one;

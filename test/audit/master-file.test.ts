@@ -218,7 +218,7 @@ www\t\t\tIN 300 A\t192.0.2.1
   });
 });
 
-describe("an audit query", () => {
+describe("the argument that tells the audit which signature to look up", () => {
   const inBase64url = Buffer.from(signature, "base64").toString("base64url");
   const rdata = `RRSIG A 8 2 300 20260401000000 20260301000000 1 z. ${signature}`;
 
@@ -237,7 +237,7 @@ describe("an audit query", () => {
     }
   });
 
-  it("may be about several records, of which each counts", async () => {
+  it("may contain several RRSIG records, and each is looked up", async () => {
     const other = Buffer.alloc(128, 0x11).toString("base64");
     const records = (one: string, two: string): string[] => [
       `www.z. 300 IN A 192.0.2.1\nwww.z. 300 IN ${one}\nwww.z. 300 IN ${two}`,
@@ -255,7 +255,7 @@ describe("an audit query", () => {
     }
   });
 
-  it("is refused when it is something else", async () => {
+  it("is refused if it is not a request id, a signature or an RRSIG record", async () => {
     for (const text of [
       "",
       "short",

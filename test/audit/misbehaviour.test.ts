@@ -328,7 +328,7 @@ const cases: readonly [string, readonly FindingCode[], (stage: Stage) => void][]
   ],
 ];
 
-describe("a misbehaving member", () => {
+describe("in the audit, a misbehaving member", () => {
   for (const [title, codes, misbehave] of cases) {
     it(`is found when ${title}`, async () => {
       const stage = begin();

@@ -260,9 +260,9 @@ function spliced(streams: Streams, from: number): void {
   }
 }
 
-describe("a mutation of a recorded history", () => {
+describe("tampering with a recorded audit log", () => {
   for (const [what, streams, codes] of table) {
-    it(`is found: ${what}`, async () => {
+    it(`is detected by the audit: ${what}`, async () => {
       expect((await outcome(streams())).codes).to.include.members([...codes]);
     });
   }

@@ -9,8 +9,8 @@ import { NameIndex } from "../../src/audit/questions/name-index.js";
 import { memoryHistory } from "./audited.js";
 import { historyWithClaimedEpochs } from "./history.js";
 
-describe("the names of a request's parties", () => {
-  it("come from the dealing that it names, although another one claimed the epoch first", () => {
+describe("the node names that the audit shows for a signing request", () => {
+  it("come from the dealing that the request names, although another dealing claimed the epoch first", () => {
     const names = new NameIndex();
     for (const [hash, node] of [
       ["refused", "n9"],
@@ -22,7 +22,7 @@ describe("the names of a request's parties", () => {
     expect(names.parties({ key: "k", epoch: 1, dealing: "active" }, [1])).to.deep.equal(["n1"]);
   });
 
-  it("come from the accepted dealing in a list, if the request names only the epoch", async () => {
+  it("come from the accepted dealing in the list of signings, if the request names only the epoch", async () => {
     const { streams, cluster } = historyWithClaimedEpochs();
     const quorums: string[] = [];
     for await (const item of listSignings(memoryHistory(streams), cluster)) {

@@ -12,7 +12,7 @@ import { auditedSource, memoryHistory } from "./audited.js";
 import { honestHistory } from "./history.js";
 import { keptStreams } from "../../src/streams/wire/subjects.js";
 
-describe("an exported history", () => {
+describe("an audit log exported as NDJSON", () => {
   const history = honestHistory();
   const source = memoryHistory(history.streams);
   let directory: string;
@@ -43,7 +43,7 @@ describe("an exported history", () => {
     }
   });
 
-  it("shows that its end was cut off", async () => {
+  it("is recognised as truncated if its end was cut off", async () => {
     await writeHistory(source, directory);
     const file = join(directory, "THSM_AUDIT.ndjson");
     const lines = (await readFile(file, "utf8")).trimEnd().split("\n");

@@ -40,7 +40,7 @@ describe("an audit by several threads", () => {
   }).timeout(60_000);
 });
 
-describe("an audit with a scope", () => {
+describe("an audit limited to a key, session or period", () => {
   const history = spoilt();
 
   it("reports on one key, session or period, and counts what it omits", async () => {
@@ -104,8 +104,8 @@ describe("an audit with a scope", () => {
   });
 });
 
-describe("a replay", () => {
-  it("gives every message in order, every signing with its verdict, and the findings", async () => {
+describe("a replay of the audit log", () => {
+  it("yields every message in order, every signing with its audit result, and the findings", async () => {
     const history = spoilt();
     const items: AuditItem[] = [];
     const run = replayHistory(memoryHistory(history.streams), history.cluster, {

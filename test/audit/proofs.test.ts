@@ -62,7 +62,7 @@ describe("a Merkle proof", () => {
     }
   });
 
-  it("finds a request by its id although its subject names a slot", async () => {
+  it("can be made for a request id even if the request's NATS subject has a reusable number instead of the id", async () => {
     const slotted = honestHistory();
     const { body, seq } = slotted.request(slotted.openSession(), {}, 7);
     const [kept, stored] = [witnessed(slotted, seq), memoryHistory(slotted.streams)];
@@ -119,7 +119,7 @@ describe("a Merkle proof", () => {
     }
   });
 
-  it("is a file that is read whole, or refused", async () => {
+  it("is read from its file completely, or the file is refused", async () => {
     const proof = await proveInclusion(source, cluster, note, "3");
     for (const wrong of [
       altered(proof, { version: 2 }),

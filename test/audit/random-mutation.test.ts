@@ -128,7 +128,7 @@ describe(`random mutations of a recorded history (THSM_SEED=${seed})`, function 
     expect(counts.nothing, JSON.stringify(counts)).to.be.greaterThan(0);
   });
 
-  it("are detected by an audit with a bookmark, unless they are signed entries after it", async () => {
+  it("are detected by an audit with a bookmark, except for validly signed entries after the bookmark", async () => {
     const counts = { found: 0, after: 0 };
     const genuine = new Set([
       ...again.facts.messages,

@@ -5,8 +5,8 @@ import { memoryHistory } from "./audited.js";
 import { honestHistory } from "./history.js";
 import { keptStreams } from "../../src/streams/wire/subjects.js";
 
-describe("the recent part of an audit log", () => {
-  it("is what was signed in its last two minutes, in whatever order streams are read", async () => {
+describe("the part of an audit log that the audit treats as recent", () => {
+  it("consists of the messages signed in the log's last two minutes, in whatever order the streams are read", async () => {
     const history = honestHistory();
     const before = keptStreams.map((stream) => history.streams[stream].length);
     history.pause(600_000);

@@ -31,7 +31,7 @@ async function gapOf(history: HistoryBuilder): Promise<string> {
   return gaps[0]?.text ?? "";
 }
 
-describe("entries that an operator removed by rotation", () => {
+describe("audit log entries that an operator has exported and removed from the streams (rotation)", () => {
   it("cause only a note if the audit has their export", async () => {
     const history = honestHistory();
     rotated(history, ["THSM_REQ 3 5"]);
@@ -72,7 +72,7 @@ describe("entries that an operator removed by rotation", () => {
     expect(letGo.summary.notJudged).to.be.greaterThan(0);
   });
 
-  it("are not a rollback for an audit with a bookmark, which keeps the bookmark", async () => {
+  it("are not mistaken for a rollback by an audit with a bookmark, and the bookmark is kept", async () => {
     const history = honestHistory();
     const marks: Mark[] = [];
     const onMark = (mark: Mark): void => void marks.push(mark);
@@ -142,7 +142,7 @@ describe("entries that an operator removed by rotation", () => {
     expect(await gapOf(history)).to.contain("does not allow deletion");
   });
 
-  it("never include an unresolved blame, even if an older clearance of the node is replayed", async () => {
+  it("never include an unresolved misbehaviour report, even if an older message that cleared the node is replayed", async () => {
     const history = honestHistory();
     const subject = { kind: "clear", operator: "oda", node: "ada" } as const;
     const word = { version: 1, type: "node-cleared", operator: "oda", node: "ada" };
@@ -172,7 +172,7 @@ describe("entries that an operator removed by rotation", () => {
     }
   });
 
-  it("include, with a roster, no request after a node's last checkpoint", async () => {
+  it("include no request after any node's last checkpoint, in a cluster with a roster", async () => {
     const history = honestHistory();
     for (const [node, size] of [
       ["ada", 5],

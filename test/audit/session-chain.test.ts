@@ -3,8 +3,8 @@ import { expect } from "chai";
 import { audited } from "./audited.js";
 import { HistoryBuilder } from "./history.js";
 
-describe("a session's events", () => {
-  it("show that the client signed two of them with one number", async () => {
+describe("the audit of a session's hash chain of events", () => {
+  it("detects that the client signed two events with the same number", async () => {
     const history = new HistoryBuilder();
     const session = history.openSession();
     history.makeKey(session);
@@ -24,7 +24,7 @@ describe("a session's events", () => {
     );
   });
 
-  it("show that one of them is gone though all numbers were rewritten", async () => {
+  it("detects a removed event although all sequence numbers were rewritten", async () => {
     const history = new HistoryBuilder();
     const session = history.openSession();
     history.makeKey(session);
@@ -36,7 +36,7 @@ describe("a session's events", () => {
     expect((await audited(history)).codes).to.deep.equal(["AUDIT_CHAIN_GAP"]);
   });
 
-  it("show that one of them does not follow the one before", async () => {
+  it("detects an event that does not link to the previous event", async () => {
     const history = new HistoryBuilder();
     const session = history.openSession();
     history.clientAudit(session, "session-closed", { requests: 0, prev: "11".repeat(32) });

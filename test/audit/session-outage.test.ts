@@ -49,7 +49,7 @@ describe("a session whose requests are not all stored", () => {
     }
   }
 
-  it("passes the audit if k nodes' checkpoints cover the period in which they could have arrived", async () => {
+  it("passes the audit if k nodes' checkpoints cover the period in which the missing requests could have arrived", async () => {
     outage();
     vouch(["ada", "bob"], recordMs + 120_000);
     const { codes, findings } = await audited(history);
@@ -59,7 +59,7 @@ describe("a session whose requests are not all stored", () => {
     );
   });
 
-  it("is a finding if fewer than k nodes have checkpoints, or those are too early", async () => {
+  it("causes an audit finding if fewer than k nodes have checkpoints, or the checkpoints are too early", async () => {
     outage();
     const expected = ["AUDIT_RESULT_WITHOUT_REQUEST", "AUDIT_SESSION_GAP"];
     vouch(["ada", "bob"], 60_000);
@@ -68,7 +68,7 @@ describe("a session whose requests are not all stored", () => {
     expect((await audited(history)).codes).to.deep.equal(expected);
   });
 
-  it("is a finding when the client knew the request to be stored", async () => {
+  it("causes an audit finding if the client knew that a missing request had been stored", async () => {
     session.requests++;
     failed("ERR_QUORUM_NOT_REACHED");
     history.closeSession(session);
@@ -76,7 +76,7 @@ describe("a session whose requests are not all stored", () => {
     expect((await audited(history)).codes).to.deep.equal(["AUDIT_RESULT_WITHOUT_REQUEST"]);
   });
 
-  it("is a finding if a stored request was deleted", async () => {
+  it("causes an audit finding if a stored request was deleted", async () => {
     history.request(session);
     history.closeSession(session);
     vouch(history.nodes, recordMs + 120_000);

@@ -10,7 +10,7 @@ const name = fc.record({ client: fc.constantFrom("knot", "bind"), rid: id });
 
 const hashOf = (text: string): string => hash("sha256", text);
 
-describe("the table of settled requests", () => {
+describe("the audit's table of the ids of fully checked requests", () => {
   it("contains exactly the inserted ids as it grows", () => {
     const names = fc.uniqueArray(name, {
       minLength: 3000,

@@ -61,8 +61,8 @@ function isType(stored: Stored, type: string): boolean {
   return fieldsOf(stored).get("type") === type;
 }
 
-describe("the audit of a tampered history", () => {
-  it("detects any change of one byte, at its place", async () => {
+describe("the audit of a tampered audit log", () => {
+  it("detects any change of one byte, and reports the changed entry", async () => {
     const places = keptStreams.flatMap((stream) =>
       history.streams[stream].map((_, index) => ({ stream, index })),
     );
@@ -133,7 +133,7 @@ describe("the audit of a tampered history", () => {
     expect((await audit(renumber(streams))).codes).to.include("AUDIT_KEY_EVENT_ILLEGAL");
   });
 
-  it("notes events of a session in another order", async () => {
+  it("gives a note if a session's events are reordered", async () => {
     const streams = copy();
     const places = streams.THSM_AUDIT.flatMap((stored, index) =>
       isType(stored, "result") ? [index] : [],
@@ -155,7 +155,7 @@ describe("the audit of a tampered history", () => {
     expect((await audit(streams)).codes).to.deep.equal(["AUDIT_SEQUENCE_GAP"]);
   });
 
-  it("counts what is stored twice", async () => {
+  it("counts messages that are stored twice", async () => {
     for (const stream of keptStreams) {
       const streams = copy();
       streams[stream] = streams[stream].flatMap((stored) => [stored, { ...stored }]);

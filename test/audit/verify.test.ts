@@ -30,7 +30,7 @@ function running(settledShares: number): { source: HistorySource; history: Histo
   return { source: { ...source, bounds }, history };
 }
 
-describe("an audit of an honest history", () => {
+describe("an audit of an untampered log of honest members", () => {
   const history = honestHistory();
 
   it("has no findings, and reports what it checked", async () => {
@@ -69,13 +69,13 @@ describe("an audit of an honest history", () => {
     );
   }).timeout(120_000);
 
-  it("can leave out the recombination, except where only the shares tell what was signed", async () => {
+  it("can skip recombining signature shares, except where only the shares show what was signed", async () => {
     const { findings, summary } = await audited(history, { recombine: false });
     expect(findings).to.deep.equal([]);
     expect(summary).to.include({ signaturesValid: 8, signaturesRecombined: 2 });
   });
 
-  it("recombines the test of a key also when its result is recorded", async () => {
+  it("recombines the shares of a new key's test signature even if the result is recorded", async () => {
     const made = new HistoryBuilder();
     const session = made.openSession();
     made.result(made.makeKey(session), [1, 2]);
@@ -125,11 +125,11 @@ describe("an audit that has finished a signing and dropped it from memory", () =
   });
 });
 
-describe("an audit of a request that is stored again", () => {
+describe("an audit of a signing request that NATS has stored twice", () => {
   const late = { kind: "refusal", code: "ERR_EXPIRED", reason: "late" } as const;
 
   for (const heldInputs of [0, 4000]) {
-    it(`counts the duplicate, and accepts that nodes refuse it as expired: ${heldInputs} inputs held`, async () => {
+    it(`counts the duplicate, and accepts that nodes refuse it as expired, with memory for ${heldInputs} inputs`, async () => {
       const history = honestHistory();
       const asked = history.signed(history.openSession());
       history.answer(1, asked, { ...late, reqSeq: history.again(asked) });
@@ -141,7 +141,7 @@ describe("an audit of a request that is stored again", () => {
       expect((await audited(history, { heldInputs })).codes).to.not.deep.equal([]);
     });
 
-    it(`accepts those refusals also if it reads them before the duplicate: ${heldInputs} inputs held`, async () => {
+    it(`accepts the nodes' refusals of the expired duplicate even if it reads them first, with memory for ${heldInputs} inputs`, async () => {
       const history = honestHistory();
       const asked = history.signed(history.openSession());
       history.answer(1, asked, { ...late, reqSeq: history.again(asked) });
@@ -213,7 +213,7 @@ describe("an audit of two requests under one id", () => {
     [0, 1000],
     [4000, 1000],
   ] as const) {
-    it(`blames the client, and not nodes that answer one each: ${heldInputs} inputs held, request dated ${delayMs} ms later`, async () => {
+    it(`blames the client, not the nodes that each answer one request, with memory for ${heldInputs} inputs and the second request dated ${delayMs} ms later`, async () => {
       const history = honestHistory();
       const session = history.openSession();
       const one = history.signed(session);
@@ -232,8 +232,8 @@ describe("an audit of two requests under one id", () => {
   }
 });
 
-describe("an audit of requests on reusable slot subjects", () => {
-  it("reports a node that answers on the wrong slot", async () => {
+describe("an audit of signing requests that use numbered, reusable NATS subjects", () => {
+  it("reports a node that answers under a different subject number than the request's", async () => {
     const history = honestHistory();
     const session = history.openSession();
     const asked = history.request(session, {}, 7);
@@ -252,7 +252,7 @@ describe("an audit of requests on reusable slot subjects", () => {
 });
 
 describe("an audit with more open requests than fit in memory", () => {
-  it("checks the oldest with the answers so far, and notes answers that came too late", async () => {
+  it("checks the oldest request with the answers read so far, and notes answers that came too late", async () => {
     const history = new HistoryBuilder();
     const session = history.openSession();
     history.makeKey(session);
@@ -280,7 +280,7 @@ describe("an audit with more open requests than fit in memory", () => {
     expect(summary).to.include({ findings: 2, notes: 3, signaturesRecombined: 7 });
   });
 
-  it("checks late answers if it is asked about that request", async () => {
+  it("still checks a request's late answers if the user asks about that request", async () => {
     const history = new HistoryBuilder();
     const session = history.openSession();
     history.makeKey(session);
@@ -325,7 +325,7 @@ describe("an audit with more open requests than fit in memory", () => {
 });
 
 describe("an audit of a system that is running", () => {
-  it("leaves what may have been stored meanwhile to the next audit, and nothing else", async () => {
+  it("leaves an answer to the next audit only if its request may have been stored during this audit", async () => {
     const early = running(2);
     const { codes, summary } = await auditedSource(early.source, early.history.cluster);
     expect({ codes, inFlight: summary.inFlight }).to.deep.equal({ codes: [], inFlight: 1 });
@@ -338,7 +338,7 @@ describe("an audit of a system that is running", () => {
 });
 
 describe("the result of an audit", () => {
-  it("is a text, an object and an exit code", async () => {
+  it("is available as text, as an object and as an exit code", async () => {
     const history = honestHistory();
     const clean = await audited(history);
     expect(auditExitCode(clean.summary)).to.equal(0);

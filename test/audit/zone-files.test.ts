@@ -27,7 +27,7 @@ function dnskey(key: Uint8Array): string {
   return `z. 300 IN DNSKEY 256 3 8 ${Buffer.from(key).toString("base64")}\n`;
 }
 
-describe("zone files in an audit", function () {
+describe("the audit of a signed zone file", function () {
   const forged = Buffer.alloc(128, 9);
   let history: HistoryBuilder;
   let command: AuditCommand;
@@ -73,12 +73,12 @@ describe("zone files in an audit", function () {
     });
   }
 
-  it("refuses one of the cluster's keys as a foreign key, and a file without keys", async () => {
+  it("refuses a list of external keys that contains one of the cluster's keys, or no key at all", async () => {
     expect(await refusal(clean, dnskey(ownKey))).to.contain(`is the cluster's key ${history.key}`);
     expect(await refusal(clean, soa)).to.contain("has no DNSKEY record");
   });
 
-  it("names no key for a signature that has only its tag", async () => {
+  it("does not attribute a forged RRSIG to a key merely because the key tag matches", async () => {
     const tag = keyTagOf({ flags: 256, algorithm: 8, key: ownKey });
     // Exchanging two 16-bit words leaves the tag unchanged.
     const parts = [[0, 10], [12, 14], [10, 12], [14]].map(([start, end]) =>
@@ -95,7 +95,7 @@ describe("zone files in an audit", function () {
     }
   });
 
-  it("reads a zone however it was saved, or names the cause", async () => {
+  it("reads a zone file however it was saved, or reports why it cannot", async () => {
     const causes: Record<string, string> = {
       "CR alone": "line 1 of the zone: a carriage return",
       "UTF-16LE": "iconv -f UTF-16",
@@ -179,7 +179,7 @@ describe("zone files in an audit", function () {
     expect(await headWith("1h").catch(String)).to.include("expected a number");
   });
 
-  it("refuses damaged records with a code", async () => {
+  it("refuses damaged records with an error code", async () => {
     const sample = Buffer.from(
       `$ORIGIN z.\n@ TXT ( "a\\\nb" ; c\n)\n${zones["15"]?.records.join("\n")}`,
     );

@@ -135,7 +135,7 @@ describe("the comparison of a signed zone with the audit log", () => {
   });
 });
 
-describe("the list of signings", () => {
+describe("the audit's list of signings", () => {
   async function listed(
     history: HistoryBuilder,
     options: Parameters<typeof listSignings>[2] = {},
@@ -165,7 +165,7 @@ describe("the list of signings", () => {
     });
   });
 
-  it("is narrowed by node, client, failure and time", async () => {
+  it("can be filtered by node, client, failure and time", async () => {
     const history = honestHistory();
     const all = await listed(history);
     const cyd = await listed(history, { node: "cyd" });

@@ -72,7 +72,7 @@ describe("thsm approver", function () {
   });
   afterEach(() => rm(cwd, { recursive: true }));
 
-  it("writes one file for all statements of a copy, which counts however it is mailed", async () => {
+  it("writes one approval file for all statements in a copied directory, and the file stays valid when mail re-encodes or quotes it", async () => {
     await keygen("alice", "ecdsa");
     await writeStatement(join(cwd, "q"), formatStatement({ ...quarter, nonce: "4".repeat(32) }));
     await cp(join(cwd, "q"), join(cwd, "copy"), { recursive: true });
@@ -94,7 +94,7 @@ describe("thsm approver", function () {
     }
   });
 
-  it("finds a veto in a file of any name, also without its armour", async () => {
+  it("finds a veto in a file of any name, even without the signature's BEGIN and END lines", async () => {
     const veto = sshSignerOf("bob").sign(formatStatement(quarter), "thsm-veto");
     for (const [name, text] of Object.entries({
       "veto.txt": veto,
@@ -120,7 +120,7 @@ describe("thsm approver", function () {
     expect(doubts.join()).to.include("statement-copy.txt");
   });
 
-  it("refuses a directory with a file that may be a veto, but does not count as one", async () => {
+  it("refuses a directory with a file that looks like a veto but is not a valid veto", async () => {
     const [bob, statement] = [sshSignerOf("bob"), formatStatement(quarter)];
     const cut = bob.sign(statement, "thsm-veto").slice(0, 200);
     for (const [name, text] of Object.entries({
@@ -185,7 +185,7 @@ describe("thsm approver", function () {
     expect(await readdir(join(cwd, ".local/state/thsm/approved"))).to.have.length(1);
   });
 
-  it("signs nothing without a confirmation, or with a key that nobody announced", async () => {
+  it("signs nothing without the approver's confirmation, or if the statement has a DNSKEY that nobody announced", async () => {
     await keygen("alice");
     const extra = exampleKey("extra");
     await writeFile(file, formatStatement(planted(quarter, extra, (i) => i === 4)));
@@ -207,14 +207,14 @@ describe("thsm approver", function () {
     expect(await counts()).to.deep.equal(["0 for, 0 against"]);
   });
 
-  it("does not approve a guard along with a ceremony", async () => {
+  it("does not approve a guard in the same run as a ceremony's signing statements", async () => {
     const guard = exampleGuard([{ name: "alice", key: await keygen("alice") }]);
     await writeStatement(join(cwd, "q"), formatStatement({ ...guard, quorum: 1 }));
     expect((await thsm("approve q --key alice --yes")).text).to.include("has a change of guard");
     expect(await readdir(join(cwd, "q"))).to.have.length(2);
   });
 
-  it("recognises a statement that reappears in the directory, and still requires its keys to be announced", async () => {
+  it("recognises a statement that it approved before, and still checks the ZSKs against the expected digests", async () => {
     await keygen("alice");
     await thsm("approve q --key alice --yes");
     const next = await writeStatement(

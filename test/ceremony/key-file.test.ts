@@ -12,7 +12,7 @@ const tags = {
   bind: ["32979", "10223,32979", "10223"],
 };
 
-describe("KSR and SKR files", () => {
+describe("the parser of KSR and SKR files", () => {
   for (const format of ["knot", "bind"] as const) {
     const text = ksrs[format];
 

@@ -19,7 +19,7 @@ const rollover = {
   cds: [role(ksk, 0, 22), role(next, 12, 40), role("delete" as const, 50)],
 };
 
-describe("the plan of a ceremony", () => {
+describe("the planning of a KSK signing ceremony from a KSR", () => {
   it("begins a key set at each key change, and ten days after the previous set", async () => {
     const { blocks } = await examplePlan(rollover);
     const days = blocks.map(({ time }) => Number(((time - start) / day).toFixed(2)));
@@ -167,7 +167,7 @@ describe("the plan of a ceremony", () => {
     });
   }
 
-  it("matches a KSK in the KSR to the one that a role names, and follows the role's dates", async () => {
+  it("gives the same plan whether or not the KSR lists a KSK that the operator has scheduled", async () => {
     const listing = (key: typeof ksk): string =>
       ksrs.knot.replaceAll(
         /^;; KeySigningRequest 1.0 \d.*\n/gm,
@@ -181,13 +181,13 @@ describe("the plan of a ceremony", () => {
     );
   });
 
-  it("finds a KSK that leaves after the same plan has withdrawn its CDS record", async () => {
+  it("detects that a KSK leaves the zone after the same plan has withdrawn the KSK's CDS record", async () => {
     expect(handoverOf(await examplePlan(rollover))).to.include({ time: start + 40 * day });
     const staying = { ...rollover, sign: [role(ksk), role(next, 12)] };
     expect(handoverOf(await examplePlan(staying))).to.equal(undefined);
   });
 
-  it("finds a KSK that leaves although no CDS record has replaced it", async () => {
+  it("detects that a KSK leaves the zone although no CDS record names a successor", async () => {
     const sign = [role(ksk, 0, 30), role(next, 12)];
     const both = await examplePlan({ sign: [role(ksk, 0, 1), role(next)], cds: [role(next)] });
     expect(handoverOf(both)).to.include({ tag: keyTagOf(ksk) });
@@ -195,7 +195,7 @@ describe("the plan of a ceremony", () => {
       expect(handoverOf(await examplePlan({ sign, cds }))).to.include({ tag: keyTagOf(ksk) });
   });
 
-  it("finds a KSK that leaves days after the previous SKR has withdrawn its CDS record", async () => {
+  it("detects that a KSK leaves the zone days after the previous SKR has withdrawn the KSK's CDS record", async () => {
     const plan = await examplePlan({ sign: [role(next)], cds: [role(next)] }, fromDay90);
     const switchedOn = async (today: number): Promise<unknown> => {
       const cds = [role(ksk, 0, today), role(next, today)];
@@ -212,7 +212,7 @@ describe("the plan of a ceremony", () => {
     expect(allSignersOf(plan).map(({ tag }) => tag)).to.deep.equal([keyTagOf(next)]);
   });
 
-  it("counts --until from a BIND request only if that began when it was made", async () => {
+  it("accepts a relative --until for a BIND KSR only if the KSR's period starts at its generation time", async () => {
     const parse = (text: string): Promise<KeyFile> => parseKeyFile(text, "KeySigningRequest");
     expect(parseUntil("+6mo", await parse(ksrs.bind))).to.equal(start + 180 * day);
     // BIND writes local time, here 13 hours ahead of UTC.

@@ -14,7 +14,7 @@ describe("SSH signatures", () => {
   for (const type of sshKeyTypes) {
     const { key, sign } = sshSignerOf("a", type);
 
-    it(`of ${type} count for one text and namespace`, () => {
+    it(`of type ${type} are valid only for the signed text and namespace`, () => {
       expect(sshSigner(text, sign(text), space)).to.equal(key);
       expect(() => sshSigner(`${text} `, sign(text), space)).to.throw("does not match");
       expect(() => sshSigner(text, sign(text), "thsm-veto")).to.throw("namespace");
@@ -32,7 +32,7 @@ describe("SSH signatures", () => {
     });
   }
 
-  it("of a FIDO2 token need a touch", () => {
+  it("of a FIDO2 token are accepted only if the token was touched", () => {
     for (const type of sshKeyTypes.slice(2)) {
       expect(() => sshSigner(text, sshSignerOf("a", type).sign(text, space, 4), space)).to.throw(
         "not touched",
@@ -67,7 +67,7 @@ describe("SSH signatures", () => {
     });
     after(() => rmSync(cwd, { recursive: true }));
 
-    it("agree on its signatures", () => {
+    it("agree: our verifier accepts the signatures of ssh-keygen", () => {
       for (const type of ["ed25519", "ecdsa"]) {
         execFileSync("ssh-keygen", ["-t", type, "-N", "", "-C", "", "-f", type], { cwd });
         const signature = keygen("-Y", "sign", "-n", space, "-f", type);
@@ -77,7 +77,7 @@ describe("SSH signatures", () => {
       }
     });
 
-    it("agree on the signatures of these tests, including those of FIDO2 tokens", () => {
+    it("agree: ssh-keygen accepts the signatures that these tests make, including those of FIDO2 tokens", () => {
       for (const type of sshKeyTypes) {
         const { key, sign } = sshSignerOf("a", type);
         writeFileSync(join(cwd, "allowed"), `a ${key}\n`);

@@ -51,7 +51,7 @@ move lost n3
 `;
 
 describe("a statement for approvers", () => {
-  it("has one text, so every change of a character is refused or changes its meaning", () => {
+  it("has one canonical text, so any changed character is refused or changes the meaning", () => {
     for (const text of [signText, guardText]) {
       const parsed = parseStatement(text);
       expect(formatStatement(parsed)).to.equal(text);
@@ -121,7 +121,7 @@ describe("a statement for approvers", () => {
     }
   });
 
-  it("covers no added, missing or repeated key, and none with the same tag", () => {
+  it("does not allow signing an RRset with an added, missing or repeated key, or with another key of the same tag", () => {
     const twin = rdata(256, "cdab");
     expect(lineOf(twin).tag).to.equal(lineOf(zsk).tag);
     for (const records of [

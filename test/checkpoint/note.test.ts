@@ -42,8 +42,8 @@ describe("a checkpoint", () => {
   });
 });
 
-describe("a signed note", () => {
-  it("is read as it was written, and signed by whom it names", () => {
+describe("a checkpoint in the signed-note format", () => {
+  it("is parsed back unchanged, and verifies for the signers that it names", () => {
     const file = formatNote(note);
     const [, , , empty, line] = file.split("\n");
     expect(empty).to.equal("");
@@ -60,7 +60,7 @@ describe("a signed note", () => {
     expect(isSignedBy({ ...note, text: text.replace("258", "259") }, key)).to.equal(false);
   });
 
-  it("has the key hash of the note package's example", () => {
+  it("has the same key hash as the example of Go's note package", () => {
     // golang.org/x/mod/sumdb/note: PeterNeumann+c74f20a3+ARpc2QcUPDhMQegwxbzhKqiBfsVkmqq/LDE4izWy10TW
     const publicKey = Buffer.from("GlzZBxQ8OExB6DDFvOEqqIF+xWSaqr8sMTiLNbLXRNY=", "base64");
     expect(noteKeyHash({ name: "PeterNeumann", type: "ed25519", publicKey })).to.equal("c74f20a3");

@@ -36,22 +36,30 @@ describe("thsm audit acknowledge", function () {
 
   const step = procedure();
 
-  step("signs only the confirmed list, and only with a reason", async () => {
-    const selection = ["AUDIT_NODE_RECOVERED", "AUDIT_SEQUENCE_GAP", "AUDIT_CHAIN_GAP"];
-    const listed = await command.thsm("acknowledge", ...selection, "AUDIT_RESULT_WITHOUT_QUORUM");
-    expect(listed.code, listed.text).to.equal(3);
-    const confirm = ["--confirm", /--confirm (\w+)/.exec(listed.text)![1]!];
-    const ids = listed.text.match(/^[0-9a-f]{12}\b/gm)!;
-    expect((await command.thsm("acknowledge", ...ids, ...confirm)).text).to.contain("--reason");
-    confirm.push("--reason", "disk <failure>");
-    const other = await command.thsm("acknowledge", ...selection, ...confirm);
-    expect(other.text).to.contain("the list has changed");
-    const { code, text, stdout } = await command.thsm("acknowledge", "--json", ...ids, ...confirm);
-    expect(code, text).to.equal(0);
-    ({ file } = JSON.parse(stdout.toString()) as { file: string });
-  });
+  step(
+    "acknowledges only the findings that the user confirmed, and only if a reason is given",
+    async () => {
+      const selection = ["AUDIT_NODE_RECOVERED", "AUDIT_SEQUENCE_GAP", "AUDIT_CHAIN_GAP"];
+      const listed = await command.thsm("acknowledge", ...selection, "AUDIT_RESULT_WITHOUT_QUORUM");
+      expect(listed.code, listed.text).to.equal(3);
+      const confirm = ["--confirm", /--confirm (\w+)/.exec(listed.text)![1]!];
+      const ids = listed.text.match(/^[0-9a-f]{12}\b/gm)!;
+      expect((await command.thsm("acknowledge", ...ids, ...confirm)).text).to.contain("--reason");
+      confirm.push("--reason", "disk <failure>");
+      const other = await command.thsm("acknowledge", ...selection, ...confirm);
+      expect(other.text).to.contain("the list has changed");
+      const { code, text, stdout } = await command.thsm(
+        "acknowledge",
+        "--json",
+        ...ids,
+        ...confirm,
+      );
+      expect(code, text).to.equal(0);
+      ({ file } = JSON.parse(stdout.toString()) as { file: string });
+    },
+  );
 
-  step("makes audits clean, and keeps the findings visible", async () => {
+  step("makes later audits pass, and keeps the acknowledged findings visible", async () => {
     const { code, text } = await command.thsm("verify");
     expect(code, text).to.equal(0);
     for (const one of ["AUDIT_SEQUENCE_GAP", "AUDIT_NODE_RECOVERED"])
@@ -63,25 +71,28 @@ describe("thsm audit acknowledge", function () {
       .and.contain("AUDIT_SEQUENCE_GAP");
   });
 
-  step("ignores a copy, an altered file, and the files of other members", async () => {
-    const read = async (auditor: string): Promise<Finding[]> =>
-      (await readAcknowledgements(command.path("auditor.toml"), { cluster, auditor })).flatMap(
-        ({ findings }) => findings,
+  step(
+    "counts a copied acknowledgement file only once, and ignores an altered file and the files of other members",
+    async () => {
+      const read = async (auditor: string): Promise<Finding[]> =>
+        (await readAcknowledgements(command.path("auditor.toml"), { cluster, auditor })).flatMap(
+          ({ findings }) => findings,
+        );
+      await copyFile(file, `${file}.copy.ack`);
+      expect(await read("eva")).to.have.length(4);
+      await rm(`${file}.copy.ack`);
+      expect(await read("ole")).to.deep.equal([]);
+      const text = await readFile(file, "utf8");
+      const value = JSON.parse(text.split("\n")[0]!) as object;
+      // The builder's key "eva" is that of auditor ole here.
+      const forged = ["eva", "knot", "ada", "oda"].map((name) =>
+        signLine("thsm/v1 acknowledgement\0", value, history.identity(name)),
       );
-    await copyFile(file, `${file}.copy.ack`);
-    expect(await read("eva")).to.have.length(4);
-    await rm(`${file}.copy.ack`);
-    expect(await read("ole")).to.deep.equal([]);
-    const text = await readFile(file, "utf8");
-    const value = JSON.parse(text.split("\n")[0]!) as object;
-    // The builder's key "eva" is that of auditor ole here.
-    const forged = ["eva", "knot", "ada", "oda"].map((name) =>
-      signLine("thsm/v1 acknowledgement\0", value, history.identity(name)),
-    );
-    for (const one of [text.replace("disk", "desk"), "", ...forged]) {
-      await writeFile(file, one);
-      expect([...(await read("eva")), ...(await read("ole"))]).to.deep.equal([]);
-    }
-    expect((await command.thsm("verify")).text).to.contain(`warning: ignored ${file}`);
-  });
+      for (const one of [text.replace("disk", "desk"), "", ...forged]) {
+        await writeFile(file, one);
+        expect([...(await read("eva")), ...(await read("ole"))]).to.deep.equal([]);
+      }
+      expect((await command.thsm("verify")).text).to.contain(`warning: ignored ${file}`);
+    },
+  );
 });

@@ -178,13 +178,13 @@ describe("thsm ceremony audit", function () {
     expect(compareSkr({ ...transcript, state: "vetoed" }, skr).differences).to.have.length(1);
   });
 
-  it("accepts the SKR of a later run, which has fewer bundles", () => {
+  it("finds no difference in an SKR from a later run that has fewer key sets", () => {
     expect(
       compareSkr(transcript, { ...skr, blocks: skr.blocks.slice(-1) }).differences,
     ).to.deep.equal([]);
   });
 
-  it("lists a signature that the client did not record, but none of other data", async () => {
+  it("lists a statement's signature that the client did not record, but no signature over other data", async () => {
     const other = new GuardedHistory();
     other.guard();
     const text = other.submit(other.signText());
@@ -202,7 +202,7 @@ describe("thsm ceremony audit", function () {
     });
   });
 
-  it("is a page of the report", async () => {
+  it("has its transcript included in the HTML audit report", async () => {
     const page = renderPage(await collectReport(memoryHistory(history.streams), history.cluster));
     for (const part of [
       transcript.text,

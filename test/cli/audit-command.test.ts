@@ -5,7 +5,7 @@ import { HistoryBuilder, honestHistory } from "../audit/history.js";
 import { AuditCommand } from "./audit-command.js";
 import { busyHistory } from "./report-history.js";
 
-describe("a command of thsm audit", function () {
+describe("thsm audit", function () {
   this.timeout(120_000);
   let honest: AuditCommand;
   let busy: AuditCommand;

@@ -97,7 +97,7 @@ describe("thsm backup export", function () {
 
   const dnskey = (label: string, flags = 257) => ({ ...dnskeyOf(keys[label]!, []), flags });
 
-  it("writes only the published keys, privately, after a warning to each custodian", async () => {
+  it("exports only the published DNSKEYs' private keys, readable only by their owner, after warning each custodian", async () => {
     const unsaved = dnskeyOf(generateKeyPairSync("ec", { namedCurve: "P-256" }).publicKey, []);
     const published = [dnskey("ksk"), dnskey("zsk", 256), { ...unsaved, flags: 256 }];
     const file = scratch.path("dnskeys.txt");
@@ -140,7 +140,7 @@ describe("thsm backup export", function () {
     expect(await signedWith(out)).to.deep.equal([dsOf(zone, ksk)]);
   });
 
-  it("takes an answer under any name", async () => {
+  it("accepts a custodian's answer file under any file name", async () => {
     const asked = await asking(exporting(["--zone", zone, "--ksk", "ksk"]).start);
     for (const [i, one] of [anna, bert].entries())
       await approve(asked, [...one, "--out", join(dirname(asked.file), `mail${i}.txt`)]);
@@ -166,7 +166,7 @@ describe("thsm backup export", function () {
     for (const { outcome } of [other, own]) expect((await outcome).code).to.equal(0);
   });
 
-  it("is not held back by a key for other custodians, or by a forged or an Ed25519 key", async () => {
+  it("still exports a key if other backups are for other custodians, are forged, or hold an Ed25519 key", async () => {
     const names = ["--ksk", "ksk", "--zsk", "foreign,forged,ed"];
     const { out, start } = exporting(["--zone", zone, ...names]);
     let screen = "";
@@ -182,7 +182,7 @@ describe("thsm backup export", function () {
     expect(await readdir(out)).to.have.lengthOf(4);
   });
 
-  it("asks no custodian for a request that must fail", async () => {
+  it("does not ask the custodians if the export is certain to fail", async () => {
     const open = scratch.path("open");
     await mkdir(open, { mode: 0o750 });
     for (const [flags, reason] of [

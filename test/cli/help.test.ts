@@ -32,7 +32,7 @@ describe("the help of thsm", () => {
 
   const parents = new Set(Object.keys(superseded).map((one) => one.replace(/ \S+$/, "")));
   for (const parent of parents) {
-    it(`lists what is superseded in ${parent} only with --help-all`, async () => {
+    it(`lists the superseded commands of ${parent} only with --help-all`, async () => {
       const words = parent.split(" ").slice(1);
       const [short, all] = [await helpOf(words, false), await helpOf(words, true)];
       for (const [path, advice] of Object.entries(superseded)) {

@@ -14,7 +14,7 @@ interface Result {
   readonly fingerprint: string;
 }
 
-describe("the commands of an installation", function () {
+describe("the thsm commands that install a cluster", function () {
   this.timeout(120_000);
   let dir: string, code: string;
   const at = (name: string): string => join(dir, name);
@@ -58,14 +58,14 @@ describe("the commands of an installation", function () {
   });
   after(() => rmSync(dir, { recursive: true }));
 
-  it("repeat an enrolment, and name the flags that then have no effect", async () => {
+  it("allow an enrolment to be run again, and name the flags that then have no effect", async () => {
     for (const one of enrolments) expect((await json(one)).changed).to.equal(false);
     expect((await thsm(`${enrolments[2]} --recovery-out late`)).text).to.include("no effect");
     await json("enroll server s2 --out s2 --host a.example");
     expect((await json("enroll server s2 --out s2 --host b.example")).changed).to.equal(true);
   });
 
-  it("repeat the creation of a cluster only with the same values", async () => {
+  it("allow the creation of a cluster to be run again only with the same values", async () => {
     const again = await json(`${cluster} --port 4333 --storage 100GiB`);
     expect([again.changed, again.code.replaceAll(" ", "")]).to.deep.equal([false, code]);
     await expectFailure(`${cluster} --storage 100G`, "other lines or flags");
@@ -88,7 +88,7 @@ describe("the commands of an installation", function () {
     }
   });
 
-  it("repeat the creation of a custodian, unless the passphrase's file is another's", async () => {
+  it("allow the creation of a custodian to be run again, unless the passphrase file is missing or holds another secret", async () => {
     const before = readFileSync(at("anna/anna.custodian.key"), "utf8");
     expect((await json(`${custodian} paper`)).changed).to.equal(false);
     await expectFailure(`${custodian} gone`, "cannot be written again");

@@ -4,7 +4,7 @@ import { restoreOptionsOf } from "../../src/cli/key/restore.js";
 import { notesOn } from "../../src/reports/key/new-key.js";
 
 describe("the messages of the key commands", () => {
-  it("do not tell the custodians of lost nodes when a destroyed key is restored", () => {
+  it("tell the custodians that the key was destroyed, not that nodes were lost, when a destroyed key is restored", () => {
     expect(restoreOptionsOf({ asNew: true } as never).reason).to.include("destroyed");
     expect(restoreOptionsOf({} as never).reason).to.include("nodes are lost");
   });

@@ -5,7 +5,7 @@ import { expect } from "chai";
 import { Monitor, staleMs, type Check } from "../../src/cli/dashboard/monitor.js";
 import { serveDashboard } from "../../src/reports/dashboard/server.js";
 
-describe("the monitor", () => {
+describe("the monitor behind the dashboard and its metrics", () => {
   let nowMs: number, next: Check, monitor: Monitor;
   const lines = (): string[] => monitor.metrics().split("\n");
 
@@ -27,7 +27,7 @@ describe("the monitor", () => {
     expect(lines()).to.include.members(["thsm_cluster_signing 0", `${stamp} 5`]);
   });
 
-  it("checks every 15 s for scrapes, and at once for a viewer", async () => {
+  it("checks the cluster every 15 s for metrics scrapes, and at once for a viewer of the dashboard", async () => {
     await monitor.update();
     nowMs = 14_000;
     monitor.metrics();
@@ -52,7 +52,7 @@ describe("the monitor", () => {
     }
   });
 
-  it("answers to a host name only with metrics, and only beyond the loopback address", async () => {
+  it("serves only /metrics to an HTTP request with a foreign Host header, and nothing if it listens on loopback", async () => {
     const answers = [];
     for (const address of ["127.0.0.1", "0.0.0.0"]) {
       const { port } = new URL(await serveDashboard(address, 0, monitor));

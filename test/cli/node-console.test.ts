@@ -56,7 +56,7 @@ describe("thsm node approve", () => {
     await program.parseAsync([...config, "node", "approve", ...flags], { from: "user" });
   }
 
-  it("approves the requests of the fingerprint, and not those of another run", async () => {
+  it("approves the requests that the given fingerprint covers, and no requests from another run of the client's command", async () => {
     await show([...honest, request("c", "3", "another run")]);
     const approving = approve("--fingerprint", fingerprint.toUpperCase());
     await eventually("both are approved", async () => (await approved()).length >= 2);
@@ -71,7 +71,7 @@ describe("thsm node approve", () => {
     ["replaces a request", [request("c", "1"), request("b", "2")]],
   ];
   for (const [what, shown] of forgeries) {
-    it(`approves nothing if a copy of the client ${what}`, async () => {
+    it(`approves nothing if a clone of the requesting client ${what}`, async () => {
       await show(shown);
       await failure(() => approve("--fingerprint", fingerprint), "ERR_INVALID_ARGUMENT");
       expect((await approved()).length).to.equal(0);
@@ -83,7 +83,7 @@ describe("thsm node approve", () => {
     ["--yes", ...honest.map(({ hash }) => hash)],
     ["--kind", "redeal", "--code", fingerprint, "--confirm"],
   ]) {
-    it(`approves an avoidable dealer by ${flags[0]} only with --allow-dealer`, async () => {
+    it(`with ${flags[0]} approves a redeal that needlessly uses a dealer only if --allow-dealer is given`, async () => {
       await show([request("a", "1"), Object.assign(request("b", "2"), { avoidsResharing: true })]);
       await failure(() => approve(...flags), "ERR_INVALID_ARGUMENT");
       expect((await approved()).length).to.equal(0);
@@ -100,7 +100,7 @@ describe("thsm node approve", () => {
     expect(await approved()).to.have.length(2);
   });
 
-  it("writes the verdicts of release 0.3.0 while the node still runs that", async () => {
+  it("writes verdicts in the format of release 0.3.0 while the node still runs that release", async () => {
     const listing = { version: 1, node: "n1", fingerprint: "", redeals: honest };
     writeFileSync(join(dataDir, "console", "state.json"), JSON.stringify(listing));
     const approving = approve("--fingerprint", fingerprint);
@@ -111,7 +111,7 @@ describe("thsm node approve", () => {
       expect(readFileSync(join(dataDir, "console", hash), "utf8")).to.equal("approve\n");
   });
 
-  it("approves nothing by a code of another kind, a short one, or one that the console shows", async () => {
+  it("approves nothing if the typed code is of the wrong kind, is too short, or could be copied from the console", async () => {
     const text = formatStatement(exampleGuard([sshSignerOf("ann"), sshSignerOf("ben")]));
     const [id, roster, hash] = [statementId(text), "d".repeat(64), "a".repeat(64)];
     await show(honest);
@@ -178,7 +178,7 @@ describe("thsm node approve", () => {
     expect(await approved()).to.deep.equal(["a".repeat(64)]);
   });
 
-  it("refuses two hashes for one key", async () => {
+  it("refuses to approve two request hashes for the same key", async () => {
     const shown = [...honest, request("c", "1")];
     await show(shown);
     await failure(() => approve("--yes", ...shown.map(({ hash }) => hash)), "ERR_INVALID_ARGUMENT");

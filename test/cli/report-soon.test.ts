@@ -8,7 +8,7 @@ const sent = (...findings: string[]) => ({
   report: Object.assign(new MachineReport(), { findings }),
 });
 
-describe("the next machine report", () => {
+describe("a machine's next health report", () => {
   it("comes early after a boot, a failed publication, or a finding that affects signing", () => {
     expect(isUnsettled([sent()], 30)).to.equal(true);
     expect(isUnsettled([{ ...sent(), error: new Error("away") }], 3600)).to.equal(true);
@@ -16,7 +16,7 @@ describe("the next machine report", () => {
     expect(isUnsettled([sent(), sent("machine-fault SWAP x")], 3600)).to.equal(false);
   });
 
-  it("otherwise comes before release 0.4.0 considers it overdue, even if a login times out", () => {
+  it("is sent before release 0.4.0 would consider it overdue, even if a NATS login times out", () => {
     const timer = readFileSync("packaging/systemd/thsm-report.timer", "utf8");
     expect(Number(/^OnUnitActiveSec=(\d+)s$/m.exec(timer)?.[1]) + 15).to.be.below(100);
   });

@@ -27,7 +27,7 @@ describe("the flags of thsm", () => {
     ["sign", "--out file", "--output file"],
     ["doctor", "--pin-source file", "--pin-file file"],
   ] as const) {
-    it(`read ${path} ${present} as ${released}`, async () => {
+    it(`treat ${path} ${present} the same as the released spelling ${released}`, async () => {
       expect(await valuesOf(path, present))
         .to.deep.equal(await valuesOf(path, released))
         .and.not.deep.equal(await valuesOf(path, ""));

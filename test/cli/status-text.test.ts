@@ -43,7 +43,7 @@ const head = [
 ];
 
 describe("the layout of thsm status", () => {
-  it("gives one line to all keys with the same margin, the smallest first", () => {
+  it("groups keys with the same number of spare nodes on one line, fewest spare nodes first", () => {
     const margins = [["n1", "n2"], ["n1"], ["n1", "n2"]].map((usable, i) => ({
       keyId: String(i).repeat(32),
       label: `k${i}`,
@@ -83,7 +83,7 @@ describe("the layout of thsm status", () => {
     ]);
   });
 
-  it("shows what is not archived", () => {
+  it("shows how much of a stream is not yet archived", () => {
     const unarchived = { messages: 4, fraction: 0.125 };
     const streams = [{ stream: "THSM_REQ", messages: 8, bytes: 1, maxBytes: 4, unarchived }];
     expect(formatStatus({ ...status, streams }, true)).to.include(

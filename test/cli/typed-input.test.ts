@@ -28,7 +28,7 @@ import { runThsm } from "../support/commands.js";
 const code = "ERR_INVALID_ARGUMENT";
 const day = 86_400;
 
-describe("typed and pasted input", function () {
+describe("the parser of typed and pasted command-line input", function () {
   this.timeout(60_000);
   let dir: string;
   before(async () => (dir = await mkdtemp(join(tmpdir(), "thsm-typed-"))));
@@ -60,7 +60,7 @@ describe("typed and pasted input", function () {
       expect(() => parseZone(text), text).to.throw(InvalidArgumentError, "one zone name");
   });
 
-  it("reads a list with blanks, duplicates and repeated flags, but none with a gap", () => {
+  it("accepts a list with spaces, duplicates and repeated flags, but refuses a list with an empty item", () => {
     expect(parseList(" n2, n3\u00a0n4 ,n2\r", parseList("n1,n3")).join()).to.equal("n1,n3,n2,n4");
     for (const text of ["", "n1,", ",n1", "n1, ,n3"])
       expect(() => parseList(text), text).to.throw("an item is empty");
@@ -105,7 +105,7 @@ describe("typed and pasted input", function () {
       expect((await failure(() => timeOf(text), code)).message).to.include("not a valid time");
   });
 
-  it("reads a duration in the name servers' units, except the one on which they differ", () => {
+  it("accepts the name servers' duration units, except the unit that they interpret differently", () => {
     expect(["1y", "6mo", "21 d", "1440mi"].map((one) => parseDuration(one) / day)).to.deep.equal([
       365, 180, 21, 1,
     ]);
@@ -113,7 +113,7 @@ describe("typed and pasted input", function () {
       expect(() => parseDuration(text), text).to.throw(InvalidArgumentError);
   });
 
-  it("warns where m may stand for months", async () => {
+  it("warns if the unit m in a duration may have been meant as months", async () => {
     for (const line of [
       "key generate --label k --max-validity 1m",
       "ceremony guard k --dir d --look-ahead 6m",
@@ -163,7 +163,7 @@ describe("typed and pasted input", function () {
     }
   });
 
-  it("lets no audit pass because its filter can match nothing", async () => {
+  it("refuses an audit filter that can match nothing, so that the audit does not pass vacuously", async () => {
     await failure(() => scopeOf({ since: "2027-03-01", until: "2027-03-01" }), code);
     expect(parseKeyId(" AB".padEnd(33, "0"))).to.equal("ab".padEnd(32, "0"));
     for (const command of ["verify", "tail"]) {
@@ -191,7 +191,7 @@ describe("typed and pasted input", function () {
     const zsk = dnskeyRecordOf(zone, { flags: 256, algorithm: 15, key: Buffer.alloc(32, 1) });
     const dig = `; <<>> DiG 9.20 <<>> example.com DNSKEY\n;${zone}\tIN\tDNSKEY\n\n${zsk}\n${record}\n`;
 
-    it("finds the KSK in what dig prints and mail delivers", async () => {
+    it("finds the KSK in dig's output, also after it was sent by mail", async () => {
       for (const [how, content] of Object.entries({
         ...savedVariants(dig),
         "dig +short": `${zsk}\n${record}`.replaceAll(`${zone} DNSKEY `, ""),
@@ -212,7 +212,7 @@ describe("typed and pasted input", function () {
     });
   });
 
-  it("skips no approver whose key is in another's line", async () => {
+  it("refuses an approvers file with two SSH keys on one line, instead of skipping an approver", async () => {
     const [ann, bob] = ["A", "Q"].map(
       (letter) => `ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIA${letter.repeat(42)}`,
     );

@@ -4,7 +4,7 @@ import { expect } from "chai";
 import { Backlog } from "../../src/client/signing/backlog.js";
 import { Batcher } from "../../src/client/signing/batcher.js";
 
-describe("sessions that sign with one key", () => {
+describe("a client's flow control for several sessions that sign with one key", () => {
   let nowMs: number;
   let failed: number;
   let backlog: Backlog;
@@ -55,14 +55,14 @@ describe("sessions that sign with one key", () => {
     return served;
   }
 
-  it("take turns when nodes are slow, and together send no more than one session would", async () => {
+  it("lets the sessions take turns when nodes are slow, and send no more in total than one session would", async () => {
     for (const name of "abc") session(name);
     const served = await serve(32, 2000);
     expect(open).to.have.length(2);
     for (const name of "abc") expect(served.split(name).length - 1, served).to.be.within(9, 12);
   });
 
-  it("keep as many signatures in flight as were completed in the last second", async () => {
+  it("keeps as many signatures in flight as were completed in the last second", async () => {
     for (const name of "abcdefghij") session(name);
     await serve(30, 110);
     expect(open).to.have.length(10);
@@ -70,19 +70,19 @@ describe("sessions that sign with one key", () => {
     expect(open).to.have.length(2);
   });
 
-  it("continue after failures, which do not change the estimate of the nodes' capacity", async () => {
+  it("continues after failed signatures, without changing its estimate of the nodes' capacity", async () => {
     for (const name of "abc") session(name);
     expect(await serve(12, 1, false)).not.to.contain("-");
     expect(open).to.have.length(2);
   });
 
-  it("do not wait for a session whose opening event is not yet stored", async () => {
+  it("does not wait for a session whose opening event is not yet stored", async () => {
     session("a", undefined, { beforeReturn: () => new Promise(() => undefined) });
     session("b");
     expect(await serve(5, 2000)).to.equal("aabbb");
   });
 
-  it("are served while they close, and calls that are still queued then fail", async () => {
+  it("serves a session while it closes, and fails the calls that are still queued afterwards", async () => {
     session("a");
     await session("b").close(20);
     expect(failed).to.equal(100);
@@ -92,7 +92,7 @@ describe("sessions that sign with one key", () => {
     expect(failed).to.equal(100);
   });
 
-  it("skip a session whose callers have cancelled", async () => {
+  it("skips a session whose callers have cancelled", async () => {
     const call = { isOver: false };
     session("a");
     session("b", call);

@@ -4,7 +4,7 @@ import { Batcher, type Item } from "../../src/client/signing/batcher.js";
 import { codeOf, HsmError, QuorumError } from "../../src/errors.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 
-describe("the batcher of signing calls", () => {
+describe("the client's batching of signing calls into requests", () => {
   const clock = new VirtualClock();
   let sent: number[][];
   let release: (() => void)[];
@@ -65,7 +65,7 @@ describe("the batcher of signing calls", () => {
     ["ERR_BROKER_UNREACHABLE", 5000, "ERR_BROKER_UNREACHABLE"],
     ["ERR_REFUSED_BY_POLICY", 5, "ERR_REFUSED_BY_POLICY"],
   ] as const) {
-    it(`reports ${own} as ${reported} if a request without a quorum left the call ${leftMs} ms`, async () => {
+    it(`reports a call's error ${own} as ${reported} if the call had ${leftMs} ms left after an earlier request found no quorum`, async () => {
       const errors = [new QuorumError({}, "two nodes are silent"), new HsmError(own, "its own")];
       const batcher = new Batcher({
         batchBytes: 1000,
@@ -122,7 +122,7 @@ describe("the batcher of signing calls", () => {
     expect(sent).to.have.length(8);
   });
 
-  it("does not let a third group of callers keep two requests small", async () => {
+  it("does not keep sending small requests when three groups of callers share two concurrent requests", async () => {
     const batcher = batcherOf(2, 64, 10);
     for (let n = 1; n <= 60; n++) {
       batcher.add(item(n));
@@ -146,7 +146,7 @@ describe("the batcher of signing calls", () => {
     await soon("the ninth caller's", () => sent.length === 3);
   });
 
-  it("delays a request until it has its proportion of the callers", async () => {
+  it("delays a request until the request carries its even share of the concurrent calls", async () => {
     const batcher = batcherOf(2, 8, 60_000);
     for (const n of [1, 2, 3, 4]) batcher.add(item(n));
     await soon("all", () => sent.length === 2);
@@ -171,7 +171,7 @@ describe("the batcher of signing calls", () => {
     await soon("the second", () => sent.length === 2);
   });
 
-  it("continues without callers who do not come back", async () => {
+  it("stops waiting for earlier callers that make no further call", async () => {
     const batcher = batcherOf(2, 8);
     for (const n of [1, 2, 3, 4]) batcher.add(item(n));
     await soon("all", () => sent.length === 2);
@@ -248,7 +248,7 @@ describe("the batcher of signing calls", () => {
     expect(inTime).to.be.above(0.7 * requests * inRequest);
   });
 
-  it("fails only the item that got no signature", async () => {
+  it("fails only the call in a batch that got no signature", async () => {
     const batcher = new Batcher({
       batchBytes: 1000,
       window: 1,
@@ -262,7 +262,7 @@ describe("the batcher of signing calls", () => {
     expect(done).to.deep.equal([-2, 1, 3]);
   });
 
-  it("fails the items of a request that fails, and continues", async () => {
+  it("fails all calls of a failed request, and continues with later calls", async () => {
     let calls = 0;
     const batcher = new Batcher({
       batchBytes: 1000,

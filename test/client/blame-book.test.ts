@@ -40,7 +40,7 @@ describe("one of a hundred clients that share misbehaviour reports", () => {
   };
   afterEach(() => book.close());
 
-  it("reads only the report that NATS announces", async () => {
+  it("fetches only the report that NATS has announced as new", async () => {
     open(60_000);
     for (const client of ["client7", "nobody", "client7"]) {
       ring(null, { subject: `thsm.v1.stored.audit.blame.${client}.node2` });

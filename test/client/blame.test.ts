@@ -161,7 +161,7 @@ describe("a misbehaving node among five", function () {
     expect(standing.body.code).to.equal("wrong-proof");
   });
 
-  it("is identified as a culprit with a key that has limits, and every request has the preimages", async () => {
+  it("is identified as a culprit for a key with signing limits, and every request carries the preimages", async () => {
     const limited = await activeKey(cluster, undefined, undefined, limitedProposal);
     const seen = new Set<string>();
     const observe: Behaviour = {
@@ -208,7 +208,7 @@ describe("a misbehaving node among five", function () {
     });
   });
 
-  it("is proven a culprit when it takes its share back", async () => {
+  it("is proven a culprit if its share proof comes with a different signature share than it first sent", async () => {
     const standing = await charged({
       lie: (shares, request) => (request.kind === "explain" ? shares : spoil(shares)),
     });
@@ -361,7 +361,7 @@ describe("a misbehaving node among five", function () {
     expect((await standings("n4"))[0]?.verdict).to.equal("suspect");
   });
 
-  it("cannot be helped by a client that keeps others busy with false evidence", async () => {
+  it("is still proven a culprit although a client floods the other clients with false evidence", async () => {
     const { body } = await charged(lie);
     let nowMs = 0;
     const ledger = new Ledger(cluster.cluster, () => nowMs);
@@ -425,7 +425,7 @@ describe("a misbehaving node among five", function () {
     expect(verdictAfter(cleared(9000), blamed(0), cleared(1000))).to.equal(undefined);
   });
 
-  it("cannot make a culprit with messages that are altered, truncated or about another key", async () => {
+  it("is not made a culprit by evidence that is altered, truncated or about another key", async () => {
     const { body } = await charged(lie);
     const messages = messagesOf(body);
     const { guilt, key, text } = weigh(cluster.cluster, "n3", messages);
@@ -444,12 +444,12 @@ describe("a misbehaving node among five", function () {
     expect(weigh(cluster.cluster, "n3", []).guilt).to.equal(undefined);
   });
 
-  describe("with a key that asks for proofs always", () => {
+  describe("with a key whose policy always requires share proofs", () => {
     beforeEach(() => {
       for (const node of nodes) node.proves = true;
     });
 
-    it("signs when all proofs hold", async () => {
+    it("does not prevent signing if all share proofs are valid", async () => {
       const client = await open();
       await sign(client, 3, proven);
       await client.close();

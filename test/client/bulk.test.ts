@@ -27,7 +27,7 @@ import { isFinished } from "../../src/procedures/key/redeal.js";
 const idsOf = (length: number): string[] =>
   Array.from({ length }, (_, i) => `0${i % 4}${i.toString(16).padStart(30, "0")}`);
 
-describe("an operation on many keys", () => {
+describe("a client's bulk operation on many keys", () => {
   const replace = replacements();
   let numbers: object;
   before(async () => {
@@ -49,7 +49,7 @@ describe("an operation on many keys", () => {
     expect([most, results]).to.deep.equal([4, ids]);
   });
 
-  it("starts no key after an error, and lets the running ones end first", async () => {
+  it("starts on no further key after an error, and first finishes the keys in progress", async () => {
     const [first, ...others] = idsOf(20);
     const ended: string[] = [];
     const work = async (id: string): Promise<void> => {
@@ -75,7 +75,7 @@ describe("an operation on many keys", () => {
     expect(results.at(-1)?.failure).to.include("not attempted");
   });
 
-  it("reports an error after the first batch as the failure of the rest", async () => {
+  it("reports all remaining keys as failed if an error occurs after the first batch", async () => {
     let batches = 0;
     const run = (batch: readonly string[]): Promise<{ failure?: string }[]> =>
       batches++ === 0
@@ -162,7 +162,7 @@ describe("an operation on many keys", () => {
     return { poll, parties };
   }
 
-  it("reads no key that has left a replaced node, and a limited number of the others", () => {
+  it("skips keys that have already moved off a replaced node, and reads at most 500 other keys per poll", () => {
     const read: string[] = [];
     const { poll, parties } = daemonWith({ zones: idsOf(1200) }, (keyId) => void read.push(keyId));
     const readsAfterPoll = (): number => (poll(), read.length);
@@ -195,7 +195,7 @@ describe("an operation on many keys", () => {
     expect(calls[3]).to.include.members(ids.slice(128, 130));
   });
 
-  it("resumes a redeal with the keys that were only refreshed meanwhile", () => {
+  it("includes, when it resumes a redeal, the keys that were refreshed but not redealt meanwhile", () => {
     const [resume, dealtAt] = [Date.parse("2030-01-01"), "2030-01-02"];
     const terms = { nodes: ["n1", "n2", "n3"] };
     const key = { dealtAt, parties: terms.nodes, threshold: 2, policy: {}, exposures: [] };
@@ -219,7 +219,7 @@ describe("an operation on many keys", () => {
   });
 });
 
-describe("the size of THSM_KEY", () => {
+describe("the capacity planning for THSM_KEY", () => {
   const now = Date.parse("2030-06-01");
 
   /** `bursts`: how many days ago how many entries of 1 kB were stored, oldest first. */
@@ -259,7 +259,7 @@ describe("the size of THSM_KEY", () => {
     };
   }
 
-  it("is forecast from the monthly rollovers, with a warning a year ahead", async () => {
+  it("forecasts the stream's growth from the monthly rollovers, and warns a year before it is full", async () => {
     const history: [number, number][] = [
       [70, 400_000],
       [40, 100_000],
@@ -284,13 +284,13 @@ describe("the size of THSM_KEY", () => {
     expect(lastsMs({ stream: "THSM_KEY", ...usage }, now)).to.equal(undefined);
   });
 
-  it("is what doctor advises to raise when the stream is full", () => {
+  it("makes thsm doctor advise a higher size limit when the stream is full", () => {
     const run = Object.assign(new DoctorRun(), { hasRoster: true });
     reportWarnings(run, { findings: [{ code: "stream-full", text: "", streams: ["THSM_KEY"] }] });
     expect(run.findings[0]?.command).to.match(/^thsm agent set --key-storage SIZE/);
   });
 
-  it("lasts the expected zones twelve years, or states what the storage allows", async () => {
+  it("sizes the stream for twelve years of the expected zones, or states what the storage allows", async () => {
     const large = sizeForZones({ zones: 10_000 }, 5);
     expect(large.forecast).to.include("10000 zones with monthly rollovers about 12.0 years");
     expect(large.natsBytes! - large.keyStorage!).to.equal(2 ** 31);

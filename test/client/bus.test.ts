@@ -24,7 +24,7 @@ import { reservePort } from "../support/ports.js";
 
 const hourMs = 3_600_000;
 
-describe("the client's NATS components", () => {
+describe("the client's NATS layer", () => {
   let cluster: TestCluster;
   let alice: NatsConnection;
   let n1: NatsConnection;
@@ -78,7 +78,7 @@ describe("the client's NATS components", () => {
     publisher.close();
   });
 
-  it("is not woken by answers to other sessions of its client, nor to one that has ended", async () => {
+  it("is not woken by answers to the client's other sessions, or to a session that has ended", async () => {
     const collector = new Collector(
       cluster.cluster,
       "alice",
@@ -130,7 +130,7 @@ describe("the client's NATS components", () => {
     );
   });
 
-  it("consumes again what was not acknowledged, and acknowledges junk", async () => {
+  it("receives unacknowledged messages again, and acknowledges junk messages", async () => {
     const publisher = new Publisher(alice, new StreamReader(alice), "alice");
     const messages = [1, 2, 3].map((i) => request(cluster.key("alice"), { i }));
     const ignored: string[] = [];
@@ -183,7 +183,7 @@ describe("the client's NATS components", () => {
     publisher.close();
   });
 
-  it("starts with NATS down, ends its calls meanwhile, works once it is up, and can be closed", async () => {
+  it("starts while NATS is down, fails calls meanwhile, works once NATS is up, and can be closed", async () => {
     await cluster.server.stop();
     const configFile = await cluster.clientConfig("bob");
     const client = await connect({ configFile });

@@ -3,7 +3,7 @@ import { whileAdvancing } from "../../src/client/deadline.js";
 import { HsmError } from "../../src/errors.js";
 import { failure } from "../support/errors.js";
 
-describe("a wait for work that advances", () => {
+describe("a client's wait for a long task that reports progress", () => {
   const never = new Promise<never>(() => undefined);
   const late = () => new HsmError("ERR_DEADLINE", "late");
 

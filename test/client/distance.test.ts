@@ -38,7 +38,7 @@ describe("a client on a high-latency link", () => {
     expect(healthAfter([100]).rank([far, near])).to.deep.equal([near, far]);
   });
 
-  it("does not mistake load, an outage or a slow single server for distance", () => {
+  it("does not mistake load, an outage or a slow single server for network latency", () => {
     for (const health of [
       healthAfter([100, 100, 3]),
       healthAfter([8000]),

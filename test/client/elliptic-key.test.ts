@@ -31,7 +31,7 @@ function read(
   return parseKeyFile(Buffer.from(bytes), passphrase);
 }
 
-describe("client/import/elliptic-key", () => {
+describe("the import of ECDSA and Ed25519 key files", () => {
   const pairs: Record<keyof typeof published | "p384", KeyObject> = {
     ed25519: generateKeyPairSync("ed25519").privateKey,
     p256: generateKeyPairSync("ec", { namedCurve: "P-256" }).privateKey,
@@ -39,7 +39,7 @@ describe("client/import/elliptic-key", () => {
   };
 
   for (const [kind, [algorithm, secret, dnskey]] of Object.entries(published)) {
-    it(`reads ${kind} keys of BIND's: the DNSKEY is that of the RFC`, () => {
+    it(`reads BIND's ${kind} key files, and derives the DNSKEY of the RFC's example`, () => {
       const found = read(bind(algorithm, secret));
       expect(found).to.include({ kind, algorithm: Number.parseInt(algorithm, 10) });
       const publicKey = found?.kind === "rsa" ? [] : (found?.publicKey ?? []);
@@ -76,7 +76,7 @@ describe("client/import/elliptic-key", () => {
       });
     }
 
-    it(`has ${kind} keys dealt under the same public key`, async () => {
+    it(`splits ${kind} keys into shares without changing the public key`, async () => {
       const found = read(key.export({ type: "pkcs8", format: "pem" }).toString());
       if (found === undefined || found.kind === "rsa") throw new Error("expected an elliptic key");
       const scheme = schemeOfNew(found.kind);

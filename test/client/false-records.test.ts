@@ -33,7 +33,7 @@ function keysWith(records: readonly { keyId: unknown }[], publicKey: string): ob
   };
 }
 
-describe("a false record by another client", () => {
+describe("a false key record that another client has published", () => {
   let dir: string;
   before(() => (dir = mkdtempSync(join(tmpdir(), "thsm-records-"))));
   after(() => rm(dir, { recursive: true }));
@@ -75,7 +75,7 @@ describe("a false record by another client", () => {
     return { path, own };
   }
 
-  it("does not block an import, unlike a proposal of the token's own client", async () => {
+  it("does not block the import of that key, whereas a proposal by the token's own client does", async () => {
     const { publicKey, privateKey } = generateKeyPairSync("rsa", { modulusLength: 1024 });
     const file = join(dir, "key.pem");
     await writeFile(file, privateKey.export({ format: "pem", type: "pkcs8" }), { mode: 0o600 });
@@ -93,7 +93,7 @@ describe("a false record by another client", () => {
     await failure(importAfter("bob"), "ERR_CONFLICT");
   });
 
-  it("does not block a restore by taking the key's id, unlike the key itself", async () => {
+  it("does not block a restore by using the key's id, whereas the genuine key does", async () => {
     const { path, own } = await writeBackup();
     let requires: unknown;
     const check = (options: { requires: unknown }): never => {
@@ -170,12 +170,12 @@ describe("a false record by another client", () => {
     return (await failure(restore, "ERR_INVALID_ARGUMENT")).message;
   }
 
-  it("does not unlock a restored key by recording the backup of a guarded one", async () => {
+  it("cannot get a guarded key restored unlocked by listing that key's backup", async () => {
     expect(await restoreUnderOtherId({ requires: ["guard"] })).to.include("would not lock it");
     expect(await restoreUnderOtherId({}, {})).to.include("would not lock it");
   });
 
-  it("does not unlock a restored key by hiding a guard that its state file shows", async () => {
+  it("cannot get a key restored unlocked by omitting a guard that the backup's state file shows", async () => {
     expect(await restoreUnderOtherId({}, undefined, { locked: true })).to.include(
       "would not lock it",
     );

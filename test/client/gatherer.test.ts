@@ -13,7 +13,7 @@ interface Call {
   readonly timeoutMs?: number;
 }
 
-describe("the grouping of requests for several keys", () => {
+describe("the client's merging of signing requests for different keys", () => {
   let requests: string[];
   let capabilities: string[];
   let failure: Error | undefined;
@@ -68,7 +68,7 @@ describe("the grouping of requests for several keys", () => {
     expect(await requestsFor("abcdefghijklmnopqrst".split(""))).to.equal("a b cdefghijklmnopqr st");
   });
 
-  it("gathers nothing for one key, or while a node lacks the capability", async () => {
+  it("merges nothing if only one key signs, or while a node does not support multi-key requests", async () => {
     expect(await requestsFor("aaaa".split(""))).to.equal("a a a a");
     capabilities = ["seats"];
     expect(await requestsFor("abcd".split(""))).to.equal("a b c d");
@@ -87,7 +87,7 @@ describe("the grouping of requests for several keys", () => {
     expect(await requestsFor(["a", "b", ...half])).to.equal("a b cd e");
   });
 
-  it("sends what waits when the session closes, and gathers nothing afterwards", async () => {
+  it("sends the waiting requests when the session closes, and merges nothing afterwards", async () => {
     const gatherer = gathererOf();
     const calls = start(gatherer, "abcd".split(""));
     gatherer.close();
@@ -96,7 +96,7 @@ describe("the grouping of requests for several keys", () => {
     await Promise.all(calls);
   });
 
-  it("fails each waiting run if the request cannot be signed", async () => {
+  it("fails every merged signing if the client cannot sign the merged request with its identity key", async () => {
     failure = new Error("locked");
     const outcomes = await Promise.allSettled(start(gathererOf(), "abcd".split("")));
     expect(outcomes.slice(2)).to.deep.equal(

@@ -5,7 +5,7 @@ import { Grouping } from "../../src/client/signing/grouping.js";
 import { replacements } from "../support/replace.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 
-describe("the decision to batch concurrent callers", () => {
+describe("the client's adaptive choice whether to batch concurrent signing calls", () => {
   let clock: number;
   let grouping: Grouping;
   beforeEach(() => {
@@ -48,7 +48,7 @@ describe("the decision to batch concurrent callers", () => {
     }
   });
 
-  it("is not decided by a request in a hundred that hangs", () => {
+  it("is not swayed if one request in a hundred hangs", () => {
     const hanging = (isTogether: boolean, at: number) =>
       at % 101 === 0 ? 2000 : oneMachine(isTogether);
     expect(partTogether(50_000, hanging)).to.be.above(0.9);
@@ -78,7 +78,7 @@ describe("the decision to batch concurrent callers", () => {
   });
 });
 
-describe("batched callers", () => {
+describe("concurrent signing calls that the client batches", () => {
   let sizes: number[];
   let ends: (() => void)[];
   let answered: number;
@@ -136,7 +136,7 @@ describe("batched callers", () => {
     }
   });
 
-  it("wait for a request in flight, and for its callers, who come back one by one", async () => {
+  it("wait for the request in flight, and for the next calls of that request's callers", async () => {
     const waitsMs: number[] = [];
     const startTimer = setTimeout;
     replace.value(globalThis, "setTimeout", ((callback: () => void, ms: number) => {

@@ -131,7 +131,7 @@ describe("hostile nodes among five", function () {
   });
 
   for (const kind of ["RSA", "Ed25519"] as const) {
-    it(`fail no ${kind} signature, whichever two they are and whatever they send`, async () => {
+    it(`cannot make a ${kind} signature fail, whichever two nodes are hostile and whatever they send`, async () => {
       for (const pair of subsets(nodeNames, 2)) {
         await start(kind);
         const what = `${pair.join(" and ")}, THSM_SEED=${seed}`;
@@ -198,7 +198,7 @@ describe("hostile nodes among five", function () {
       }
     });
 
-    it(`do not matter to a call for an ${kind} signature with an hour's timeout, nor does a long outage`, async () => {
+    it(`cannot fail a call for an ${kind} signature that has an hour's timeout, and neither can a long outage`, async () => {
       await start(kind);
       expect(await sign(3_600_000)).to.equal(1);
       nodes.outageUntilMs = Date.now() + 250_000;
@@ -207,7 +207,7 @@ describe("hostile nodes among five", function () {
     });
   }
 
-  it("blames failed rounds on the nodes, and on NATS only if a request had time to be acknowledged", async () => {
+  it("are blamed for failed rounds, and NATS is blamed only if it had time to acknowledge a request and did not", async () => {
     const failure = async (timeoutMs: number, acknowledged: number): Promise<unknown> => {
       await start("Ed25519");
       for (const node of nodeNames)
@@ -257,7 +257,7 @@ describe("hostile nodes among five", function () {
     expect(nodes.health.isInTime("n2"), "after they have signed together").to.equal(true);
   });
 
-  it("do not make a node look silent by keeping it waiting", async () => {
+  it("cannot make an honest node look silent by keeping that node waiting in a round", async () => {
     await start("Ed25519");
     // The client loses patience long before the nodes do.
     for (let i = 0; i < 8; i++) nodes.health.contributed(10);
@@ -278,7 +278,7 @@ describe("hostile nodes among five", function () {
     expect(reported()).to.deep.equal(["n1 silent"]);
   });
 
-  it("are not called silent for the time of an outage", async () => {
+  it("are not reported as silent for the duration of an outage", async () => {
     await start("RSA");
     for (let i = 0; i < 8; i++) await sign();
     // The node's consumer has no leader, for a moment before the outage and for 12 s after it.

@@ -57,7 +57,7 @@ describe("a request for share proofs that only one of two nodes answers", () => 
     return charges;
   }
 
-  it("makes the other one a suspect", async () => {
+  it("makes the silent node a suspect", async () => {
     expect(await chargesIfStoredAfter(10)).to.deep.equal(["n2 no-explanation"]);
   });
 

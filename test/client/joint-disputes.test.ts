@@ -13,7 +13,7 @@ describe("the choice of nodes after failed joint dealings", () => {
     expect(disputes.choose(nodes, 3)).to.deep.equal(["n3", "n4", "n5"]);
   });
 
-  it("gives up on a slow node's envelope while there is time for the test signature", () => {
+  it("stops waiting for a slow node's backup envelope early enough to leave time for the test signature", () => {
     const stepMs = 20_000;
     const waitMs = envelopeWaitMs({ time: new Date(0).toISOString() }, stepMs, stepMs);
     expect(waitMs).to.be.within(1000, dealingMs(stepMs) - stepMs - 5000);

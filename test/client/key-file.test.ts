@@ -51,7 +51,7 @@ function numbersIn(bytes: Uint8Array | string, secret?: Uint8Array): bigint[] {
   return found?.kind === "rsa" ? [found.p, found.q, found.publicExponent] : [];
 }
 
-describe("client/import/key-file", () => {
+describe("the import of RSA key files", () => {
   const wanted = [p, q, e].map(number);
   const encrypted = (type: "pkcs1" | "pkcs8"): string =>
     privateKey.export({ type, format: "pem", cipher: "aes-256-cbc", passphrase }).toString();
@@ -83,7 +83,7 @@ describe("client/import/key-file", () => {
     it(`reads ${name}`, () => expect(numbersIn(bytes)).to.deep.equal(wanted));
   }
 
-  it("has DNSSEC's algorithm where the file names it", () => {
+  it("returns the DNSSEC algorithm if the file names one", () => {
     expect(parseKeyFile(Buffer.from(bind))?.algorithm).to.equal(8);
     const named = bind.replace("8 (RSASHA256)", "NSEC3RSASHA1");
     expect(parseKeyFile(Buffer.from(named))?.algorithm).to.equal(7);

@@ -61,7 +61,7 @@ function asBer({ tag, children, encoded, content }: Element): Buffer {
   return Buffer.concat([Buffer.of(tag, 0x80), ...children.map(asBer), end]);
 }
 
-describe("key files of other programs", () => {
+describe("the import of key files that other programs wrote", () => {
   const texts: Record<string, string> = {
     "rsa.pem": file("rsa.pem").toString(),
     "ed25519.openssh": file("ed25519.openssh").toString(),
@@ -140,7 +140,7 @@ describe("key files of other programs", () => {
     expect(read(ber, passphrase)).to.equal(expected("ed25519"));
   });
 
-  it("finds the passphrase in its file, however that was saved", async () => {
+  it("reads the passphrase from a passphrase file, however that file was saved", async () => {
     const directory = mkdtempSync(join(tmpdir(), "thsm-passphrase-"));
     const text = `${passphrase}\n`;
     try {
@@ -177,7 +177,7 @@ describe("key files of other programs", () => {
     "ed25519.openssh.pub": /only public data \(an SSH public key\)/,
   };
   for (const [name, message] of Object.entries(refused)) {
-    it(`names the format of ${name}`, () => {
+    it(`names the unsupported format when it is given ${name}`, () => {
       expect(() => read(file(name), passphrase))
         .to.throw(HsmError, message)
         .with.property("message")
@@ -185,13 +185,13 @@ describe("key files of other programs", () => {
     });
   }
 
-  it("refuses an Ed25519 key beside another public key", () => {
+  it("refuses an Ed25519 private key whose file has a public key that does not match", () => {
     const jwk = { ...jwkOf("ed25519"), x: Buffer.alloc(32, 1).toString("base64url") };
     expect(() => read(version2("01".repeat(32)))).to.throw("inconsistent");
     expect(() => read(JSON.stringify(jwk))).to.throw(HsmError);
   });
 
-  it("refuses a P-256 number that is out of range, and reads one with a leading zero", () => {
+  it("refuses a P-256 private key that is out of range, and reads a private key with a leading zero", () => {
     const sec1 = (number: string): Buffer => {
       const fields = Buffer.from(`0201010400${number}a00a06082a8648ce3d030107`, "hex");
       fields.writeUInt8(number.length / 2, 4);
@@ -225,7 +225,7 @@ describe("key files of other programs", () => {
     }
   });
 
-  it("refuses a damaged file with a code, or reads the same key", () => {
+  it("either refuses a damaged file with an error code, or still reads the original key", () => {
     const samples: Record<string, Buffer> = {
       "ed25519.version 2": version2(expected("ed25519")),
       "p256.jwk": Buffer.from(JSON.stringify(jwkOf("p256"))),

@@ -53,7 +53,7 @@ const preparedDealer: KeygenContext["dealer"] = {
 };
 let childDealer: Dealer;
 
-describe("generating and destroying a key", () => {
+describe("a client that generates or destroys a key", () => {
   const replace = replacements();
   const enrollmentMs = 50_000;
   let cluster: TestCluster;
@@ -143,7 +143,7 @@ describe("generating and destroying a key", () => {
     expect(progress.at(-1)).to.deep.equal({ step: "active" });
   });
 
-  it("makes no key without the backup that was asked for, and leaves no file of one", async () => {
+  it("creates no key if the requested backup cannot be made, and leaves no backup file of a failed key", async () => {
     const custodians = await Promise.all(
       ["anna", "bert"].map((name, i) => custodianOf(name, Buffer.alloc(32, i + 1))),
     );
@@ -193,7 +193,7 @@ describe("generating and destroying a key", () => {
     expect(readdirSync(directory)).to.deep.equal([`${record.keyId}-0.backup`]);
   });
 
-  it("waits for no receipt of a retired node, and reports that it is missing", async () => {
+  it("does not wait for a retired node's erasure receipt, and reports the receipt as missing", async () => {
     const record = await run();
     dealWith(5, "silent");
     const later = { ...bus, cluster: await retire(cluster, "n5") };
@@ -201,7 +201,7 @@ describe("generating and destroying a key", () => {
     expect(pending).to.deep.equal(["n5"]);
   });
 
-  it("abandons the key and names a silent node", async () => {
+  it("abandons the new key if a required node is silent, and names that node", async () => {
     dealWith(4, "silent");
     const keyId = randomBytes(16).toString("hex");
     const error = await failure(runUntilLate({}, keyId), "ERR_KEY_ABANDONED");
@@ -213,7 +213,7 @@ describe("generating and destroying a key", () => {
     );
   });
 
-  it("continues without a silent node when fewer are enough", async () => {
+  it("continues without a silent node if the other nodes reach the required minimum", async () => {
     dealWith(4, "silent");
     expect((await runUntilLate({ minimum: 3 })).dealing.holders).to.deep.equal([1, 2, 3, 5]);
   });
@@ -260,7 +260,7 @@ describe("generating and destroying a key", () => {
     }
   });
 
-  it("tolerates one absent node if the key can then still lose another", () => {
+  it("tolerates one absent node if the new key could still sign after losing another node", () => {
     const least = [
       [5, 3, 4],
       [7, 4, 6],
@@ -273,13 +273,13 @@ describe("generating and destroying a key", () => {
     }
   });
 
-  it("abandons the key with the reason of a node that rejects", async () => {
+  it("abandons the new key if a node rejects it, and reports the node's reason", async () => {
     dealWith(2, "reject");
     const error = await failure(run(), "ERR_KEY_ABANDONED");
     expect(error.message).to.include("nodes rejected their shares (n2: no room)");
   });
 
-  it("is not brought down by a node with a useless one-time key", async () => {
+  it("does not crash if a node announces an unusable recipient key", async () => {
     dealWith(1, "useless-key");
     const sealsToAll = (): boolean =>
       progress.some((one) => one.step === "ready" && one.done === 5);
@@ -287,7 +287,7 @@ describe("generating and destroying a key", () => {
     expect(record.dealing.holders).to.deep.equal([2, 3, 4, 5]);
   });
 
-  it("encrypts a share to every node, even if one announces another node's one-time key", async () => {
+  it("encrypts a share to every node, even if one node announces another node's recipient key", async () => {
     const made = await run();
     const [one, other] = [made.dealing.ready.get(1), made.dealing.ready.get(2)];
     if (one === undefined || other === undefined) throw new Error("who accepted was ready");
@@ -340,14 +340,14 @@ describe("generating and destroying a key", () => {
     expect(bus.keys.record(keyId)?.state).to.equal("abandoned");
   }).timeout(120_000);
 
-  describe("through the client", () => {
+  describe("through the public API", () => {
     let client: HsmClient;
     beforeEach(async () => {
       client = await connect({ configFile: await cluster.clientConfig("alice") });
     });
     afterEach(() => client.close());
 
-    it("refuses what no node would accept, before it looks for primes", async () => {
+    it("refuses key parameters that no node would accept, before it searches for primes", async () => {
       const good = { token: "zones", label: "test" };
       const wrong = [
         { ...good, id: new Uint8Array() },
@@ -378,7 +378,7 @@ describe("generating and destroying a key", () => {
       await strict.close();
     });
 
-    it("finds the key of an operation again, and destroys it with receipts", async () => {
+    it("returns the same key for a repeated operation id, and destroys that key with the nodes' erasure receipts", async () => {
       const operationId = randomBytes(16);
       const wish = { token: "zones", label: "again", modulusBits: 1024, operationId };
       const [one, two] = await Promise.all([

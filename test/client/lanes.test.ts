@@ -10,7 +10,7 @@ import type { KeyRecord } from "../../src/keys/key-record.js";
 import type { ThresholdKey } from "../../src/scheme/index.js";
 import { replacements } from "../support/replace.js";
 
-describe("the per-key signing queues", () => {
+describe("the client's per-key signing queues", () => {
   const replace = replacements();
   let lanes: Lanes;
   let events: string[];
@@ -55,14 +55,14 @@ describe("the per-key signing queues", () => {
       );
     });
 
-  it("send their requests before the first write, and each has its own outcome", async () => {
+  it("all send their requests before the first write, and a stuck or refused key does not affect the other keys", async () => {
     void sign("stuck");
     const names = ["a", "refused", "b"];
     expect(await Promise.all(names.map(sign))).to.deep.equal(names);
     expect(events.slice(0, 5)).to.deep.equal(["stuck", ...names, "write"]);
   });
 
-  it("are not all scanned for each new one, and are dropped when they are idle", async () => {
+  it("are not all scanned whenever a queue is added, and are dropped when idle", async () => {
     const original = Object.getOwnPropertyDescriptor(Batcher.prototype, "isIdle");
     let scanned = 0;
     replace.getter(Batcher.prototype, "isIdle", function (this: Batcher) {

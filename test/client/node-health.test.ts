@@ -12,7 +12,7 @@ import { messageHeaders } from "../../src/streams/connection/headers.js";
 
 const waitedMs = 3000;
 
-describe("a node that does not answer", () => {
+describe("in a client's view, a node that does not answer signing requests", () => {
   const clock = new VirtualClock();
   let nowMs: number;
   let health: NodeHealth;
@@ -80,7 +80,7 @@ describe("a node that does not answer", () => {
     expect(toldAfter(20, waitedMs)).to.equal(7);
   });
 
-  it("is not considered down just because another node's heartbeat came first, but is soon afterwards", async () => {
+  it("is not considered down as soon as another node's heartbeat arrives first, but only a little later", async () => {
     const [, other = ""] = cluster.parties.map(({ name }) => name);
     beat("A");
     expect(health.isAlive(other)).to.equal(true);
@@ -90,7 +90,7 @@ describe("a node that does not answer", () => {
   });
 });
 
-describe("a client's view of its nodes", () => {
+describe("a client's tracking of the nodes' health", () => {
   const clock = new VirtualClock();
   const { cluster, keys } = memoryCluster();
   let health: NodeHealth;
@@ -148,7 +148,7 @@ describe("a client's view of its nodes", () => {
     expect(health.rank(["unknown", "n3"])[0]).to.equal("n3");
   });
 
-  it("hears a node again that restarts after its clock was ahead, but not its old heartbeats", async () => {
+  it("accepts new heartbeats, but no old ones, from a node that restarts after its clock was ahead", async () => {
     const beatOf = (boot: string, aheadMs: number): SignedMessage => {
       const more = { boot: boot.repeat(22), time: new Date(Date.now() + aheadMs).toISOString() };
       const at = formatSubject({ kind: "beat", node: "n1" });
@@ -165,7 +165,7 @@ describe("a client's view of its nodes", () => {
     expect(health.isAlive("n1")).to.equal(false);
   });
 
-  it("hears a node that restarts after both clocks were set back", async () => {
+  it("accepts the heartbeats of a node that restarts after the node's and the client's clocks were set back", async () => {
     const beat = (boot: string): void => {
       const more = { boot: boot.repeat(22), time: new Date(Date.now()).toISOString() };
       const at = formatSubject({ kind: "beat", node: "n1" });
@@ -231,7 +231,7 @@ describe("a client's view of its nodes", () => {
     expect([health.isAlive("n1"), health.haveAll("seats")]).to.deep.equal([true, true]);
   });
 
-  it("requires a capability of only the given number of nodes, once all have had time to announce it", async () => {
+  it("treats a capability as available if the required number of nodes have it, once all nodes have had time to announce it", async () => {
     const names = ["n1", "n2", "n3"] as const;
     const say = (what: "beat" | "skills", node: MemberName, more: object): void => {
       const { subject: on = "", body: usual } = examples[what] ?? {};
@@ -250,7 +250,7 @@ describe("a client's view of its nodes", () => {
     expect(health.haveEnough("limits", ["n2", "n3"], 2), "n1 has no share").to.equal(false);
   });
 
-  it("asks a node that was slow again before long, and then believes its new answer time", async () => {
+  it("soon tries a slow node again, and then ranks the node by its new response time", async () => {
     const names = ["n1", "n2", "n3"];
     const quick = (node: string): void => {
       health.asked(node, 1);

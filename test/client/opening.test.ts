@@ -53,7 +53,7 @@ describe("a client that has many keys to read", () => {
     configFile = await cluster.clientConfig("alice");
   });
 
-  it("keeps a command waiting for as long as the reading advances", async () => {
+  it("does not time out a key listing after ten seconds while key events still arrive", async () => {
     const keys = await withClient({ config: configFile }, (client) => {
       const asked = client.keys("zones");
       // Timers fire in order, so the second event arrives after the call's first ten seconds.

@@ -44,7 +44,7 @@ describe("the client during an outage", () => {
     expect(await during(attempt())).to.equal("signature");
   });
 
-  it("later lets only an occasional call try, and fails the others with that call's error", async () => {
+  it("lets only an occasional call try once the outage is long, and fails the other calls with that call's error", async () => {
     for (let i = 0; i <= 4; i++, nowMs += 30_000) await fail();
     tries = 0;
     for (let i = 0; i < 5; i++) expect(await fail()).to.equal(gone);

@@ -134,7 +134,7 @@ describe("a client's outbox", () => {
       expect(stored).to.deep.equal(events);
     });
 
-    it("publishes an event that waits although no acknowledgement follows", async () => {
+    it("publishes a queued event even if no further acknowledgement arrives from NATS", async () => {
       isSilent = true;
       const events = load(outbox(), new SessionChain("knot", history.id()), 33);
       isSilent = false;
@@ -142,7 +142,7 @@ describe("a client's outbox", () => {
       expect(stored).to.deep.equal(events.slice(32));
     });
 
-    it("does not let a session's end wait, or overtake its results", () => {
+    it("publishes a session's closing event without delay, but after the session's results", () => {
       const [one, chain] = [outbox(), new SessionChain("knot", history.id())];
       const events = load(one, chain, 50);
       const end = chain.sign(key, { type: "session-closed", requests: 50 });
@@ -190,7 +190,7 @@ describe("a client's outbox", () => {
     expect(stored).to.deep.equal([]);
   });
 
-  it("drops a request that is certainly not stored, and republishes one that may be", async () => {
+  it("drops a request that NATS has certainly not stored, and republishes a request that NATS may have stored", async () => {
     const session = history.id();
     const requests = [1, 2].map((seq) => {
       const { body } = history.request({

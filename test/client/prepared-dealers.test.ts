@@ -8,7 +8,7 @@ import { replacements } from "../support/replace.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 import { root, skipWithout } from "../support/needs.js";
 
-describe("dealer processes that are started in advance", () => {
+describe("dealer processes that prepare the next RSA key in advance", () => {
   const replace = replacements();
   const clock = new VirtualClock();
   const quietMs = 400;
@@ -61,7 +61,7 @@ describe("dealer processes that are started in advance", () => {
     expect(searching()).not.to.include(first);
   });
 
-  it("inherit only the arithmetic setting from the environment", async function () {
+  it("inherit no environment variable except the choice of the arithmetic implementation", async function () {
     // Who holds a key shows its environment to root alone.
     skipWithout(this, root);
     neverFind({ THSM_ARITHMETIC: "openssl" });
@@ -96,7 +96,7 @@ describe("dealer processes that are started in advance", () => {
     expect(searching()).to.deep.equal([found]);
   });
 
-  it("do not wait for a busy host with a whole key in memory", async () => {
+  it("run at normal priority once they hold a whole key, so that a busy host does not delay them", async () => {
     taken = dealers.take(1024);
     await untilFound();
     expect(searching().map((pid) => getPriority(pid))).to.deep.equal([getPriority()]);

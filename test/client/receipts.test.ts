@@ -6,8 +6,8 @@ import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { cluster, say } from "../keys/members.js";
 import { examples } from "../streams/examples.js";
 
-describe("the wait for the erasure of old shares", () => {
-  it("reports the finished operation if it is cancelled", async () => {
+describe("a client's wait for the nodes to erase old shares", () => {
+  it("still reports the operation as finished if the wait is cancelled", async () => {
     const lives = new KeyTracker(cluster);
     const proposed = say("alice", { ...examples["proposed"]?.body });
     const accepted = { ...examples["accepted"]?.body, proposal: proposed.hash };

@@ -58,7 +58,7 @@ describe("a redeal request", () => {
     expect(refusal.message).to.include("--lost n4 has no effect");
   });
 
-  it("reports how many nodes an ECDSA key needs", async () => {
+  it("for an ECDSA key with too few nodes is refused with the number of nodes needed", async () => {
     const proposal = Object.assign({}, record.proposal, { algorithm: "p256", scheme: "prss" });
     const key = { ...record, proposal, dealing: { ...record.dealing, proposal, threshold: 3 } };
     const plan = (): unknown => planRedeal(cluster, key, { keyId, nodes: ["n1", "n3"] }, {});

@@ -36,8 +36,8 @@ function recordAfter(...messages: readonly StoredMessage[]): KeyRecord {
   return record;
 }
 
-describe("a plan to refresh a key", () => {
-  it("yields to a redeal that k holders have seen, but not to one that none has seen", () => {
+describe("a client's coordination of a key refresh", () => {
+  it("gives way to a pending redeal that k holders have seen, but not to a redeal that no holder has seen", () => {
     const identities = nodes.map((node) => keyOf(node).publicKey.text);
     const terms = { parties: nodes, identities, lost: undefined, expires: timeFromNow(60_000) };
     const request = say("alice", { ...bodyOf("redeal-proposed"), ...terms, proposal });

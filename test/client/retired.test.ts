@@ -22,7 +22,7 @@ describe("a retired node", function () {
   });
   after(() => test.stop());
 
-  it("is asked last, even before any heartbeat has arrived", async () => {
+  it("is the last node that a client asks to sign, even before any heartbeat has arrived", async () => {
     const health = new NodeHealth(cluster, await test.connect("alice"));
     for (let i = 0; i < 20; i++) {
       expect(health.rank(["n1", "n3", "n2", "n4"]).slice(0, 2)).to.have.members(["n3", "n4"]);
@@ -35,7 +35,7 @@ describe("a retired node", function () {
     expect(witnessesOf(cluster, undefined)).to.equal(2);
   });
 
-  it("does not hold back the rotation of the streams", async () => {
+  it("does not block the removal of exported entries from the streams", async () => {
     const connection = await test.connect(provisioner);
     await provision(connection, testLimits, ["n3", "n4"], 1);
     const { subject = "", body = {} } = examples["misbehaviour"] ?? {};

@@ -24,7 +24,7 @@ function sequence(seed: number): (below: number) => number {
   };
 }
 
-describe("a session's audit trail", () => {
+describe("a client's recording of a session in the audit log", () => {
   let directory: string;
   before(() => {
     directory = mkdtempSync(join(tmpdir(), "thsm-record-"));
@@ -112,7 +112,7 @@ describe("a session's audit trail", () => {
     });
   }
 
-  it("releases a subject slot if its request was not stored, or was stored late and answered", async () => {
+  it("reuses a request's NATS subject once the request is known not to be stored, or was stored late and answered", async () => {
     const history = new HistoryBuilder();
     let fate: PublishError | undefined = new PublishError("ERR_STREAM_FULL", "full", false);
     let isThere = false;

@@ -17,7 +17,7 @@ const errorOf = (facts: Partial<Shortfall>) =>
     ...facts,
   });
 
-describe("the error for a missing quorum", () => {
+describe("the error message when too few nodes sign", () => {
   it("names only the nodes that are down if too few are left", () => {
     const { message, answers } = errorOf({
       down: ["n2", "n4", "n5"],
@@ -31,7 +31,7 @@ describe("the error for a missing quorum", () => {
     expect(answers).to.include({ n1: "ERR_ROUND_FAILED", n3: "silent", n4: "not asked" });
   });
 
-  it("names every cause if enough nodes run", () => {
+  it("names each node's reason for failing if enough nodes are running", () => {
     const { message } = errorOf({
       down: ["n2"],
       refusals: new Map([["n1", roundFailed]]),

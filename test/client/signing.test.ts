@@ -22,7 +22,7 @@ import { waitForSlowNodes } from "../support/patient-clients.js";
 
 const hourMs = 3_600_000;
 
-describe("signing through five nodes, three of which are enough", () => {
+describe("a client that signs with a 3-of-5 key", () => {
   const replace = replacements();
   /** A client replaces a late node after this time. Unless a test shortens it, a slow machine makes no node late. */
   let responseTimeoutMs: number;
@@ -96,7 +96,7 @@ describe("signing through five nodes, three of which are enough", () => {
     return message === undefined ? undefined : readAuditEvent(message);
   }
 
-  it("asks three and signs", async () => {
+  it("asks three nodes, and returns a valid signature", async () => {
     await expectSigned();
     expect(nodes.flatMap(({ asked }) => asked)).to.have.lengthOf(3);
   });
@@ -107,7 +107,7 @@ describe("signing through five nodes, three of which are enough", () => {
     expect(rids.size).to.be.below(20);
   });
 
-  it("refuses a block that is out of range, and signs those that came together with it", async () => {
+  it("refuses a raw RSA input that is out of range, and signs the rest of the batch", async () => {
     const raw = await activeKey(cluster, undefined, ["raw"]);
     const sign = (byte: number): Promise<Uint8Array> =>
       session.sign(
@@ -146,7 +146,7 @@ describe("signing through five nodes, three of which are enough", () => {
     expect(await session.sign(what)).to.have.lengthOf(128);
   });
 
-  it("asks another node when a node is silent, and the silent one last from then on", async () => {
+  it("asks another node if a node is silent, and asks the silent node last from then on", async () => {
     responseTimeoutMs = 500;
     nodeOf("n1").behaviour = "silent";
     nodeOf("n2").behaviour = "silent";
@@ -156,7 +156,7 @@ describe("signing through five nodes, three of which are enough", () => {
     expect(nodeOf("n1").asked).to.have.lengthOf.below(3);
   }).timeout(120_000);
 
-  it("ends at its deadline also when the clock is set back, and makes room for others", async () => {
+  it("times a call out at its deadline even if the clock is set back, so that other calls can proceed", async () => {
     responseTimeoutMs = 50;
     for (const node of nodes.slice(1)) node.behaviour = "silent";
     const heard = watchAnswers();
@@ -216,7 +216,7 @@ describe("signing through five nodes, three of which are enough", () => {
     "N-1": () => Buffer.from((dealt.group.modulus - 1n).toString(16), "hex"),
     "a short number": () => new Uint8Array(127).fill(1),
   })) {
-    it(`blames a share of ${what} at once`, async () => {
+    it(`blames a node at once for a signature share of ${what}`, async () => {
       nodeOf("n2").behaviour = { lie: (shares) => shares.map(() => toBase64url(lie())) };
       nodeOf("n1").behaviour = { refuse: "ERR_INTERNAL" };
       nodeOf("n3").behaviour = { refuse: "ERR_INTERNAL" };
@@ -238,7 +238,7 @@ describe("signing through five nodes, three of which are enough", () => {
     }
   });
 
-  it("ends with the nodes' reason when all refuse", async () => {
+  it("fails with the nodes' reason if all nodes refuse", async () => {
     for (const node of nodes) node.behaviour = { refuse: "ERR_REFUSED_BY_POLICY" };
     const error = await failure(
       session.sign(input(), { timeoutMs: hourMs }),
@@ -277,7 +277,7 @@ describe("signing through five nodes, three of which are enough", () => {
     expect(error.message).to.match(/^nodes n1, n2, n3 did not answer; signing needs 3 of 5 nodes/);
   });
 
-  it("does not take answers to another request, of another key, or of a party not asked", async () => {
+  it("ignores answers to another request, for another key, or from a node that it did not ask", async () => {
     responseTimeoutMs = 250;
     const forgeries = [
       { request: "0".repeat(64) },

@@ -7,12 +7,12 @@ import { StreamReader } from "../../src/streams/access/read.js";
 import { startCluster } from "../support/cluster.js";
 import { replacements } from "../support/replace.js";
 
-describe("a node", function () {
+describe("a node that a client suspects only because of its silence", function () {
   this.timeout(60_000);
   const replace = replacements();
   const silenceMs = 3_600_000;
 
-  it("that was only silent is suspected no more once it answers in time", async () => {
+  it("is no longer a suspect once it answers in time", async () => {
     const cluster = await startCluster({ nodes: ["n1", "n2"] });
     after(() => cluster.stop());
     const connection = await cluster.connect("alice");

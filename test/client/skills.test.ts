@@ -2,17 +2,17 @@ import { expect } from "chai";
 import { requireCapability } from "../../src/client/capabilities.js";
 import { HsmError } from "../../src/errors.js";
 
-describe("a guard or limit that the nodes must enforce", () => {
+describe("a client's request for a guard or signing limit, which the nodes must enforce,", () => {
   const need = { capability: "guard", what: "this" } as const;
   const quorum = { nodes: ["n1", "n2", "n3"], count: 2 };
 
-  it("waits until every running node has announced the capability", async () => {
+  it("waits until every running node has announced support for the feature", async () => {
     let asked = 0;
     await requireCapability({ haveEnough: () => ++asked > 1 }, need, quorum, {});
     expect(asked).to.equal(2);
   });
 
-  it("is refused with advice if a node does not announce it", async () => {
+  it("is refused with advice if a node does not announce support for the feature", async () => {
     const limits = { waitMs: 0 };
     const waiting = requireCapability({ haveEnough: () => false }, need, quorum, limits);
     const error: unknown = await waiting.catch((caught: unknown) => caught);

@@ -7,11 +7,11 @@ import { replacements } from "../support/replace.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 import { SimulatedNodes } from "./simulated-nodes.js";
 
-describe("nodes that wait for a peer whose heartbeats have stopped", () => {
+describe("nodes that wait in a signing round for a node whose heartbeats have stopped", () => {
   const clock = new VirtualClock();
   const replace = replacements();
 
-  it("are asked again before their round times out", async () => {
+  it("get a new request from the client before their round times out", async () => {
     const dealt = dealFrostKey(await loadCurve(), 5, 3);
     clock.install();
     const nodes = await SimulatedNodes.create(dealt);

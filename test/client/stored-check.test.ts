@@ -21,7 +21,7 @@ const perSecond = 16;
 const timeOf = (ms: number): string => new Date(ms).toISOString();
 const signature = `ed25519 ${"ab".repeat(8)} ${"A".repeat(86)}`;
 
-describe("the client's check that the signature shares it used are stored", () => {
+describe("the client's check that the signature shares it used are in the audit log", () => {
   const replace = replacements();
   const clock = new VirtualClock();
   let nowMs: number;
@@ -119,12 +119,12 @@ describe("the client's check that the signature shares it used are stored", () =
     await clock.run(check.settle(secondMs));
   };
 
-  it("checks every share at a low rate", async () => {
+  it("checks every share while the signing rate is low", async () => {
     for (let second = 0; second < 20; second++) await storeAndLook(use("n1", perSecond));
     expect(looked).to.have.lengthOf(20 * perSecond);
   });
 
-  it("checks a sample at a high rate", async () => {
+  it("checks only a sample of the shares while the signing rate is high", async () => {
     await storeAndLook(use("n1", 1000));
     looked.length = 0;
     for (let second = 0; second < 20; second++) await storeAndLook(use("n1", 1000));
@@ -136,7 +136,7 @@ describe("the client's check that the signature shares it used are stored", () =
     expect(looked, "few again").to.have.lengthOf(perSecond);
   });
 
-  it("continues until all used shares of a suspect are stored", async () => {
+  it("keeps suspecting a node until all of the node's used shares are stored", async () => {
     await storeAndLook(use("n1", 4 * perSecond));
     const missing = use("n3", 40);
     store(use("n1", perSecond));
@@ -179,7 +179,7 @@ describe("the client's check that the signature shares it used are stored", () =
     });
   }
 
-  it("waits for a node whose own link may be dead", async () => {
+  it("delays suspecting a node that may be cut off from NATS, until a later share of that node is stored", async () => {
     use("n3", 1);
     store(use("n1", 1));
     for (const seconds of [2, 4, 8, 16]) await pass(seconds);
@@ -189,7 +189,7 @@ describe("the client's check that the signature shares it used are stored", () =
     expect(said).to.deep.equal(["n3 suspect not-stored"]);
   });
 
-  it("detects a missing share behind an older answer in the same slot, and reserves the slot until then", async () => {
+  it("detects a missing share although an older answer is stored on the same NATS subject, and does not reuse the subject until then", async () => {
     const seats = new Slots();
     const take = (): Slot => {
       const seat = seats.take();
@@ -223,13 +223,23 @@ describe("the client's check that the signature shares it used are stored", () =
 
   for (const [what, signer, n, expected] of [
     [
-      "suspects a node whose earlier answer is at the seat, unseen so far",
+      "suspects a node if the share's reused NATS subject holds only an earlier answer that the client has not seen",
       "n3",
       6,
       ["n3 suspect not-stored"],
     ],
-    ["does not take a later answer at the seat for a withheld share", "n3", 8, []],
-    ["does not take a forged earlier answer at the seat for a withheld share", "n2", 6, []],
+    [
+      "does not suspect a node if the share's reused NATS subject already holds a later answer",
+      "n3",
+      8,
+      [],
+    ],
+    [
+      "does not suspect a node if the share's reused NATS subject holds a forged earlier answer",
+      "n2",
+      6,
+      [],
+    ],
   ] as const) {
     it(what, async () => {
       store([{ ...answer(signer, n).message, seq: ++count, time: timeOf(nowMs - secondMs) }]);
@@ -241,7 +251,7 @@ describe("the client's check that the signature shares it used are stored", () =
     });
   }
 
-  it("does not permanently suspect a node for an unsampled share whose slot was reused", async () => {
+  it("does not permanently suspect a node for an unchecked share whose NATS subject was reused", async () => {
     const seats = new Slots();
     const useNext = (afterMs: number): StoredMessage => {
       const seat = seats.take();
@@ -290,7 +300,7 @@ describe("the client's check that the signature shares it used are stored", () =
     };
 
     for (const node of ["n3", "n1"] as const) {
-      it(`does not count a share of ${node} that was stored earlier and used later`, async () => {
+      it(`does not take a share of ${node} that was stored earlier, but used later, as a sign of withholding`, async () => {
         const body = bodyOf(node);
         const message = signMessage(keys[node], "THSM_SHARE", `thsm.v1.share.${node}.a.b.0`, body);
         store([{ ...message, seq: count, time: body.time }]);
@@ -300,7 +310,7 @@ describe("the client's check that the signature shares it used are stored", () =
         await expectFound(delayed);
       });
 
-      it(`does not count the outages between newer shares of ${node}`, async () => {
+      it(`does not count outages between newer shares of ${node} towards the delayed share's time limit`, async () => {
         const delayed = use("n3", 1);
         for (const seconds of [6, 30, 30, 12]) {
           await serve(node, 1);
@@ -310,7 +320,7 @@ describe("the client's check that the signature shares it used are stored", () =
       });
     }
 
-    it("counts a backlog that is stored at once as one second", async () => {
+    it("counts many newer shares that are stored at once as only one second of the delayed share's time limit", async () => {
       const delayed = use("n3", 1);
       const backlog = Array.from({ length: 20 }, () => use("n3", 1)).flat();
       store(backlog.map((one) => Object.assign(one, { time: timeOf(nowMs) })));
@@ -326,7 +336,7 @@ describe("the client's check that the signature shares it used are stored", () =
       await expectFound(delayed);
     });
 
-    it("does not shorten the wait when the client closes", async () => {
+    it("does not shorten the delayed share's time limit when the client closes", async () => {
       const delayed = use("n3", 1);
       await serve("n3", 1);
       const settled = check.settle(2 * secondMs);

@@ -4,7 +4,7 @@ import * as fc from "fast-check";
 import { verifySignature, type Encoding, type Hash } from "../../src/client/index.js";
 import { privateKeyOf, testKey } from "../support/keys.js";
 
-describe("verifying by the public key alone", () => {
+describe("the client's RSA signature verification", () => {
   const key = testKey(1024);
   const privateKey = privateKeyOf(key);
   const jwk = privateKey.export({ format: "jwk" });

@@ -9,28 +9,48 @@ import { Chance } from "../support/random.js";
 
 const namesIn = (text: string): string[] => text.match(/\w+/g) ?? [];
 
-describe("the choice of the next node to ask", () => {
+describe("the client's choice of the next nodes to ask for signature shares", () => {
   const isCulprit = (node: string): boolean => node.startsWith("bad");
   const choose = (open: string, choice: Partial<Choice>): string[] =>
     selectNodes({ wanted: 1, missing: 1, pending: 0, isCulprit, ...choice, open: namesIn(open) });
 
   const cases: [what: string, open: string, choice: Partial<Choice>, expected: string][] = [
-    ["the best come first", "a b c d", { wanted: 3, missing: 3 }, "a b c"],
-    ["a culprit is passed over", "bad a b c", { wanted: 3, missing: 3 }, "a b c"],
-    ["a culprit fills up a quorum", "a b bad", { wanted: 3, missing: 3 }, "a b bad"],
-    ["the best of two culprits does", "a b bad1 bad2", { wanted: 3, missing: 3 }, "a b bad1"],
-    ["a culprit is not asked for one who is late", "bad", { missing: 1, pending: 1 }, ""],
-    ["nor for three who are late", "bad", { wanted: 3, missing: 3, pending: 3 }, ""],
-    ["nor when another one can be asked", "bad a", { missing: 1, pending: 0 }, "a"],
-    ["one who is late has another asked", "a bad", { missing: 1, pending: 1 }, "a"],
-    ["a culprit is asked for one who can no more", "bad", { missing: 3, pending: 2 }, "bad"],
+    ["asks the best-ranked nodes first", "a b c d", { wanted: 3, missing: 3 }, "a b c"],
+    ["skips a culprit", "bad a b c", { wanted: 3, missing: 3 }, "a b c"],
     [
-      "no more of them than are missing",
+      "asks a culprit if the threshold cannot be reached otherwise",
+      "a b bad",
+      { wanted: 3, missing: 3 },
+      "a b bad",
+    ],
+    [
+      "asks the better-ranked of two culprits if one is needed",
+      "a b bad1 bad2",
+      { wanted: 3, missing: 3 },
+      "a b bad1",
+    ],
+    ["does not ask a culprit in place of a late node", "bad", { missing: 1, pending: 1 }, ""],
+    [
+      "does not ask a culprit in place of three late nodes",
+      "bad",
+      { wanted: 3, missing: 3, pending: 3 },
+      "",
+    ],
+    [
+      "does not ask a culprit if another node can be asked",
+      "bad a",
+      { missing: 1, pending: 0 },
+      "a",
+    ],
+    ["asks another node in place of a late node", "a bad", { missing: 1, pending: 1 }, "a"],
+    ["asks a culprit in place of a node that has failed", "bad", { missing: 3, pending: 2 }, "bad"],
+    [
+      "asks no more culprits than shares are missing",
       "bad1 bad2",
       { wanted: 2, missing: 3, pending: 2 },
       "bad1",
     ],
-    ["nobody is left", "", { missing: 3 }, ""],
+    ["asks nobody if no node is left", "", { missing: 3 }, ""],
   ];
   for (const [what, open, choice, expected] of cases) {
     it(what, () => expect(choose(open, choice)).to.deep.equal(namesIn(expected)));
@@ -60,22 +80,46 @@ describe("the choice of nodes for a signing round", () => {
     });
 
   const cases: [what: string, open: string, tried: string[], any: boolean, expected: string][] = [
-    ["at first as many as it takes", "a b c d e", [], true, "a b c"],
-    ["then all, if any quorum will do", "a b c d e", ["a b c"], true, "a b c d e"],
-    ["or else others", "a b c d e", ["a b c"], false, "a b d"],
-    ["nobody, when each three were three times", "a b c", ["a b c", "b a c", "c b a"], false, ""],
-    ["no culprit among all", "a b bad c d", ["a b c"], true, "a b c d"],
+    ["asks exactly k nodes in the first attempt", "a b c d e", [], true, "a b c"],
     [
-      "a culprit once the others have failed three times",
+      "asks all nodes in the second attempt if any k answers can be combined",
+      "a b c d e",
+      ["a b c"],
+      true,
+      "a b c d e",
+    ],
+    [
+      "asks a different set of k nodes in the second attempt if the signers must be fixed in advance",
+      "a b c d e",
+      ["a b c"],
+      false,
+      "a b d",
+    ],
+    [
+      "asks nobody once every set of k nodes has been tried three times",
+      "a b c",
+      ["a b c", "b a c", "c b a"],
+      false,
+      "",
+    ],
+    ["leaves out a culprit when it asks all nodes", "a b bad c d", ["a b c"], true, "a b c d"],
+    [
+      "asks a culprit once the other nodes have failed three times",
       "a b c bad",
       ["a b c", "a b c", "a b c"],
       false,
       "a b bad",
     ],
-    ["a culprit to make three", "a b bad", [], true, "a b bad"],
-    ["all for three times", "a b c d", ["a b c", "a b c d", "a b c d"], true, "a b c d"],
+    ["asks a culprit if there are not k nodes otherwise", "a b bad", [], true, "a b bad"],
     [
-      "and some of them after that",
+      "asks all nodes up to three times",
+      "a b c d",
+      ["a b c", "a b c d", "a b c d"],
+      true,
+      "a b c d",
+    ],
+    [
+      "returns to sets of k nodes after asking all nodes three times",
       "a b c d",
       ["a b c", "a b c d", "a b c d", "d c b a"],
       true,
@@ -89,11 +133,26 @@ describe("the choice of nodes for a signing round", () => {
   const ab = [["a", "b"]];
   const disputed: [what: string, open: string, more: Partial<QuorumChoice>, expected: string][] = [
     ["separates the accuser from the accused", "a b c d", { disputes: ab }, "a c d"],
-    ["separates them in later runs too", "a b c d", { recent: ab }, "a c d"],
-    ["prefers an earlier run's dispute to a dead node", "a b c dead", { recent: ab }, "a b c"],
+    [
+      "separates the accuser from the accused in later signings too",
+      "a b c d",
+      { recent: ab },
+      "a c d",
+    ],
+    [
+      "prefers two nodes that had a dispute in an earlier signing to a dead node",
+      "a b c dead",
+      { recent: ab },
+      "a b c",
+    ],
     ["waits for a busy node that completes a quorum", "a b c", { disputes: ab, busy: ["d"] }, ""],
     ["waits for a busy node rather than ask a culprit", "a b bad", { busy: ["d"] }, ""],
-    ["asks both again when no other quorum exists", "a b c", { disputes: ab }, "a b c"],
+    [
+      "asks the accuser and the accused together if no other quorum exists",
+      "a b c",
+      { disputes: ab },
+      "a b c",
+    ],
   ];
   for (const [what, open, more, expected] of disputed) {
     it(what, () => expect(choose(open, [], false, more)).to.deep.equal(namesIn(expected)));

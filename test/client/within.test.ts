@@ -7,7 +7,7 @@ describe("a wait with a deadline", () => {
   const late = (): HsmError => new HsmError("ERR_DEADLINE", "late");
   const never = new Promise<never>(() => undefined);
 
-  it("ends in the result, the deadline or the signal, whichever is first", async () => {
+  it("ends with the result, the deadline or the abort signal, whichever comes first", async () => {
     const deadlineMs = Date.now() + 20;
     expect(await within(Promise.resolve(1), { deadlineMs, late })).to.equal(1);
     await failure(within(never, { deadlineMs, late }), "ERR_DEADLINE");

@@ -11,7 +11,7 @@ import { fixture } from "../support/steps.js";
 import { subsets } from "../../src/scheme/math/subsets.js";
 import { custodiansOf, envelopeHashesOf, jointFileOf, partsOf } from "./joint-files.js";
 
-describe("a stored backup of version 2", function () {
+describe("a backup file in format version 2", function () {
   this.timeout(120_000);
   const { seeds, backups } = JSON.parse(
     readFileSync(new URL("../../../test/vectors/backup-v2.json", import.meta.url), "utf8"),
@@ -64,7 +64,7 @@ describe("a backup in which a node added φ(N) to its share of an imported RSA k
     await expectSigns(heldOf(shoupIntegers.deal(await openFile(file, parts), 3, 2)), key);
   });
 
-  it("does not open without a spare envelope", async () => {
+  it("cannot be restored if there is no spare envelope to replace that node's envelope", async () => {
     const { file, parts } = await withEnvelopes(3);
     expect(await canOpenFile(file, parts)).to.equal(false);
     await failure(openFile(file, parts), "ERR_INVALID_KEY_SHARE");

@@ -68,11 +68,11 @@ async function backupOf(bits: number, nodes: number, people: number) {
   return { proposal, custodian: custodians[0] ?? expect.fail(), envelopes, bytes, edited, dealing };
 }
 
-describe("a backup of envelopes", function () {
+describe("a backup that consists of the nodes' envelopes", function () {
   this.timeout(120_000);
   const small = fixture(() => backupOf(1024, 3, 2));
 
-  it("opens, and matches the nodes' hashes, only with its own header and parties", async () => {
+  it("can be decrypted, and matches the nodes' hashes, only if its header and party numbers are unchanged", async () => {
     const { custodian, envelopes, edited, dealing } = await small();
     expect(await openFilePart(custodian, edited({}))).to.have.keys("part");
     expect(envelopeMismatch(edited({}), dealing)).to.equal(undefined);
@@ -94,7 +94,7 @@ describe("a backup of envelopes", function () {
     });
   });
 
-  it("does not pass an envelope off as a dealer's backup", async () => {
+  it("has envelopes that cannot be passed off as a dealer's backup of the whole key", async () => {
     const { custodian, envelopes, edited, dealing } = await small();
     const absent = ["party", "dealing", "recordHash", "record", "envelopes"].map((name) => [
       name,
@@ -105,7 +105,7 @@ describe("a backup of envelopes", function () {
     expect(envelopeMismatch(file, dealing)).to.include({ canRestore: false });
   });
 
-  it("is refused with another record, or with repeated or malformed envelopes", async () => {
+  it("is refused with a different key record, or with repeated or malformed envelopes", async () => {
     const {
       proposal,
       envelopes: [first],

@@ -20,7 +20,7 @@ describe("the directory of a new custodian's files", function () {
     expect(statSync(dir).mode & 0o777).to.equal(0o700);
   });
 
-  it("is named in the error if it cannot be created, before any code is handed out", async () => {
+  it("is named in the error if it cannot be created, before any passphrase is shown", async () => {
     const file = join(base, "file");
     writeFileSync(file, "");
     const codes: string[] = [];

@@ -19,7 +19,7 @@ import { keyOf } from "../keys/members.js";
 const now = Date.parse("2026-03-04T10:59:59.900Z");
 const keyIds = ["11", "22"].map((byte) => byte.repeat(16));
 
-describe("a request to custodians", () => {
+describe("a restore request to the custodians", () => {
   let people: CustodianKey[];
   let oneTime: RecipientKey;
 
@@ -84,7 +84,7 @@ describe("a request to custodians", () => {
     await failure(() => read(swapped), "ERR_INVALID_ARGUMENT");
   });
 
-  it("is answered with the parts that a custodian has, which the waiting process alone can open", async () => {
+  it("is answered with the custodian's parts of the backups, which only the requesting process can decrypt", async () => {
     const [anna, bert] = people as [CustodianKey, CustodianKey];
     const request = read(await textOf());
     const both = readAnswer(Buffer.from(await answerText(bert, request, now - 1)));

@@ -39,7 +39,7 @@ async function backupText(): Promise<string> {
   ).toString();
 }
 
-describe("files that people transfer by hand", function () {
+describe("the reader of files that people transfer by hand", function () {
   let directory: string;
   before(async () => {
     directory = await mkdtemp(join(tmpdir(), "thsm-saved-"));
@@ -52,7 +52,7 @@ describe("files that people transfer by hand", function () {
     return path;
   }
 
-  it("gives a backup and a request their original bytes, however they were saved", async () => {
+  it("recovers the original bytes of a backup and of a restore request, however they were saved", async () => {
     const backup = await backupText();
     const message = {
       stream: "" as const,
@@ -105,7 +105,7 @@ describe("files that people transfer by hand", function () {
     expect((await failure(empty, "ERR_WRONG_PIN")).message).to.contain("a custodian's passphrase");
   });
 
-  it("stops reading an endless file at its limit", async () => {
+  it("stops reading an endless file at the size limit", async () => {
     const error = await failure(
       openCustodian("/dev/zero", () => expect.fail("asked")),
       "ERR_INVALID_CONFIG",
@@ -141,7 +141,7 @@ describe("files that people transfer by hand", function () {
     }
   });
 
-  it("refuses damaged backups and checkpoints with a code", async () => {
+  it("refuses damaged backups and checkpoints with an error code", async () => {
     const count = isSlow ? 20_000 : 200;
     for (const bytes of mutations(Buffer.from(await backupText()), count))
       unlessRefused(() => readBackup(bytes));

@@ -22,7 +22,7 @@ import { frost } from "../../src/scheme/frost/frost.js";
 import { generation, jointOf, run } from "../scheme/joint-parties.js";
 import { custodiansOf, jointFileOf } from "./joint-files.js";
 
-describe("a directory of backups", function () {
+describe("the choice of what to restore from a directory of backups and key state files", function () {
   this.timeout(120_000);
   let dir: string;
   let joint: Uint8Array;
@@ -72,7 +72,7 @@ describe("a directory of backups", function () {
   const laterId = "f".repeat(32);
   const withTerms = (terms: object) => ({ proposal: Object.assign({}, file.record, terms) });
 
-  it("selects the backup of the latest epoch, even with an older timestamp, and reports what it does not record", async () => {
+  it("selects the backup of the latest epoch, even with an older timestamp, and reports which key settings the backup lacks", async () => {
     await writeBackup("new", { epoch: 3 });
     await writeBackup("old", { epoch: 1 });
     const { name, protections } = await choose();
@@ -82,7 +82,7 @@ describe("a directory of backups", function () {
     expect(protections.remarks.join()).to.match(/does not record its threshold, .*undestroyable/);
   });
 
-  it("prefers a recorded backup to a later file, and names a newer one that is missing", async () => {
+  it("prefers a backup that the state file lists to a later unlisted file, and names a newer listed backup that is missing", async () => {
     await saveKeyState(dir, recordWith([await writeBackup("real"), "ab".repeat(32)]));
     await writeBackup("planted", { epoch: 9 });
     expect((await choose()).name).to.equal("real.backup");
@@ -90,7 +90,7 @@ describe("a directory of backups", function () {
     expect(remarks.join("\n")).to.match(/^warning: .* not the newest .* abababab/m);
   });
 
-  it("skips damaged files, and another encoding of the public key", async () => {
+  it("skips damaged files, and backups that encode the public key differently", async () => {
     await writeBackup("real");
     const der = Buffer.from(file.publicKey, "base64url");
     const padded = Buffer.concat([der, Buffer.of(0)]);
@@ -103,7 +103,7 @@ describe("a directory of backups", function () {
     expect(remarks.filter((one) => one.includes(": skipped: "))).to.have.lengthOf(4);
   });
 
-  it("has the names and protections that the key got after its backup", async () => {
+  it("includes the names and protections that the key got after its backup", async () => {
     const hash = await writeBackup("only");
     const { dealing, proposal } = recordWith([]);
     const later = {
@@ -122,7 +122,7 @@ describe("a directory of backups", function () {
     expect(protections.remarks.join()).to.include("its clients are bob instead of");
   });
 
-  it("keeps what the backup records, whatever an edited state file says", async () => {
+  it("keeps the key settings that the backup records, whatever an edited state file says", async () => {
     await writeFile(join(dir, "joint.backup"), joint);
     const { dealing } = recordWith([]);
     await saveKeyState(
@@ -145,7 +145,7 @@ describe("a directory of backups", function () {
     expect(protections.undestroyable).to.equal(true);
   });
 
-  it("keeps what a key got after an earlier restore, even from its oldest backup", async () => {
+  it("keeps the settings that a key got after an earlier restore, even when using the key's oldest backup", async () => {
     const [first, second] = [await writeBackup("a0"), await writeBackup("a1", { epoch: 1 })];
     const third = await writeBackup("b1", { key: laterId, epoch: 1 });
     const dealing = { ...recordWith([]).dealing, threshold: 4 };
@@ -160,7 +160,7 @@ describe("a directory of backups", function () {
     expect(protections).to.include({ locked: true, threshold: 4, conflict: undefined });
   });
 
-  it("follows a key's later id to another token or other clients only if the user asks for that", async () => {
+  it("reports a conflict if the key later reappeared in another token or for other clients, until the user chooses with --token or --client", async () => {
     const hash = await writeBackup("only");
     await saveKeyState(dir, recordWith([hash]));
     const later = { keyId: laterId, wasGuarded: true };
@@ -193,7 +193,7 @@ describe("a directory of backups", function () {
     expect(protections).to.include({ locked: false, conflict: undefined });
   });
 
-  it("does not mistake the clients of a key's earlier id for a later change", async () => {
+  it("does not mistake the client list that a key had under an earlier key id for a later change", async () => {
     const first = await writeBackup("a0", { clients: ["alice"] });
     const second = await writeBackup("b1", { key: laterId, epoch: 1, clients: ["bob"] });
     await saveKeyState(dir, recordWith([first], withTerms({ clients: ["alice"] })));
@@ -212,7 +212,7 @@ describe("a directory of backups", function () {
     expect(protections.conflict).to.include("for only bob");
   });
 
-  it("does not follow another token's key that claims to succeed the real one", async () => {
+  it("ignores another token's key that claims to be the genuine key's successor", async () => {
     const real = await writeBackup("real");
     const decoy = await writeBackup("decoy", { epoch: 9 });
     await saveKeyState(dir, recordWith([real], { state: "destroyed" }));
@@ -226,7 +226,7 @@ describe("a directory of backups", function () {
     }
   });
 
-  it("keeps a lock that only one of two directories has", async () => {
+  it("restores a key as locked if only one of two directories records that the key was guarded", async () => {
     const hash = await writeBackup("only");
     await saveKeyState(dir, recordWith([hash], { wasGuarded: true }));
     await mkdir(join(dir, "other"));
@@ -235,7 +235,7 @@ describe("a directory of backups", function () {
     expect((await choose()).protections.locked).to.equal(true);
   });
 
-  it("loses nothing from a state file after a rollback of THSM_KEY, and rewrites none in vain", async () => {
+  it("relies on state files that lose nothing after a rollback of THSM_KEY, and are not rewritten needlessly", async () => {
     const [first, second] = ["aa".repeat(32), "bb".repeat(32)];
     await saveKeyState(dir, recordWith([first, second], { wasGuarded: true }));
     const path = stateFileOf(dir, file.key);

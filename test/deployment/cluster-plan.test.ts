@@ -15,7 +15,7 @@ describe("a cluster's directory without plan.toml", function () {
   before(() => (dir = mkdtempSync(join(tmpdir(), "thsm-plan-"))));
   after(() => rm(dir, { recursive: true, force: true }));
 
-  it("gets recovery advice, after which all certificates come from the existing CA, with a warning if they outlive it", async () => {
+  it("causes recovery advice, after which all certificates come from the existing CA, with a warning if they outlive the CA", async () => {
     const at = (...names: string[]): string => join(dir, ...names);
     const parts: string[] = [];
     await writeFile(at("pin"), "12345678", { mode: 0o600 });

@@ -4,7 +4,7 @@ import { renderNatsConfig, type NatsConfigInput } from "../../src/deployment/nat
 import { HsmError } from "../../src/errors.js";
 import { exampleInput, keyPairs } from "../cli/example-cluster.js";
 
-describe("renderNatsConfig", () => {
+describe("the generator of the NATS server configuration", () => {
   const keys = keyPairs();
   const input = exampleInput(keys, "/var/lib/nats");
   const tls = { cert: "/tls/server.crt", key: "/tls/server.key", ca: "/tls/ca.crt" };
@@ -30,12 +30,12 @@ describe("renderNatsConfig", () => {
     "with a quote": `${nkey.slice(0, -1)}"`,
   };
   for (const [kind, wrong] of Object.entries(wrongKeys)) {
-    it(`refuses a key ${kind}`, () => {
+    it(`refuses a member's NKey ${kind}`, () => {
       refuses({ clients: [{ name: "carol", nkey: wrong }] }, /carol: expected the public NKey/);
     });
   }
 
-  it("refuses a seed without repeating it", () => {
+  it("refuses a secret NKey seed, and does not print the seed in the error", () => {
     const seed = new TextDecoder().decode(createUser().getSeed());
     const render = () => renderNatsConfig({ ...input, provisioner: seed });
     expect(render).to.throw(/public NKey/);

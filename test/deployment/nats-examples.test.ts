@@ -69,7 +69,7 @@ const examples: Record<string, NatsConfigInput> = {
 
 describe("the configurations in nats/", () => {
   for (const [file, input] of Object.entries(examples)) {
-    it(`${file} is what the renderer makes of the placeholder keys`, () => {
+    it(`${file} equals the configuration generator's output for the placeholder keys`, () => {
       const url = new URL(`../../../nats/${file}`, import.meta.url);
       const rendered = renderNatsConfig(input);
       if (process.env["THSM_UPDATE_EXAMPLES"] === "1") writeFileSync(url, rendered);

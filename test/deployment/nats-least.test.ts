@@ -41,7 +41,7 @@ describe("the permissions of a NATS configuration", () => {
     }
   };
 
-  it("gives nobody the JetStream API as a whole, and everybody an inbox of its own", () => {
+  it("give no member the whole JetStream API, and give each member its own inbox", () => {
     check(renderNatsConfig(exampleInput(keyPairs(), "/store")));
   });
 

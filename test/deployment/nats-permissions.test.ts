@@ -123,20 +123,20 @@ for (const binary of natsServers) {
     });
 
     for (const member of members) {
-      it(`lets ${member} publish only what its role needs`, async () => {
+      it(`let ${member} publish only on the subjects that its role needs`, async () => {
         const subjects = [...may[member], ...mayNot[member]];
         const said = await those(subjects, (subject) => publishes(of(member), subject));
         expect(said).to.deep.equal(may[member]);
       });
 
-      it(`lets ${member} subscribe only to what its role needs`, async () => {
+      it(`let ${member} subscribe only to the subjects that its role needs`, async () => {
         const subjects = [...hears[member], ...hearsNot[member]];
         const heard = await those(subjects, (subject) => subscribes(of(member), subject));
         expect(heard).to.deep.equal(hears[member]);
       });
     }
 
-    it("refuses a login without a key, or with an unknown key", async () => {
+    it("refuse a login without a key, or with an unknown key", async () => {
       const attempts = [{}, { authenticator: nkeyAuthenticator(createUser().getSeed()) }];
       for (const attempt of attempts) {
         const failure = await connect({ servers: server.url, reconnect: false, ...attempt }).then(
@@ -147,7 +147,7 @@ for (const binary of natsServers) {
       }
     });
 
-    it("finds a member's own newest message by its own prefix", async () => {
+    it("let a member fetch the newest message on its own subjects with a direct get", async () => {
       for (const rid of ["r1", "r2"]) {
         await jetstream(of("n1")).publish(`thsm.v1.share.n1.alice.s2.${rid}`, rid);
       }
@@ -158,7 +158,7 @@ for (const binary of natsServers) {
       expect(mine.headers?.last("Nats-Subject")).to.equal("thsm.v1.share.n1.alice.s2.r2");
     });
 
-    it("does not restrict reply subjects, so a client can have a message stored on a node's subject", async () => {
+    it("do not restrict reply subjects, so a client can have a message stored on a node's subject", async () => {
       // A fact about servers, not a wish: readers must verify signatures and be ready for this.
       const planted = "thsm.v1.share.n1.alice.s3.planted";
       of("alice").publish("thsm.v1.req.alice.s3.r1", "asked", { reply: planted });
@@ -169,7 +169,7 @@ for (const binary of natsServers) {
       expect(answer.json()).to.include({ stream: "THSM_REQ" });
     });
 
-    it("lets no read-only member make the server write through a reply subject", async () => {
+    it("let no read-only member make the server write through a reply subject", async () => {
       const state = async (name: string): Promise<unknown> => {
         const manager = await jetstreamManager(of("op"), { checkAPI: false });
         const { messages, consumer_count } = (await manager.streams.info(name)).state;
@@ -196,7 +196,7 @@ for (const binary of natsServers) {
       expect([await state("THSM_SHARE"), await state("THSM_REQ")]).to.deep.equal(before);
     });
 
-    it("does not reveal another member's messages through the body of a direct get", async () => {
+    it("do not reveal another member's messages through the body of a direct get", async () => {
       for (const body of [{ seq: 1 }, { last_by_subj: "thsm.v1.share.n2.>" }]) {
         const subject = `${get}.THSM_SHARE.thsm.v1.share.n1.>`;
         const answer = await of("n1").request(subject, JSON.stringify(body));
@@ -204,7 +204,7 @@ for (const binary of natsServers) {
       }
     });
 
-    it("lets an auditor read all messages except encrypted key shares", async () => {
+    it("let an auditor read all messages except encrypted key shares", async () => {
       const seen: string[] = [];
       of("aud").subscribe("thsm.v1.>", {
         callback: (_, message) => {
@@ -243,7 +243,7 @@ for (const binary of natsServers) {
       expect(await heard.finally(() => clearInterval(beats))).to.include("thsm.v1.beat.n1");
     });
 
-    it("lets the archiver mirror all that is kept into the account AUDIT", async () => {
+    it("let the archiver mirror all audit log streams into the NATS account AUDIT", async () => {
       await jetstream(of("n1")).publish("thsm.v1.share.n1.alice.s1.mirrored", "share");
       await jetstream(of("n1")).publish(ownSubject("thsm.v1.audit."), "event");
       await jetstream(of("n1")).publish(ownSubject("thsm.v1.key."), "event");

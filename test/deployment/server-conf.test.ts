@@ -71,7 +71,7 @@ for (const release of ["0.1.0", "0.2.0"]) {
       expect((await readAgentConfig(join(dir, "agent.toml"))).storage).to.equal(7 * 2 ** 30);
     });
 
-    it("shows other edits, and leaves the file alone", async () => {
+    it("shows manual edits that it cannot keep, and leaves the file unchanged", async () => {
       const edits = {
         "- max_connections: 999": original.replace("max_connections: 256", "max_connections: 999"),
         '- "$JS.API.STREAM.UPDATE.THSM_REQ"': original.replace(
@@ -93,7 +93,7 @@ describe("an agent's server.conf", () => {
   const site = new AgentCluster();
   after(() => site.close());
 
-  it("ends a replaced node's login, and a temporary unlock, on time", async () => {
+  it("drops a replaced node's login, and temporarily unlocked permissions, when they expire", async () => {
     await site.install();
     const until = new Date(Date.now() + dayMs).toISOString();
     const step = site.step({
@@ -120,20 +120,20 @@ describe("an agent's server.conf", () => {
   });
 });
 
-describe("the growth of the streams", () => {
-  it("gives THSM_KEY alone the storage that is set aside for it", () => {
+describe("the agent's raising of the streams' size limits", () => {
+  it("gives the storage that is reserved for keys only to THSM_KEY", () => {
     const sizes = limitsFor(2 ** 31);
     expect(growthFor(2 ** 31 + 2 ** 30, (one) => sizes[one], 2 ** 30)).to.deep.equal([
       ["keys", 2 ** 30],
     ]);
   });
 
-  it("gives THSM_KEY all of a key storage that dwarfs the rest", () => {
+  it("gives THSM_KEY all the storage reserved for keys, even if that far exceeds the other storage", () => {
     const [sizes, keys] = [limitsFor(2 ** 31), 20 * 2 ** 30];
     expect(growthFor(2 ** 31 + keys, (one) => sizes[one], keys)).to.deep.equal([["keys", keys]]);
   });
 
-  it("waits until all agents have the same key storage", () => {
+  it("waits until all agents reserve the same amount of storage for keys", () => {
     const common = (own: number | undefined, ...others: number[]) => {
       const config = { hosts: ["a", "b", "c"], host: "a", storage: 9, keyStorage: own };
       const peers = others.map((keyStorage) => ({ storage: 9, keyStorage }));
@@ -143,7 +143,7 @@ describe("the growth of the streams", () => {
     expect([common(undefined, 4, 4), common(4, 4, 0)]).to.not.include(9);
   });
 
-  it("stays within the storage if one stream has more than its part, and then ends", () => {
+  it("stays within the total storage if one stream is already oversized, and changes nothing on a second run", () => {
     const sizes = { ...limitsFor(2 ** 30), keys: 3 * 2 ** 30 };
     for (const [kind, bytes] of growthFor(2 ** 33, (one) => sizes[one])) sizes[kind] = bytes;
     expect(sizes.keys).to.equal(3 * 2 ** 30);

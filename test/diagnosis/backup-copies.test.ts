@@ -49,10 +49,10 @@ function codesOf(given: Reports, setting?: Setting): string {
     .join();
 }
 
-describe("a key's backup", () => {
+describe("in thsm status, a key's backup", () => {
   const [on, gone] = [{ isOn: true }, { retired: "alice" }];
 
-  it("counts a copy on each machine that has read it, with a date if that machine is offline", () => {
+  it("has one copy counted for each machine that has read the file, with a date if that machine is offline", () => {
     const reports = { alice: { ...has, mayBeOffline: true }, aud: has, bob: lacks };
     expect(whereabouts(reports).copies.get(keyId)).to.deep.equal([
       { machine: "alice", lastRead: at(3600) },
@@ -60,7 +60,7 @@ describe("a key's backup", () => {
     ]);
   });
 
-  it("is missing if its client has lost it, and nobody else has it", () => {
+  it("is reported missing if the client has lost the file, and no other machine has a copy", () => {
     expect(codesOf({ alice: lacks })).to.equal("backup-missing");
     expect(codesOf({ alice: { ...lacks, mayBeOffline: true } })).to.equal("backup-missing");
     expect(codesOf({ alice: lacks, aud: lacks }, on)).to.equal("backup-missing");
@@ -88,7 +88,7 @@ describe("a key's backup", () => {
       expect(whereabouts(reports, setting).copies.size, JSON.stringify(reports)).to.equal(0);
   });
 
-  it("can be reported missing, but not counted, from the file names that release 0.4.0 reports", () => {
+  it("can be reported missing from the file names that release 0.4.0 reports, but such names do not count as copies", () => {
     const named = { backups: keyId.slice(0, 8) };
     expect(codesOf({ alice: { backups: "" } })).to.equal("backup-missing");
     expect(whereabouts({ alice: named }).copies.size).to.equal(0);
@@ -96,7 +96,7 @@ describe("a key's backup", () => {
     expect(codesOf({ alice: { ...named, ...lacks } })).to.equal("backup-missing");
   });
 
-  it("is overdue on an auditor some minutes after it was made, or after copies were turned on", () => {
+  it("is reported overdue if an auditor has no copy some minutes after the backup was made, or copying was turned on", () => {
     expect(codesOf({ alice: has, aud: lacks }, on)).to.equal("backup-not-copied");
     expect(codesOf({ aud: lacks }, on)).to.equal("backup-not-copied");
     expect(codesOf({ alice: has, aud: lacks })).to.equal("");

@@ -24,7 +24,7 @@ import { run } from "../support/run.js";
 import { changeCluster, stepsAfterCreation } from "../../src/procedures/no-roster/index.js";
 import { identityFingerprint } from "../../src/identity/approvals.js";
 
-describe("diagnosis", () => {
+describe("the diagnostic output of the thsm commands", () => {
   it("reports NATS as unreachable only if it is", () => {
     const errors: [code: string, message: string, kind: string, isSilent: boolean][] = [
       ["", "connection refused", "refused", true],
@@ -74,7 +74,7 @@ describe("diagnosis", () => {
     expect(round.logged[0]).to.include(policy).and.include("thsm key show");
   });
 
-  it("does not note a failed round, which the client repeats", () => {
+  it("does not mention a failed signing round, because the client retries the round", () => {
     const noted = (code: string): string[] => {
       const doctor = new DoctorRun();
       const line = JSON.stringify({ level: 40, time: new Date(), event: "node-refused", code });
@@ -85,7 +85,7 @@ describe("diagnosis", () => {
     expect(noted("ERR_EXPIRED")).to.have.length(1);
   });
 
-  it("notes a node's failed check of itself only until a check passes", () => {
+  it("mentions a node's failed self-check only until a later self-check passes", () => {
     const failed = JSON.stringify({ level: 50, time: new Date(), event: "self-check-failed" });
     const passed = JSON.stringify({ level: 30, time: new Date(), event: "self-check-passed" });
     const counts = [[failed], [failed, passed], [failed, passed, failed]].map((lines) => {
@@ -96,7 +96,7 @@ describe("diagnosis", () => {
     expect(counts).to.deep.equal([1, 0, 1]);
   });
 
-  it("ignores no flag", async () => {
+  it("has a warning or an error for a flag that would have no effect", async () => {
     const client = "identity create --role client --name a --out /dev/null/a";
     // No file exists below /dev/null, so a command that continues after its warning fails with 2.
     const none = "/dev/null/a";
@@ -145,7 +145,7 @@ describe("diagnosis", () => {
     }
   }).timeout(120_000);
 
-  it("quotes paths in commands", () => {
+  it("quotes the paths in suggested shell commands", () => {
     expect(shellQuote("/etc/thsm/a.toml")).to.equal("/etc/thsm/a.toml");
     expect(shellQuote("a b'; c")).to.equal(`'a b'\\''; c'`);
   });

@@ -9,7 +9,7 @@ import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { dayMs } from "../../src/util/durations.js";
 import { replacements } from "../support/replace.js";
 
-describe("the forecast of a disk of 1,000 GiB", () => {
+describe("the forecast of when a 1,000 GiB disk will be full", () => {
   const replace = replacements();
   let dir: string;
   beforeEach(async () => (dir = await mkdtemp(join(tmpdir(), "thsm-disks-"))));

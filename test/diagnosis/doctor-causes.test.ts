@@ -15,7 +15,7 @@ import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { keptStreams } from "../../src/streams/wire/subjects.js";
 import { reportHalted, reportWarnings } from "../../src/diagnosis/host/cluster-view.js";
 
-describe("the doctor's explanation of an unreachable server", () => {
+describe("thsm doctor's explanation of an unreachable NATS server", () => {
   function explain(facts: Partial<PathFacts>): string {
     const { text, command } = explainPath(
       {
@@ -34,7 +34,7 @@ describe("the doctor's explanation of an unreachable server", () => {
     return `${text} → ${command}`;
   }
 
-  it("reads a name's addresses from /etc/hosts, without comments and longer names", () => {
+  it("reads a host name's addresses from /etc/hosts, ignoring comments and longer host names", () => {
     const hosts =
       "192.0.2.7\tother NATS.example.net # old\n#192.0.2.8 nats.example.net\n192.0.2.9 nats.example.net.au\n::1 nats.example.net";
     expect(hostsEntries(hosts, "nats.example.net")).to.deep.equal(["192.0.2.7", "::1"]);
@@ -50,7 +50,7 @@ describe("the doctor's explanation of an unreachable server", () => {
     expect(explain({ inDns: ["192.0.2.7"], connected: ["192.0.2.7"] })).to.not.include("EDITOR");
   });
 
-  it("names a missing route", () => {
+  it("reports that there is no network route to the server", () => {
     const route = { text: "Network is unreachable", exists: false };
     expect(explain({ route })).to.include("no route to 192.0.2.7");
   });
@@ -63,20 +63,20 @@ describe("the doctor's explanation of an unreachable server", () => {
   });
 });
 
-describe("the doctor's reading of Knot's tools", () => {
-  it("expects only private keys on the token", () => {
+describe("thsm doctor's comparison of Knot's key list with the token", () => {
+  it("does not expect Knot's public-only keys to be on the token", () => {
     const list =
       "0a1b 12345 KSK ED25519 created=1 publish=1\n2c3d 23456 ZSK ED25519 public-only created=1\n";
     expect(privateKeysOf(list)).to.deep.equal([{ id: "0a1b", role: "KSK", tag: 12_345 }]);
   });
 
-  it("expects no key that has left the zone", () => {
+  it("does not expect a key that has left the zone to be on the token", () => {
     const list = "0a1b 1 ZSK ED25519 active=1 remove=5\n2c3d 2 ZSK ED25519 active=1 remove=7\n";
     expect(privateKeysOf(list, 6)).to.deep.equal([{ id: "2c3d", role: "ZSK", tag: 2 }]);
   });
 });
 
-describe("the doctor's check of a NATS store", () => {
+describe("thsm doctor's check of a NATS server's storage directory", () => {
   const config = 'accounts {\n  THSM {\n    "$JS.API.CONSUMER.INFO.THSM_DEAL.node-n1"\n';
 
   async function look(folders: readonly string[], text = config): Promise<string[]> {
@@ -106,7 +106,7 @@ describe("the doctor's check of a NATS store", () => {
     expect(await look(["THSM_KEY"], `${config}"nats-route://other:6222"`)).to.deep.equal([]);
   });
 
-  it("asks for the old store, not for new streams, when a node has known the streams", () => {
+  it("advises bringing back the old store, not creating new streams, if a node has seen the streams before", () => {
     for (const missing of [["THSM_REQ"], keptStreams]) {
       const round = new DoctorRun();
       reportWarnings(round, { findings: [{ code: "stream-missing", text: "", streams: missing }] });
@@ -119,8 +119,8 @@ describe("the doctor's check of a NATS store", () => {
   });
 });
 
-describe("the doctor's advice for another machine", () => {
-  it("does not mistake a server's name for that of its host", () => {
+describe("thsm doctor's advice for another machine", () => {
+  it("does not use a NATS server's name as a host name", () => {
     const round = new DoctorRun();
     reportWarnings(round, { findings: [{ code: "machine-fault", text: "", machine: "nats-n3" }] });
     expect(round.findings[0]?.command).to.include("# on the host of nats-n3");

@@ -19,7 +19,7 @@ import { remedy } from "../../src/diagnosis/remedies.js";
 
 const user = (name: string): NatsUser => ({ name, nkey: createUser().getPublicKey() });
 
-describe("the doctor's reading of server.conf", () => {
+describe("thsm doctor's check of the NATS server.conf", () => {
   const generated = renderNatsConfig({
     serverName: "s",
     host: "0.0.0.0",
@@ -47,7 +47,7 @@ describe("the doctor's reading of server.conf", () => {
     expect(faults("0.0.0.0", "127.0.0.1", ["localhost", "127.0.0.1"])).to.deep.equal([]);
   });
 
-  it("names each setting that stops the members", () => {
+  it("names each setting that keeps the members from working", () => {
     const cases = [
       ["0.0.0.0", "127.0.0.1", "listens only on 127.0.0.1"],
       ["max_payload: 524288", "max_payload: 512K", "max_payload: 512K"],
@@ -76,7 +76,7 @@ describe("the doctor's reading of server.conf", () => {
   });
 });
 
-describe("the doctor's judgement of a link", () => {
+describe("thsm doctor's check of the network link to a NATS server", () => {
   const times = (...slow: number[]): number[] => [...slow, ...Array<number>(15).fill(30)];
 
   it("distinguishes loss and delay from a good link and from a server that is down", () => {
@@ -101,7 +101,7 @@ describe("the doctor's judgement of a link", () => {
   });
 });
 
-describe("the doctor's commands", () => {
+describe("the repair commands that thsm doctor suggests", () => {
   async function commandsAfter(...files: string[]): Promise<string[]> {
     const run = new DoctorRun();
     await run.withRestart("restart it", async () => {
@@ -111,14 +111,14 @@ describe("the doctor's commands", () => {
     return run.findings.map(({ command }) => command);
   }
 
-  it("restart a service after an edit, but not before the last one", async () => {
+  it("restart a service only after the last of the suggested edits", async () => {
     expect(await commandsAfter("/a")).to.deep.equal(["${EDITOR:-vi} /a && restart it    # set x"]);
     expect((await commandsAfter("/a", "b"))[0]).to.equal(
       "${EDITOR:-vi} /a    # set x; after the last correction: restart it",
     );
   });
 
-  it("postpone a restart for a fault that another check finds, but not for hardening", async () => {
+  it("postpone a restart if another check finds a fault, but not if it only advises hardening", async () => {
     const run = new DoctorRun();
     await run.withRestart("restart it", async () => run.report("SETTING_WRONG", "a", edit("/a")));
     run.report("SWAP", "swap", "swapoff -a");
@@ -137,7 +137,7 @@ describe("the doctor's commands", () => {
     expect(chain(shellQuote("a    # b"), "c")).to.equal("'a    ''# b' && c");
   });
 
-  it("say where the source of a copy is", () => {
+  it("say where to find a file that must be copied", () => {
     expect(commandOf(copy(currentUser(), "cluster/n1/ca.pem", "/absent/ca.pem"))).to.include(
       "workstation",
     );

@@ -22,13 +22,13 @@ import { userFor } from "../../src/process/service-user.js";
 
 const [nobody, other] = [65_534, 54_321];
 
-describe("the doctor's suggestions", () => {
+describe("thsm doctor's advice", () => {
   it("does not suggest approving a redeal that nobody may have ordered", () => {
     const name = faults["redeal-unfinished"].remedy ?? "status";
     expect(remedy(name, true)).to.include("thsm node reject").and.not.include("approve");
   });
 
-  it("copies no command from an error, and quotes the path in one that it rebuilds", () => {
+  it("never copies a command from an error message, but builds the command itself with the path quoted", () => {
     const round = new DoctorRun();
     round.reportError("DAEMON", "the server says no; run: echo chosen", "thsm status");
     round.reportError("DAEMON", "the server says so; run: chmod 600 /absent/file", "thsm status");
@@ -41,7 +41,7 @@ describe("the doctor's suggestions", () => {
   });
 });
 
-describe("the doctor among untrusted users", function () {
+describe("thsm doctor, run on a host with untrusted users,", function () {
   this.timeout(60_000);
   let root = "";
   const children: ChildProcess[] = [];
@@ -97,7 +97,7 @@ describe("the doctor among untrusted users", function () {
     return [...lines, ...notes, ...looked].join("\n");
   }
 
-  it("leaves a user's child process neither root's id nor root's environment", async () => {
+  it("starts a child process for a user without root's user id or environment", async () => {
     process.env["ROOT_SECRET"] = "hidden";
     const { out } = await asOwner(userWith(nobody, nobody), () =>
       runProgram("cat", ["/proc/self/status", "/proc/self/environ"]),
@@ -129,7 +129,7 @@ describe("the doctor among untrusted users", function () {
     expect(roots).to.include(`MODULE applications cannot load ${ours}`);
   });
 
-  it("lets no included file choose root as the user of Knot's tools", async function () {
+  it("does not run Knot's tools as root because a user's file, included by knot.conf, says so", async function () {
     const knot = userNamed("knot");
     skipWithout(this, need(knot !== undefined, "the user knot"));
     const { uid, gid } = knot!;
@@ -159,13 +159,13 @@ describe("the doctor among untrusted users", function () {
     expect(await reading.catch(String)).to.include("a directory that only root can modify");
   });
 
-  it("takes no other file in a directory for Knot's", async () => {
+  it("does not mistake an arbitrary .conf file in a user's directory for Knot's configuration", async () => {
     put("theirs/x.conf", knotText("pin-value=1"), nobody);
     putModuleConfig("theirs", nobody);
     expect(await report([at("theirs")])).not.to.include("x.conf");
   });
 
-  it("reads a PIN file as the author of the configuration that names it", async () => {
+  it("reads a PIN file with the rights of the user who wrote the configuration that names the file", async () => {
     const secret = put("secret", "12345678", 0, 0o600);
     const conf = put("theirs/knot.conf", knotText(`pin-source=${secret}`), nobody);
     const text = await report([conf, putModuleConfig(".", 0)]);
@@ -208,7 +208,7 @@ describe("the doctor among untrusted users", function () {
     expect(text).to.include("node n1 is not running");
   });
 
-  it("keeps a node's files with its user while root runs it", async () => {
+  it("advises giving a node's files to the node's user, not to root, even while root runs the node", async () => {
     const conf = putNode("theirs", nobody);
     await start(["--config", conf], { argv0: "thsm-node" });
     put("theirs/data/journal", "");

@@ -12,7 +12,7 @@ const zsk = `bb 20202 ZSK RSASHA256/2048 publish=${day(-11)} active=${day(-10)}`
 const spare = "cc 30303 ZSK RSASHA256/2048 for-later";
 const scheduled = `dd 40404 ZSK RSASHA256/2048 publish=${day(97)} active=${day(100)}`;
 
-describe("the supply of RSA keys", () => {
+describe("the forecast of how long Knot's pregenerated RSA keys will last", () => {
   const rows: [title: string, keys: string[], policy: Record<string, string>, days?: number][] = [
     ["ends with the ZSK's default lifetime", [ksk, zsk], {}, 20],
     ["grows with each spare key", [ksk, zsk, spare, spare], {}, 80],
@@ -72,7 +72,7 @@ describe("the supply of RSA keys", () => {
     });
   }
 
-  it("is one warning for all zones with less than 60 days", () => {
+  it("gives one warning for all zones whose keys run out within 60 days", () => {
     const run = new DoctorRun();
     const zones = [61, 59, -1].map((days, i) => ({
       zone: `z${i}.`,
@@ -84,7 +84,7 @@ describe("the supply of RSA keys", () => {
     expect(run.facts.deadlines.map(({ subject }) => subject)).to.deep.equal(["z2", "z1", "z0"]);
   });
 
-  it("does not displace the keys in use from a report", () => {
+  it("does not let spare keys displace the keys in use from a machine's health report", () => {
     const keys = privateKeysOf([spare, scheduled, zsk, ksk].join("\n"));
     expect(keys.map(({ id }) => id)).to.deep.equal(["bb", "aa", "dd", "cc"]);
   });

@@ -27,8 +27,8 @@ policy:
 
 const fromPath = need(!isExecutable(join(tools, "knotc")), "a Knot outside .tools/bin");
 
-needs(fromPath).describe("a policy without Knot's trash bin", () => {
-  it("is reported if its keys are on the token, with codes that release 0.5.0 knows", async () => {
+needs(fromPath).describe("a Knot policy that deletes keys without a trash-delay", () => {
+  it("is reported by thsm doctor if the policy's keys are on the token, with finding codes that release 0.5.0 knows", async () => {
     const [dir, path] = [await mkdtemp(join(tmpdir(), "thsm-trash-")), process.env["PATH"]];
     const run = new DoctorRun();
     try {

@@ -119,7 +119,7 @@ describe("a machine's health report", () => {
     expect(findings.map(({ code }) => code)).to.deep.equal(["report-missing"]);
   });
 
-  it("does not call a NATS server unreachable that has started or loaded a roster since", () => {
+  it("is not trusted about an unreachable NATS server if that server has since started or loaded a roster", () => {
     const findings = [
       "server-away SERVER_REFUSES ns cannot connect to the NATS server a:4222: it refuses the login",
       "server-away SERVER_AWAY the NATS server b:4222 is unreachable: no answer",
@@ -146,7 +146,7 @@ describe("a machine's health report", () => {
     expect(textOf({}, ["ns"])).to.match(/^client ns reports: it has failed/);
   });
 
-  it("leads to thsm join --settings if it names a NATS address that this host does not have", () => {
+  it("causes the advice to run thsm join --settings if the report has a NATS address that this host does not know", () => {
     const findings = [
       "server-away SERVER_REFUSES ns cannot connect to the NATS server old:4222: check the firewall",
       "server-away SERVER_AWAY the NATS server b:4222 is unreachable: check the firewall",
@@ -158,7 +158,7 @@ describe("a machine's health report", () => {
     expect(current?.text).to.include("check the firewall").and.not.include("--settings");
   });
 
-  it("names a moved server once for a host with two roles, and not for the workstation", () => {
+  it("causes one finding about a moved NATS server for a host with two roles, and no finding for the admin workstation", () => {
     const findings = ["n4", "aud"].map(
       (name) => `server-away SERVER_REFUSES ${name} cannot connect to the NATS server old:4222: no`,
     );
@@ -168,7 +168,7 @@ describe("a machine's health report", () => {
     expect(found("operator")).to.deep.equal([]);
   });
 
-  it("is only a note on other machines if a zone awaits its first SKR", () => {
+  it("about a zone that awaits its first SKR causes only a note on other machines", () => {
     const findings = ["knot-setup KNOT_NO_SKR import it", "knot-fault KNOT_ZONE not loaded"];
     const areNotes = (own: string[]): boolean[] => {
       const all = { ...reports({ findings }), own };
@@ -178,7 +178,7 @@ describe("a machine's health report", () => {
     expect(areNotes(["ns"])).to.deep.equal([false, false]);
   });
 
-  it("is overruled within seconds if its daemon falls silent", () => {
+  it("does not prevent a finding within seconds if the machine's daemon falls silent", () => {
     const found = (ms: number, fields = {}) =>
       findingsOfPulses(reports(fields), new Map([["ns", ms]]));
     expect(found(2000)).to.deep.equal([]);
@@ -192,7 +192,7 @@ describe("a machine's health report", () => {
     ]);
   });
 
-  it("stays within its limits, whatever the checks find", () => {
+  it("stays within its size limits, whatever the checks find", () => {
     const warning = { warning: "machine-fault", code: "UNIT" } as const;
     const many = Array.from({ length: 100 }, (_, i) => ({
       ...warning,
@@ -221,7 +221,7 @@ describe("a machine's health report", () => {
     expect(found(keys("destroyed", ago(5)))).to.equal("");
   });
 
-  it("shows a zone's key that signs only for other clients", () => {
+  it("shows that a zone uses a key which only other clients may sign with", () => {
     const found = (clients: string[]) => {
       const overview = { ...keys("active", ago(60)), records: [{ keyId, proposal: { clients } }] };
       return findingsOfZoneKeys(reports({ zones }), overview as unknown as KeyOverview);
@@ -231,11 +231,11 @@ describe("a machine's health report", () => {
   });
 });
 
-describe("a key's name", () => {
+describe("the zone name that is displayed for a key", () => {
   const names = KeyNames.of([report({ zones })]);
   const key = { id, isUser: (client: string) => client === "ns" };
 
-  it("is what the nodes enforce, if the name server says otherwise", () => {
+  it("is the zone that the nodes enforce, if the name server reports a different zone", () => {
     expect(names.nameOf(key)).to.equal("example.com KSK 12345");
     expect(names.nameOf({ ...key, zone: "example.com." })).to.equal("example.com KSK 12345");
     expect(names.nameOf({ ...key, zone: "example.org." })).to.equal("example.org");
@@ -248,7 +248,7 @@ describe("a key's name", () => {
     expect(KeyNames.of([foreign, report({ zones })]).nameOf(key)).to.equal("example.com KSK 12345");
   });
 
-  it("is marked on an approval screen, if only a client asserts it", () => {
+  it("is marked as a claim on an approval screen if only a client asserts the name", () => {
     expect(names.claimOf(id)).to.include("unverified").and.include("client ns");
     expect(names.claimOf("ksk")).to.equal("");
   });
@@ -262,8 +262,8 @@ function unitFaults(timer: string, service = "", atMs = 0): string {
   return run.warnings.map((one) => `${one.warning} ${one.text}`).join();
 }
 
-describe("a recurring job", () => {
-  it("is a finding if its timer is disabled or stopped, or does not start it", () => {
+describe("a recurring systemd job", () => {
+  it("causes a finding if its timer is disabled or stopped, or does not start the job", () => {
     expect(unitFaults("X=")).to.equal("");
     expect(unitFaults("UnitFileState=disabled")).to.match(/^unit-fault .* is disabled/);
     expect(unitFaults("ActiveState=inactive")).to.include("is stopped");

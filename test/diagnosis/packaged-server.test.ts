@@ -4,24 +4,24 @@ import { ServerConfig } from "../../src/diagnosis/host/nats/nats-settings.js";
 import { checkSyncing } from "../../src/diagnosis/host/nats/nats-store.js";
 import { requireUpgradePath } from "../../src/procedures/join/packaged-server.js";
 
-describe("the change to the packaged nats-server", () => {
+describe("the switch to the nats-server from our packages", () => {
   const three = ["s1", "s2", "s3"];
   const change = (names: string[], name: string, version: string) => () =>
     requireUpgradePath(names, [{ server: "", name, version }, { server: "" }], "2.15.3");
 
-  it("is refused while one of three servers is too old, with the command for the release in between", () => {
+  it("is refused while one of three servers is too old, and the error gives the command for the intermediate release", () => {
     for (const version of ["2.9.10", "2.12.9", "2.14.6"])
       expect(change(three, "s2", version)).to.throw(/s2 runs .*go install \S+@v2\.14\.10/);
   });
 
-  it("is allowed from 2.14.7, for a single server, and beside a server of no cluster", () => {
+  it("is allowed from nats-server 2.14.7, for a single server, and if the old server belongs to no cluster", () => {
     expect(change(three, "s2", "2.14.7")).not.to.throw();
     expect(change(["s1"], "s1", "2.9.10")).not.to.throw();
     expect(change(three, "NDEBIAN", "2.9.10")).not.to.throw();
   });
 });
 
-describe("the doctor's check of syncing", () => {
+describe("thsm doctor's check that NATS syncs every write to disk", () => {
   for (const [what, text, version, codes] of [
     [
       "reports a server that does not sync",
@@ -30,7 +30,7 @@ describe("the doctor's check of syncing", () => {
       ["SERVER_UNSYNCED"],
     ],
     [
-      "reports one with TLS on loopback",
+      "reports a server that does not sync if it uses TLS, even on loopback",
       'listen: "127.0.0.1:1"\ncert_file: "a"',
       "2.15.3",
       ["SERVER_UNSYNCED"],

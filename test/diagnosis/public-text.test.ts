@@ -23,8 +23,8 @@ function reportAfter(checks: (run: DoctorRun) => void, staysHere = false) {
   return run.facts.reportOf(resident, run.warnings, staysHere);
 }
 
-describe("a published finding", () => {
-  it("quotes no text from the host, whatever its code", () => {
+describe("a finding that a host publishes to the cluster in its health report", () => {
+  it("quotes no text from the host, whatever the finding's code", () => {
     const text = `/etc/thsm/${pin}, thsm-node@${pin}.service, ${pin}.toml, NATS server ${pin}:1`;
     for (const code of doctorCodes) {
       const found = (staysHere: boolean): string =>
@@ -34,7 +34,7 @@ describe("a published finding", () => {
     }
   });
 
-  it("names the cause, and our own files and units", () => {
+  it("names the cause, and Threshold HSM's own files and systemd units", () => {
     const { findings } = reportAfter((run) => {
       run
         .of("client")
@@ -47,7 +47,7 @@ describe("a published finding", () => {
     ]);
   });
 
-  it("names the part whose disk is full, and what that does to a rollover", () => {
+  it("names the component whose disk is full, and the effect on a key rollover", () => {
     const { findings } = reportAfter((run) => {
       run.of("node").report("DISK_FULL", "/a", "");
       run.of("backups").report("DISK_FULL", "/b", "");
@@ -56,13 +56,13 @@ describe("a published finding", () => {
     expect(findings[1]).to.include("a rollover stops its zone");
   });
 
-  it("names a server of the roster as release 0.4.0 expects it", () => {
+  it("names a NATS server of the roster in the form that release 0.4.0 expects", () => {
     const text = "ns cannot connect to the NATS server nats.example:4222: it is silent";
     const [line = ""] = reportAfter((run) => run.report("SERVER_REFUSES", text, "")).findings;
     expect(/NATS server (\S+:\d+)/.exec(line)?.[1]).to.equal("nats.example:4222");
   });
 
-  it("does not appear beside its full text on its own host", () => {
+  it("is not shown on the publishing host, which shows the finding's full text instead", () => {
     const [published, own] = [false, true].map((staysHere) =>
       reportAfter((run) => run.report("PIN_WRONG", "wrong PIN in /etc/knot/pin", ""), staysHere),
     );

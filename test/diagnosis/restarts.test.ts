@@ -22,7 +22,7 @@ import { checkServices, parseUnits } from "../../src/diagnosis/host/services/uni
 const warningsOf = (run: DoctorRun): string[] =>
   run.warnings.map(({ warning, code }) => `${warning} ${code}`);
 
-describe("the doctor's check of services", () => {
+describe("thsm doctor's check of running services", () => {
   let root: string;
   let child: ChildProcess | undefined;
   const natsServer = process.env["THSM_NATS_SERVER"];
@@ -78,7 +78,7 @@ describe("the doctor's check of services", () => {
     });
   }
 
-  it("asks for a restart if the script is newer than the process, but not to explain a failure", async () => {
+  it("advises a restart if a service's script is newer than its process, except when it is looking for the cause of a failure", async () => {
     const pid = await start(
       process.execPath,
       put("thsm-node.js", "process.stdin.pipe(process.stdout)"),
@@ -116,7 +116,7 @@ describe("the doctor's check of services", () => {
     expect(warningsOf(run).join()).not.to.include("restart-needed");
   });
 
-  it("restarts a node, but no signer, while the quorum is lost", () => {
+  it("advises restarting a node, but not a DNSSEC signer, while too few nodes can sign", () => {
     const run = new DoctorRun();
     run.of("signer").report("KNOT_ZONE", "late", "systemctl restart knot");
     run.of("nodeProcess").report("NODE_AWAY", "down", "systemctl restart thsm-node@node");
@@ -145,7 +145,7 @@ describe("the doctor's check of services", () => {
     expect(applyCommand(service as unknown as Service, currentUser())).to.include(`${program} -t`);
   });
 
-  it("does not quote a job's success as its failure", async () => {
+  it("does not quote a job's success message as the reason for its failure", async () => {
     put("journalctl", "#!/bin/sh\necho the latest audit had 2 findings\necho backups copied: 1");
     const [run, path] = [new DoctorRun(), process.env["PATH"]];
     process.env["PATH"] = root;

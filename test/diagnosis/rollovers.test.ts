@@ -26,8 +26,8 @@ describe("the warning about failed key generations", () => {
     return findingsOfRollovers({ records, summaries }, view, undefined).length;
   }
 
-  it("needs two failures in a row", () =>
+  it("appears only after two failures in a row", () =>
     expect([warnings(1), warnings(2, 1)]).to.deep.equal([0, 1]));
-  it("ends with a new key", () => expect(warnings(3, 2, -1)).to.equal(0));
-  it("ends after a day", () => expect(warnings(26, 25)).to.equal(0));
+  it("disappears once a key is generated", () => expect(warnings(3, 2, -1)).to.equal(0));
+  it("disappears after a day", () => expect(warnings(26, 25)).to.equal(0));
 });

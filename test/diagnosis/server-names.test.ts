@@ -17,21 +17,21 @@ function named(thirds: string[], greeted: (string | undefined)[]): unknown[] {
   return streams.map(({ replicas }) => replicas?.[1]?.name);
 }
 
-describe("the status of a server whose name NATS has forgotten", () => {
-  it("has its address, even if another NATS server has taken the port", () => {
+describe("thsm status, for a NATS server whose name the other servers have forgotten,", () => {
+  it("shows the server's address, even if another NATS server has taken the port", () => {
     for (const third of [undefined, "NDEBIAN"])
       expect(named([unknown], ["s1", "s2", third])).to.deep.equal(["host3:4222"]);
   });
 
-  it("has the name that another stream knows, so that the server counts once", () => {
+  it("takes the server's name from another stream, so that the server is counted once", () => {
     expect(named([unknown, "s3"], ["s1", "s2", undefined])).to.deep.equal(["s3", "s3"]);
   });
 
-  it("does not guess between two unreachable addresses", () => {
+  it("does not guess which of two unreachable addresses is the server's", () => {
     expect(named([unknown], ["s1", undefined, undefined])).to.deep.equal([unknown]);
   });
 
-  it("omits the placeholder from the nodes' report", () => {
+  it("does not print the placeholder name that the nodes report for the server", () => {
     const text = `NATS server ${unknown} does not replicate`;
     const faults = [{ code: "server-away", stops: "nothing", text }] as const;
     const [found] = findingsOfStreams({ views: [], denied: [] }, faults, true);

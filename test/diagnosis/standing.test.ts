@@ -32,27 +32,31 @@ const threeServers = "NATS servers: 3 of 3 work, 1 may fail";
 const twoServers = "NATS servers: 2 of 3 work, none may fail";
 const unled = { isLed: false, leader: undefined, replicas: [] };
 
-describe("the health of a cluster", () => {
+describe("the one-line summary of a cluster's health", () => {
   const cases: [what: string, facts: Partial<Facts>, summary: string][] = [
     ["healthy", {}, `SIGNING WORKS; ${threeNodes}; ${threeServers}`],
-    ["for a client", { streams: undefined }, `SIGNING WORKS; ${threeNodes}; ${threeServers}`],
     [
-      "one node away: n-k",
+      "says that signing works to a client that cannot inspect the streams",
+      { streams: undefined },
+      `SIGNING WORKS; ${threeNodes}; ${threeServers}`,
+    ],
+    [
+      "is correct if one node is down and exactly k remain",
       { nodes: [...nodes.slice(1), node("n1", { alive: false })] },
       `SIGNING WORKS; nodes: 2 of 3 work, none may fail, away: n1; ${threeServers}`,
     ],
     [
-      "too few nodes, as one refuses",
+      "is correct with too few nodes, as one refuses",
       { nodes: [node("n1", { alive: false }), node("n2", { refuses: true }), node("n3")] },
       `NO SIGNING; nodes: 1 of 3 work, 2 needed, away: n1, refusing: n2; ${threeServers}`,
     ],
     [
-      "a node whose disk is full",
+      "is correct with a node whose disk is full",
       { nodes: [...nodes.slice(1), node("n1", { isFull: true })] },
       `SIGNING WORKS; nodes: 2 of 3 work, none may fail, disk full: n1; ${threeServers}`,
     ],
     [
-      "nodes that have hours of requests to read, one that is busy, and one that is away for as long",
+      "is correct with nodes that are hours behind, merely busy, or down for hours",
       {
         nodes: [
           node("n1", { lag: 2_500_000 }),
@@ -63,21 +67,25 @@ describe("the health of a cluster", () => {
       `NO SIGNING; nodes: 1 of 3 work, 2 needed, away: n3, behind: n1; ${threeServers}`,
     ],
     [
-      "too few for a key of which one node has no share",
+      "is correct if a key has too few nodes because one node has no share",
       {
         nodes: [...nodes.slice(1), node("n1", { alive: false })],
         keys: [key, { threshold: 2, holders: ["n1", "n2"] }],
       },
       `SIGNING WORKS WITH 1 OF 2 KEYS; nodes: 2 of 3 work, 2 needed, away: n1; ${threeServers}`,
     ],
-    ["no key yet", { keys: [] }, `SIGNING WORKS; nodes: 3 of 3 work; ${threeServers}`],
     [
-      "one server dead",
+      "is correct with no key yet",
+      { keys: [] },
+      `SIGNING WORKS; nodes: 3 of 3 work; ${threeServers}`,
+    ],
+    [
+      "is correct with one server dead",
       { greetings: [...greetings.slice(0, 2), greet(3, "refused")] },
       `SIGNING WORKS; ${threeNodes}; ${twoServers}, away: s3`,
     ],
     [
-      "the last server, which lists itself as silent once it has no leader",
+      "is correct if the last NATS server has no leader and lists itself as silent",
       {
         greetings: [greet(1), greet(2, "refused"), greet(3, "refused")],
         streams: [
@@ -92,12 +100,12 @@ describe("the health of a cluster", () => {
       `NO SIGNING; ${threeNodes}; NATS servers: 1 of 3 work, 2 needed, away: s2 s3`,
     ],
     [
-      "a server that only catches up",
+      "is correct with a server that only catches up",
       { streams: [copies({ replicas: [replica("s2"), replica("s3", { current: false })] })] },
       `SIGNING WORKS; ${threeNodes}; ${twoServers}, behind: s3`,
     ],
     [
-      "a server whose disk is full",
+      "is correct with a server whose disk is full",
       {
         streams: [
           copies({ replicas: [replica("s2"), replica("s3", { current: false, silentMs: 9000 })] }),
@@ -106,27 +114,27 @@ describe("the health of a cluster", () => {
       `SIGNING WORKS; ${threeNodes}; ${twoServers}, storing nothing, as after a full disk: s3`,
     ],
     [
-      "a server that has disabled JetStream, before a leader misses it",
+      "is correct with a server that has disabled JetStream, before a leader misses it",
       { greetings: [greet(1), greet(2), { ...greet(3), hasJetStream: false }] },
       `SIGNING WORKS; ${threeNodes}; ${twoServers}, storing nothing, as after a full disk: s3`,
     ],
     [
-      "a server that stands alone, whose disk is full",
+      "is correct if the only NATS server's disk is full",
       { greetings: [greet(1)], streams: [copies({ replicas: [] })], isUnheard: true },
       `NO SIGNING; ${threeNodes}; NATS servers: 0 of 1 work, 1 needed, storing nothing, as after a full disk: s1`,
     ],
     [
-      "the same, as a client sees it",
+      "is correct for a client if the only NATS server's disk is full",
       { greetings: [greet(1)], streams: undefined, isUnheard: true },
       `NO SIGNING; ${threeNodes}; NATS servers: 0 of 1 work, 1 needed, storing nothing, as after a full disk: host1:4222`,
     ],
     [
-      "two servers dead",
+      "is correct with two servers dead",
       { greetings: [greet(1), greet(2, "refused"), greet(3, "refused")], streams: [copies(unled)] },
       `NO SIGNING; ${threeNodes}; NATS servers: 1 of 3 work, 2 needed, away: host2:4222 host3:4222, without a leader: THSM_REQ`,
     ],
     [
-      "two servers dead, and the leader does not know yet",
+      "is correct if two servers are dead and the leader has not noticed yet",
       { greetings: [greet(1), greet(2, "refused"), greet(3, "refused")] },
       `NO SIGNING; ${threeNodes}; NATS servers: 1 of 3 work, 2 needed, away: s2 s3`,
     ],
@@ -136,22 +144,22 @@ describe("the health of a cluster", () => {
       `NO SIGNING; nodes: 3 of 3 work; ${threeServers}, without the streams: THSM_REQ`,
     ],
     [
-      "a full stream",
+      "is correct with a full stream",
       { streams: [copies({ isFull: true })] },
       `NO SIGNING; ${threeNodes}; ${threeServers}, full: THSM_REQ`,
     ],
     [
-      "a full THSM_AUDIT, in which results are recorded",
+      "is correct with a full THSM_AUDIT, in which results are recorded",
       { streams: [copies({ stream: "THSM_AUDIT", isFull: true })] },
       `NO SIGNING; ${threeNodes}; ${threeServers}, full: THSM_AUDIT`,
     ],
     [
-      "THSM_SHARE is missing, and a node would not report its backlog",
+      "is correct if THSM_SHARE is missing, and a node would not report its backlog",
       { streams: [copies({ ...unled, stream: "THSM_SHARE", isMissing: true })] },
       `NO SIGNING; ${threeNodes}; ${threeServers}, without the streams: THSM_SHARE`,
     ],
     [
-      "THSM_SHARE is missing, and the nodes still answer",
+      "is correct if THSM_SHARE is missing, and the nodes still answer",
       {
         streams: [copies({ ...unled, stream: "THSM_SHARE", isMissing: true })],
         areBacklogsKnown: true,
@@ -159,7 +167,7 @@ describe("the health of a cluster", () => {
       `SIGNING WORKS; ${threeNodes}; ${threeServers}, without the streams: THSM_SHARE`,
     ],
     [
-      "all servers dead",
+      "is correct with all servers dead",
       {
         greetings: greetings.map((_, index) => greet(index, "refused")),
         isConnected: false,
@@ -168,17 +176,17 @@ describe("the health of a cluster", () => {
       "NO SIGNING; nodes: state of all 3 unknown; NATS servers: 0 of 3 work, 2 needed, away: host0:4222 host1:4222 host2:4222",
     ],
     [
-      "keys that could not be read, although every stream answers",
+      "is correct with keys that could not be read, although every stream answers",
       { keys: undefined },
       `CANNOT SEE WHETHER SIGNING WORKS; nodes: 3 of 3 work; ${threeServers}`,
     ],
     [
-      "a server without JetStream, of which no stream tells",
+      "is correct with a server without JetStream that no stream lists",
       { greetings: [{ ...greet(1), hasJetStream: false }], streams: [copies(unled)] },
       `NO SIGNING; ${threeNodes}; NATS servers: 0 of 1 work, 1 needed, storing nothing, as after a full disk: host1:4222, without a leader: THSM_REQ`,
     ],
     [
-      "a member that is not let in",
+      "is correct for a member whose NATS login is refused",
       { isConnected: false, keys: undefined, streams: undefined },
       `CANNOT SEE WHETHER SIGNING WORKS; nodes: state of all 3 unknown; ${threeServers}`,
     ],
@@ -188,7 +196,7 @@ describe("the health of a cluster", () => {
   }
 });
 
-describe("a replica that NATS does not call current", () => {
+describe("a stream replica that NATS reports as not up to date", () => {
   function isCurrent(changes: object, stream = "THSM_REQ"): boolean | undefined {
     const peer = { name: "s2", current: false, offline: false, active: 5e6, lag: 2, ...changes };
     const info = { cluster: { leader: "s1", replicas: [peer] } };

@@ -6,7 +6,7 @@ import { findingsOf } from "../../src/diagnosis/cluster/warnings.js";
 import type { StoredReceipt } from "../../src/streams/topics/receipts.js";
 import { entryOf, rosterCluster } from "../support/rosters.js";
 
-describe("the unarchived part of a stream", () => {
+describe("the amount of a stream that thsm status reports as not archived", () => {
   const cluster = rosterCluster({
     auditor: ["aud", "aud2"].map(entryOf),
     roster: { quorum: 3, archiving: ["aud", "aud2"] },
@@ -48,7 +48,7 @@ describe("the unarchived part of a stream", () => {
     ]).to.deep.equal([{}, {}, {}]);
   });
 
-  it("causes a warning from half of the capacity on", () => {
+  it("causes a warning once it reaches half of the stream's capacity", () => {
     const codes = (fraction: number): string[] => {
       const unarchived = { messages: 1, fraction };
       const streams = [{ stream: "THSM_REQ", messages: 1, bytes: 6, maxBytes: 10, unarchived }];

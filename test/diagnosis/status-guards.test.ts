@@ -37,7 +37,7 @@ describe("thsm status on guarded keys", () => {
     history.clientKeyEvent("skr-written", { proposal: history.record.hash, ...fields });
   }
 
-  it("follows a guard and a veto until they are complete", () => {
+  it("warns about a new guard or veto until the nodes have confirmed it", () => {
     expectWarnings("locked", "key-locked");
     const guard = history.submit(history.guardText());
     history.receipts("guard-confirmed", guard, ["ada"]);
@@ -58,7 +58,7 @@ describe("thsm status on guarded keys", () => {
     expect(expectWarnings("complete", "guard-pending")).to.include("RECOVERY");
   });
 
-  it("shows nothing extra for an unguarded key until it gets a guard", () => {
+  it("shows guard warnings and guard-specific advice for a key only once the key has a guard", () => {
     history = new GuardedHistory("open");
     const finding = {
       code: "key-not-moved",
@@ -72,7 +72,7 @@ describe("thsm status on guarded keys", () => {
     expect(withMoveAdvice(finding, [history.record]).text).to.include("--dir");
   });
 
-  it("warns from 21 days before the last key set begins, or a gap", () => {
+  it("warns from 21 days before the signed key sets run out or have a gap", () => {
     history.guard();
     expect(on(0)).to.include({ end: undefined, warns: false });
     report(history.submit(history.signText([1, 20, 60, 80, 100])), 121);
@@ -136,7 +136,7 @@ describe("thsm status on guarded keys", () => {
     expect(on(0).warns).to.equal(false);
   });
 
-  it("does not count vetoed bundles", () => {
+  it("does not count vetoed key sets", () => {
     history.guard();
     history.veto(history.submit(history.signText([0, 20])));
     expect(on(0)).to.include({ end: undefined, warns: true });
@@ -181,7 +181,7 @@ describe("thsm status on guarded keys", () => {
     expect(on(1).notes).to.include("count as signed");
   });
 
-  it("is silent about a KSK that was rolled out or destroyed", () => {
+  it("does not warn about a KSK that was replaced in a rollover or destroyed", () => {
     const successor = new GuardedHistory();
     for (const one of [history, successor]) one.guard();
     history.submit(history.signText());

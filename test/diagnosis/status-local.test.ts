@@ -25,7 +25,7 @@ const welcome = Buffer.concat([
   Buffer.from([0, 2, 0, 0, 0, 0, 0]),
 ]);
 
-describe("the status of a name server", function () {
+describe("thsm status on a name server", function () {
   this.timeout(60_000);
   const moduleConfig = process.env["THSM_PKCS11_CONF"];
   let root = "";
@@ -195,8 +195,8 @@ describe("the status of a name server", function () {
   });
 });
 
-describe("the clock of the host that asks for a status", () => {
-  it("is blamed only if several nodes agree that it is off", () => {
+describe("the clock of the host that runs thsm status", () => {
+  it("is reported as wrong only if several nodes agree that it is wrong", () => {
     const cases = [[600_000, 600_100], [600_000], [600_000, 0], [600_000, -600_000], [10, 20]];
     const offsets = cases.map((all) => commonOffsetMs(all.map((clockMs) => ({ clockMs }))));
     expect(offsets).to.deep.equal([600_000, undefined, undefined, undefined, undefined]);

@@ -50,7 +50,7 @@ function viewOf(nodes: string[], changes: Partial<NodeHealthReport> = {}): Margi
   return { cluster, reports: new Map(nodes.map((node) => [node, report])), isWorking: () => true };
 }
 
-describe("thsm status, by the nodes' reports on their shares", () => {
+describe("thsm status, when it evaluates the nodes' reports on their shares,", () => {
   function look(records: KeyRecord[], nodes: string[], gaps: Partial<ShareGaps>): [string, string] {
     const causes = gaps.missing?.map(() => "missing") ?? [];
     const { needs, findings } = sharesOf(records, viewOf(nodes, { causes, ...gaps }));
@@ -117,7 +117,7 @@ describe("thsm status, by the nodes' reports on their shares", () => {
     expect(advice(["eve"], cluster)).to.match(/Add eve.* thsm cluster change --token/);
   });
 
-  it("counts a key whose record is lost, but not one node's leftover share", () => {
+  it("counts a key without a record in THSM_KEY as unable to sign, but not one node's leftover share beside working keys", () => {
     const unrecorded = [other];
     const [verdict, warnings] = look([], ["n1"], { unrecorded });
     expect(verdict).to.equal("NO SIGNING");
@@ -150,7 +150,7 @@ describe("thsm status, by the nodes' reports on their shares", () => {
     expect(keeping).to.include("docs/repair/recovery.md");
   });
 
-  it("does not advise the erasure of an older share whose successor is not proved", () => {
+  it("does not advise erasing an old share while the new shares are not proven valid", () => {
     const older = { keyId, label: "ksk", epoch: 0, nodes: ["n2"], keeping: ["n2"] };
     for (const cause of [{ unconfirmed: [], isUnproven: true }, { unconfirmed: ["n3"] }]) {
       const [finding] = findingsOf({
@@ -163,7 +163,7 @@ describe("thsm status, by the nodes' reports on their shares", () => {
   });
 });
 
-describe("the redundancy of a key", () => {
+describe("the check of each key's redundancy in thsm status", () => {
   const lacks = (cause: string): Partial<NodeHealthReport> => ({
     missing: [keyId],
     causes: [cause],
@@ -179,7 +179,7 @@ describe("the redundancy of a key", () => {
   }
 
   for (const cause of ["missing", "damaged", "in-memory"]) {
-    it(`points to the restore if too many shares are ${cause}`, () => {
+    it(`advises a restore if too many shares are ${cause}`, () => {
       expect(judge(viewOf(["n1"], lacks(cause))).slice(0, 2)).to.deep.equal([
         0,
         ["share-unusable", "key-at-risk"],
@@ -229,7 +229,7 @@ describe("the redundancy of a key", () => {
     expect(judge(retiring("n1", "n2")).slice(0, 2)).to.deep.equal([-1, ["key-needs-restore"]]);
   });
 
-  describe("of a 3-of-3 ECDSA key", () => {
+  describe("for a 3-of-3 ECDSA key", () => {
     const records = recordsAfter().map((one) => {
       const ecdsa = { algorithm: "p256", scheme: "prss", threshold: 3 };
       const proposal = Object.assign({}, one.proposal, ecdsa);
@@ -249,7 +249,7 @@ describe("the redundancy of a key", () => {
       }),
     });
 
-    it("lacks round tags until its earlier shares without them are erased", () => {
+    it("names the nodes that keep old shares from before round messages were authenticated by tags, until those shares are erased", () => {
       const record = records[0]!;
       const textWith = (state: "retired" | "proposed", erased: number[]) => {
         const earlier = { ...record.dealing, state, requires: [], erased: new Set(erased) };
@@ -260,13 +260,13 @@ describe("the redundancy of a key", () => {
       expect(textWith("retired", [1, 2, 3])).to.equal(undefined);
     });
 
-    it("has a spare share only with a roster", () => {
+    it("reports the key as at risk only in a cluster without a roster, where one lost share needs a restore", () => {
       expect(judge(viewOf([]), records)[1]).to.deep.equal(["key-at-risk"]);
       expect(judge(withRoster(viewOf([])), records)[1]).to.deep.equal([]);
       expect(judge(viewOf(["n1"], lacks("missing")), records)[1]).to.include("key-needs-restore");
     });
 
-    it("calls for a replacement after one loss, and is lost after two", () => {
+    it("advises replacing a node after one share is lost, and reports the key as lost after two", () => {
       const [, codes, text] = judge(withRoster(viewOf(["n1"], lacks("missing"))), records);
       expect(codes).to.deep.equal(["key-without-quorum", "share-unusable", "key-at-risk"]);
       expect(text)
@@ -299,7 +299,7 @@ describe("the redundancy of a key", () => {
     expect([judge(view)[0], judge(view, elliptic)[0]]).to.deep.equal([1, 0]);
   });
 
-  it("does not count a node that would find every request expired, or too far ahead", () => {
+  it("does not count a node whose clock is so wrong that it would refuse every request", () => {
     const offsets = [0, 20_000, 26_000, -90_000, -96_000];
     const refusing = offsets.map((clockMs) => isOutOfOrder(undefined, clockMs, 25_000));
     expect(refusing).to.deep.equal([false, false, true, false, true]);
@@ -311,7 +311,7 @@ describe("the redundancy of a key", () => {
 });
 
 describe("the warnings of thsm status on members and unfinished work", () => {
-  it("blame the host whose cluster.toml is the odd one", () => {
+  it("blame the host whose cluster.toml differs from that of the other hosts", () => {
     const blamed = (...nodes: string[]): (string | undefined)[] =>
       findingsOfMembers([], viewOf(nodes, { cluster: clusterDigest(withoutEve) }), 1).map(
         ({ node }) => node,
@@ -386,7 +386,7 @@ describe("the warnings of thsm status on members and unfinished work", () => {
     ]);
   });
 
-  it("name an RSA key once it has two resharings left", () => {
+  it("name an RSA key that can be reshared only two more times", () => {
     const dealt = testKey(1024);
     let { group } = dealt;
     const { threshold, parties: count } = group;
@@ -408,7 +408,7 @@ describe("the warnings of thsm status on members and unfinished work", () => {
     expect(warned).to.deep.equal([2, 1, 0]);
   });
 
-  it("compare what cluster.toml means, not its order", () => {
+  it("ignore a different order of the entries when comparing the hosts' cluster.toml", () => {
     const tokens = cluster.tokens.map(({ name, clients }) => ({
       name,
       clients: clients.toReversed(),
@@ -423,7 +423,7 @@ describe("the notes of thsm status on deletions", () => {
   const notes = (records: KeyRecord[], ...days: number[]): string =>
     deletionNotesOf(records, (node) => (days[Number(node.slice(1)) - 1] ?? 0) * 86_400).join("\n");
 
-  it("give the time for which k holders keep a destroyed key", () => {
+  it("state how long a destroyed key can be revived, which is as long as k holders keep their shares", () => {
     expect(notes(recordsAfter())).to.equal("");
     expect(notes(recordsAfter(), 30, 7, 1)).to.include("can be revived for 7 days");
     expect(notes(recordsAfter(), 30)).to.include("cannot be revived");

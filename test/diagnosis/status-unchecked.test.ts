@@ -11,7 +11,7 @@ import { readMachine } from "../../src/diagnosis/cluster/viewer.js";
 import { startCluster, type TestCluster } from "../support/cluster.js";
 import { gate, needs } from "../support/needs.js";
 
-describe("a status that lacks answers", function () {
+describe("thsm status, when NATS does not answer some queries,", function () {
   this.timeout(120_000);
   let cluster: TestCluster | undefined;
   afterEach(() => cluster?.stop());
@@ -32,7 +32,7 @@ describe("a status that lacks answers", function () {
     expect(views.map(({ isMissing }) => isMissing)).to.deep.equal([true, true, true, true]);
   });
 
-  it("mistakes a missing permission neither for a missing leader nor for healthy consumers", async () => {
+  it("reports neither a missing leader nor healthy consumers if it only lacks the permission to ask", async () => {
     const asker = await start("operator");
     const seen = await lookAtStreams(asker, true);
     expect(seen.views).to.deep.equal([]);
@@ -43,24 +43,27 @@ describe("a status that lacks answers", function () {
     expect(findings.map(({ code }) => code)).to.deep.equal(["unchecked"]);
   });
 
-  needs(gate).it("names the blames and reports that it could not read", async () => {
-    const { connection } = await start("client");
-    const publish = connection.publish.bind(connection);
-    connection.publish = (subject, ...rest) =>
-      subject.includes(".audit.blame.") ? undefined : publish(subject, ...rest);
-    const viewer = { ...(await readMachine(await cluster!.clientConfig("alice"))), connection };
-    const relayed = Promise.resolve({
-      outcome: "unanswered",
-      silences: new Map(),
-      reports: [],
-    } as const);
-    const { unread } = await observe(viewer, [], relayed, {
-      isQuick: true,
-      stateDirectory: cluster?.dir,
-    });
-    expect(unread.map(({ code, text }) => `${code} ${text.split(":")[0]}`)).to.deep.equal([
-      "unchecked could not check whether a node has misbehaved",
-      "unchecked could not check the machines' reports",
-    ]);
-  });
+  needs(gate).it(
+    "names the misbehaviour reports and health reports that it could not read",
+    async () => {
+      const { connection } = await start("client");
+      const publish = connection.publish.bind(connection);
+      connection.publish = (subject, ...rest) =>
+        subject.includes(".audit.blame.") ? undefined : publish(subject, ...rest);
+      const viewer = { ...(await readMachine(await cluster!.clientConfig("alice"))), connection };
+      const relayed = Promise.resolve({
+        outcome: "unanswered",
+        silences: new Map(),
+        reports: [],
+      } as const);
+      const { unread } = await observe(viewer, [], relayed, {
+        isQuick: true,
+        stateDirectory: cluster?.dir,
+      });
+      expect(unread.map(({ code, text }) => `${code} ${text.split(":")[0]}`)).to.deep.equal([
+        "unchecked could not check whether a node has misbehaved",
+        "unchecked could not check the machines' reports",
+      ]);
+    },
+  );
 });

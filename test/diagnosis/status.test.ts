@@ -35,28 +35,32 @@ describe("the warnings of thsm status", () => {
   });
 
   const cases: [what: string, found: object, expected: string[]][] = [
-    ["none when all is well", { streams: [stream(799)] }, []],
-    ["a stream from 80 % on", { streams: [stream(800)] }, ["THSM_REQ is 80 % full"]],
+    ["are absent when all is well", { streams: [stream(799)] }, []],
     [
-      "the effect of a filling THSM_KEY on rollovers",
+      "report a stream that is at least 80 % full",
+      { streams: [stream(800)] },
+      ["THSM_REQ is 80 % full"],
+    ],
+    [
+      "report the effect of a filling THSM_KEY on rollovers",
       { streams: [{ ...stream(857), stream: "THSM_KEY" }] },
       [
         "THSM_KEY is 85 % full: once a new key would take it above 90 %, a rollover will stop its zone",
       ],
     ],
-    ["none for a stream without a limit", { streams: [stream(800, -1)] }, []],
+    ["do not report a stream without a size limit as full", { streams: [stream(800, -1)] }, []],
     [
-      "a node that is not heard",
+      "report a node that sends no heartbeat",
       { nodes: [{ ...node, alive: false }] },
       ["node n1 is down or unreachable: no heartbeat was received"],
     ],
     [
-      "a node that halted",
+      "report a node that halted",
       { nodes: [{ ...node, halted: "history was changed" }] },
       ["node n1 refuses to sign: history was changed"],
     ],
     [
-      "a node that is far behind",
+      "report a node that is far behind",
       { nodes: [{ ...node, lag: 30_000 }] },
       ["node n1 is behind: it must read 30000 older requests before it answers new ones"],
     ],
@@ -66,22 +70,22 @@ describe("the warnings of thsm status", () => {
       ["node n1 is a culprit (wrong-share)"],
     ],
     [
-      "a NATS server that is away, once for all streams",
+      "report an unreachable NATS server once for all streams",
       { streams: [1, 2].map(() => ({ ...stream(1), away: ["nats-2"] })) },
       ["NATS server nats-2 is down or unreachable"],
     ],
     [
-      "that the next NATS server failure stops signing, if no server is spare",
+      "report that the next NATS server failure stops signing, if no server is spare",
       withSpareServers(0),
       ["NATS server nats-2 is down or unreachable: signing stops if one more server fails"],
     ],
     [
-      "nothing about the next failure, if a server is still spare",
+      "report nothing about the next failure, if a server is still spare",
       withSpareServers(1),
       ["NATS server nats-2 is down or unreachable"],
     ],
     [
-      "a node with a plain secret beside a sealed one, but none that does not say",
+      "report an unsealed node if another node is sealed, but not a node whose sealing is unknown",
       {
         nodes: [
           { ...node, isSealed: true },
@@ -93,8 +97,8 @@ describe("the warnings of thsm status", () => {
         "node n2 is not sealed, although other nodes are: run thsm node seal there, and then refresh the keys (docs/operate/sealing.md)",
       ],
     ],
-    ["none if no node is sealed", { nodes: [{ ...node, isSealed: false }] }, []],
-    ["none for an old server", { server: "2.9.10" }, []],
+    ["do not mention sealing if no node is sealed", { nodes: [{ ...node, isSealed: false }] }, []],
+    ["do not mention an old NATS server version", { server: "2.9.10" }, []],
   ];
   for (const [what, found, expected] of cases) {
     it(what, () => expect(warnings(found)).to.deep.equal(expected));

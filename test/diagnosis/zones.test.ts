@@ -74,7 +74,7 @@ const reply = (records: WireRecord[], rcode = 0): Reply => ({
   records,
 });
 
-describe("a name server's verdict on a zone", () => {
+describe("a name server's health check of a signed zone", () => {
   const [ksk, zsk, next] = [newKey(257, 8), newKey(256), newKey(257)];
   const soa = Buffer.alloc(22);
   const watched: WatchedZone = {
@@ -102,7 +102,7 @@ describe("a name server's verdict on a zone", () => {
   const judge = (days: number, answers: Partial<Answers> = {}, more: Partial<WatchedZone> = {}) =>
     judgeZone({ ...watched, ...more }, { apex, ...answers }, day(days));
 
-  it("is overdue while more than half of the refresh margin is left", () => {
+  it("reports overdue re-signing while more than half of the RRSIG refresh margin is still left", () => {
     expect([-1, 1, 7.1, 7.3, 14.1].map((days) => judge(days).cause)).to.deep.equal([
       "premature",
       undefined,
@@ -112,7 +112,7 @@ describe("a name server's verdict on a zone", () => {
     ]);
   });
 
-  it("assumes a margin that suits the defaults of BIND and OpenDNSSEC", () => {
+  it("assumes an RRSIG refresh margin that suits the defaults of BIND and OpenDNSSEC", () => {
     const causes = [14 - 2.9, 14 - 2.5].map(
       (days) => judge(days, {}, { refreshMs: undefined }).cause,
     );
@@ -127,7 +127,7 @@ describe("a name server's verdict on a zone", () => {
     ]);
   });
 
-  it("sees an old RRSIG beside a fresh apex, and asks for that RRset again", () => {
+  it("detects an overdue RRSIG although the apex is freshly signed, and queries that RRset again at the next check", () => {
     const question = { name: zone, type: 16 };
     const samples = [{ question, reply: reply(signed("TXT", [soa], [zsk])) }];
     expect(judge(9, { apex: apexOf([ksk], 8), samples })).to.include({
@@ -144,7 +144,7 @@ describe("a name server's verdict on a zone", () => {
     });
   });
 
-  it("reports a repeated key tag, which is a failure once that tag signs", () => {
+  it("reports two keys with the same key tag, and fails the zone once a key with that tag signs", () => {
     // Swapping two 16-bit words keeps the tag.
     const twinOf = (key: Key): Key => ({
       ...key,
@@ -176,7 +176,7 @@ describe("a name server's verdict on a zone", () => {
     );
   });
 
-  it("verifies only a few signatures, because a zone may be another party's", () => {
+  it("verifies only a few signatures, because the zone's contents may be untrusted", () => {
     const behind = (count: number): unknown => {
       const wrong = Array.from(
         { length: count },
@@ -311,7 +311,7 @@ describe("a name server's verdict on a zone", () => {
     ).to.equal("ok too-fast too-fast recovering ok");
   });
 
-  it("follows a KSK rollover without the parent, but not a replacement", () => {
+  it("accepts a gradual KSK rollover without asking the parent zone, but reports an abrupt KSK replacement", () => {
     const replaced: Round[] = [
       [0, first],
       [2, nextKsk],
@@ -331,7 +331,7 @@ describe("a name server's verdict on a zone", () => {
     ).to.equal("ok ok ok");
   });
 
-  it("takes only the parent's denial as a missing DS record", () => {
+  it("reports a missing DS record only if the parent zone denies that the record exists", () => {
     const answers = [
       denialBy("test."),
       denialBy(zone),
@@ -400,7 +400,7 @@ describe("a name server's verdict on a zone", () => {
     expect(causesOf(["secondary"], rounds, { role: "standby" })).to.equal("ok ok ok ok ok");
   });
 
-  it("distinguishes secondaries that it has never reached from those that have stopped", () => {
+  it("distinguishes secondaries that it has never reached from secondaries that have stopped answering", () => {
     const rounds: Round[] = [
       [0, first, silent, silent],
       [1, first, first, first],
@@ -413,7 +413,7 @@ describe("a name server's verdict on a zone", () => {
     );
   });
 
-  it("compares the signer's keys with the secondaries' according to its role", () => {
+  it("reports DNSKEYs that differ from the secondaries' on an active or standby signer, but not on a shadow signer", () => {
     const causes = (["active", "standby", "shadow"] as const).map((role) =>
       causesOf(
         ["secondary"],
@@ -427,14 +427,14 @@ describe("a name server's verdict on a zone", () => {
     expect(causes).to.deep.equal(["keys-differ ok", "standby-stale ok", "ok ok"]);
   });
 
-  it("forgets a refresh margin that the signer no longer states", () => {
+  it("forgets an RRSIG refresh margin that is no longer in the signer's configuration", () => {
     const signer = { source: "", zones: new Map([[zone, {}]]) };
     expect(entriesOf({}, [signer], new Map([[zone, watched]]))[0]?.watched.refreshMs).to.equal(
       undefined,
     );
   });
 
-  it("names only a token that the cluster has, because the name may be a misplaced PIN", () => {
+  it("prints a configured token name only if the cluster has that token, because the name may be a misplaced PIN", () => {
     const zones = ["dns", "12345678"].map((token) => ({
       watched: { ...watched, listing: { token, keys: [], listedMs: 1 } },
     }));
@@ -454,8 +454,8 @@ describe("a name server's verdict on a zone", () => {
   });
 });
 
-describe("what signers print of their configuration", () => {
-  it("gives the template of a catalog's group, and no policy to a zone that names none", () => {
+describe("the parser of Knot's and BIND's configuration dumps", () => {
+  it("finds the template for a catalog zone's group, and assigns no policy to a zone without a configured policy", () => {
     const knot = new KnotSettings(
       `policy:\n  - id: "default"\n\ntemplate:\n  - id: "a"\n\n  - id: "b"\n    file: "x"y"\n\nzone:\n  - domain: "cat."\n    catalog-template: [ "a", "b" ]\n`,
     );
@@ -466,7 +466,7 @@ describe("what signers print of their configuration", () => {
     expect(knot.policyOf(knot.zone("cat.")).size).to.equal(0);
   });
 
-  it("gives BIND's zones in all views, with their key stores and explicit margins", () => {
+  it("finds BIND's zones in all views, with their key stores and configured RRSIG refresh margins", () => {
     const zones = bindZonesIn(
       `dnssec-policy "p" {\n\tkeys {\n\t\tcsk key-store "s" lifetime unlimited;\n\t};\n\tsignatures-refresh P1DT12H;\n\toffline-ksk yes;\n};
 key-store "s" {\n\tpkcs11-uri "pkcs11:token=dns;pin-source=/p";\n};\noptions {\n\tdnssec-policy "p";\n};
@@ -481,7 +481,7 @@ view "w" {\n\tzone "a.test" {\n\t\ttype primary;\n\t};\n\tzone "b.test" IN {\n\t
   });
 });
 
-describe("a signer's log", () => {
+describe("the parser of a DNSSEC signer's log", () => {
   const loads = loadsIn([
     "2027-01-01T00:00:00+0000 error: [a.] zone event 'load' failed (failed)",
     "2027-01-01T00:00:01+0000 warning: [a.] zone file changed with SOA serial decreased, ignoring zone file and loading from journal",
@@ -495,7 +495,7 @@ describe("a signer's log", () => {
     "01-Jan-2027 00:00:00.000 client @0x1 ::1#5 (x): zone e/IN: not loaded due to errors",
   ]);
 
-  it("gives each zone's last load", () => {
+  it("finds the most recent load of each zone", () => {
     expect(Array.from(loads, ([name, { outcome }]) => `${name} ${outcome}`)).to.deep.equal([
       "a. rejected",
       "b. untransferred",
@@ -542,7 +542,7 @@ const reportOf = (
     more,
   );
 
-describe("the zones in status", () => {
+describe("the zone check results in thsm status", () => {
   const standing = {
     signing: "works",
     summary: "SIGNING WORKS; x",
@@ -556,7 +556,7 @@ describe("the zones in status", () => {
   };
   const old = { time: new Date(day(0)).toISOString() };
 
-  it("determine the overall result", () => {
+  it("determine the command's overall result", () => {
     expect(verdict(reportOf("ns", ["ok", "loading"]))).to.equal("works SIGNING WORKS");
     expect(verdict(reportOf("ns", ["late", "ok", "bogus"]))).to.equal("partly ZONE z2 FAILS");
     expect(verdict(reportOf("ns", ["late", "late", "ok"]))).to.equal(
@@ -566,7 +566,7 @@ describe("the zones in status", () => {
     expect(withZoneFaults(standing, [], true).signing).to.equal("unknown");
   });
 
-  it("are unknown without a current report, unless the active signer has them or the host may be off", () => {
+  it("are unknown without a current health report, unless the active signer reports the zones or the host may be offline", () => {
     expect(zonesAt(day(1), reportOf("ns", ["ok"], old))[0])
       .to.include({ state: "unknown" })
       .and.not.have.property("expires");
@@ -605,7 +605,7 @@ describe("the zones in status", () => {
       ).to.equal("");
   });
 
-  it("keep their keys and servers in a report", () => {
+  it("keep each zone's keys and servers when they are published in a health report", () => {
     const servers: ZoneView["servers"] = [
       { kind: "secondary", address: "2001:db8::1@53", state: "behind" },
       { kind: "parent", address: "192.0.2.1", state: "valid" },
@@ -639,7 +639,7 @@ describe("the zones in status", () => {
     ]);
   });
 
-  it("come from the published report if this user could not check them", () => {
+  it("come from the host's published health report if this user could not check the zones", () => {
     const merged = (own: string[]): unknown =>
       withOwn(
         [reportOf("ns", ["bogus"])],

@@ -22,7 +22,7 @@ const published = [
 ] as const;
 
 describe("a DNSKEY's DS record", () => {
-  it("is the one that the RFCs publish", () => {
+  it("matches the examples in the RFCs", () => {
     for (const [zone, algorithm, text, tag, digest] of published) {
       const dnskey = { flags: 257, algorithm, key: Buffer.from(text, "base64") };
       const expected = `${zone} DS ${tag} ${algorithm} 2 ${digest.toUpperCase()}`;
@@ -39,8 +39,8 @@ describe("a DNSKEY's DS record", () => {
   });
 });
 
-describe("the DNSKEYs that a key may have", () => {
-  it("has each RSA algorithm that the policy can sign with", () => {
+describe("the list of DNSKEY records that a key could appear as", () => {
+  it("includes each RSA algorithm that the key's policy can sign with", () => {
     const algorithmsOf = (algorithm: number, encoding: string, ...hashes: string[]): number[] =>
       possibleDnskeys(
         { flags: 257, algorithm, key: Uint8Array.of(1) },

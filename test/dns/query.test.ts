@@ -24,7 +24,7 @@ function framed(message: Buffer): Buffer {
   return Buffer.concat([Buffer.of(message.length >> 8, message.length & 0xff), message]);
 }
 
-describe("a DNS query", () => {
+describe("the DNS query client", () => {
   const clock = new VirtualClock();
   let server: Server | undefined;
   afterEach(() => void server?.close());
@@ -46,7 +46,7 @@ describe("a DNS query", () => {
   const owners = (replies: Awaited<ReturnType<typeof askServer>>): unknown[] =>
     replies.map((one) => (one instanceof Object ? one.records[0]?.owner : one));
 
-  it("gets every answer from a server that reorders them and closes after a few", async () => {
+  it("gets every answer from a server that reorders answers and closes the connection after a few", async () => {
     const address = await serve((queries, socket) =>
       socket.end(Buffer.concat(queries.slice(0, 7).toReversed().map(answerTo).map(framed))),
     );
@@ -54,7 +54,7 @@ describe("a DNS query", () => {
     expect(owners(await askServer({ address }, asked))).to.deep.equal(asked.map((one) => one.name));
   });
 
-  it("blames only the question that is never answered", async () => {
+  it("reports a timeout only for the one query that the server never answers", async () => {
     const held: (() => void)[] = [];
     const address = await serve((queries, socket) => {
       const answered = queries.filter((query) => !query.includes(wireOf("z1.test.")));
@@ -73,7 +73,7 @@ describe("a DNS query", () => {
     expect(owners(await replies)).to.deep.equal(["z0.test.", "silent", "z2.test."]);
   });
 
-  it("is not prolonged by answers that arrive after its deadline", async () => {
+  it("does not wait longer because of answers that arrive after the deadline", async () => {
     const address = await serve((queries, socket) => {
       for (const [i, query] of queries.entries())
         setTimeout(() => socket.write(framed(answerTo(query))), 300 * i).unref();
@@ -83,7 +83,7 @@ describe("a DNS query", () => {
     ).to.include("silent");
   });
 
-  it("ends if the server sends only noise, and tells that from a lack of time", async () => {
+  it("gives up if the server sends only garbage, and distinguishes that from running out of time", async () => {
     const address = await serve((_, socket) => socket.write(framed(Buffer.alloc(12, 0xff))));
     expect(new Set(await askServer({ address }, questions(50), { silenceMs: 100 }))).to.have.keys(
       "silent",
@@ -91,7 +91,7 @@ describe("a DNS query", () => {
     expect(await askServer({ address }, questions(1), { totalMs: 0 })).to.deep.equal([undefined]);
   });
 
-  it("is repeated over UDP, and ends if the server is silent or closed", async () => {
+  it("retries a UDP query, and gives up if the server is silent or its port is closed", async () => {
     const [socket, question] = [createSocket("udp4").unref(), questions(1)[0]!];
     // Once it is closed, an ephemeral port could go to the client, which would then hear its own query.
     await once(socket.bind(await reservePort(), "127.0.0.1"), "listening");
@@ -128,7 +128,7 @@ describe("a DNS query", () => {
     );
   });
 
-  it("takes only numeric addresses", () => {
+  it("accepts only numeric IP addresses for servers", () => {
     const texts = ["::1", "192.0.2.1@5353", "localhost", "192.0.2.1:53", "::1@0", "/run/socket"];
     expect(texts.filter(isServerAddress)).to.deep.equal(["::1", "192.0.2.1@5353"]);
   });

@@ -45,7 +45,7 @@ describe("docs/security/audit-scope.md", () => {
     ).to.deep.equal([]);
   });
 
-  it("lists no file that is gone, and states their size", () => {
+  it("lists no source file that is gone, and states the size of the listed files", () => {
     expect(inScope.filter((file) => !existsSync(join(packageFolder, file)))).to.deep.equal([]);
     expect(others.filter((file) => !bundled.includes(file))).to.deep.equal([]);
     const [, lines = "", files] = /about ([\d,]+) lines in (\d+) files/.exec(page) ?? [];
@@ -54,7 +54,7 @@ describe("docs/security/audit-scope.md", () => {
     expect(Number(lines.replace(",", ""))).to.be.closeTo(counted, 300);
   });
 
-  it("names existing files for the loss of a key", () => {
+  it("names only existing source files in its section on the loss of a key", () => {
     const named = [
       ...after("loss")
         .split("\n## ")[0]!
@@ -65,7 +65,7 @@ describe("docs/security/audit-scope.md", () => {
     expect(gone.map(([, file]) => file)).to.deep.equal([]);
   });
 
-  it("lists exactly the program's packages", () => {
+  it("lists exactly the npm packages that the node's program uses", () => {
     const packages = inputs.flatMap(
       (file) => /^.*node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(file)?.[1] ?? [],
     );
@@ -77,7 +77,7 @@ describe("docs/security/audit-scope.md", () => {
     expect(named).to.have.members([...new Set(packages)]);
   });
 
-  it("is right that the program has no dealer and no combiner", () => {
+  it("correctly states that the node's program has no dealer and no code that combines shares", () => {
     const whole =
       /^src\/(client\/|scheme\/.*(dealer|combine|recover|quorum|answers|judge|primes|factors|\/schemes))/;
     expect(
@@ -86,7 +86,7 @@ describe("docs/security/audit-scope.md", () => {
     expect(bundled).not.to.include("src/scheme/schemes.ts");
   });
 
-  it("names only functions and files of the scope in its rules", () => {
+  it("mentions in its rules only functions and files within the audit's scope", () => {
     const rules = page.slice(page.indexOf("## What happens"), page.indexOf("## Our own"));
     const source = inScope.map(read).join("\n");
     const isKnown = (name: string): boolean =>

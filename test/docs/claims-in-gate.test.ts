@@ -4,8 +4,8 @@ import { tierOf } from "../runner/tiers.js";
 import { succeed } from "../support/run.js";
 import { readSections, type Citation } from "./security-claims.js";
 
-describe("the gate tier of the tests", () => {
-  it("runs a test of every security claim that has one", async () => {
+describe('the test tier "gate"', () => {
+  it("runs at least one test for every security claim that cites tests", async () => {
     const claims = readSections()
       .flatMap((section) => section.claims)
       .map(({ text, citations }) => ({

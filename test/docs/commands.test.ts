@@ -32,7 +32,7 @@ function unknownIn(invocation: string, program: CommandInfo): string | undefined
 }
 
 describe("the commands in the manual", () => {
-  it("are checked word by word", async () => {
+  it("are checked by a scanner that detects unknown subcommands and flags", async () => {
     const program = await readCommands();
     const text =
       "Run `thsm init`, or `thsm --json key list`.\n  thsm node approve \\\n  --yes H | cat --x";

@@ -70,7 +70,7 @@ describe(page, () => {
     await expectTables(page, Object.fromEntries(all) as Record<string, string>);
   });
 
-  it("knows each setting of the module", () => {
+  it("documents each setting of the PKCS#11 module", () => {
     const source = readFileSync(join(module, "config.c"), "utf8");
     const known = [...source.matchAll(/strcmp\(key, "([a-z-]+)"\)/g)].map(([, name]) => name);
     expect(known.length).to.be.above(3);

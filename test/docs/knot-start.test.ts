@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { expect } from "chai";
 import { knotConfig } from "../../src/deployment/knot-files.js";
 
-describe("Knot's start", () => {
+describe("Knot's start-up, as our examples configure it,", () => {
   it("is asynchronous in every published configuration of a server", () => {
     const pages = readdirSync("docs", { recursive: true, encoding: "utf8" })
       .filter((name) => name.endsWith(".md"))

@@ -8,8 +8,8 @@ import { ownBuild } from "../../tools/faults/build.js";
 /** Its policy is for `keymgr` on the ceremony host, which signs no zone. */
 const withoutZone = "docs/keys/guards.md";
 
-describe("Knot's signing threads", () => {
-  it("are the guide's in every published policy that signs a zone with the cluster", async () => {
+describe("the settings for Knot's signing threads", () => {
+  it("match the Knot guide in every example policy that signs a zone with the cluster", async () => {
     const threads = (await guidePolicyOf(ownBuild))["signing-threads"];
     expect(Number(threads)).to.be.above(1);
     const files = ["bin", "compose", "docs", "examples", "packaging"]

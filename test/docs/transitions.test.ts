@@ -44,7 +44,7 @@ function observed(): string[] {
 }
 
 describe("the transition table of docs/reference/architecture.md", () => {
-  it("has every transition of the recorded streams, and no row that they lack", () => {
+  it("lists exactly the key state transitions that occur in the recorded test streams", () => {
     const [rows, transitions] = [documented(), observed()];
     expect(rows.flat()).to.include.members(transitions);
     expect(rows.filter((row) => !row.some((one) => transitions.includes(one)))).to.deep.equal([]);

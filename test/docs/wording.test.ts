@@ -41,7 +41,7 @@ describe("the wording of the manual", () => {
     ).to.deep.equal([]);
   });
 
-  it("has no retired word", () => {
+  it("has no word that the style guide forbids", () => {
     const docs = readdirSync("docs", { recursive: true, encoding: "utf8" });
     const pages = [...readdirSync("."), ...docs.map((file) => `docs/${file}`)].filter((file) =>
       file.endsWith(".md"),

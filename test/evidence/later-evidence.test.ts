@@ -10,7 +10,7 @@ const dealings = {
 };
 
 for (const [type, dealAnew] of Object.entries(dealings)) {
-  describe(`evidence over a later dealing (${type})`, () => {
+  describe(`evidence of misbehaviour with a key whose shares were replaced (${type})`, () => {
     const history = new HistoryBuilder();
     const session = history.openSession();
     history.makeKey(session);
@@ -39,7 +39,7 @@ for (const [type, dealAnew] of Object.entries(dealings)) {
       ];
     };
 
-    it("proves the guilt only of a node that sent two different shares for one input", () => {
+    it("proves misbehaviour only if the node sent two different signature shares for one input", () => {
       const found = weigh(history.cluster, "ada", messages(right, wrong));
       expect(found).to.include({ guilt: "wrong-share", key: history.key });
       expect(weigh(history.cluster, "ada", messages(right)).guilt).to.equal(undefined);
@@ -49,7 +49,7 @@ for (const [type, dealAnew] of Object.entries(dealings)) {
       expect(weigh(history.cluster, "ada", unaccepted).text).to.match(/no record of a key/);
     });
 
-    it("does not hold against a node what it signed with shares of another dealing", () => {
+    it("does not incriminate a node for answers that it made with a share of another dealing", () => {
       const { inputs } = asked.body;
       const elsewhere = history.request(session, { inputs, dealing: "a".repeat(64) });
       const before = history.answer(1, elsewhere, { shares: history.shares(1, other.body) });

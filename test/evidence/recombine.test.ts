@@ -70,7 +70,7 @@ describe("signings that are verified as a batch", () => {
   });
 
   for (const [name, spoilt] of Object.entries(wrong)) {
-    it(`get the same results as separately, with ${name} among them`, () => {
+    it(`get the same results as when verified one by one, with ${name} in the batch`, () => {
       const jobs = [...right.slice(0, 2), spoilt, ...right.slice(2)];
       const verdicts = judgeAll(jobs);
       expect(verdicts).to.deep.equal(jobs.map(judge));

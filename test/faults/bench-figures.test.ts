@@ -15,7 +15,7 @@ describe("a benchmark", () => {
     expect(extrapolate(every10s(0, 50, 50), 1000)).to.equal(Infinity);
   });
 
-  it("counts each sync once, from the first signature on", () => {
+  it("counts each disk sync once, from the first signature on", () => {
     const trace = `11    99.500000 fsync(7</s/msgs/1.blk>) = 0
 11    100.100000 fsync(7</s/S-R3F-a/msgs/1.blk> <unfinished ...>
 12    100.200000 fdatasync(8</s/C-R3F-b/msgs/1.blk>) = 0

@@ -21,7 +21,7 @@ function newestColumn(outcomes: readonly Outcome[]): Record<string, string> {
 }
 
 describe("the table of failover times", () => {
-  it("shows the worst case for each promise of the schedule", () => {
+  it("shows the worst measured time for each limit that the fault schedule promises", () => {
     const outcomes = run({
       "kill-leader": { longestS: 8 },
       "cut-leader": { longestS: 6 },
@@ -39,7 +39,7 @@ describe("the table of failover times", () => {
     });
   });
 
-  it("takes no result for a row of which a run has left out a fault", () => {
+  it("leaves a row's result empty if the run skipped one of that row's faults", () => {
     const outcomes = run().filter(({ course }) => course.fault.name !== "kill-leader");
     expect(newestColumn(outcomes)).to.include({ "10 s": "", "5 s": "0.0 s" });
   });

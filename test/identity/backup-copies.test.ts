@@ -9,7 +9,7 @@ const withCopies = (): Cluster =>
   rosterCluster({ roster: { quorum: 3, archiving: ["aud"], backupCopies: true } });
 const secondAuditor = adding("auditor", "aud2", { archiving: ["aud2"] });
 
-describe("the roster's switch for copies of backups", () => {
+describe("the roster's setting that makes auditors copy key backups", () => {
   it("makes the archiving auditors keep copies while it is on", async () => {
     const cluster = rosterCluster();
     const after = (change: Change): string => {
@@ -23,7 +23,7 @@ describe("the roster's switch for copies of backups", () => {
     await failure(() => after({ backupCopies: false }), "ERR_INVALID_CONFIG");
   });
 
-  it("shows the approvers who gets the files", () => {
+  it("is shown to the approving administrators, with the auditors who will get the backups", () => {
     for (const [cluster, change, line] of [
       [rosterCluster(), { backupCopies: true }, /^BACKUPS .*\(aud\), instead of no auditor/m],
       [withCopies(), secondAuditor, /^BACKUPS .*\(aud2\), instead of .*\(aud\)/m],
@@ -35,7 +35,7 @@ describe("the roster's switch for copies of backups", () => {
     }
   });
 
-  it("is covered by the hash of roster 1, and written to cluster.toml", () => {
+  it("is covered by the first roster's hash, and written to cluster.toml", () => {
     const cluster = withCopies();
     expect(cluster.roster!.hash).to.not.equal(rosterCluster().roster!.hash);
     const { name, servers, rosters } = cluster;

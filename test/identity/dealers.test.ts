@@ -5,8 +5,8 @@ import { adding, advance, rosterCluster, stepOf, type Change } from "../support/
 
 const withDealers = (dealers?: string[]) => rosterCluster({ roster: { quorum: 3, dealers } });
 
-describe("the list of dealers", () => {
-  it("allows every client until it is set, outlasts other changes, and can be removed", () => {
+describe("the roster's list of the clients that may act as dealers", () => {
+  it("allows every client while unset, survives other roster changes, and can be removed", () => {
     const cluster = rosterCluster();
     const after = (change: Change): string => {
       advance(cluster, change);
@@ -34,12 +34,12 @@ describe("the list of dealers", () => {
     }
   });
 
-  it("is covered by the hash of roster 1", () => {
+  it("is covered by the first roster's hash", () => {
     const hashes = [undefined, [], ["alice"], ["bob"]].map((one) => withDealers(one).roster!.hash);
     expect(new Set(hashes).size).to.equal(4);
   });
 
-  it("refuses names that are not serving clients, and contradictory changes", async () => {
+  it("cannot name anything but an active client, or be changed in contradictory ways", async () => {
     for (const change of [
       { dealers: ["n1"] },
       { dealers: ["nobody"] },

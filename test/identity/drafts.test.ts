@@ -28,7 +28,7 @@ describe("the erasure of temporary files", () => {
     }
   }
 
-  it("never damages one that its writer has just renamed into place", () =>
+  it("never damages a file that its writer has just renamed into place", () =>
     race(() => {
       try {
         renameSync(draft, file);
@@ -37,5 +37,5 @@ describe("the erasure of temporary files", () => {
       }
     }));
 
-  it("succeeds beside another erasure", () => race(() => eraseDrafts(dir)));
+  it("succeeds while another erasure runs concurrently", () => race(() => eraseDrafts(dir)));
 });

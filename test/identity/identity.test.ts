@@ -68,7 +68,7 @@ describe("identity files", () => {
     expect(lock.isOpen).to.equal(true);
   });
 
-  it("open with their PIN, and with its ticket", async () => {
+  it("can be unlocked with their PIN, or with a ticket for that PIN", async () => {
     await createIdentityFile(at("c"), "alice", "1234");
     const file = await readIdentityFile(at("c"));
     await failure(() => file.openUnprotected(), "ERR_NOT_LOGGED_IN");
@@ -187,7 +187,7 @@ describe("cluster.toml", () => {
     expect(cluster.byKeyId(member?.identity.keyId ?? "")).to.equal(member);
   });
 
-  it("names any number of retired nodes", async () => {
+  it("may list any number of retired nodes", async () => {
     const gone = Array.from(
       { length: 40 },
       (_, i) =>

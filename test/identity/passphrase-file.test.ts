@@ -29,7 +29,7 @@ async function saveAndFail(save: SavePassphrase): Promise<void> {
   throw new HsmError("ERR_ABORTED", "failed");
 }
 
-describe("the file for a new passphrase", function () {
+describe("the output file for a newly generated passphrase", function () {
   this.timeout(60_000);
   let dir: string;
   const at = (name: string): string => join(dir, name);
@@ -76,7 +76,7 @@ describe("the file for a new passphrase", function () {
     });
   }
 
-  it("may be empty, and stays when the enrolment is repeated", async () => {
+  it("may already exist if it is empty, and keeps its passphrase when the enrolment is repeated", async () => {
     writeFileSync(at("paper"), "", { mode: 0o644 });
     expect((await thsm(`${enroll} paper`)).code).to.equal(0);
     const first = paper();
@@ -92,7 +92,7 @@ describe("the file for a new passphrase", function () {
     expect((await thsm(`${custodian} paper`)).code).to.equal(0);
   });
 
-  it("outlives a failure if the passphrase is already in use", async () => {
+  it("is kept after the command fails if the passphrase is already in use", async () => {
     await failure(
       withPassphraseFile(at("paper"), saveAndFail, () => true),
       "ERR_ABORTED",
@@ -124,7 +124,7 @@ describe("the file for a new passphrase", function () {
     });
   }
 
-  it("stays if another command writes it meanwhile", async () => {
+  it("is left untouched if another command writes the file meanwhile", async () => {
     const late = withPassphraseFile(at("paper"), (save) => {
       writeFileSync(at("paper"), "other");
       return save("new");

@@ -17,7 +17,7 @@ import { leaksIn } from "../support/needles.js";
 
 const child = fileURLToPath(new URL("./pin-child.js", import.meta.url));
 
-describe("a PIN", function () {
+describe("a client's PIN", function () {
   this.timeout(60_000);
   let dir: string;
   let identityFile: string;
@@ -53,7 +53,7 @@ describe("a PIN", function () {
     expect(await lock.pinState()).to.deep.equal({ wrong: 0, left: 3 });
   });
 
-  it("whose change was killed leaves no second copy of the identity", async () => {
+  it("leaves no second copy of the identity file if the process is killed during a PIN change", async () => {
     const end = ".0123456789ab.tmp";
     const other = join(dir, `other${end}`);
     await writeFile(identityFile + end, await readFile(identityFile));
@@ -106,7 +106,7 @@ describe("a PIN", function () {
     expect(performance.now() - started).to.be.at.least(1000);
   });
 
-  it("is counted once for each of many attempts at the same time, of several processes", async () => {
+  it("has each attempt counted exactly once when several processes try it concurrently", async () => {
     await createIdentity();
     const locks = await Promise.all([lockOf(6), lockOf(6)]);
     const own = locks.map((lock) => lock.open("0000").catch((error: WrongPinError) => error));
@@ -123,7 +123,7 @@ describe("a PIN", function () {
     expect(await (await lockOf(6)).pinState()).to.deep.equal({ wrong: 4, left: 2 });
   });
 
-  it("is neither tried nor counted once nobody waits for it", async () => {
+  it("is neither checked nor counted as an attempt once the caller has stopped waiting", async () => {
     await createIdentity();
     const lock = await lockOf();
     const hungUp = new AbortController();
@@ -159,7 +159,7 @@ describe("a PIN", function () {
     expect(await lock.pinState()).to.deep.equal({ wrong: 0, left: 3 });
   });
 
-  it("is counted though the process is killed before it answers", async () => {
+  it("counts as an attempt even if the process is killed before it answers", async () => {
     // With three wrong ones on record the answer takes a second.
     await writeFile(attempts, '{"version":1,"wrong":3}', { mode: 0o600 });
     const guess = spawn(process.execPath, [child, identityFile, "10", "0000"]);
@@ -190,7 +190,7 @@ describe("a PIN", function () {
     await (await lockOf()).open("1234");
   });
 
-  it("can be changed: the old one and its tickets are stale, in other processes too", async () => {
+  it("can be changed, which invalidates the old PIN and its tickets, also in other processes", async () => {
     const lock = await lockOf();
     const daemon = await lockOf();
     const old = await daemon.open("1234");
@@ -209,7 +209,7 @@ describe("a PIN", function () {
     expect(files.toSorted()).to.deep.equal(["identity.json", "identity.json.attempts"]);
   });
 
-  it("stays, and is not counted as wrong, where its file cannot be written", async () => {
+  it("stays unchanged, and is not counted as wrong, if the identity file cannot be written", async () => {
     // The new file has a longer name until it is whole.
     const long = join(dir, "i".repeat(250));
     await rename(identityFile, long);
@@ -224,7 +224,7 @@ describe("a PIN", function () {
     await lock.open("1234");
   });
 
-  it("does not wait for a caller that tries recovery passphrases", async () => {
+  it("is checked without waiting for another caller that tries recovery passphrases", async () => {
     await createIdentity();
     const lock = await lockOf();
     let tried = 0;

@@ -134,7 +134,7 @@ describe("the lock of a data directory", () => {
     expect(await readFile(join(copy, "seen"), "utf8"), "flock's environment").to.equal(".\n");
   });
 
-  it("leaves nothing behind where nothing can be written", async () => {
+  it("fails, and leaves no file behind, if nothing can be written to the disk", async () => {
     const code = `const { lockDirectory } = await import(${JSON.stringify(module.href)});
       await lockDirectory(${JSON.stringify(directory)}).then(() => console.log("held"), (error) => console.log(error.code));`;
     // Files may not grow: what a full disk says, but for the word.

@@ -36,7 +36,7 @@ function adopt(cluster: Cluster, change: Change, approvers: string[] = nodes): C
 }
 
 describe("the custodians in a roster", () => {
-  it("replace those of [keys], even if there are none, and outlast other changes", () => {
+  it("override the custodians in the [keys] settings, even as an empty list, and survive other roster changes", () => {
     expect(clusterWith(terms(""), terms("ab")).keys).to.deep.include(terms(""));
     const cluster = clusterWith({}, terms("ab"));
     expect(cluster.keys).to.deep.include(terms("ab"));
@@ -48,7 +48,7 @@ describe("the custodians in a roster", () => {
     );
   });
 
-  it("are covered by the hash of roster 1, and written to cluster.toml", () => {
+  it("are covered by the first roster's hash, and written to cluster.toml", () => {
     const all = [{}, terms(""), terms("abc"), terms("abc", 3), terms("abd")].map((one) =>
       clusterWith(one),
     );
@@ -83,7 +83,7 @@ describe("the custodians in a roster", () => {
     expect(warnings()).to.deep.equal([]);
   });
 
-  it("override a client's custodian threshold that no longer fits", async () => {
+  it("override a client's configured custodian threshold if that threshold no longer suits their number", async () => {
     const cluster = clusterWith(terms("abc"));
     const openingWith = async (custodianThreshold: number) => {
       const config = { automaticBackups: true, backupDirectory: "/b", custodianThreshold };
@@ -98,7 +98,7 @@ describe("the custodians in a roster", () => {
     expect(await openingWith(5)).to.deep.equal([4, 1]);
   });
 
-  it("give a host with its own list of custodians a threshold that fits", async () => {
+  it("leave a host that has its own list of custodians with a threshold that suits that list", async () => {
     const dir = await mkdtemp(join(tmpdir(), "thsm-custodians-"));
     try {
       const files = people("abc").map(({ name }) => join(dir, `${name}.custodian.toml`));
@@ -141,7 +141,7 @@ describe("the custodians in a roster", () => {
       expect(screen).to.include(`${one.name}, fingerprint ${custodianFingerprint(one)}`);
   });
 
-  it("must be usable, and a proposal that names a bundle has nothing else", async () => {
+  it("are refused with duplicates or an impossible threshold, or if their proposal names a bundle and also makes other changes", async () => {
     const bundle = "0".repeat(64);
     adopt(clusterWith({}), { ...terms("ab"), bundle });
     for (const change of [
@@ -166,7 +166,7 @@ describe("the comparison of a backup's custodians with the cluster's", () => {
   const judge = (cluster: Cluster, names: string, opening: number, more: string[] = []): string =>
     otherCustodiansText(cluster, { custodians: people(names), opening }, more) ?? "";
 
-  it("distinguishes former custodians from others, and only others can be accepted", () => {
+  it("distinguishes former custodians from unknown custodians, and lets the user accept only the unknown custodians", () => {
     const cluster = adopt(adopt(clusterWith(terms("ab")), terms("cd")), terms("cde", 3));
     expect(judge(cluster, "edc", 3)).to.equal("");
     expect(judge(cluster, "cde", 2)).to.include("threshold is 3");
@@ -178,7 +178,7 @@ describe("the comparison of a backup's custodians with the cluster's", () => {
     }
   });
 
-  it("uses [keys] if the roster has none, and accepts all in a cluster without custodians", () => {
+  it("uses the [keys] settings if the roster has no custodians, and accepts any backup in a cluster without custodians", () => {
     expect(judge(clusterWith({}, terms("cd")), "ab", 2)).to.include("other custodians");
     expect(judge(adopt(clusterWith({}, terms("ab")), terms("cd")), "ab", 2)).to.include("FORMER");
     expect(judge(clusterWith(terms("")), "ab", 2)).to.equal("");

@@ -27,8 +27,8 @@ const admitEve: Change = { tokens: [{ name: "zones", clients: ["alice", "eve"] }
 const refused = (roster: Roster, step: Parameters<Roster["successor"]>[0]): Promise<unknown> =>
   failure(() => roster.successor(step, "untrusted"), "ERR_INVALID_SIGNATURE");
 
-describe("a roster", () => {
-  it("needs the approvals of q different nodes of its predecessor", async () => {
+describe("a new roster", () => {
+  it("needs approvals from a quorum of different nodes of the previous roster", async () => {
     expect(first.successor(stepOf(first, admitEve), "untrusted").mayUse("eve", "zones")).to.equal(
       true,
     );
@@ -68,7 +68,7 @@ describe("a roster", () => {
     expect(first.successor(stepOf(first, change), "untrusted").quorum).to.equal(2);
   });
 
-  it("accepts a manual change only from the member's own file", async () => {
+  it("that was edited by hand is accepted only from the member's own file, even if nodes approve it", async () => {
     const step = stepOf(first, { ...admitEve, byHand: true, version: 9 });
     await refused(first, step);
     const approvals = ["n1", "n2", "n3"].map((node) =>
@@ -104,11 +104,11 @@ describe("a roster", () => {
     "too long a text": { retire: Array.from({ length: maxProposalLength }, () => "n1") },
   };
   for (const [name, change] of Object.entries(invalid)) {
-    it(`cannot have ${name}`, () =>
+    it(`is refused if it has ${name}`, () =>
       failure(() => first.preview(proposalFor(first, change)), "ERR_INVALID_CONFIG"));
   }
 
-  it("ends a replaced node's login in time or on retirement, and can reinstate the node", () => {
+  it("ends a replaced node's NATS login at its deadline or on retirement, and can reinstate the node", () => {
     const cluster = rosterCluster();
     const loginUntil = "2030-01-01T00:00:00.000Z";
     const admitted = (): boolean[] =>
@@ -122,7 +122,7 @@ describe("a roster", () => {
     expect(cluster.keys?.threshold).to.equal(4);
   });
 
-  it("shows every effect of a change", () => {
+  it("is displayed with every effect of its changes", () => {
     const change = adding("node", "n6", {
       ...admitEve,
       replaces: "n2",
@@ -162,7 +162,7 @@ describe("the rosters on a member's disk", () => {
   });
   afterEach(() => rm(dir, { recursive: true }));
 
-  it("outlast a restart and a draft that a crash has left", async () => {
+  it("survive a restart, and a temporary file that a crash has left", async () => {
     await writeFile(join(dir, "cluster.roster-4.json.1.tmp"), "{");
     const cluster = await readCluster(file);
     expect(cluster.roster?.version).to.equal(3);
@@ -170,7 +170,7 @@ describe("the rosters on a member's disk", () => {
     expect((await stat(join(dir, "cluster.roster-3.json"))).mode & 0o777).to.equal(0o644);
   });
 
-  it("never go back, whatever cluster.toml is installed", async () => {
+  it("never revert to an earlier version, whatever cluster.toml is installed", async () => {
     const rival = stepOf(first, admitEve);
     for (const more of [
       { roster: undefined },
@@ -183,7 +183,7 @@ describe("the rosters on a member's disk", () => {
     }
   });
 
-  it("end before one that is missing or damaged, until NATS has delivered it again", async () => {
+  it("are loaded only up to a missing or damaged roster file, until NATS has delivered that roster again", async () => {
     const [whole, second] = [await readCluster(file), join(dir, "cluster.roster-2.json")];
     for (const damage of [
       () => writeFile(second, "{"),
@@ -206,7 +206,7 @@ describe("the rosters on a member's disk", () => {
     await failure(readCluster(file), "ERR_INVALID_CONFIG");
   });
 
-  it("apply, and report the failure, if they cannot be written", async () => {
+  it("take effect even if they cannot be written, and the write failure is reported", async () => {
     const cluster = rosterCluster();
     const keeper = keepRosters(cluster, join(dir, "missing", "cluster.toml"), silentLogger);
     advance(cluster, { retire: ["bob"] });

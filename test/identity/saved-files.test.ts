@@ -29,7 +29,7 @@ const forms: Record<string, (text: string) => string | Buffer> = {
 const clientToml =
   'version = 1\nname = "c"\ncluster = "cluster.toml"\nloginFile = "l"\nidentityFile = "i"\n';
 
-describe("files as different editors save them", () => {
+describe("the reader of identity, settings and PIN files saved by different editors", () => {
   let dir = "";
   beforeEach(async () => (dir = await mkdtemp(join(tmpdir(), "thsm-saved-"))));
   afterEach(() => rm(dir, { recursive: true }));
@@ -45,7 +45,7 @@ describe("files as different editors save them", () => {
       (error: Error) => error.message,
     );
 
-  it("gives a public file the fingerprint that release 0.3.0 shows", async () => {
+  it("computes the same fingerprint for a public identity file as release 0.3.0", async () => {
     const file = await save(`version = 1
 role = "node"
 name = "n1"
@@ -64,7 +64,7 @@ login = "UDCTYRMY5FH7722MI3C2P4HWJW5RNNCQEYVKXP6W77KGIGIXEIK6IRWO"`);
   });
 
   for (const [name, form] of Object.entries(forms)) {
-    it(`gives the same result with ${name}`, async () => {
+    it(`reads the same contents from a file saved with ${name}`, async () => {
       const config = await readClientConfig(await save(clientToml));
       expect(await readClientConfig(await save(form(clientToml)))).to.deep.equal(config);
       const part = await createMember({ dir, role: "node", name: "n1", tls: false });
@@ -81,7 +81,7 @@ login = "UDCTYRMY5FH7722MI3C2P4HWJW5RNNCQEYVKXP6W77KGIGIXEIK6IRWO"`);
     });
   }
 
-  it("names what GnuTLS would take for a part of the PIN", () => {
+  it("reports extra characters that GnuTLS would treat as part of the PIN", () => {
     const extrasOf = (text: string | Buffer): readonly string[] =>
       parseSecret(Buffer.from(text)).extras;
     for (const text of ["1234", "1234\n", "1234\r\n"]) expect(extrasOf(text)).to.deep.equal([]);
@@ -100,7 +100,7 @@ login = "UDCTYRMY5FH7722MI3C2P4HWJW5RNNCQEYVKXP6W77KGIGIXEIK6IRWO"`);
     expect(await messageOf(readNewPin(file, ""))).to.include("more than one line");
   });
 
-  it("quotes neither a long line nor a secret", async () => {
+  it("quotes neither a long line nor a secret in its errors", async () => {
     for (const text of ["SUASECRET", `name = "SUASECRET`, "SUASECRET".repeat(100_000)]) {
       const message = await messageOf(readClientConfig(await save(text)));
       expect(message).to.include("at line 1").and.not.include("SECRET");
@@ -109,7 +109,7 @@ login = "UDCTYRMY5FH7722MI3C2P4HWJW5RNNCQEYVKXP6W77KGIGIXEIK6IRWO"`);
     expect(unknown.length).to.be.below(2000);
   });
 
-  it("stops reading at the limit", async () => {
+  it("stops reading at the size limit", async () => {
     expect(await readSmallFile(await save("x".repeat(70_000)), 70_000)).to.have.length(70_000);
     expect(await messageOf(readSmallFile("/dev/zero", 70_000))).to.include("longer than 70000");
     expect(await messageOf(readPart("/dev/zero"))).to.include("longer than 4194304");

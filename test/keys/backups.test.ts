@@ -31,7 +31,7 @@ function after(...messages: readonly StoredMessage[]): KeyRecord {
 const refused = (code: HsmErrorCode, before: readonly StoredMessage[], one: StoredMessage) =>
   failure(() => after(...before, one), code);
 
-describe("the custodians of a key", () => {
+describe("the rules for a key's custodians and backups", () => {
   let people: CustodianKey[];
   let guard: object;
 
@@ -82,7 +82,7 @@ describe("the custodians of a key", () => {
     return byClient("redeal-vouched", redealRequest.hash, approval);
   };
 
-  it("can be recorded only by the key's dealer, and only before the key is active", async () => {
+  it("let only a new key's dealer record its custodians, and only before the key is active", async () => {
     expect(presentBackup(after(first, backedUp()))).to.equal(undefined);
     const record = after(first, backedUp(), ...accepted, activated);
     expect(presentBackup(record)).to.deep.include({ hash: backup, opening: 2 });
@@ -99,7 +99,7 @@ describe("the custodians of a key", () => {
       ({ kind, client, isCertain }) => `${kind} ${client}${isCertain ? "" : "?"}`,
     );
 
-  it("expose the key to the client whose restore or rehearsal they answer", () => {
+  it("count a key as exposed to a client once the custodians answer that client's restore or rehearsal", () => {
     const request = wishFor(first.hash, { restores: backup });
     const answers = [0, 1].map((who) => custodianApproval(request, who));
     const end = byClient("redeal-ended", request.hash, { reason: rehearsedReason });
@@ -111,7 +111,7 @@ describe("the custodians of a key", () => {
     expect(exposures(request, ...answers, end)).to.deep.equal(["dealt alice", "rehearsed alice"]);
   });
 
-  it("are added by a dealer that may have the key once enough shares are released, even if it cancels", () => {
+  it("count a key as possibly exposed to a dealer that adds custodians once enough shares are released, even if the dealer cancels", () => {
     const request = wishFor(first.hash, guard);
     const approvals = ["n1", "n2", "n3"].map((node) =>
       byNode("redeal-approved", node, request.hash),
@@ -127,7 +127,7 @@ describe("the custodians of a key", () => {
     expect(cancelledAfter("n1", "n2")).to.deep.equal(["dealt alice", "redealt alice?"]);
   });
 
-  it("keep a usable backup after a failed restore, and beside another token's copy of its hash", () => {
+  it("keep a backup usable after a failed restore, and if another token's key lists the backup's hash", () => {
     const active = after(first, backedUp(), ...accepted, activated);
     const destroyed: KeyRecord = { ...active, state: "destroyed" };
     const failed: KeyRecord = { ...after(first, backedUp()), keyId: "failed", state: "abandoned" };
@@ -147,7 +147,7 @@ describe("the custodians of a key", () => {
     expect(chosen(restored, { ...restored, keyId })).to.equal(keyId);
   });
 
-  it("are added to an existing key only if all its holders approve exactly those custodians", async () => {
+  it("add custodians to an existing key only if all its holders approve exactly those custodians", async () => {
     const made = [first, ...accepted, activated];
     const redealRequest = wishFor(first.hash, guard);
     const approvals = ["n1", "n2", "n3"].map((node) =>
@@ -174,7 +174,7 @@ describe("the custodians of a key", () => {
     await refused("ERR_CONFLICT", quiet, backedUp({}, next.hash));
   });
 
-  it("cannot be set by a client alone: an unapproved backup neither restores the key nor retires shares", async () => {
+  it("do not let a client set custodians alone: an unapproved backup neither restores the key nor retires shares", async () => {
     const made = [first, ...accepted, activated];
     const redealRequest = wishFor(first.hash, guard);
     const ended = byClient("redeal-ended", redealRequest.hash);
@@ -197,7 +197,7 @@ describe("the custodians of a key", () => {
     await refused("ERR_CONFLICT", made, wishFor(first.hash, alone));
   });
 
-  it("must have distinct keys", async () => {
+  it("require each custodian to have a different key", async () => {
     const halves = people.map(({ key }) => Buffer.from(key, "base64url"));
     const [anna = Buffer.alloc(64), bert = anna, carla = anna] = halves;
     const mixed = [
@@ -211,7 +211,7 @@ describe("the custodians of a key", () => {
     }
   });
 
-  it("authorise a restore with m individual signatures, instead of the holders' approvals", async () => {
+  it("authorise a restore by the signatures of enough custodians, instead of the holders' approvals", async () => {
     const made = [first, backedUp(), ...accepted, activated];
     const redealRequest = wishFor(first.hash, { restores: backup, lost: ["n2"] });
     const dealt = dealtFor(redealRequest);
@@ -256,7 +256,7 @@ describe("the custodians of a key", () => {
     }
   });
 
-  it("cannot prevent a revival by restoring it and erasing the new shares, while k nodes keep the old ones", async () => {
+  it("let a destroyed key be revived while k nodes keep its old shares, even if the shares of a later restore were erased", async () => {
     const request = wishFor(first.hash, { restores: backup, lost: ["n2"] });
     const dealt = dealtFor(request);
     const reports = (type: string): StoredMessage[] =>
@@ -282,7 +282,7 @@ describe("the custodians of a key", () => {
     expect(record.dealing).to.deep.include({ hash: first.hash, state: "active", lost: [] });
   });
 
-  it("displace a rolled-back redeal in a key log only if their backup was in the audit log before", () => {
+  it("prefer a restore to a rolled-back redeal in a key log only if the restore's backup was recorded earlier", () => {
     const completed = (request: StoredMessage, consent: StoredMessage[]): StoredMessage[] => {
       const dealt = dealtFor(request);
       const shares = ["n1", "n3", "n4"].map((node, i) =>
@@ -309,7 +309,7 @@ describe("the custodians of a key", () => {
     expect(isRestoredAfter(made.toSpliced(1, 1))).to.equal(false);
   });
 
-  it("can be asked to restore only a backup of this key, and not together with another change", async () => {
+  it("refuse a restore request that names another key's backup, or also makes another change", async () => {
     const made = [first, backedUp(), ...accepted, activated];
     await refused("ERR_CONFLICT", made, wishFor(first.hash, { restores: "ef".repeat(32) }));
     await refused("ERR_CONFLICT", made, wishFor(first.hash, { restores: backup, ...guard }));

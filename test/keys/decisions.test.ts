@@ -51,18 +51,18 @@ function after(...messages: readonly StoredMessage[]): KeyRecord {
 }
 
 describe("the subject reserved for the nodes' settings announcements", () => {
-  it("cannot be proposed as a key", () => {
+  it("cannot be used as the id of a new key", () => {
     const event = { ...examples["proposed"]?.body, key: settingsKey } as KeyProposed;
     expect(new KeyTracker(cluster).judge(event, "")).to.include({ code: "ERR_CONFLICT" });
   });
 });
 
-describe("a flood of announcements", () => {
+describe("the limit on a node's announcements of its settings in THSM_KEY", () => {
   const { body } = examples["node-settings"] ?? {};
   const settings = (node: string, n: number, members: string[]) =>
     ({ ...body, node, n, members }) as NodeSettings;
 
-  it("is refused beyond the limits, and only for its sender", () => {
+  it("refuses announcements beyond the limit, and only from the flooding node", () => {
     const lives = new KeyTracker(cluster);
     const isTaken = (event: NodeSettings): boolean => lives.judge(event, "") === undefined;
     const short = Array.from({ length: 2100 }, (_, n) => settings("n1", n, ["zones/alice"]));
@@ -87,13 +87,13 @@ describe("a flood of announcements", () => {
   });
 });
 
-describe("a client's decision on a key", () => {
+describe("a client's decision to destroy, keep or revive a key:", () => {
   const letGo = byClient("let-go", "bob");
   const kept = byClient("kept", "alice");
   const destroyed = byClient("destroyed", "bob");
   const revived = byClient("revived", "alice", { after: destroyed.hash });
 
-  it("counts only at its first position in the stream", () => {
+  it("a decision that is stored twice takes effect only at its first position in the stream", () => {
     expect(after(...active, letGo, kept, letGo).ends).to.equal(undefined);
     expect(after(...active, destroyed, revived, destroyed).state).to.equal("active");
     const [one, two] = ["one", "two"].map((label) => byClient("relabelled", "bob", { label }));
@@ -102,21 +102,21 @@ describe("a client's decision on a key", () => {
     expect(after(proposed, destroyed, ...active.slice(1), destroyed).state).to.equal("active");
   });
 
-  it("to destroy it counts only directly after the decision that it names", () => {
+  it("a destruction that cites a scheduled deletion takes effect only if that deletion is still the latest decision", () => {
     const due = byClient("destroyed", "bob", { reason: reasonAfter(letGo.hash, "it was let go") });
     expect(after(...active, letGo, due).state).to.equal("destroyed");
     expect(after(...active, letGo, kept, due).state).to.equal("active");
     expect(after(...active, due).state).to.equal("active");
   });
 
-  it("to schedule its deletion is void if NATS has delayed it past a later `kept`", () => {
+  it("a scheduled deletion is void if NATS stores it only after the later cancellation", () => {
     const later = byClient("kept", "alice", { time: at(1000) });
     expect(after(...active, later, letGo).ends).to.equal(undefined);
     const again = byClient("let-go", "bob", { time: at(1000) });
     expect([...after(...active, later, again).letGo]).to.deep.equal(["bob"]);
   });
 
-  it("stays valid after its client has left the token, and later ones do not count", () => {
+  it("a decision stays valid after its client has left the token, and that client's later decisions are ignored", () => {
     const before = [...announce(all, 1, "bob", "eve"), ...active, letGo, byClient("kept", "eve")];
     const left = [...before, ...announce(all, 2, "bob")];
     expect(after(...left).ends).to.equal(undefined);
@@ -126,7 +126,7 @@ describe("a client's decision on a key", () => {
     expect(after(...replayed).state).to.equal("active");
   });
 
-  it("of an outsider stays void after that client has joined the token", () => {
+  it("a decision by a client outside the token stays void after that client has joined the token", () => {
     const joined = [
       ...announce(all, 1, "alice"),
       ...active,
@@ -139,7 +139,7 @@ describe("a client's decision on a key", () => {
     );
   });
 
-  it("from before the upgrade is judged by the nodes' first announcements", () => {
+  it("a decision from before an upgrade is authorised by the token members that the nodes first announce", () => {
     const old = [...active, byClient("relabelled", "eve", { label: "new" })];
     expect(after(...old).label).to.not.equal("new");
     const upgraded = [...old, ...announce(all, 1, "bob", "eve"), ...announce(all, 2, "bob")];
@@ -147,19 +147,19 @@ describe("a client's decision on a key", () => {
     expect(after(...active, destroyed, ...announce(all, 1, "alice")).state).to.equal("active");
   });
 
-  it("to keep it counts also if its client left the token before the upgrade", () => {
+  it("a cancelled deletion stays cancelled even if the client left the token before an upgrade", () => {
     const upgraded = announce(all, 1, "bob");
     expect(after(...active, letGo, kept, ...upgraded).ends).to.equal(undefined);
     expect(after(...active, letGo, ...upgraded, kept).ends).to.not.equal(undefined);
   });
 
-  it("that came too late still erases shares on nodes of earlier releases, whose receipts count", () => {
+  it("if a node of an earlier release erases its share although the deletion was cancelled, the key stays active without that holder", () => {
     const due = byClient("destroyed", "bob", { reason: reasonAfter(letGo.hash, "it was let go") });
     const record = after(...active, letGo, kept, due, byNode("erased", 1));
     expect([record.state, record.dealing.holders]).to.deep.equal(["active", [2, 3]]);
   });
 
-  it("needs k of the key's nodes to admit its client, and k to exclude it", () => {
+  it("a client gains or loses the right to decide only once k of the key's nodes announce that", () => {
     const history = [...announce(all, 1, "alice"), ...active];
     const by = (client: string, ...changes: StoredMessage[]): string =>
       after(...history, ...changes, byClient("destroyed", client)).state;
@@ -169,7 +169,7 @@ describe("a client's decision on a key", () => {
     expect(by("alice", ...announce(["n1", "n2"], 2))).to.equal("active");
   });
 
-  it("leaves the past signatures and objects of a former client valid, and no later ones", () => {
+  it("a former client's past signatures and PKCS#11 objects stay valid, but its later ones are invalid", () => {
     const lives = new KeyTracker(cluster);
     for (const message of [...announce(all, 10, "alice", "eve"), ...active]) lives.apply(message);
     expect(lives.mayUse("eve", "zones")).to.equal(true);
@@ -185,7 +185,7 @@ describe("a client's decision on a key", () => {
     ]);
   });
 
-  it("to revive it makes the key active, and clears the reasons for its destruction", () => {
+  it("a revival makes the key active, and clears the recorded reasons for the destruction", () => {
     const record = after(...active, letGo, byClient("public-removed", "bob"), destroyed, revived);
     expect(record).to.include({ state: "active", ends: undefined, isPublicRemoved: false });
     expect(record.letGo.size).to.equal(0);
@@ -193,14 +193,14 @@ describe("a client's decision on a key", () => {
     expect(after(...active, destroyed, outsider).state).to.equal("destroyed");
   });
 
-  it("to revive it counts only the shares that are left, also if a receipt is late", () => {
+  it("a revival counts only the shares that are not erased, even if an erasure receipt arrives late", () => {
     const [first, second] = [byNode("erased", 1), byNode("erased", 2)];
     expect(after(...active, destroyed, first, revived).dealing.holders).to.deep.equal([2, 3]);
     expect(after(...active, destroyed, revived, first).dealing.holders).to.deep.equal([2, 3]);
     expect(after(...active, destroyed, first, second, revived).state).to.equal("destroyed");
   });
 
-  it("to destroy it reports until when k nodes keep their shares", () => {
+  it("a destruction reports until when k nodes keep their shares", () => {
     const scheduled = [100, 300, 200].map((seconds, i) =>
       byNode("erasure-scheduled", i + 1, { id: destroyed.hash, seconds }),
     );
@@ -238,14 +238,14 @@ describe("a session key that is made permanent", () => {
     return { bus, history };
   }
 
-  it("outlives the end of its session, which had seen it as a session key", async () => {
+  it("survives the end of its session, although the session still considers it a session key", async () => {
     const { bus, history } = busWith([copied]);
     expect(await endSessionKey(bus, "alice", after(...session), owner, {})).to.equal(false);
     expect(await endSessionKey(bus, "alice", after(...history), owner, {})).to.equal(false);
     expect(after(...history)).to.include({ state: "active", owner: undefined });
   });
 
-  it("is treated differently from one whose lease was only extended", async () => {
+  it("differs from a session key with an extended lease, which is still destroyed when its session ends", async () => {
     const { bus, history } = busWith([byClient("bound", "alice", { owner, ends: at(7_200_000) })]);
     expect(await endSessionKey(bus, "alice", after(...session), owner, {})).to.equal(true);
     expect(after(...history).state).to.equal("destroyed");
@@ -256,13 +256,13 @@ describe("a session key that is made permanent", () => {
     await failure(makePermanent(bus, "alice", after(...session), {}, {}), "ERR_KEY_NOT_ACTIVE");
   });
 
-  it("is reported as permanent once its event is stored", async () => {
+  it("is reported as permanent once NATS has stored the change", async () => {
     const { bus, history } = busWith([]);
     await makePermanent(bus, "alice", after(...session), {}, {});
     expect(after(...history)).to.include({ state: "active", owner: undefined });
   });
 
-  it("is not destroyed by release 0.2.0, whose nodes' receipts still count", () => {
+  it("stays active when a client of release 0.2.0 destroys it as an expired session key, but records the shares that nodes then erase", () => {
     const lease = byClient("destroyed", "bob", { reason: "its program's session is over" });
     const record = after(...session, copied, byRelease, lease, byNode("erased", 1));
     expect(record.state).to.equal("active");
@@ -271,7 +271,7 @@ describe("a session key that is made permanent", () => {
     expect(after(...session, byRelease, revival, lease).state).to.equal("active");
   });
 
-  it("is still destroyed on request, as are the other keys of release 0.2.0", () => {
+  it("can still be destroyed explicitly, and release 0.2.0 can still destroy other keys", () => {
     const wanted = byClient("destroyed", "bob", { reason: reasonAfter(copied.hash, "on request") });
     expect(after(...session, copied, byRelease, wanted).state).to.equal("destroyed");
     expect(after(...session, byRelease).state).to.equal("destroyed");

@@ -99,8 +99,8 @@ function agreedKey(messages: readonly StoredMessage[]): KeyRecord | undefined {
   return client.get(key);
 }
 
-describe("hostile events of THSM_KEY", () => {
-  it("a record with a node field is ignored, as nodes of earlier releases do", () => {
+describe("the handling of hostile events in THSM_KEY", () => {
+  it("ignores a client's record of a dealing that has a field named node, as nodes of earlier releases do", () => {
     const before = [...active, requested, ended];
     expect(agreedKey([...before, say("alice", redealt)])?.claimedEpoch).to.equal(1);
     for (const node of ["x", null]) {
@@ -112,7 +112,7 @@ describe("hostile events of THSM_KEY", () => {
     }
   });
 
-  it("recovers past an event whose field cannot be printed", () => {
+  it("continues a recovery of the stream past an event with an unprintable field", () => {
     const poison = say("eve", { type: "ready", sealingKey: unprintable });
     expect(agreedKey([poison, ...active])?.state).to.equal("active");
   });
@@ -122,7 +122,7 @@ describe("hostile events of THSM_KEY", () => {
     expect(agreedKey([...active.slice(0, -1), long])?.state).to.equal("active");
   });
 
-  it("counts no event that is too long to be published again", () => {
+  it("ignores an event that is too long for a recovery to publish again", () => {
     const long = padded("alice", activated, 65_411);
     expect(agreedKey([...active.slice(0, -1), long])?.state).to.equal("proposed");
   });

@@ -101,7 +101,7 @@ describe("the state machine of a key", () => {
     }
   });
 
-  it("remembers a proposal by a client without the token, but not as authorised", () => {
+  it("records a key proposal from a client outside the token, but marks it as unauthorised", () => {
     const lives = new KeyTracker(cluster);
     lives.apply(say("alice", bodyOf("proposed", { token: "other" })));
     expect(lives.get(keyId)).to.include({ state: "proposed", isAuthorised: false });
@@ -250,7 +250,7 @@ describe("encrypted shares", () => {
     proposal: "1".repeat(64),
   };
 
-  it("decrypt only with their one-time key, and only for their dealing", async () => {
+  it("decrypt only with their recipient key, and only for their dealing", async () => {
     const mine = await createRecipientKey();
     const plain = Uint8Array.of(1, 2, 3);
     const sealed = await encryptShare({ ...dealing, sealingKey: mine.publicKey }, plain);

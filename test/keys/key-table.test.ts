@@ -30,8 +30,8 @@ function reportOn(cluster: Cluster, records: readonly KeyRecord[]): unknown {
   ];
 }
 
-describe("the table of keys", () => {
-  it("gives the same state if every record is packed at once", () => {
+describe("a member's in-memory table of key records", () => {
+  it("reaches the same state if every record is compacted immediately instead of being cached", () => {
     for (const { name, cluster, key, final, entries } of recordedStreams) {
       const tracker = new KeyTracker(cluster, { capacity: 0 });
       for (const one of entries) tracker.judge(one.event, one.hash);
@@ -40,7 +40,7 @@ describe("the table of keys", () => {
     }
   });
 
-  it("gives status the same results from a key's summary as from its full record", () => {
+  it("gives thsm status the same results from a key's summary as from its full record", () => {
     let compared = 0;
     for (const { name, cluster, key, entries } of recordedStreams) {
       const tracker = new KeyTracker(cluster);
@@ -57,7 +57,7 @@ describe("the table of keys", () => {
     expect(compared).to.be.above(20);
   });
 
-  it("lists a key as pending only while a change is open", () => {
+  it("lists a key as pending only while an operation on the key is unfinished", () => {
     const tracker = new KeyTracker(members);
     const counts = refreshedKey(1).map((message) => {
       tracker.apply(message);
@@ -66,7 +66,7 @@ describe("the table of keys", () => {
     expect(counts.join("").replaceAll(/(.)\1+/g, "$1")).to.equal("01010");
   });
 
-  it("keeps a selection as it was when it was made", () => {
+  it("returns lists of keys that later key events do not change", () => {
     const tracker = new KeyTracker(members, { capacity: 0 });
     const messages = refreshedKey(1);
     for (const message of messages.slice(0, 9)) tracker.apply(message);
@@ -100,7 +100,7 @@ describe("the table of keys", () => {
     for (const view of [resultOf, exposuresOf]) expect(view(shrunk)).to.deep.equal(view(kept));
   });
 
-  it("has the state that snapshots of this stateVersion hold", () => {
+  it("does not change the contents of its snapshots unless stateVersion is increased", () => {
     const states = recordedStreams.map(({ cluster, entries }) => {
       const tracker = new KeyTracker(cluster, { shrinksErased: true });
       for (const one of entries) tracker.judge(one.event, one.hash);

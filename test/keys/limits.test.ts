@@ -60,7 +60,7 @@ describe("signing limits", () => {
     });
   }
 
-  it("allow only the listed types", () => {
+  it("allow only the listed record types", () => {
     const limits = { zone, algorithm: 8, types: [48] };
     const faults = [48, 1].map((type) =>
       limitsViolation(requestFor(8, rrset(8, { type })), limits, clock),
@@ -78,7 +78,7 @@ describe("signing limits", () => {
     }
   });
 
-  it("hold in an earlier epoch, and no refresh changes, removes or adds them", () => {
+  it("also apply to the shares of an earlier epoch, and no refresh changes, removes or adds limits", () => {
     for (const epoch of [0, 1]) {
       const entry = afterRefresh(limitedProposal).find(keyId, epoch) ?? expect.fail("no share");
       expect(() => requireWithinLimits(parsed({}), entry, clock)).to.throw("without its data");
@@ -91,7 +91,7 @@ describe("signing limits", () => {
     expect(afterRefresh(plain, limitedProposal).find(keyId)?.dealing.epoch).to.equal(0);
   });
 
-  it("are valid only in a proposal that requires them", () => {
+  it("are valid only in a key proposal that lists them as a required node capability", () => {
     expect(afterRefresh({ ...limitedProposal, requires: ["seats"] }).find(keyId)).to.equal(
       undefined,
     );
@@ -104,7 +104,7 @@ describe("signing limits", () => {
     }
   });
 
-  it("admit only a guard under which the key can still sign", () => {
+  it("allow a guard only if the key can still sign under both the guard and the limits", () => {
     const key = { tag: 1, flags: 257, algorithm: 8, digest: "" };
     const mismatch = (guard: object, limits: object = {}): string | undefined => {
       const fields = { ...limitedProposal, limits: { ...limitsFor(8), ...limits } };
@@ -152,7 +152,7 @@ describe("signing limits", () => {
     });
   }
 
-  it("are audited by the time of each answer", async () => {
+  it("are checked by the audit against the time of each node's answer", async () => {
     const history = new HistoryBuilder();
     const session = history.openSession();
     history.makeKey(session, limitedProposal);

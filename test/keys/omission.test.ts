@@ -32,8 +32,8 @@ const omitted = (...log: StoredMessage[]): boolean[] => {
   return log.map((message) => filter.omits(message));
 };
 
-describe("omitting a client's flood from a recovery", () => {
-  it("covers the keys and objects that the client created since then, with the nodes' answers", () => {
+describe("a recovery of THSM_KEY that leaves out one client's flood of events", () => {
+  it("leaves out the keys and objects that the client created after the given time, and the nodes' answers to them", () => {
     const log = [
       stored("eve", a, 10),
       stored("n1", a, 11),
@@ -42,12 +42,12 @@ describe("omitting a client's flood from a recovery", () => {
     expect(omitted(...log)).to.deep.equal([true, true, true]);
   });
 
-  it("keeps the client's earlier keys whole, also where a recovery has stored them again", () => {
+  it("keeps all events of the client's earlier keys, even events that an earlier recovery has stored again", () => {
     const log = [stored("eve", a, 9), stored("eve", a, 11), stored("n1", a, 11)];
     expect(omitted(...log)).to.deep.equal([false, false, false]);
   });
 
-  it("keeps other clients' keys and the nodes' announcements, whatever the client publishes there", () => {
+  it("keeps other clients' keys and the nodes' announcements, whatever the flooding client published about them", () => {
     const log = [
       stored("alice", b, 11),
       stored("eve", b, 11),
@@ -71,7 +71,7 @@ describe("omitting a client's flood from a recovery", () => {
     expect(warningsFor(log, [b])[0]).to.include("left out 1 messages");
   });
 
-  it("cuts the client's flood on an older key, and names that key", () => {
+  it("leaves out the client's flood of events about an older key, and names that key", () => {
     const [proposal, junk] = [stored("alice", a, 9), stored("eve", a, 11)];
     const flood = Array.from({ length: 5003 }, () => ({ ...junk, seq: ++seq }));
     const [count, key] = warningsFor([proposal, ...flood, stored("alice", a, 12)]);
@@ -79,7 +79,7 @@ describe("omitting a client's flood from a recovery", () => {
     expect(key).to.include(`the later messages of eve on key ${a}`);
   });
 
-  it("keeps the entry with which a log begins another history", () => {
+  it("keeps the entry that marks the start of a different version of the stream in a key log", () => {
     const [lost, one, two] = [stored("alice", a, 9), stored("eve", b, 11), stored("eve", b, 11)];
     expect(omitted(lost, { ...one, seq: lost.seq }, two)).to.deep.equal([false, false, true]);
   });

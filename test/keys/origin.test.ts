@@ -36,7 +36,7 @@ function ellipticKey(): { dnskey: Dnskey; terms: object } {
   };
 }
 
-describe("the origin of a DNSKEY", () => {
+describe("the report of who generated a DNSKEY's private key, and who has held it whole,", () => {
   let tracker: KeyTracker;
   let seq = 0;
   /** The key that was proposed last. */
@@ -93,7 +93,7 @@ describe("the origin of a DNSKEY", () => {
     return [state, ...(isGenerated ? ["generated"] : []), ...held].join(", ");
   }
 
-  it("is reported as the nodes only once they have accepted the joint dealing", () => {
+  it("names the nodes as the origin only once they have accepted the joint dealing", () => {
     const { dnskey, terms } = ellipticKey();
     const dealing = recordJointly(terms);
     expect(originOf(dnskey)).to.equal("unknown");
@@ -103,7 +103,7 @@ describe("the origin of a DNSKEY", () => {
     expect(originOf(dnskey)).to.equal("destroyed, generated");
   });
 
-  it("is the dealer, whatever a second record or the field requires claims", () => {
+  it("names the dealer of a dealt key, even if other records claim that the key had no dealer", () => {
     const { dnskey, terms } = ellipticKey();
     recordJointly(terms);
     deal("bob", { ...terms, ...dealerless });
@@ -111,20 +111,20 @@ describe("the origin of a DNSKEY", () => {
     expect(originOf(dnskey)).to.equal("active, dealt bob");
   });
 
-  it("is unknown after a blank proposal with a modulus, or one that no node accepts", () => {
+  it("gives the origin as unknown for an RSA key proposal that claims to have no dealer, or that no node accepts", () => {
     propose("bob", { ...rsa.terms, ...dealerless });
     expect(originOf(rsa.dnskey)).to.equal("unknown");
     propose("bob", rsa.terms);
     expect(originOf(rsa.dnskey)).to.equal("unknown, dealt bob?");
   });
 
-  it("is unknown if no majority of the nodes has accepted the key", () => {
+  it("gives the origin as unknown if no majority of the nodes has accepted the key", () => {
     activate("bob", propose("bob", { ...rsa.terms, minimum: 2 }), "", ["n1", "n2"]);
     expect(record().state).to.equal("active");
     expect(originOf(rsa.dnskey)).to.equal("unknown, dealt bob?");
   });
 
-  it("keeps the dealer of an erased key that the ceremony host restores as a new one", () => {
+  it("still names the original dealer of an erased key that the ceremony host restores as a new key", () => {
     deal("bob", rsa.terms);
     destroy();
     for (const [i, node] of nodes.entries())
@@ -133,7 +133,7 @@ describe("the origin of a DNSKEY", () => {
     expect(originOf(rsa.dnskey)).to.equal("active, dealt bob, dealt alice");
   });
 
-  it("is not attributed to a key with the same numbers but another exponent, algorithm or length", () => {
+  it("does not confuse the DNSKEY with a key that differs only in exponent, algorithm or length", () => {
     const { dnskey, terms } = ellipticKey();
     for (const one of [terms, rsa.terms]) deal("alice", one);
     const variants = [
@@ -148,7 +148,7 @@ describe("the origin of a DNSKEY", () => {
     ).to.deep.equal([...real.map(() => "active"), ...variants.map(() => "unknown")]);
   });
 
-  it("lists each later dealer, and is not attributed to another public key in a later dealing", () => {
+  it("lists each later dealer, and ignores a different public key in a later dealing", () => {
     const [real, own] = [ellipticKey(), ellipticKey()];
     deal("alice", real.terms);
     const redeal = request("bob", "redeal-proposed");
@@ -160,7 +160,7 @@ describe("the origin of a DNSKEY", () => {
     expect(originOf(own.dnskey)).to.equal("unknown");
   });
 
-  it("counts an approved redeal that ends before the releases are recorded, but no resharing", () => {
+  it("lists the dealer of an approved redeal even if no release of shares was recorded, but lists nobody for a resharing", () => {
     deal("alice", rsa.terms);
     const [resharing, redeal] = ["reshare", "redeal"].map((one) =>
       request("bob", `${one}-proposed`),
@@ -173,7 +173,7 @@ describe("the origin of a DNSKEY", () => {
     expect(originOf(rsa.dnskey)).to.equal("active, dealt alice, redealt bob?");
   });
 
-  it("counts a restore whose client publishes no custodian's answer", () => {
+  it("lists the client of a restore even if that client publishes no custodian's answer", () => {
     const proposal = propose("alice", rsa.terms);
     const custodianKeys = ["anna", "bert", "carla"].map((name) =>
       hash("sha512", name, "base64url"),

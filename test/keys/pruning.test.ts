@@ -15,18 +15,18 @@ function recordAfter(messages: readonly StoredMessage[]): KeyRecord {
   return tracker.get(keyId)!;
 }
 
-describe("a key after many refreshes", () => {
+describe("the pruning of old dealings from a key's record after many refreshes", () => {
   let messages: StoredMessage[];
   before(() => void (messages = refreshedKey(25, 2)));
 
-  it("remembers its first dealing, the recent ones, and any that a node has not erased", () => {
+  it("keeps the first dealing, the recent dealings, and any dealing that a node has not erased", () => {
     const record = recordAfter(messages);
     const recent = Array.from({ length: 17 }, (_, i) => 9 + i);
     expect(dealingsOf(record).map(({ epoch }) => epoch)).to.deep.equal([0, 2, ...recent]);
     expect(refreshCount(record)).to.equal(25);
   });
 
-  it("lets a node erase an old share, although the dealings after it are forgotten", () => {
+  it("lets a node erase an old share although the dealings that followed are pruned", () => {
     const record = recordAfter(messages);
     const dealing = record.others[1]!;
     const erasure = erasureOf({
@@ -42,7 +42,7 @@ describe("a key after many refreshes", () => {
     expect(erasure).to.deep.equal({ when: "now" });
   });
 
-  it("treats a request for a pruned dealing as readers without pruning do", () => {
+  it("does not change how a request that names a pruned dealing is treated", () => {
     const [forgotten, present] = [1, 25].map(
       (epoch) => recordAfter(refreshedKey(epoch, 2)).dealing.hash,
     );
@@ -56,7 +56,7 @@ describe("a key after many refreshes", () => {
     ]);
   });
 
-  it("is not pruned by an event that nodes skip", () => {
+  it("is not triggered by an event that nodes skip, so that clients and nodes keep the same dealings", () => {
     const record = recordAfter(messages);
     const terms = { proposal: record.dealing.hash, expires: "2099-01-01T00:00:00.000Z" };
     const request = event("alice", "redeal-proposed", terms);
@@ -69,13 +69,13 @@ describe("a key after many refreshes", () => {
     expect(client?.others).to.deep.equal(node?.others);
   });
 
-  it("is not recovered from a later copy of the store that ends at a forgotten dealing", () => {
+  it("does not make a recovery prefer a later copy of the stream that ends at a pruned dealing", () => {
     const restoredStore = refreshedKey(4, 2);
     const chosen = oneHistory(cluster, [...messages, ...restoredStore]);
     expect(recordAfter(chosen).dealing.epoch).to.equal(25);
   });
 
-  it("is recovered without a warning about its forgotten dealings", () => {
+  it("causes no warning about the pruned dealings in a recovery", () => {
     const { keys, warnings } = planRecovery(cluster, [{ name: "n1", messages }], []);
     expect(keys[0]?.dealing.epoch).to.equal(25);
     expect(warnings).to.deep.equal([]);

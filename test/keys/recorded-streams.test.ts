@@ -5,9 +5,9 @@ import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { summaryOf } from "./key-summary.js";
 import { recordedStreams } from "./recorded-streams.js";
 
-describe("recorded streams of key events", () => {
+describe("recorded streams of key events, when replayed,", () => {
   for (const { name, cluster, key, final, entries } of recordedStreams) {
-    it(`give the recorded verdicts and final state: ${name}`, () => {
+    it(`have the same events accepted and refused, and the same final state, as recorded: ${name}`, () => {
       const tracker = new KeyTracker(cluster);
       for (const { event, hash, refused } of entries) {
         const outcome = tracker.judge(event, hash);

@@ -44,30 +44,30 @@ const hashes = (messages: Messages): string[] => messages.map(({ hash }) => hash
 const isInUse = ({ keys: [key] }: RecoveryPlan): boolean =>
   key?.state === "active" && key.ends === undefined;
 
-describe("the recovery of THSM_KEY", () => {
+describe("the recovery of THSM_KEY from the nodes' key logs", () => {
   const honest = [history, history, history];
 
-  it("continues wherever the store ends, so it can be repeated after a crash", () => {
+  it("continues wherever the stream ends, so it can be repeated after a crash", () => {
     for (let length = 0; length <= history.length; length++) {
       const { append } = plan(honest, history.slice(0, length));
       expect(hashes(append)).to.deep.equal(hashes(history.slice(length)));
     }
   });
 
-  it("publishes nothing on a store that is ahead of the logs, or that has their events in another harmless order", () => {
+  it("publishes nothing if the stream is ahead of the logs, or has their events in a harmlessly different order", () => {
     expect(plan([active, active], history).append).to.deep.equal([]);
     const other = [proposed, ...accepted.toReversed(), ...history.slice(4)];
     expect(plan(honest, other).append).to.deep.equal([]);
   });
 
-  it("keeps a `kept` or a `revived` that only one log has", () => {
+  it("keeps a cancelled deletion or a key's revival even if only one log has that event", () => {
     for (const last of [kept, revived]) {
       const whole = history.slice(0, history.indexOf(last) + 1);
       expect(isInUse(plan([whole.slice(0, -1), whole, whole.slice(0, -1)]))).to.equal(true);
     }
   });
 
-  it("outvotes a log that moves a void destruction or a rejection forward", () => {
+  it("follows the majority if one log moves an ineffective destruction or rejection of a key to an earlier position", () => {
     const whole = [...active, letGo, kept, due];
     const early = [...active, letGo, due, kept];
     const rejecting = [...active.slice(0, -1), byNode("rejected", 3), ...whole.slice(4)];
@@ -90,18 +90,18 @@ describe("the recovery of THSM_KEY", () => {
     }
   });
 
-  it("notices a log that voids a revival and hides that behind a second destruction", () => {
+  it("detects a log that makes a key's revival ineffective and hides that behind a second destruction", () => {
     const hostile = [...active, revived, destroyed, byClient("destroyed", "alice"), ...accepted];
     expect(() => plan([hostile, active, [...active, destroyed, revived]])).to.throw(/disagree/);
   });
 
-  it("warns when it follows two logs against one in which the key was kept in time", () => {
+  it("warns if it follows two logs that destroy a key, while a third log has the deletion cancelled in time", () => {
     const late = [...active, letGo, due, kept];
     const { warnings } = plan([late, late, [...active, letGo, kept, due]]);
     expect(warnings.join()).to.match(/is destroyed, but in use by log3: .*thsm key keep/);
   });
 
-  it("keeps the key in use or refuses, whatever one log holds and however outdated another is", () => {
+  it("either keeps an active key active or refuses to run, whatever one log holds and however outdated a second log is", () => {
     const pool = [
       ...history,
       byNode("rejected", 3),
@@ -141,7 +141,7 @@ describe("the recovery of THSM_KEY", () => {
     expect(warnings.join()).to.match(/^log1: 3 of its messages are not signed/);
   });
 
-  it("repeats events that nodes have published too early, and a later recovery keeps the repeats", () => {
+  it("publishes again the events that nodes published too early, and a later recovery keeps these second copies", () => {
     const first = plan(honest, accepted);
     expect(isInUse(first)).to.equal(true);
     // The log of a node that joins afterwards.
@@ -150,20 +150,20 @@ describe("the recovery of THSM_KEY", () => {
     expect(isInUse(plan([joined, [...history, ...accepted]]))).to.equal(true);
   });
 
-  it("keeps the copy of an event that counted, however many early ones a node has published", () => {
+  it("keeps the copy of an event that took effect, however many premature copies a node has published", () => {
     const early = Array.from({ length: 20 }, () => byNode("accepted", 3));
     const log = [...early, ...active];
     expect(isInUse(plan([log, log, log]))).to.equal(true);
   });
 
-  it("does not advance a key's destruction because of one log, and warns if the store does", () => {
+  it("does not bring a key's deletion forward because of a single log, and warns if only the stream shows a destruction", () => {
     const later = [...active, byClient("let-go", "alice", { ends: "2099-01-01T00:00:00.000Z" })];
     expect(() => plan([[...later, letGo], later, later])).to.throw(/only by log1/);
     const { warnings } = plan([active, active, active], [...active, destroyed]);
     expect(warnings.join()).to.match(/is destroyed by the store alone/);
   });
 
-  it("warns if k nodes have confirmed a dealing that the result lacks", () => {
+  it("warns if k nodes have confirmed a dealing that the recovered stream lacks", () => {
     const confirmed = [1, 2].map((party) => {
       const own = { proposal: "1".repeat(64), node: `n${party}`, party };
       return say(own.node, { ...examples["refreshed-confirmed"]?.body, ...own });
@@ -174,7 +174,7 @@ describe("the recovery of THSM_KEY", () => {
     );
   });
 
-  it("refuses a store on which a client has destroyed a key for lack of its `kept`, and recovers on an empty one", () => {
+  it("refuses a stream in which a client destroyed a key because the deletion's cancellation was lost, and succeeds on an empty stream", () => {
     const logged = [...active, letGo, kept, due];
     expect(() => plan([logged, logged], [...active, letGo, due])).to.throw(
       /would be destroyed, but should be active.*move the store/,
@@ -182,7 +182,7 @@ describe("the recovery of THSM_KEY", () => {
     expect(isInUse(plan([logged, logged]))).to.equal(true);
   });
 
-  it("refuses a store whose early announcements would void a former client's `kept`, and accepts harmless ones", () => {
+  it("refuses a stream in which nodes' early announcements would void a former client's cancellation of a deletion, and accepts harmless announcements", () => {
     const newest = announce(2, "alice", "bob");
     const former = [
       ...announce(1, "alice", "bob", "eve"),
@@ -197,7 +197,7 @@ describe("the recovery of THSM_KEY", () => {
     expect(isInUse(plan([same, same], newest))).to.equal(true);
   });
 
-  it("restores objects in their places, and those that an earlier run has left out", () => {
+  it("restores the events of PKCS#11 objects in their original order, and adds those that an earlier recovery left out", () => {
     const object = (client: string, type: string): StoredMessage =>
       on(`thsm.v1.key.object.${client}.zones.${"1".repeat(32)}`, client, { type });
     const [stored, removed] = [object("alice", "object-stored"), object("bob", "object-removed")];
@@ -213,10 +213,10 @@ const numbered = (messages: Messages): Messages =>
 const reduced = (...histories: Messages[]): string[] =>
   hashes(oneHistory(cluster, histories.flatMap(numbered)));
 
-describe("a key log with several histories", () => {
+describe("the recovery from a key log that holds several diverging versions of THSM_KEY", () => {
   const other = say("bob", { ...examples["proposed"]?.body, client: "bob" });
 
-  it("prefers a key in use to a destroyed one with the same id", () => {
+  it("prefers an active key to a destroyed key with the same id", () => {
     const about = { proposal: other.hash };
     const second = [
       other,
@@ -230,18 +230,18 @@ describe("a key log with several histories", () => {
     expect(reduced(second, active)).to.deep.equal(hashes(active));
   });
 
-  it("keeps the proposal that was activated, whichever history has it", () => {
+  it("keeps the key proposal that was activated, whichever version has it", () => {
     expect(reduced([other], active)).to.deep.equal(hashes(active));
     expect(reduced(active, [other])).to.deep.equal(hashes(active));
   });
 
-  it("keeps a `kept` that a rollback has lost, and drops a destruction that it has undone", () => {
+  it("keeps a deletion's cancellation that a rollback has lost, and drops a destruction that a rollback has undone", () => {
     const whole = [...active, letGo, kept];
     expect(reduced(whole, [...active, letGo, due])).to.deep.equal(hashes(whole));
     expect(reduced([...active, destroyed], active)).to.deep.equal(hashes(active));
   });
 
-  it("follows a later history that continues the earlier one", () => {
+  it("follows a later version that continues the earlier version", () => {
     const ended = [...active, destroyed];
     expect(reduced(active, ended)).to.deep.equal(hashes(ended));
   });

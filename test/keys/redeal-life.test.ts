@@ -133,13 +133,13 @@ describe("a flood of redeal requests", () => {
     expect(codes.filter((code) => code === "AUDIT_SHARES_RELEASED_UNUSED")).to.have.lengthOf(1);
   });
 
-  it("leaves only the client's 16 newest in the key's record", () => {
+  it("leaves only the client's 16 newest requests in the key's record", () => {
     const flood = requests("eve", 40);
     const redeals = redealsOf(recordAfter(...made, ...flood, ...flood));
     expect(redeals.map(({ hash }) => hash)).to.deep.equal(flood.slice(-16).map(({ hash }) => hash));
   });
 
-  it("displaces neither another client's request nor one that a holder has approved", () => {
+  it("displaces neither another client's request nor a request that a holder has approved", () => {
     const [request, approval, ...rest] = next.whole;
     const history = [
       request!,
@@ -152,7 +152,7 @@ describe("a flood of redeal requests", () => {
   });
 });
 
-describe("a history in which another token's client has used up epochs under release 0.2.0", () => {
+describe("a key for which another token's client has claimed epoch numbers under release 0.2.0", () => {
   const request = (base: string): StoredMessage =>
     byClient("redeal-proposed", base, "eve", {
       parties: ["n1", "n3", "n4"],
@@ -294,7 +294,7 @@ describe("a key that is redealt", () => {
     expect(recordAfter(...made, ...next.whole, tooLate).dealing.epoch).to.equal(1);
   });
 
-  it("does not ask a node that is declared lost, so that no attacker can keep its share in use", async () => {
+  it("needs no answer from a node that is declared lost, so that an attacker on that node cannot keep the old shares in use", async () => {
     const { redealRequest, approvals } = next;
     for (const type of ["redeal-vetoed", "redeal-approved", "redeal-released"]) {
       const said = byNode(type, "n2", redealRequest.hash);
@@ -344,7 +344,7 @@ describe("a key that is redealt", () => {
     ]);
   });
 
-  it("loses no epoch to a client that claims one without any approval", () => {
+  it("skips no epoch number because a client claims that epoch without any approval", () => {
     const claim = course(first.hash, 1, [], ["n1", "n2", "n4"]);
     const claimed = [
       claim.redealRequest,
@@ -358,7 +358,7 @@ describe("a key that is redealt", () => {
     expect(recordAfter(...made, ...claimed, ...released.whole).dealing.epoch).to.equal(2);
   });
 
-  it("starts from its old shares if too many new holders are lost before they confirm", () => {
+  it("can be redealt again from its old shares if too many new holders are lost before they confirm", () => {
     const failed = course(first.hash, 1, ["n1", "n2"], ["n2", "n3"]);
     const before = recordAfter(...made, ...failed.whole);
     expect(canRedealFromEarlier(before, before.others[0]!, [])).to.equal(false);
@@ -380,7 +380,7 @@ describe("a key that is redealt", () => {
     expect(erasures).to.deep.equal(["now", "by-administrator"]);
   });
 
-  it("is not taken over by an earlier quorum that is smaller than the present threshold", async () => {
+  it("cannot be taken over by holders of old shares who reach the old threshold but not the current threshold", async () => {
     const grown = course(first.hash, 1, ["n1", "n2"], ["n1", "n2", "n3", "n4"], { threshold: 3 });
     const theft = course(first.hash, 2, ["n1", "n2"], ["n1", "n2"], { lost: ["n3", "n4"] });
     await refused(
@@ -390,13 +390,13 @@ describe("a key that is redealt", () => {
     );
   });
 
-  it("may start from old shares whose holders an earlier request has declared lost", () => {
+  it("can be redealt from old shares whose holders an earlier request has declared lost", () => {
     const moved = course(first.hash, 1, ["n1", "n3"], ["n3", "n4"], { lost: ["n2"] });
     const record = recordAfter(...made, ...moved.whole);
     expect(canRedealFromEarlier(record, record.others[0]!, ["n3", "n4"])).to.equal(true);
   });
 
-  it("gets other clients only if all of its holders approve", async () => {
+  it("gets a different list of allowed clients only if all its holders approve", async () => {
     const { parties, identities } = JSON.parse(
       Buffer.from(next.redealRequest.payload).toString(),
     ) as Record<string, unknown>;

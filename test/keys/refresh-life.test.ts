@@ -94,7 +94,7 @@ const refused = (code: HsmErrorCode, before: readonly StoredMessage[], one: Stor
   failure(() => after(...made, ...before).apply(one), code);
 
 describe("a key whose shares are refreshed", () => {
-  it("signs with its old shares until all holders have the new ones, and erases them when all have confirmed", () => {
+  it("signs with its old shares until all holders have new shares, and has the old shares erased once all holders confirm", () => {
     expect(recordAfter(...next.whole.slice(0, -1)).dealing).to.include({
       epoch: 0,
       state: "active",
@@ -131,7 +131,7 @@ describe("a key whose shares are refreshed", () => {
     expect(directory.find(keyId, 1)).to.equal(undefined);
   });
 
-  it("accepts each step only in order, and from an authorised sender", async () => {
+  it("accepts each step of the refresh only in order, and only from an authorised sender", async () => {
     const { wish, ready, dealt, record, accepted, activated } = next;
     await refused(
       "ERR_CONFLICT",
@@ -264,7 +264,7 @@ describe("a key whose shares are refreshed", () => {
     expect(recordAfter(...asked, ...next.whole).dealing.epoch).to.equal(1);
   });
 
-  it("can be refreshed, redealt and refreshed again, and no attempt reopens an ended one", () => {
+  it("can be refreshed, redealt and refreshed again, and a finished attempt cannot be reopened", () => {
     const wish = byClient("redeal-proposed", next.record.hash, "alice", {
       parties: nodes,
       identities: nodes.map((node) => keyOf(node).publicKey.text),

@@ -117,8 +117,8 @@ class History {
   }
 }
 
-describe("key events under rosters", () => {
-  it("keep a deletion cancelled after its client is retired, and refuse that client from then on", () => {
+describe("a member that reads key events and roster changes from THSM_KEY", () => {
+  it("keeps a deletion cancelled after the cancelling client is retired, and refuses that client's later events", () => {
     const history = new History().generate();
     history.change(clients("alice", "bob", "eve"));
     history.publish("alice", { type: "let-go", ends: "2030-01-01T00:00:00.000Z" });
@@ -130,7 +130,7 @@ describe("key events under rosters", () => {
     history.expectSameVerdicts();
   });
 
-  it("do not count a refused destruction when its client is admitted, even if it is stored again", () => {
+  it("still ignores an outside client's key destruction after that client is admitted, even if the event is stored again", () => {
     const history = new History().generate();
     history.publish("eve", { type: "destroyed" });
     const early = history.messages.at(-1)!;
@@ -142,7 +142,7 @@ describe("key events under rosters", () => {
     expect(history.record.state).to.equal("destroyed");
   });
 
-  it("let no proposal from before a member's admission take a key's id", () => {
+  it("lets no key proposal from before its sender's admission occupy a key id", () => {
     const history = new History();
     history.propose("carol");
     history.propose("bob", ["n1", "n2", "n6"]);
@@ -152,7 +152,7 @@ describe("key events under rosters", () => {
     history.expectSameVerdicts();
   });
 
-  it("apply a roster only from the stream position of its approvals, even for a member that already knows it", () => {
+  it("applies a roster only from the stream position of its approvals, even if it already knows the roster", () => {
     const history = new History().generate();
     const step = stepOf(history.cluster.roster!, clients("eve"));
     history.store(adoption({ proposal: step.proposal, approvals: step.approvals.slice(1) }));
@@ -163,7 +163,7 @@ describe("key events under rosters", () => {
     history.expectSameVerdicts();
   });
 
-  it("apply a manual roster change only once a quorum of its nodes has published it", () => {
+  it("applies a hand-edited roster only once a quorum of that roster's nodes has published it", () => {
     const history = new History();
     const step = stepOf(history.cluster.roster!, {
       ...clients("eve"),
@@ -180,7 +180,7 @@ describe("key events under rosters", () => {
     history.expectSameVerdicts();
   });
 
-  it("do not put a roster in force where only its new node has published it", () => {
+  it("does not apply a roster that only the newly added node has published", () => {
     const history = new History();
     const step = stepOf(
       history.cluster.roster!,
@@ -191,7 +191,7 @@ describe("key events under rosters", () => {
     history.expectSameVerdicts();
   });
 
-  it("count the nodes of a manual change alike before and after a reader knows the next roster", () => {
+  it("counts the nodes that published a hand-edited roster the same way whether or not it knows the next roster", () => {
     for (const ahead of [["n1"], ["n1", "n2", "n3"]]) {
       const history = new History().generate();
       const byHand = advance(history.cluster, { byHand: true, retire: ["bob"] });
@@ -215,7 +215,7 @@ describe("key events under rosters", () => {
     }
   });
 
-  it("let a later manual change overcome one whose nodes are gone", () => {
+  it("applies a later hand-edited roster although too many nodes of the previous hand-edited roster are gone", () => {
     const cluster = rosterCluster();
     const rosters = [
       advance(cluster, { byHand: true }),
@@ -229,7 +229,7 @@ describe("key events under rosters", () => {
     }
   });
 
-  it("never switch to a rival roster", async () => {
+  it("never switches to a roster that conflicts with the roster it has accepted", async () => {
     const cluster = rosterCluster();
     const rival = adoption(stepOf(cluster.roster!, clients("eve")));
     const own = advance(cluster, clients("alice"));
@@ -241,7 +241,7 @@ describe("key events under rosters", () => {
     expect([cluster.roster, tracker.rosters.inForce]).to.have.members([own, own]);
   });
 
-  it("keep the proposals of one operator while another floods, also in a snapshot", async () => {
+  it("keeps one operator's roster proposals while another operator floods the stream, also in a snapshot", async () => {
     const history = new History();
     const propose = (operator: string): StoredMessage =>
       clusterMessage(operator, {
@@ -264,10 +264,10 @@ describe("key events under rosters", () => {
   });
 });
 
-describe("the approval of a replacement", () => {
+describe("a node administrator's approval of a node's replacement", () => {
   const replace = replacements();
 
-  it("covers only the resharing that applies the replacements which this console has approved", () => {
+  it("also approves a resharing only if the resharing makes exactly the approved replacements", () => {
     const history = new History().generate();
     const { cluster, record } = history;
     const request = {
@@ -312,7 +312,7 @@ describe("the approval of a replacement", () => {
     ["another node", [1, 2, 3, 4], false],
     ["the replaced node and another", [1, 3, 4], false],
   ] as const) {
-    it(`${isCovered ? "covers" : "does not cover"} a key that ${what} missed`, () => {
+    it(`${isCovered ? "covers" : "does not cover"} the resharing of a key of which ${what} never got a share`, () => {
       const history = new History().generate();
       const { cluster, record: whole } = history;
       const record = { ...whole, dealing: { ...whole.dealing, holders, everHolders: holders } };
@@ -331,7 +331,7 @@ describe("the approval of a replacement", () => {
     });
   }
 
-  it("covers the share of a key that was generated without the successor, for a day", () => {
+  it("allows, for one day, giving the new node a share of a key that was generated in its absence", () => {
     const history = new History().generate();
     const { cluster, record } = history;
     const parties = nodes.with(1, "n6");
@@ -373,14 +373,14 @@ describe("the approval of a replacement", () => {
   });
 });
 
-describe("a node's review of a proposal", () => {
+describe("a node's review of a proposed roster", () => {
   const [ann, eve] = ["a", "e"].map((name) => ({
     name,
     key: Buffer.alloc(64, name).toString("base64url"),
   }));
   const keys = { threshold: 4, custodians: [ann!], custodianThreshold: 3 };
 
-  it("refuses starting settings that are weaker than its own, and a long handover", () => {
+  it("refuses starting settings for a new node that are weaker than its own, and an overlong handover period", () => {
     const cluster = rosterCluster({ keys });
     const refusal = (settings: object, more: Change = {}): string | undefined => {
       const change = adding("node", "n6", {
@@ -401,7 +401,7 @@ describe("a node's review of a proposal", () => {
     expect(refusal({}, { loginUntil: "1970-01-10T00:00:00.000Z" })).to.include("login");
   });
 
-  it("warns of keys that would stop signing, and of a roster whose old disks could sign a successor", () => {
+  it("warns if keys would stop signing, or if the retired nodes' disks would suffice to approve another roster", () => {
     const { cluster, record } = new History().generate();
     const warnings = (change: Change): string =>
       warningsOn(cluster, cluster.roster!.preview(proposalFor(cluster.roster!, change)), [

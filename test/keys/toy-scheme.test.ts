@@ -15,7 +15,7 @@ import { procedure } from "../support/steps.js";
 
 const how = { encoding: "digest", hash: "sha256" } as const;
 
-describe("a newly added signature scheme", function () {
+describe("a toy signature scheme that is plugged into the scheme interface", function () {
   this.timeout(120_000);
   const step = procedure();
   let harness: Harness;

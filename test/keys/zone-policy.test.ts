@@ -31,10 +31,11 @@ describe("a key's restriction to a zone", () => {
     "an empty record": { ...www, records: [Buffer.of()] },
   };
   for (const [name, set] of Object.entries(right)) {
-    it(`takes ${name}`, () => expect(rrsetFault(signedData(set), zone)).to.equal(undefined));
+    it(`allows signing ${name}`, () =>
+      expect(rrsetFault(signedData(set), zone)).to.equal(undefined));
   }
 
-  it("takes any zone below the root", () => {
+  it("allows any zone if the key is restricted to the root zone", () => {
     expect(rrsetFault(signedData({ ...www, signer: "." }), ".")).to.equal(undefined);
   });
 
@@ -85,7 +86,7 @@ describe("a key's restriction to a zone", () => {
     ],
   ];
   for (const [name, data, fault] of wrong) {
-    it(`refuses ${name}`, () => expect(rrsetFault(data, zone)).to.contain(fault));
+    it(`refuses to sign ${name}`, () => expect(rrsetFault(data, zone)).to.contain(fault));
   }
 
   it("lets an audit accept what honest nodes of 0.2.0 sign, and nothing else", () => {
@@ -95,7 +96,7 @@ describe("a key's restriction to a zone", () => {
     expect(faults).to.deep.equal([undefined, undefined, "an RRset outside example.com."]);
   });
 
-  it("does not copy a long name once for each label", () => {
+  it("is checked without copying a long owner name once for each label", () => {
     const data = signedData({ ...www, owner: nameOf(4001), records: [Buffer.of()] });
     const from = Buffer.from.bind(Buffer) as (...all: unknown[]) => Buffer;
     let copied = 0;

@@ -43,25 +43,25 @@ class DroppingKnot extends Control {
   }
 }
 
-describe("a Knot signer", () => {
+describe("the control of a Knot signer in an active/standby pair", () => {
   let dir: string;
   beforeEach(() => (dir = mkdtempSync(join(tmpdir(), "thsm-knot-"))));
   afterEach(() => rmSync(dir, { recursive: true }));
 
-  it("reports a dropped commit, and aborts the transaction", async () => {
+  it("reports a commit that Knot has dropped, and aborts the transaction", async () => {
     const knot = new DroppingKnot("zone-commit");
     await failure(() => new Transactions(knot, dir).raiseSerial("a.", 20), "ERR_NAME_SERVER");
     expect(knot).to.include({ isOpen: false, isFrozen: false });
   });
 
-  it("leaves no zone frozen after a dropped thaw", async () => {
+  it("leaves no zone frozen after Knot has dropped a thaw command", async () => {
     const knot = new DroppingKnot("zone-thaw");
     await failure(() => new Transactions(knot, dir).raiseSerial("a.", 20), "ERR_NAME_SERVER");
     expect(knot.isFrozen).to.equal(false);
     expect(readdirSync(dir)).to.deep.equal([]);
   });
 
-  it("ignores a forged list whose serial no takeover could pass", async () => {
+  it("ignores a forged key list whose serial is so high that no takeover could exceed it", async () => {
     const peer = "odd.signer.invalid.";
     const keys = [
       keyWith({ id: "ab", dnskey: "AQADDQEB", ksk: true, zsk: true, isPublicOnly: false }),

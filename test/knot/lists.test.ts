@@ -42,20 +42,20 @@ const list: KeyList = {
   keys: [keyOf(ksk), keyOf(zsk)],
 };
 
-describe("the signers' lists of keys", () => {
+describe("the key lists that an active and a standby Knot signer exchange", () => {
   const linesOf = (one: unknown): string[] =>
     zoneFileOf([one as KeyList], 1)
       .replaceAll(/^\d+/gm, "[z.] $&.z.")
       .split("\n");
 
-  it("survive any order of their records, but not the loss of one", () => {
+  it("are readable with their DNS records in any order, but not with a record missing", () => {
     expect(isSame(listsInZone(linesOf(list).toReversed().join("\n")).get("a."), list)).to.equal(
       true,
     );
     expect(() => listsInZone(linesOf(list).toSpliced(3, 1).join("\n"))).to.throw(HsmError);
   });
 
-  it("pass no option to keymgr", () => {
+  it("cannot inject a command-line option into keymgr", () => {
     for (const field of [{ id: "-c/tmp/x" }, { remove: "1 -c" }, { dnskey: "a\nb" }]) {
       const keys = [Object.assign(keyOf(zsk), field)];
       expect(() => listsInZone(linesOf(Object.assign({}, list, { keys })).join("\n"))).to.throw(
@@ -64,7 +64,7 @@ describe("the signers' lists of keys", () => {
     }
   });
 
-  it("are ordered by their takeovers, also when the serial wraps", () => {
+  it("are ordered by which signer took over last, also when the serial wraps around", () => {
     const later = { zone: "a.", keys: [], since: serialAfter(list.since, 1000, 1), revision: 1 };
     expect([
       later.since,
@@ -74,7 +74,7 @@ describe("the signers' lists of keys", () => {
     ]).to.deep.equal([999, true, false, false]);
   });
 
-  it("make a signer a standby if its file is damaged or the other signer's", async () => {
+  it("claim no zone for a signer whose state file is damaged or belongs to the other signer", async () => {
     const dir = mkdtempSync(join(tmpdir(), "thsm-knot-"));
     try {
       const state = await State.read(dir, 0);
@@ -91,7 +91,7 @@ describe("the signers' lists of keys", () => {
   });
 });
 
-describe("the comparison before a takeover", () => {
+describe("the safety check before a standby Knot signer takes over", () => {
   const zone = {
     name: "a.",
     policy: { isAutomatic: false, ttls: { dnskey: 3600, longest: 3600 } },
@@ -115,7 +115,7 @@ describe("the comparison before a takeover", () => {
     expect(reasons).to.deep.equal([true, undefined]);
   });
 
-  it("names a secondary whose higher serial has no signature", () => {
+  it("names a secondary that has a higher SOA serial without a signature", () => {
     const forged = {
       ...published,
       server: "s2",
@@ -144,7 +144,7 @@ describe("the comparison before a takeover", () => {
 });
 
 describe("Knot's running configuration", () => {
-  it("is read with and without the equals signs", () => {
+  it("is parsed whether or not Knot prints equals signs before the values", () => {
     const text = "zone.domain = a.\nzone[a.].master = x y\n";
     for (const settings of [text, text.replaceAll("= ", "")].map((one) => new RunningSettings(one)))
       expect([settings.ids("zone"), settings.ofZone("a.", "master")]).to.deep.equal([

@@ -3,7 +3,7 @@ import { expect } from "chai";
 import { statusIn } from "../../src/knot/control.js";
 import { Retries } from "../../src/knot/retries.js";
 
-describe("the retries of Knot's signing", () => {
+describe("the automatic retries after Knot has failed to sign a zone", () => {
   /** Each sample has a time, a serial and the plan of `zone-status`. Returns the times of the retries. */
   async function retriesIn(samples: string, isSigned = true): Promise<number[]> {
     const [retries, times] = [new Retries(), [] as number[]];
@@ -30,8 +30,12 @@ describe("the retries of Knot's signing", () => {
       "0 1 +5s, 10 1 +7D, 70 1 +6D23h59m",
       [70],
     ],
-    ["survive an update that comes first", "0 1 +5s, 10 1, 15 2 +14D, 20 2 +14D", [20]],
-    ["cover a zone that has no plan at the start", "0 1, 10 1, 20 1, 40 1", [10, 40]],
+    ["still happen if a zone update comes first", "0 1 +5s, 10 1, 15 2 +14D, 20 2 +14D", [20]],
+    [
+      "cover a zone that has no re-signing scheduled at the start",
+      "0 1, 10 1, 20 1, 40 1",
+      [10, 40],
+    ],
     [
       "pause for at most a minute",
       "0 1, 10 1, 10 1, 30 1, 30 1, 70 1, 70 1, 130 1",

@@ -61,7 +61,7 @@ function trackerOf({ key, messages, attempt, answers }: Answered): QuorumTracker
   return tracker;
 }
 
-describe("the native elliptic arithmetic", function () {
+describe("the native addon for elliptic curve arithmetic", function () {
   this.timeout(isSlow ? 0 : 120_000);
   const replace = replacements();
   let sodium: Curve;
@@ -71,7 +71,7 @@ describe("the native elliptic arithmetic", function () {
 
   for (const curve of [undefined, ...ecdsaCurves]) {
     const group = curve === undefined ? edwardsGroup : ellipticGroupOf(curve);
-    it(`computes with ${group.name} scalars as the reference does`, () => {
+    it(`computes with ${group.name} scalars as the reference implementation does`, () => {
       const native = curve === undefined ? must(nativeEdwards()) : arithmeticOf(curve);
       expect(native).not.to.include({ isNative: false });
       const both = [native, curve === undefined ? sodium : referenceArithmetic(curve)];
@@ -99,7 +99,7 @@ describe("the native elliptic arithmetic", function () {
     const scalar = () => arithmeticOf(curve).reduce(chance.bytes(2 * curve.numberLength));
     const point = () => arithmeticOf(curve).multiplyBase(scalar());
 
-    it(`gives the reference's ${curve.name} answers, for every size of key and every party`, () => {
+    it(`computes the same ${curve.name} signature shares as the reference implementation, for every number of nodes and every party`, () => {
       for (let parties = 3; parties <= 9; parties++) {
         for (let degree = 1; 2 * degree < parties; degree++) {
           for (let party = 1; party <= parties; party++) {
@@ -167,7 +167,7 @@ describe("the native elliptic arithmetic", function () {
     });
   }
 
-  it("verifies with the table of the right P-256 key, while busy keys displace each other", async () => {
+  it("verifies with the right P-256 key's precomputed table while many keys displace each other from the cache", async () => {
     const all = await Promise.all(Array.from({ length: 10 }, () => answered("p256", 2)));
     // The first message of each key is 0.
     const messages = concatBytes(all.flatMap((one) => one.messages));
@@ -334,8 +334,8 @@ describe("the native elliptic arithmetic", function () {
   });
 });
 
-describe("a handle to a secret", () => {
-  it("never names another secret after it is erased", () => {
+describe("a handle to a secret in the native addon", () => {
+  it("never refers to another secret after its own secret is erased", () => {
     const first = holdSecret(Buffer.alloc(32, 1));
     eraseSecret(first);
     const later = Array.from({ length: 5000 }, (_, i) => holdSecret(scalarOf(BigInt(i))));

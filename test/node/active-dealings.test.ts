@@ -35,7 +35,7 @@ const truth = [proposed, ...accepted, activated];
 const key = String(examples["proposed"]?.body["key"]);
 const binding = { key, epoch: 0, party: 1, proposal };
 
-describe("a share of a key that was active", () => {
+describe("a node's share of a key that has been active", () => {
   let dataDir: string;
   beforeEach(async () => {
     dataDir = mkdtempSync(join(tmpdir(), "thsm-active-"));
@@ -62,13 +62,13 @@ describe("a share of a key that was active", () => {
     ],
   ];
   for (const [what, messages] of lies) {
-    it(`stays when ${what}`, async () => {
+    it(`is not erased when ${what}`, async () => {
       expect(await keeps(truth, 0)).to.equal(true);
       expect(await keeps(messages, hourMs)).to.equal(true);
       expect(await keeps(truth, 2 * hourMs)).to.equal(true);
     });
 
-    it(`stays when ${what}, and the node has lost its records`, async () => {
+    it(`is not erased when ${what}, even if the node has lost its records`, async () => {
       expect(await keeps(truth, 0)).to.equal(true);
       for (const name of ["active", "inventory"]) rmSync(join(dataDir, name), { force: true });
       expect(await keeps(messages, hourMs)).to.equal(true);

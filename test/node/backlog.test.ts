@@ -15,7 +15,7 @@ import { ReadDenied } from "../../src/streams/access/questions.js";
 const { cluster, keys } = memoryCluster();
 const day = (n: number): string => new Date(Date.UTC(2026, 0, n)).toISOString();
 
-describe("the unpublished backlog of a journal with one message a day", () => {
+describe("the journal messages that a starting node still has to publish", () => {
   let directory: string, marker: string, journal: Journal, messages: SignedMessage[];
   beforeEach(async () => {
     directory = await mkdtemp(join(tmpdir(), "thsm-backlog-"));
@@ -54,12 +54,12 @@ describe("the unpublished backlog of a journal with one message a day", () => {
     return [...(await reconcile(options as never)), ...unpublished].map(({ n }) => n);
   }
 
-  it("starts after the marker of the last published message, if that is intact", async () => {
+  it("start after the saved position of the last published message, if that position is intact", async () => {
     await writeFile(marker, "4");
     expect(await republished(6, {})).to.deep.equal([5, 6]);
   });
 
-  it("is what the stream lacks if the marker is missing, damaged or too high", async () => {
+  it("are the messages that the stream lacks, if the saved publishing position is missing, damaged or too high", async () => {
     for (const text of [undefined, "", "\0\0", "7"]) {
       if (text !== undefined) await writeFile(marker, text);
       expect(await republished(6, {}), text).to.deep.equal([]);
@@ -67,18 +67,18 @@ describe("the unpublished backlog of a journal with one message a day", () => {
     }
   });
 
-  it("omits, without a marker, what was trimmed or belonged to an earlier store", async () => {
+  it("exclude messages that were trimmed or belonged to an earlier NATS store, if no publishing position is saved", async () => {
     expect(await republished(0, { first: 40 })).to.deep.equal([5, 6]);
     expect(await republished(0, { first: 0, last: 0, created: day(4) })).to.deep.equal([4, 5, 6]);
     expect(await republished(0, { first: 51 })).to.deep.equal([6]);
   });
 
-  it("is also found under an old server.conf, which hides a stream's state", async () => {
+  it("are also found under an old server.conf that does not let the node read a stream's state", async () => {
     expect(await republished(2, new ReadDenied("info"))).to.deep.equal([3, 4, 5, 6]);
     expect(await republished(0, new ReadDenied("info"))).to.deep.equal([6]);
   });
 
-  it("does not rewrite a lost marker until the missing messages are stored", async () => {
+  it("are stored before the node saves a lost publishing position again", async () => {
     await writeFile(marker, "7");
     await readBacklog(journal, marker, log);
     const publish = ({ stream }: SignedMessage) =>
@@ -103,7 +103,7 @@ describe("the unpublished backlog of a journal with one message a day", () => {
     expect(await readBacklog(journal, marker, log)).to.include({ isMarkerLost: true });
   });
 
-  it("does not wait for entries whose file was deleted", async () => {
+  it("exclude messages whose journal file was deleted", async () => {
     await writeFile(marker, "1");
     for (const n of [1, 2, 3]) await rm(segmentPath(directory, n));
     expect(await readBacklog(journal, marker, log)).to.include({ published: 3 });

@@ -129,7 +129,7 @@ describe("a node's Merkle tree of requests", () => {
     await log.close();
   });
 
-  it("skips ahead to a newer tree without reading the gap, also if a crash has lost that tree", async () => {
+  it("skips ahead to a newer tree without reading the requests in between, even if a crash has lost that tree", async () => {
     const log = await openLog();
     const skipped = 2 ** 32;
     await log.take({ ...leaf(1), storedAt: 0 });
@@ -144,7 +144,7 @@ describe("a node's Merkle tree of requests", () => {
     await again.close();
   });
 
-  it("goes back to a smaller tree with the leaves that it has, and accepts no others", async () => {
+  it("is rebuilt from an earlier tree with the request hashes already seen, and refuses a conflicting hash", async () => {
     const log = await openLog();
     await Promise.all([1, 2, 3, 4].map((seq) => log.take({ ...leaf(seq), storedAt: 0 })));
     const skipping = log.skipTo(new RequestTree(2));
@@ -225,7 +225,7 @@ describe("a node's checkpoints", () => {
     now = 1_000_000 * minute;
   });
 
-  it("cover what was stored in an interval, on every node, and cover the last interval when it ends", async () => {
+  it("cover each interval's stored requests on every node, and cover the last interval when it ends", async () => {
     const checkpoints = await start();
     const times = [0, 10, 20, 70, 80, 200].map((seconds) => now + seconds * 1000);
     now += 3 * minute;

@@ -12,7 +12,7 @@ import { memoryCluster } from "./memory-cluster.js";
 
 const { cluster, keys } = memoryCluster();
 
-describe("a journal of six messages, one per file, whose third is a key event", () => {
+describe("a starting node's journal, which had six messages with a key event as the third,", () => {
   let directory: string, journal: Journal, messages: SignedMessage[];
   const open = (): Promise<Journal> =>
     Journal.open({
@@ -70,25 +70,49 @@ describe("a journal of six messages, one per file, whose third is a key event", 
   ];
   const cases: [string, Parameters<typeof start>, object][] = [
     ["continues as it is if it is whole", [6, 6], intact],
-    ["is not moved on by a marker that is too high", [6, 900], intact],
+    ["is not advanced by a saved publishing position that is too high", [6, 900], intact],
     ["continues from the streams if it was cut short", [2, 6], unaided],
-    ["continues from the streams if it is gone, and the marker lags", [0, 4], unaided],
-    ["reuses no number that the streams have lost too", [0, 6, 4], { ...unaided, isLinked: false }],
-    ["needs the administrator if the marker was reverted with it", [4, 4], asking],
-    ["needs the administrator if a key event follows the marker", [0, 2], asking],
     [
-      "needs the administrator in a backup whose marker is newer than its journal",
+      "continues from the streams if it is gone, and the saved publishing position lags",
+      [0, 4],
+      unaided,
+    ],
+    [
+      "reuses no message number that the streams have lost too",
+      [0, 6, 4],
+      { ...unaided, isLinked: false },
+    ],
+    [
+      "needs the administrator's confirmation if it was rolled back together with the saved publishing position",
+      [4, 4],
+      asking,
+    ],
+    [
+      "needs the administrator's confirmation if it is gone, and a key event follows the saved publishing position",
+      [0, 2],
+      asking,
+    ],
+    [
+      "needs the administrator's confirmation if it comes from a disk backup with a newer publishing position",
       [3, 4, 6, 61_000],
       asking,
     ],
-    ["needs the administrator in a backup without a journal", [0, 4, 6, 61_000], asking],
-    ["continues from the streams with an old marker that is complete", [0, 6, 6, 61_000], unaided],
-    ["needs the administrator on an empty disk", [0, ""], asking],
+    [
+      "needs the administrator's confirmation if a restored disk backup lacks the journal",
+      [0, 4, 6, 61_000],
+      asking,
+    ],
+    [
+      "continues from the streams if the saved publishing position is old but covers all messages",
+      [0, 6, 6, 61_000],
+      unaided,
+    ],
+    ["needs the administrator's confirmation if the disk is empty", [0, ""], asking],
   ];
   for (const [title, parameters, expected] of cases)
     it(title, async () => expect(await start(...parameters)).to.deep.equal(expected));
 
-  it("knows of lost answers after a second start too, until their requests have expired", async () => {
+  it("still shows after a second restart that answers were lost, until their requests have expired", async () => {
     const hasGaps = async (nowMs: number): Promise<boolean> => {
       const answers = new Answers();
       await answers.restore(journal, nowMs, 60_000);
@@ -106,7 +130,7 @@ describe("a journal of six messages, one per file, whose third is a key event", 
     expect(await hasGaps(Date.now() + 61_000)).to.equal(false);
   });
 
-  it("continues from the streams if its newest line is garbage", async () => {
+  it("resumes from the node's messages in the streams if the journal's last line is corrupt", async () => {
     await writeFile(segmentPath(directory, 6), "garbage\n");
     expect(await start(6, 5)).to.deep.equal(unaided);
   });

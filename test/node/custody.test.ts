@@ -57,10 +57,10 @@ describe("a node that receives a new key", function () {
 
   describe("rejects", () => {
     const records: [string, string, () => Partial<KeyProposed>][] = [
-      ["a modulus that is none", "ERR_INVALID_MESSAGE", () => ({ modulus: "AAAA" })],
-      ["a threshold of half", "ERR_INVALID_MESSAGE", () => ({ threshold: 1 })],
+      ["an invalid RSA modulus", "ERR_INVALID_MESSAGE", () => ({ modulus: "AAAA" })],
+      ["a threshold that is not a majority", "ERR_INVALID_MESSAGE", () => ({ threshold: 1 })],
       [
-        "verification keys of no sharing",
+        "verification keys that match no valid set of shares",
         "ERR_INVALID_MESSAGE",
         () => ({ verificationKeys: group.verificationKeys.toReversed().map(toBase64url) }),
       ],
@@ -71,7 +71,11 @@ describe("a node that receives a new key", function () {
         () => ({ algorithm: "p256", scheme: "prss-1", public: "AQAB" }),
       ],
       ["a proposal from the future", "ERR_EXPIRED", () => ({ time: timeFromNow(60_000) })],
-      ["one that never expires", "ERR_EXPIRED", () => ({ expires: timeFromNow(200_000) })],
+      [
+        "a proposal that expires too far in the future",
+        "ERR_EXPIRED",
+        () => ({ expires: timeFromNow(200_000) }),
+      ],
     ];
     for (const [what, code, changes] of records) {
       it(what, async () => {
@@ -91,7 +95,7 @@ describe("a node that receives a new key", function () {
       ["a share of zero", () => ({ plain: share(1).map((byte, i) => (i < 8 ? byte : 0)) })],
       ["no share at all", () => ({ plain: new Uint8Array(3) })],
       [
-        "another party's secret under its number",
+        "another party's share labelled with this node's party number",
         () => ({ plain: share(2).map((byte, i) => (i === 5 ? 1 : byte)) }),
       ],
     ];
@@ -122,7 +126,7 @@ describe("a node that receives a new key", function () {
       await alice.event(proposed.id, "n1", "accepted");
     });
 
-    it("a share of another proposal, and another party's", async () => {
+    it("a share for another key proposal, or for another node", async () => {
       const proposed = await alice.propose(dealt);
       const ready = await alice.event(proposed.id, "n1", "ready");
       await alice.deal(proposed, ready, { proposal: "0".repeat(64) });
@@ -137,7 +141,7 @@ describe("a node that receives a new key", function () {
       expect(await typesOf(id)).to.deep.equal([]);
     });
 
-    it("a record that contradicts itself or the cluster", async () => {
+    it("a key record that contradicts itself or the cluster's configuration", async () => {
       const records: Partial<KeyProposed>[] = [
         { verificationKeys: [toBase64url(new Uint8Array(128).fill(2))] },
         { parties: ["n1", "n2", "n9"] },
@@ -173,7 +177,7 @@ describe("a node that receives a new key", function () {
     });
   });
 
-  it("signs while its key log cannot be written, and erases a share only when the log has the cause", async () => {
+  it("signs while its key log cannot be written, but erases a share only once the event that causes the erasure is logged", async () => {
     const [doomed, other] = [
       await alice.establish(dealt, ["n1"]),
       await alice.establish(dealt, ["n1"]),

@@ -36,7 +36,7 @@ const destroyed = say("bob", "destroyed", { proposal });
 const revived = say("alice", "revived", { proposal, after: destroyed.hash });
 const binding = { key, epoch: 0, party: 1, proposal };
 
-describe("the erasure of a share", () => {
+describe("a node's erasure of its share of a key", () => {
   let dataDir: string;
   beforeEach(async () => {
     dataDir = mkdtempSync(join(tmpdir(), "thsm-erasures-"));
@@ -74,7 +74,7 @@ describe("the erasure of a share", () => {
     expect(typesOf(again).at(-1)).to.equal("erased");
   });
 
-  it("counts no time while the node is cut off, doubts its history or is frozen, and ignores the wall clock", async () => {
+  it("pauses the deletion delay while the node is cut off, frozen or failing its history check, and ignores the wall clock", async () => {
     const node = await start([...active, destroyed], { ...delay, laterMs: 1000 * hourMs });
     node.link.isConnected = false;
     await node.pass(2 * hourMs);
@@ -86,7 +86,7 @@ describe("the erasure of a share", () => {
     expect(node.custody.kept[0]).to.include({ cause: "destroyed", secondsLeft: 3540 });
   });
 
-  it("never follows a destruction that was revived, even if the store is rolled back to it", async () => {
+  it("does not happen for a revived key, even if NATS is rolled back to the key's destruction", async () => {
     const node = await start([...active, destroyed], delay);
     await node.hear(revived);
     expect(typesOf(node)).to.deep.equal(["erasure-scheduled", "closed"]);
@@ -96,7 +96,7 @@ describe("the erasure of a share", () => {
     expect(rolledBack.store.has(binding)).to.equal(true);
   });
 
-  it("starts its delay again if the destruction left the history meanwhile", async () => {
+  it("restarts the deletion delay if the key's destruction was temporarily missing from THSM_KEY", async () => {
     await (await start([...active, destroyed], delay)).pass(hourMs - 300_000);
     await start(active, delay);
     const node = await start([...active, destroyed], delay);
@@ -111,7 +111,7 @@ describe("the erasure of a share", () => {
     expect(node.store.has(binding)).to.equal(true);
   });
 
-  it("waits while the history is in doubt, also without a delay", async () => {
+  it("waits while the node's history check is in doubt, even without a deletion delay", async () => {
     const node = await start([...active, destroyed], { isIntact: false });
     await node.pass(60_000);
     expect(node.store.has(binding)).to.equal(true);
@@ -120,7 +120,7 @@ describe("the erasure of a share", () => {
     expect(node.store.has(binding)).to.equal(false);
   });
 
-  it("is left to the administrator for an undestroyable key, even if the NATS server later hides that", async () => {
+  it("is left to the administrator for an undestroyable key, even if NATS later hides that the key is undestroyable", async () => {
     const marked = [proposed, say("alice", "undestroyable", { proposal }), ...accepted, activated];
     await start(marked, delay);
     const node = await start([...active, destroyed], delay);
@@ -132,7 +132,7 @@ describe("the erasure of a share", () => {
     expect(typesOf(node)).to.deep.equal(["erasure-scheduled", "erased"]);
   });
 
-  it("is cancelled by the administrator, also while the node is down", async () => {
+  it("can be cancelled by the administrator, even while the node is down", async () => {
     await (await start([...active, destroyed], delay)).pass(1);
     const console = new AdminConsole(dataDir);
     await console.order(key, { action: "keep", shares: await console.shares() });
@@ -150,7 +150,7 @@ describe("the erasure of a share", () => {
     expect(node.store.has(binding)).to.equal(true);
   });
 
-  it("discards its delay while the history lacks the key", async () => {
+  it("restarts the deletion delay if the whole key was temporarily missing from THSM_KEY", async () => {
     await (await start([...active, destroyed], delay)).pass(1);
     await start([], delay);
     // Another key's delay has run meanwhile.
@@ -176,7 +176,7 @@ describe("the erasure of a share", () => {
     ["whose code is another key's id", false, { code: "f".repeat(32) }],
     ["that is filed under another key", false, { code: "f".repeat(32), name: "f".repeat(32) }],
   ] as const) {
-    it(`${isErased ? "follows" : "does not follow"} a hand-written order ${what}`, async () => {
+    it(`${isErased ? "happens" : "does not happen"} after the administrator's hand-written erasure order ${what}`, async () => {
       const node = await start([...active, destroyed], delay);
       const shares = node.custody.kept;
       const {
@@ -201,17 +201,17 @@ describe("the erasure of a share", () => {
     });
   }
 
-  it("is reported also if the key is revived meanwhile", async () => {
+  it("is reported with a receipt even if the key is revived during the erasure", async () => {
     const node = await start([...active, destroyed], { duringErasure: revived });
     expect(typesOf(node)).to.deep.equal(["erased"]);
   });
 
-  it("is not reported because the file of a revived key is missing at one start", async () => {
+  it("is not reported merely because a revived key's share file is missing at one start", async () => {
     rmSync(sharePath(dataDir, key));
     expect(typesOf(await start([...active, destroyed, revived]))).to.deep.equal([]);
   });
 
-  it("is left to the administrator if only the other nodes list the destroying client", async () => {
+  it("is left to the administrator if the destroying client is authorised only in the other nodes' settings", async () => {
     const { subject = "", body } = examples["node-settings"] ?? {};
     const outdated = (["n2", "n3"] as const).map((node) =>
       storedMessage(keys[node], "THSM_KEY", subject, { ...body, node, members: ["zones/eve"] }),
@@ -221,7 +221,7 @@ describe("the erasure of a share", () => {
     expect(node.custody.kept.map(({ cause }) => cause)).to.deep.equal(["destroyed"]);
   });
 
-  it("does not follow an order once the key signs again", async () => {
+  it("does not happen, despite the administrator's order, once the key is active again", async () => {
     await (await start([...active, destroyed], delay)).pass(1);
     const console = new AdminConsole(dataDir);
     await console.order(key, { action: "erase", shares: await console.shares() });
@@ -230,7 +230,7 @@ describe("the erasure of a share", () => {
     expect(node.store.has(binding)).to.equal(true);
   });
 
-  it("does not drop an order that replaces the one which it is carrying out", async () => {
+  it("does not lose a new order from the administrator that arrives while the previous order is carried out", async () => {
     const node = await start([...active, destroyed], delay);
     await node.pass(1);
     const console = new AdminConsole(dataDir);
@@ -248,7 +248,7 @@ describe("the erasure of a share", () => {
   });
 
   for (const client of ["alice", "eve"] as const) {
-    it(`does not follow another proposal with the same key id, by ${client}`, async () => {
+    it(`is not triggered through another key that ${client} proposes with the same key id`, async () => {
       const other = say(client, "proposed", { ...terms, label: "other" });
       const node = await start([other]);
       await node.hear(say(client, "abandoned", { proposal: other.hash }));
@@ -259,7 +259,7 @@ describe("the erasure of a share", () => {
     });
   }
 
-  it("of a key without a record needs the administrator's order", async () => {
+  it("needs the administrator's order if THSM_KEY has no record of the key", async () => {
     const node = await start([]);
     await node.pass(2 * hourMs);
     expect(node.store.has(binding)).to.equal(true);
@@ -267,7 +267,7 @@ describe("the erasure of a share", () => {
     expect(node.store.shares).to.deep.equal([]);
   });
 
-  it("follows a dealing that is abandoned while the node publishes its acceptance", async () => {
+  it("happens if the dealing is abandoned just while the node publishes its acceptance", async () => {
     const abandoned = say("alice", "abandoned", { proposal });
     const node = await startCustody(dataDir, [proposed], {}, (type, hear) => {
       if (type === "accepted") hear(abandoned);
@@ -283,7 +283,7 @@ describe("the erasure of a share", () => {
     expect(typesOf(node)).to.deep.equal(["erased"]);
   });
 
-  describe("of a redeal that the store lacked for a while", () => {
+  describe("after a redeal that was temporarily missing from THSM_KEY", () => {
     const parties = ["n1", "n2"] as const;
     const sharing = { parties, threshold: 2 };
     const identities = parties.map((node) => keys[node].publicKey.text);
@@ -313,7 +313,7 @@ describe("the erasure of a share", () => {
       ["was completed", async () => order(await start(active), "erase")],
       ["was interrupted", () => renameSync(laterPath(), `${laterPath()}.0.tmp`)],
     ] as const) {
-      it(`is reported once the activation is back, if it ${how}`, async () => {
+      it(`is reported once the redeal's activation is back, if the erasure ${how}`, async () => {
         await erase();
         const node = await start(redealt);
         expect(node.published).to.have.length(1);
@@ -322,14 +322,14 @@ describe("the erasure of a share", () => {
       });
     }
 
-    it("is not reported because a share that was active is missing at one start", async () => {
+    it("is not reported merely because a formerly active share is missing at one start", async () => {
       await start(redealt);
       rmSync(laterPath());
       expect(typesOf(await start(redealt))).to.deep.equal([]);
     });
   });
 
-  it("is not reported while a damaged file remains", async () => {
+  it("is not reported while a damaged share file remains on disk", async () => {
     writeFileSync(sharePath(dataDir, key), Buffer.alloc(150, 1));
     const node = await start([...active, destroyed]);
     expect(typesOf(node)).to.deep.equal([]);

@@ -9,7 +9,7 @@ import { memoryCluster } from "./memory-cluster.js";
 const { cluster } = memoryCluster({});
 const everyone = [1, 2, 3];
 
-describe("a confirmation with an invalid proof", () => {
+describe("a node's confirmation of its new share with an invalid proof", () => {
   let rig: JointRig;
   beforeEach(async () => {
     rig = await JointRig.start();
@@ -33,7 +33,7 @@ describe("a confirmation with an invalid proof", () => {
   }
 
   for (const algorithm of ["ed25519", "p256"] as const) {
-    it(`does not strand the earlier shares of a ${algorithm} key if its node lacks the new one`, async () => {
+    it(`does not prevent a redeal of a ${algorithm} key from the earlier shares if that node lacks the new share`, async () => {
       const proposal = await forgeConfirmation(algorithm, 3);
       const publicKey = dnskeyNameOf(rig.record.proposal);
       const { store, directory } = rig.running.get("n3")!;
@@ -49,7 +49,7 @@ describe("a confirmation with an invalid proof", () => {
     });
   }
 
-  it("gives no access to the earlier shares while the other holders are a quorum", async () => {
+  it("allows no redeal from the earlier shares while the other holders reach the threshold", async () => {
     const proposal = await forgeConfirmation("ed25519", 2);
     expect(plannedBase()).to.equal(rig.record.dealing.hash);
     await rig.request(nodes, { proposal });
@@ -57,7 +57,7 @@ describe("a confirmation with an invalid proof", () => {
   });
 
   // Nodes of release 0.3.0 complete this refresh and erase all earlier shares. A reader that disagreed would lose the key.
-  it("leaves its node a holder, even after an erasure receipt, so that a later refresh counts", async () => {
+  it("leaves that node a holder, even after an erasure receipt, so that a later refresh succeeds", async () => {
     await forgeConfirmation("ed25519", 3);
     const { hash: proposal } = rig.record.dealing;
     const receipt = { type: "joint-erased", proposal, party: 3, holds: [] };

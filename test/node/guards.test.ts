@@ -20,7 +20,7 @@ const { cluster } = memoryCluster();
 const stranger = sshSignerOf("a4");
 const complete = { unbound: [], withOpenShare: [], unclosed: [] };
 
-describe("KSK guards, as nodes enforce them,", function () {
+describe("nodes that enforce KSK guards", function () {
   this.timeout(60_000);
   let rig: JointRig;
   let people: GuardRig;
@@ -37,7 +37,7 @@ describe("KSK guards, as nodes enforce them,", function () {
     people.signers(await people.submit(people.signText()));
   const guarded = (): object => ({ guard: rig.record.guardId });
 
-  it("let a locked key sign nothing until its administrators have approved a guard", async () => {
+  it("sign nothing with a locked key until their administrators have approved a guard", async () => {
     await rig.propose("ed25519", 2, ["guard"]);
     await rig.complete([1, 2, 3]);
     await rig.complete([1, 2]);
@@ -51,10 +51,10 @@ describe("KSK guards, as nodes enforce them,", function () {
     expect(guardGaps(rig.record, cluster)).to.deep.equal({ ...complete, unbound: ["n3"] });
   });
 
-  describe("with an unguarded key", () => {
+  describe("for a key without a guard", () => {
     beforeEach(() => rig.deal(nodes));
 
-    it("let no client lock it", async () => {
+    it("let no client lock the key", async () => {
       const text = await people.submit(people.guardText());
       await people.decide(text, ["n1"]);
       await rig.attempt([1, 2], { guard: statementId(text) });
@@ -64,7 +64,7 @@ describe("KSK guards, as nodes enforce them,", function () {
       expect(people.signers(people.signText())).to.deep.equal(nodes);
     });
 
-    it("refuse a first guard that is untrue, or that an approver has not signed", async () => {
+    it("refuse a first guard that contradicts the key's record, or that an approver has not signed", async () => {
       await refused(people.submit(people.guardText(), [a1, a2]), "ask a3");
       await refused(people.submit(people.guardText({ authority: "approvers" })), "no guard");
       await refused(people.submit(people.guardText({ born: "locked" })), "born open");
@@ -76,7 +76,7 @@ describe("KSK guards, as nodes enforce them,", function () {
       expect(rig.record.wasGuarded).to.equal(false);
     });
 
-    it("let no dealing of another key with the same id lock it", async () => {
+    it("do not lock the key because of a dealing of another key with the same id", async () => {
       const { custody, directory } = rig.running.get("n1")!;
       const { life, dealing, binding } = directory.find(keyId)!;
       await custody.guardChecks.admitShare({
@@ -87,12 +87,12 @@ describe("KSK guards, as nodes enforce them,", function () {
       expect(people.signers(people.signText())).to.deep.equal(nodes);
     });
 
-    describe("that has no share on n3", () => {
+    describe("and without a share on node n3", () => {
       beforeEach(async () =>
         rig.complete([1, 2], { redeal: await rig.request(nodes, { lost: ["n3"] }, ["n1", "n2"]) }),
       );
 
-      it("are incomplete while n3 has a share from a move that the NATS server hides", async () => {
+      it("do not count a new guard as complete while n3 has a share from a move that NATS hides", async () => {
         const count = rig.bodies.length;
         rig.tamper = (body) => (body.type === "joint-confirmed" ? undefined : body);
         await rig.complete([1, 2], { redeal: await rig.request(nodes) });
@@ -105,7 +105,7 @@ describe("KSK guards, as nodes enforce them,", function () {
         expect(guardGaps(rig.record, cluster)?.unbound).to.deep.equal([]);
       });
 
-      it("let n3 take no unguarded share after its receipt", async () => {
+      it("let n3 accept no unguarded share after n3 has signed a receipt for the guard", async () => {
         const text = await people.submit(people.guardText());
         await people.decide(text, ["n1", "n2"]);
         expect(people.receipts("guard-bound", text)).to.deep.equal(nodes);
@@ -122,7 +122,7 @@ describe("KSK guards, as nodes enforce them,", function () {
       ["while the key moves away from it", ["n1", "n2"]],
       ["in a failed move to it", nodes],
     ] as const) {
-      it(`await no node that died ${when}, once it is declared lost`, async () => {
+      it(`do not wait for the guard receipt of a node that died ${when}, once that node is declared lost`, async () => {
         const two = ["n1", "n2"];
         if (next === nodes)
           await rig.complete([1, 2], { redeal: await rig.request(nodes, {}, two) });
@@ -148,7 +148,7 @@ describe("KSK guards, as nodes enforce them,", function () {
       });
     }
 
-    it("let no request that names a former holder displace one that release 0.3.0 accepts", async () => {
+    it("keep a redeal request that release 0.3.0 accepts, despite 16 later requests that declare a former holder lost", async () => {
       const two = ["n1", "n2"];
       rig.running.delete("n3");
       await rig.complete([1, 2], { redeal: await rig.request(two, {}, two) });
@@ -158,7 +158,7 @@ describe("KSK guards, as nodes enforce them,", function () {
       expect(rig.record.changes.at(-17)?.hash).to.equal(accepted);
     });
 
-    describe("and a pending guard", () => {
+    describe("while its first guard awaits approval", () => {
       let text: string;
       const counts = (): unknown[] =>
         nodes.map((node) => rig.running.get(node)!.custody.pendingGuards.get("administrators"));
@@ -174,7 +174,7 @@ describe("KSK guards, as nodes enforce them,", function () {
         text = await people.submit(people.guardText());
       });
 
-      it("end it, its warning and its metric once k holders have rejected it", async () => {
+      it("drop the pending guard, its warning and its metric once k holders have rejected the guard", async () => {
         await people.decide(text, ["n1"], "reject");
         await say("n1", "guard-rejected");
         expect([warnings(), counts()]).to.deep.equal([["guard-pending"], [1, 1, 1]]);
@@ -189,7 +189,7 @@ describe("KSK guards, as nodes enforce them,", function () {
         expect(refusal.message).to.include("rejected on n1, n2");
       });
 
-      it("agree with release 0.3.0 if it is confirmed after all, and warn again", async () => {
+      it("apply a rejected guard that holders confirm after all, as release 0.3.0 does, and warn again", async () => {
         await people.decide(text, ["n1", "n2"], "reject");
         for (const node of ["n2", "n3"]) await say(node, "guard-confirmed");
         await rig.settle();
@@ -203,7 +203,7 @@ describe("KSK guards, as nodes enforce them,", function () {
     });
   });
 
-  describe("with a guarded key", () => {
+  describe("for a guarded key", () => {
     let first: string;
     beforeEach(async () => {
       await rig.deal(nodes);
@@ -211,7 +211,7 @@ describe("KSK guards, as nodes enforce them,", function () {
       await people.decide(first);
     });
 
-    it("are complete after a refresh, also without [keys]", async () => {
+    it("count the guard as fully in force after a refresh, even without a [keys] section in the settings", async () => {
       expect(guardGaps(rig.record, cluster)).to.deep.equal({ ...complete, withOpenShare: nodes });
       for (const node of nodes) await rig.restart(node, undefined);
       await rig.complete([1, 2], guarded());
@@ -219,7 +219,7 @@ describe("KSK guards, as nodes enforce them,", function () {
       expect(await signersOfNew()).to.deep.equal(nodes);
     });
 
-    it("count an approval once, for one text, key and guard, and never as a veto", async () => {
+    it("count an approval once, only for its own statement, key and guard, and never as a veto", async () => {
       const text = people.signText();
       for (const by of [[a1], [a2, a2], [a1, stranger]])
         await refused(people.submit(text, by), "1 of 2");
@@ -239,7 +239,7 @@ describe("KSK guards, as nodes enforce them,", function () {
       expect(people.signers(text)).to.deep.equal(nodes);
     });
 
-    it("limit the validity and the look-ahead", async () => {
+    it("refuse signatures beyond the guard's maximum validity or look-ahead", async () => {
       await refused(people.submit(people.signText({}, 0, 32)), "max-validity");
       const signers = async (fromDays: number) =>
         people.signers(await people.submit(people.signText({}, fromDays)));
@@ -250,7 +250,7 @@ describe("KSK guards, as nodes enforce them,", function () {
       ]);
     });
 
-    it("keep a veto, before or after the submission, when the NATS server hides it", async () => {
+    it("obey a veto that NATS later hides, whether it came before or after the statement's submission", async () => {
       const [early, late] = [people.signText(), await people.submit(people.signText())];
       for (const text of [early, late]) await people.veto(text);
       await people.submit(early);
@@ -263,7 +263,7 @@ describe("KSK guards, as nodes enforce them,", function () {
       expect(await signersOfNew()).to.deep.equal(nodes);
     });
 
-    it("await a node's receipt for a veto until it has stored a later guard", async () => {
+    it("wait for a node's receipt for a veto until that node has stored a later guard", async () => {
       await rig.complete([1, 2], guarded());
       const text = await people.submit(people.signText());
       rig.tamper = (body) =>
@@ -284,7 +284,7 @@ describe("KSK guards, as nodes enforce them,", function () {
       expect(rig.record.vetoes).to.have.length(258);
     });
 
-    it("hold a node to its guard receipt if its shares were only temporarily missing", async () => {
+    it("stay bound by a new guard whose receipt they signed while their shares were temporarily missing", async () => {
       const old = await people.submit(people.signText());
       const shares = join(rig.dataDir("n3"), "keys");
       await rename(shares, `${shares}.away`);
@@ -297,7 +297,7 @@ describe("KSK guards, as nodes enforce them,", function () {
       expect(people.signers(old)).to.deep.equal([]);
     });
 
-    it("tell an approver that a veto under a hidden guard was not delivered", async () => {
+    it("cause an approver to be told that a veto was not delivered if NATS hides the guard", async () => {
       const text = people.signText({ guard: "1".repeat(64) });
       const vetoed = { text, veto: a1.sign(text, "thsm-veto") };
       await refused(
@@ -323,7 +323,7 @@ describe("KSK guards, as nodes enforce them,", function () {
       expect(await signersOfNew()).to.deep.equal(nodes);
     });
 
-    it("let the approvers replace the guard after the delay, or sooner with an administrator", async () => {
+    it("let the approvers replace the guard after the guard's delay, or sooner with an administrator's approval", async () => {
       const old = await people.submit(people.signText());
       const text = people.guardText({ approvers: [a1, a2, stranger] });
       await refused(people.submit(text, [a1, a2]), "ask a4");
@@ -341,7 +341,7 @@ describe("KSK guards, as nodes enforce them,", function () {
       expect(people.receipts("guard-confirmed", rival)).to.deep.equal([]);
     });
 
-    it("need an administrator's approval and the whole delay for a recovery, which one veto does not stop", async () => {
+    it("replace a guard without its approvers only with an administrator's approval and after the whole delay, even against one veto", async () => {
       const text = people.guardText({
         authority: "administrators",
         quorum: 1,
@@ -355,7 +355,7 @@ describe("KSK guards, as nodes enforce them,", function () {
       expect(people.receipts("guard-bound", text)).to.deep.equal(["n1", "n2"]);
     });
 
-    it("let m vetoes stop a recovery, and one a replacement, even if the NATS server later hides them", async () => {
+    it("let one veto stop the approvers' change of a guard, and a quorum of vetoes stop the administrators' change, even if NATS later hides the vetoes", async () => {
       const recovery = await people.submit(people.guardText({ authority: "administrators" }));
       const replacement = await people.submit(people.guardText());
       for (const by of [a1, a2]) await people.veto(recovery, by);
@@ -374,7 +374,7 @@ describe("KSK guards, as nodes enforce them,", function () {
       expect(rig.record.statements.at(-1)?.state).to.equal("rejected");
     });
 
-    it("obey an administrator's rejection, and count no time while the process is frozen", async () => {
+    it("obey an administrator's rejection of a new guard, and pause the guard's delay while the process is frozen", async () => {
       const text = await people.submit(people.guardText());
       await people.decide(text, ["n3"], "reject");
       rig.monotonicMs! += 86_400_000;
@@ -393,7 +393,7 @@ describe("KSK guards, as nodes enforce them,", function () {
       expect(await signersOfNew()).to.deep.equal(nodes);
     });
 
-    it("refuse a dealer, an old refresh and an undescribed move, whatever the administrators approve", async () => {
+    it("refuse a redeal through a dealer, the old refresh protocol, and a move that no guard describes, whatever the administrators approve", async () => {
       await rig.request(nodes, { type: "redeal-proposed", sealingKey: "A".repeat(43) });
       await rig.request(nodes, {}, ["n1", "n2"]);
       await rig.request(nodes, { threshold: 3 });
@@ -425,7 +425,7 @@ describe("KSK guards, as nodes enforce them,", function () {
       expect([people.signers(vetoed), await signersOfNew()]).to.deep.equal([[], nodes]);
     });
 
-    it("take no verdict of release 0.3.0 on a guard as the approval of its move", async () => {
+    it("do not treat an administrator's approval of a guard under release 0.3.0 as an approval to move the key", async () => {
       const text = await people.submit(people.guardText({ move: { lost: [] } }, ["n1", "n2"]));
       await people.decide(text);
       await rig.request([], {}, ["n1", "n2"]);
@@ -433,7 +433,7 @@ describe("KSK guards, as nodes enforce them,", function () {
       expect(redealsOf(rig.record).at(-1)).to.deep.include({ approved: new Set(), end: undefined });
     });
 
-    describe("and a change of its nodes", () => {
+    describe("that moves to other nodes", () => {
       const allow = async (parties: readonly string[], terms: object = {}): Promise<string> => {
         const text = people.guardText({ move: { lost: [] }, ...terms }, parties);
         await people.decide(await people.submit(text, [...approvers, stranger]));
@@ -445,7 +445,7 @@ describe("KSK guards, as nodes enforce them,", function () {
         await rig.complete([1, 2], { ...guarded(), redeal: await rig.request(nodes, {}, parties) });
       };
 
-      it("keep approvals, submitted or not, and their vetoes", async () => {
+      it("still honour earlier approvals of statements, submitted or not, and earlier vetoes", async () => {
         const [early, late, vetoed] = [people.signText(), people.signText(), people.signText()];
         await people.submit(early);
         await people.veto(vetoed);
@@ -462,7 +462,7 @@ describe("KSK guards, as nodes enforce them,", function () {
         expect(people.signers(early)).to.deep.equal([]);
       });
 
-      it("go back to the earlier holders if a new one dies before it confirms its share", async () => {
+      it("return the key to the earlier holders if a new holder dies before it confirms its share", async () => {
         const [before, after] = [
           ["n1", "n2"],
           ["n1", "n3"],
@@ -487,7 +487,7 @@ describe("KSK guards, as nodes enforce them,", function () {
         expect(guardGaps(rig.record, cluster)).to.deep.equal(complete);
       });
 
-      it("invalidate approvals permanently if other terms change too", async () => {
+      it("invalidate earlier approvals permanently if other terms of the guard change too", async () => {
         const changes = [
           { approvers: [a1, a2, a3, stranger] },
           { quorum: 3 },
@@ -517,13 +517,13 @@ describe("KSK guards, as nodes enforce them,", function () {
         expect([people.signers(text), await signersOfNew()]).to.deep.equal([[], nodes]);
       });
 
-      it("confirm no history that lacks a veto which the node has stored", async () => {
+      it("refuse to confirm a version of THSM_KEY that lacks a veto which they have stored", async () => {
         await people.veto(people.signText());
         await rig.rewrite(({ type }) => type !== "statement-vetoed");
         expect(people.receipts("guard-continued", await allow(nodes))).to.deep.equal([]);
       });
 
-      it("end approvals under holders of release 0.3.0, and still take a veto", async () => {
+      it("stop signing earlier approved statements if some holders run release 0.3.0, and still accept a veto of them", async () => {
         const text = await people.submit(people.signText());
         rig.tamper = (body) =>
           body.type === "guard-continued" && body.node !== "n1" ? undefined : body;

@@ -72,7 +72,7 @@ describe("a node's history check", () => {
     return [historyCheck.breach?.message, next.breach?.message];
   }
 
-  it("saves its positions so that they survive a power cut", async () => {
+  it("saves the stream positions that it has seen, so that they survive a power cut", async () => {
     const historyCheck = await open();
     expect(await filesSyncedBy(dataDir, () => historyCheck.compare(reader, newest))).to.include(
       "seen",
@@ -100,7 +100,7 @@ describe("a node's history check", () => {
   };
   const seenFile = (): unknown => JSON.parse(readFileSync(join(dataDir, "seen"), "utf8"));
 
-  it("accepts a new creation time while the remembered messages are in their places", async () => {
+  it("accepts a stream with a new creation time if the messages seen before are at the same positions", async () => {
     expect(await breaches(redate)).to.deep.equal([undefined, undefined]);
     // Released nodes read this file after a downgrade, and refuse other fields.
     expect(seenFile()).to.deep.equal({
@@ -109,7 +109,7 @@ describe("a node's history check", () => {
     });
   });
 
-  it("accepts a new creation time after a rotation removed the remembered request", async () => {
+  it("accepts a stream with a new creation time after an operator's rotation removed the last request seen", async () => {
     const rotate = (): void => {
       requests.clear();
       redate(6);
@@ -140,7 +140,7 @@ describe("a node's history check", () => {
     });
   }
 
-  it("keeps refusing when other requests refill a stream that was rolled back", async () => {
+  it("keeps failing when other requests refill a stream that was rolled back", async () => {
     await breaches(() => void (states["THSM_REQ"] = { created: "then", first: 1, last: 4 }));
     const historyCheck = await open();
     expect(await verdict(historyCheck)).to.equal(
@@ -169,7 +169,7 @@ describe("a node's history check", () => {
   };
 
   for (const first of [5, 90]) {
-    it(`accepts the eviction of the remembered request ${first > 5 ? "before" : "during"} a comparison`, async () => {
+    it(`passes if the last request seen is evicted ${first > 5 ? "before" : "during"} a comparison`, async () => {
       const evict = (): void => {
         evicting(first, 99);
         requests.clear();
@@ -178,7 +178,7 @@ describe("a node's history check", () => {
     });
   }
 
-  it("keeps refusing when eviction removes the evidence of a rollback", async () => {
+  it("keeps failing when eviction removes the evidence of a rollback", async () => {
     await breaches(() => evicting(1, 4));
     const historyCheck = await open();
     evicting(90, 99);
@@ -195,7 +195,7 @@ describe("a node's history check", () => {
     ]);
   });
 
-  it("accepts the right store again, although it has long evicted the remembered request", async () => {
+  it("passes again when the original NATS store is back, although that store has long evicted the last request seen", async () => {
     await breaches(() => evicting(90, 99));
     const historyCheck = await open();
     evicting(1, 2);
@@ -204,7 +204,7 @@ describe("a node's history check", () => {
     expect(await verdict(historyCheck)).to.equal(undefined);
   });
 
-  it("takes a request as new although another client's later one was read ahead", async () => {
+  it("does not mistake a request for a repeat because a request with a much higher sequence number was read first", async () => {
     const historyCheck = await open();
     const seen = [100_000, 80_000, 80_000].map((seq) =>
       historyCheck.noteVerified(message(seq, `${seq}`)),
@@ -212,7 +212,7 @@ describe("a node's history check", () => {
     expect(seen).to.deep.equal(["new", "new", "again"]);
   });
 
-  it("forgets a request that the wrong store delivered before the mismatch was found", async () => {
+  it("forgets a request that a wrong NATS store delivered before the mismatch was found", async () => {
     await breaches(() => {});
     const historyCheck = await open();
     requests.set(5, "other");
@@ -227,7 +227,7 @@ describe("a node's history check", () => {
     ]);
   });
 
-  it("remembers a request that came between the last comparison and the stop", async () => {
+  it("remembers a request that arrived between the last comparison and the node's shutdown", async () => {
     const historyCheck = await open();
     await historyCheck.compare(reader, newest);
     historyCheck.noteVerified(message(5, "a request"));
@@ -238,14 +238,14 @@ describe("a node's history check", () => {
     );
   });
 
-  it("adds the request's hash to the file of a released node", async () => {
+  it("adds the last request's hash to a state file that an earlier release wrote without the hash", async () => {
     const mark = { created: "then", last: 5, hash: "" };
     writeFileSync(join(dataDir, "seen"), JSON.stringify({ THSM_REQ: mark }));
     expect(await verdict(await open())).to.equal(undefined);
     expect(seenFile()).to.deep.include({ THSM_REQ: { ...mark, hash: hashOf("a request") } });
   });
 
-  it("relies on length and creation time if it may not read requests, and asks only once", async () => {
+  it("compares only the stream's length and creation time if NATS forbids reading requests, and tries to read only once", async () => {
     await breaches(() => {});
     let denials = 0;
     const restricted: typeof reader = {
@@ -291,7 +291,7 @@ describe("a node's history check", () => {
     ]);
   });
 
-  it("detects that the first keys are gone", async () => {
+  it("detects that the first entries of THSM_KEY are gone", async () => {
     const text = "THSM_KEY begins with message 7: the earlier messages were removed";
     const change = (): void => void (states["THSM_KEY"] = { created: "then", first: 7, last: 7 });
     expect(await breaches(change)).to.deep.equal([text, text]);

@@ -30,7 +30,7 @@ const custodianKeys = [1, 3].map((i) =>
 const backup = { custodians: ["a", "b"], custodianKeys, opening: 2 };
 const refusal = (work: Promise<unknown>) => work.then(() => "accepted", String);
 
-describe("the rules of joint dealings", () => {
+describe("the rules of joint dealings:", () => {
   let rig: JointRig;
   beforeEach(async () => {
     rig = await JointRig.start();
@@ -51,7 +51,7 @@ describe("the rules of joint dealings", () => {
     expect(rig.joint.complaint?.blames).to.deep.equal([node]);
   }
 
-  it("gives no next share to the stolen disk of a retired node", async () => {
+  it("an attacker with a retired node's disk gets no share of the next dealing", async () => {
     let isRetired = false;
     await rig.close();
     rig = await JointRig.start((section) => {
@@ -68,7 +68,7 @@ describe("the rules of joint dealings", () => {
     expect(rig.senders("joint-dealt")).to.deep.equal([]);
   });
 
-  describe("in a generation", () => {
+  describe("in a key generation,", () => {
     beforeEach(() => rig.propose("ed25519", 2));
 
     for (const [reason, section, more] of [
@@ -76,7 +76,7 @@ describe("the rules of joint dealings", () => {
       ["a threshold of at least 3", { threshold: 3 }, {}],
       ["does not list custodian", {}, backup],
     ] as const) {
-      it(`a node refuses what its own settings do not allow: ${reason}`, async () => {
+      it(`a node refuses a key that its own settings do not allow: ${reason}`, async () => {
         await rig.restart("n2", section);
         await rig.attempt(everyone, more);
         expect(rig.joint.end).to.contain(reason);
@@ -85,7 +85,7 @@ describe("the rules of joint dealings", () => {
       });
     }
 
-    it("a dealer cannot choose its commitments after its announcement", async () => {
+    it("a dealing node cannot change its commitments after it has announced itself ready", async () => {
       corrupt("n3", "joint-dealt", async () => {
         const round = new JointRound(rig.record, rig.joint);
         const late = await round.scheme.contribute(round.plan, 3);
@@ -97,27 +97,27 @@ describe("the rules of joint dealings", () => {
       expectBlamed("n3", "invalid commitments");
     });
 
-    it("a dealer must prove its constant term", async () => {
+    it("a dealing node must prove that it knows its polynomial's constant term", async () => {
       corrupt("n3", "joint-dealt", () => ({ proof: "AAAA" }));
       await rig.attempt(everyone);
       await rig.recordDealing();
       expectBlamed("n3", "invalid commitments");
     });
 
-    it("a dealer that saw other one-time keys ends the attempt", async () => {
+    it("the attempt fails if a dealing node saw different recipient keys than the other nodes", async () => {
       corrupt("n3", "joint-dealt", () => ({ view: "0".repeat(64) }));
       await rig.attempt(everyone);
       expect(rig.joint.end).to.equal("n3: it dealt to other one-time keys");
     });
 
-    it("a node deals nothing after another process has announced a one-time key in its name", async () => {
+    it("a node deals nothing after another process has announced a recipient key in its name", async () => {
       const { publicKey: sealingKey } = await createRecipientKey();
       corrupt("n3", "joint-ready", () => ({ sealingKey }));
       await rig.attempt(everyone);
       expect(rig.senders("joint-dealt")).to.have.members(["n1", "n2"]);
     });
 
-    it("the client cannot record a key of its own", async () => {
+    it("the client cannot substitute its own key for the key that the nodes generated", async () => {
       await rig.attempt(everyone);
       const own = (await schemeOfNew("ed25519")!.prepare(0, () => undefined))(3, 2);
       await rig.recordDealing(proposedNumbers(own.record));
@@ -141,7 +141,7 @@ describe("the rules of joint dealings", () => {
       expect(await recording()).to.contain("other custodians");
     });
 
-    it("an absent node holds no share, and cannot accept in place of a receiver", async () => {
+    it("an absent node holds no share, and cannot accept the key in place of a participating node", async () => {
       await rig.complete([1, 3]);
       expect(rig.shareCounts).to.deep.equal([1, 0, 1]);
       expect(unconfirmedNodes(rig.record.dealing)).to.deep.equal([]);
@@ -153,7 +153,7 @@ describe("the rules of joint dealings", () => {
       expect(await refusal(accepting)).to.contain("took no part");
     });
 
-    describe("whose sub-share from n3 to n1 is missing", () => {
+    describe("if the sub-share from node n3 to node n1 is lost,", () => {
       beforeEach(async () => {
         rig.drops = ({ subject }) => subject.includes(".n3.n1.");
         await rig.attempt(everyone);
@@ -185,7 +185,7 @@ describe("the rules of joint dealings", () => {
         expect(await refusal(rig.activate())).to.contain("fewer parties accepted");
       });
 
-      it("n1 blames n3 for a wrong one, and all shares are erased", async () => {
+      it("n1 blames n3 for then sending an invalid sub-share, and all shares are erased", async () => {
         await sendWrong("n3");
         await rig.recordDealing();
         expectBlamed("n3", "an invalid sub-share");
@@ -193,14 +193,14 @@ describe("the rules of joint dealings", () => {
         expect(nodesWithShare(rig.record.dealing)).to.deep.equal([]);
       });
 
-      it("n1 ignores one that n3 has not signed, and takes the repetition", async () => {
+      it("n1 ignores a sub-share that n3 has not signed, and accepts the sub-share that n3 sends again", async () => {
         await sendWrong("n2");
         rig.drops = () => false;
         await rig.recordDealing();
         expect(rig.shareCounts).to.deep.equal([1, 1, 1]);
       });
 
-      it("n1 complains before a client with a short timeout gives up", async () => {
+      it("n1 reports the missing sub-share before a client with a short timeout gives up", async () => {
         await rig.recordDealing(validFor(24_000));
         const now = performance.now.bind(performance);
         performance.now = () => now() + 6000;
@@ -208,7 +208,7 @@ describe("the rules of joint dealings", () => {
         expectBlamed("n3", "no sub-share");
       });
 
-      it("a restart of n1 ends the attempt, but not a restart of a node that has its share", async () => {
+      it("a restart of n1 aborts the attempt, but a restart of a node that already has its share does not", async () => {
         await rig.recordDealing();
         await rig.restart("n2", {});
         expect(rig.joint.end).to.equal(undefined);
@@ -220,7 +220,7 @@ describe("the rules of joint dealings", () => {
     });
   });
 
-  describe("for a key in use", () => {
+  describe("for an active key,", () => {
     beforeEach(async () => {
       await rig.propose("ed25519", 2);
       await rig.complete(everyone);
@@ -246,7 +246,7 @@ describe("the rules of joint dealings", () => {
       expect(await refusal(rig.recordDealing({ minimum: 2 }))).to.contain("all parties");
     });
 
-    it("the refresh without proofs is refused, also after [keys] is removed", async () => {
+    it("nodes refuse the old refresh protocol, which has no proofs, even after [keys] is removed from the settings", async () => {
       for (const node of nodes) await rig.restart(node, undefined);
       const { hash: proposal } = rig.record.dealing;
       await rig.publish("alice", {
@@ -261,7 +261,7 @@ describe("the rules of joint dealings", () => {
     });
 
     for (const purpose of ["refresh", "resharing"]) {
-      it(`a copy of a holder's identity key gets no sub-share in a ${purpose}`, async () => {
+      it(`an attacker with a copy of a holder's identity key gets no sub-share in a ${purpose}`, async () => {
         const { publicKey: sealingKey } = await createRecipientKey();
         const redeal = purpose === "refresh" ? undefined : await rig.request(nodes);
         for (const forged of [{ sealingKey }, { sealingKey, proof: undefined }]) {
@@ -273,7 +273,7 @@ describe("the rules of joint dealings", () => {
       });
     }
 
-    it("a resharing needs k approvals, and all for new custodians or clients", async () => {
+    it("a resharing needs k holders' approvals, or all holders' approvals if it changes the custodians or clients", async () => {
       for (const [approvers, more] of [
         [["n1"], {}],
         [["n1", "n3"], {}],
@@ -285,20 +285,20 @@ describe("the rules of joint dealings", () => {
       }
     });
 
-    it("a dealer takes its approval from its console, and not from the stream", async () => {
+    it("a node deals only if its own console has the approval, whatever approval the stream shows", async () => {
       const redeal = await rig.request(["n1"]);
       await rig.publish("n2", { type: "redeal-approved", proposal: redeal });
       await rig.attempt([1, 2], { redeal });
       expect(rig.joint.end).to.equal("n2: this node's administrator has not approved the request");
     });
 
-    it("a node with an open approval joins no refresh", async () => {
+    it("a node that has approved an unfinished redeal takes part in no refresh", async () => {
       await rig.request(["n3"]);
       await rig.attempt([1, 2]);
       expect(rig.joint.end).to.contain("has approved a redeal");
     });
 
-    it("an approval covers 16 attempts, and a veto ends the open one", async () => {
+    it("one approval of a resharing allows 16 attempts, and a veto aborts the running attempt", async () => {
       const redeal = await rig.request(["n1", "n2"]);
       for (let i = 0; i < 16; i++) await rig.attempt([1, 2], { redeal });
       expect(await refusal(rig.attempt([1, 2], { redeal }))).to.contain("covers 16 attempts");
@@ -314,7 +314,7 @@ describe("the rules of joint dealings", () => {
       expect(rig.senders("redeal-released")).to.deep.equal([]);
     });
 
-    it("old shares stay until all new holders have proved theirs", async () => {
+    it("old shares are kept until all new holders have proved that they have their new shares", async () => {
       const { proofs } = rig.record.dealing;
       corrupt("n3", "joint-confirmed", () => ({ proof: proofs.get(3) }));
       await rig.complete([1, 2]);
@@ -328,7 +328,7 @@ describe("the rules of joint dealings", () => {
       expect(rig.shareCounts).to.deep.equal([1, 1, 1]);
     });
 
-    it("a node confirms its share only once its secret is on disk again", async () => {
+    it("all nodes keep their old shares while one node's secret file is missing, and erase them once it is back", async () => {
       const secret = `${rig.dataDir("n3")}/secret`;
       await rig.attempt([1, 2]);
       await rig.recordDealing();
@@ -370,7 +370,7 @@ describe("the rules of joint dealings", () => {
       ]);
     });
 
-    it("a receipt does not count while its node holds a share from another history", async () => {
+    it("a node's erasure receipt does not count while the node holds a share of a dealing that THSM_KEY lacks", async () => {
       corrupt("n3", "joint-erased", () => ({ holds: ["f".repeat(64)] }));
       await rig.complete([1, 2]);
       expect(rig.record.others.map(nodesWithShare)).to.deep.equal([["n3"]]);
@@ -378,7 +378,7 @@ describe("the rules of joint dealings", () => {
       expect(honest?.["holds"]).to.deep.equal([rig.record.dealing.hash]);
     });
 
-    it("an erasure receipt does not count if NATS delivers it early and hides the confirmation", async () => {
+    it("an erasure receipt does not count if NATS delivers it early and hides the confirmation of the new share", async () => {
       rig.tamper = (body) => (body.type === "joint-confirmed" ? undefined : body);
       await rig.complete([1, 2]);
       const receipt = {
@@ -390,7 +390,7 @@ describe("the rules of joint dealings", () => {
       expect(await refusal(rig.publish("n3", receipt))).to.contain("still holds a share");
     });
 
-    it("a missing confirmation is reported also if all old holders are lost", async () => {
+    it("a new holder's missing confirmation is reported even if all old holders are lost", async () => {
       rig.tamper = (body) => (body.type === "joint-confirmed" ? undefined : body);
       await rig.complete([1, 2]);
       const record = { ...rig.record, others: [{ ...rig.record.others[0], lost: nodes }] };
@@ -398,7 +398,7 @@ describe("the rules of joint dealings", () => {
       expect(receipts).to.deep.include({ pending: [], unconfirmed: nodes });
     });
 
-    it("the record stops growing with refreshes", async () => {
+    it("the key's record stays bounded in size over many refreshes", async () => {
       const sizes: number[][] = [];
       for (let i = 0; i < 20; i++) {
         await rig.complete([1, 2]);
@@ -408,7 +408,7 @@ describe("the rules of joint dealings", () => {
     });
   });
 
-  describe("for a dealt key", () => {
+  describe("for a key that a dealer created,", () => {
     async function expectNoSubShare(redeal: string): Promise<void> {
       await rig.attempt([1, 2], { redeal });
       const { publicKey: sealingKey } = await createRecipientKey();
@@ -422,7 +422,7 @@ describe("the rules of joint dealings", () => {
       expect(rig.packets).to.deep.equal([]);
     }
 
-    it("a party's joint events, which release 0.2.0 skips, do not affect a dealing that it follows", async () => {
+    it("a node's joint dealing events, which release 0.2.0 skips, do not affect a dealing that release 0.2.0 tracks", async () => {
       for (const node of nodes) await rig.restart(node, undefined);
       await rig.deal(nodes);
       const { hash, proposal: first } = rig.record;
@@ -454,7 +454,7 @@ describe("the rules of joint dealings", () => {
       }
     });
 
-    it("a forged erasure does not make a holder a newcomer", async () => {
+    it("an impostor cannot get a holder's sub-shares as if it were a new node by forging the holder's erasure receipt", async () => {
       await rig.deal(nodes);
       rig.running.delete("n3");
       const { hash: proposal } = rig.record;
@@ -467,7 +467,7 @@ describe("the rules of joint dealings", () => {
       await expectNoSubShare(await rig.request(["n1", "n2"]));
     });
 
-    it("a hidden acceptance does not make a holder a newcomer, unless the administrators have approved that", async () => {
+    it("a holder whose acceptance NATS hides is not given sub-shares as a new node, unless the administrators have approved that", async () => {
       await rig.deal(["n1", "n2"]);
       rig.running.delete("n3");
       const proposal = await rig.request(["n1", "n2"]);
@@ -480,7 +480,7 @@ describe("the rules of joint dealings", () => {
     });
   });
 
-  describe("a client that finds a key under its call's id", () => {
+  describe("a client that finds an existing key with the id of the key that it is to generate", () => {
     function generate(isDealerless: boolean): Promise<string> {
       const ready = () => Promise.resolve();
       const bus = {
@@ -503,13 +503,13 @@ describe("the rules of joint dealings", () => {
       expect(await generate(false)).to.contain("client bob has created a key of its own");
     });
 
-    it("takes its own dealt key only if the call allows a dealer", async () => {
+    it("accepts an existing key that it dealt itself, unless the caller asks for generation without a dealer", async () => {
       await rig.deal(nodes);
       expect(await generate(false)).to.equal("accepted");
       expect(await generate(true)).to.contain("has dealt key");
     });
 
-    it("refuses one that fewer than k nodes have confirmed", async () => {
+    it("refuses the key if fewer than k nodes have confirmed it", async () => {
       rig.tamper = (body) =>
         body.type === "joint-confirmed" && body.node !== "n1" ? undefined : body;
       await rig.propose("ed25519", 2);
@@ -518,7 +518,7 @@ describe("the rules of joint dealings", () => {
     });
   });
 
-  it("a P-256 node must commit to exactly the subset keys that it leads", async () => {
+  it("a node is blamed in a P-256 generation unless it commits to exactly the shared random seeds that it must distribute", async () => {
     await rig.propose("p256", 3);
     corrupt("n3", "joint-ready", () => ({ subsetKeys: ["A".repeat(43)] }));
     await rig.attempt(everyone);

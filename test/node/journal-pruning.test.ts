@@ -37,7 +37,7 @@ async function archive(...segments: SignedMessage[][]): Promise<string[]> {
 
 const rangesOf = (chains: string[]): string[] => chains.map((one) => one.split(" ", 3).join(" "));
 
-describe("deleting journal files", () => {
+describe("a node's clean-up of archived journal files", () => {
   let directory: string;
   let journal: Journal;
   /** Messages 1 to 12, ten days old, two in each file. */
@@ -83,7 +83,7 @@ describe("deleting journal files", () => {
     return parts.map((files) => files.map(({ first }) => first));
   }
 
-  it("leaves a valid journal after each file, and keeps the newest two", async () => {
+  it("leaves a valid journal after each deletion, and keeps the newest two files", async () => {
     for (const [last, first] of [
       [1, 1],
       [3, 3],
@@ -99,7 +99,7 @@ describe("deleting journal files", () => {
     }
   });
 
-  it("sets aside the file of a message that NATS lost, and deletes the later ones", async () => {
+  it("sets aside a file with a message that NATS lost, and deletes the later files", async () => {
     // As after a crash before the first move.
     mkdirSync(join(directory, "unconfirmed-1-3"));
     await prune(await archive(without(4)));
@@ -118,12 +118,12 @@ describe("deleting journal files", () => {
     expect(await layout()).to.deep.equal([[3], [9, 11]]);
   });
 
-  it("sets aside the files of each gap in a separate folder", async () => {
+  it("sets aside the files for each gap in the archive in a separate folder", async () => {
     await prune(await archive(without(6).slice(1)));
     expect(await layout()).to.deep.equal([[1], [5], [9, 11]]);
   });
 
-  it("sets aside the files before a missing one", async () => {
+  it("sets aside the files that precede a missing file", async () => {
     rmSync((await listSegments(directory))[2]!.path);
     await prune(await archive(all));
     expect(await layout()).to.deep.equal([
@@ -132,14 +132,14 @@ describe("deleting journal files", () => {
     ]);
   });
 
-  it("moves nothing while no later file can be deleted", async () => {
+  it("sets no file aside while no later file can be deleted", async () => {
     await prune(undefined);
     await prune(await archive(without(1)), { published: 3 });
     await prune(await archive(without(1)), {}, Date.now() - 4 * dayMs);
     expect(await layout()).to.deep.equal([[1, 3, 5, 7, 9, 11]]);
   });
 
-  it("keeps files that one archive may lack", async () => {
+  it("keeps files whose messages one auditor's archive may lack", async () => {
     expect(await prune(undefined)).to.equal(1);
     expect(await prune(await archive(all), { receipts: { of: () => undefined } })).to.equal(1);
     expect(await prune((await archive(all)).map((one) => one.replace("n1", "n2")))).to.equal(1);
@@ -147,7 +147,7 @@ describe("deleting journal files", () => {
     expect(await prune(await archive(all), { cluster: none })).to.equal(1);
   });
 
-  it("keeps files if the archive has another chain with the same numbers", async () => {
+  it("keeps files if the archive has different messages with the same hash chain numbers", async () => {
     const other: SignedMessage[] = [];
     for (let n = 1; n <= 12; n++) {
       const prev = other.at(-1)?.hash ?? "0".repeat(64);
@@ -166,7 +166,7 @@ describe("deleting journal files", () => {
     expect(await prune(await archive(all), { published: 5 })).to.equal(5);
   });
 
-  it("keeps files that are recent by any one clock", async () => {
+  it("keeps a file if any one of the clocks shows it as recent", async () => {
     const chains = await archive(all);
     expect(await prune(chains, {}, Date.now() - 4 * dayMs)).to.equal(1);
     await utimes((await listSegments(directory))[1]!.path, new Date(), new Date());
@@ -181,7 +181,7 @@ describe("deleting journal files", () => {
     expect(rangesOf(await archive(all))).to.deep.equal(["n1 1 12"]);
   });
 
-  it("lists no forged or malformed link", async () => {
+  it("does not count a forged or malformed message as archived", async () => {
     const next = { n: 13, prev: all.at(-1)!.hash };
     const sign = (body: object, signer = key): SignedMessage =>
       signMessage(signer, "THSM_KEY", subject, body);

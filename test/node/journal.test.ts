@@ -62,7 +62,7 @@ describe("a node's journal", () => {
   };
   const segments = async (): Promise<string[]> =>
     (await readdir(directory)).toSorted().map((name) => join(directory, name));
-  it("chains and signs each message, and writes it to disk before resolving", async () => {
+  it("hash-chains and signs each message, and writes the message to disk before the call completes", async () => {
     const { journal } = await open();
     const entries = await Promise.all(
       Array.from({ length: 100 }, (_, i) => speak(journal, `message ${i}`)),
@@ -78,7 +78,7 @@ describe("a node's journal", () => {
     expect(await verifyJournal(directory, keys.n1, cluster)).to.equal(100);
   });
 
-  it("continues after its last message, over any number of files", async () => {
+  it("continues after its last message when it is reopened, however many files it has", async () => {
     const before = await write(20, 1000);
     expect(await segments()).to.have.length.greaterThan(3);
     const { journal, recent } = await open(1000);
@@ -194,7 +194,7 @@ describe("a node's journal", () => {
     }
   }).timeout(120_000);
 
-  it("mistakes neither padding for messages nor holes for damage, whichever sectors a crash has lost", async () => {
+  it("mistakes neither padding for messages nor unwritten sectors for damage, whichever sectors a crash has lost", async () => {
     // Killed while it writes: the filler stays.
     const { journal } = await open();
     for (let i = 0; i < 20; i++) await speak(journal, `message ${i}`);
@@ -287,7 +287,7 @@ describe("a node's journal", () => {
     expect(await damageAt()).to.include(directory);
   });
 
-  it("continues after a message that it lacks, and keeps its old files", async () => {
+  it("can continue its hash chain from a message that is not in its files, and keeps the old files", async () => {
     await write(3, 1);
     const { journal } = await open();
     await journal.restartAt({ n: 7, hash: "a".repeat(64) });

@@ -12,7 +12,7 @@ import { memoryCluster, storedMessage, type MemberName } from "./memory-cluster.
 const { cluster, keys } = memoryCluster();
 const key = "0123456789abcdef0123456789abcdef";
 
-describe("a node's directory of keys", () => {
+describe("a node's view of the keys in THSM_KEY", () => {
   let directory: KeyDirectory;
   let ignored: IgnoredMessages;
   let changes: KeyEntry[];
@@ -132,7 +132,7 @@ describe("a node's directory of keys", () => {
     expect(state()).to.equal("destroyed");
   });
 
-  it("keeps a former session key that release 0.2.0 destroys, and reports that once", () => {
+  it("keeps a session key that was made permanent although release 0.2.0 destroys it, and reports that once", () => {
     const spared: string[] = [];
     const onSpared = (_: string, client: string): void => void spared.push(client);
     directory = new KeyDirectory({ cluster, node: "n1", ignored, onChange() {}, onSpared });

@@ -65,19 +65,19 @@ describe("a node's key log", () => {
     expect(await logged()).to.equal("ab");
   });
 
-  it("loses nothing to a shorter or a different history", async () => {
+  it("loses no entry if the stream becomes shorter or has different contents", async () => {
     await run(a, b);
     await run();
     for (let i = 0; i < 2; i++) await run(c, a);
     expect(await logged()).to.equal("abca");
   });
 
-  it("keeps a repeated message wherever it was repeated", async () => {
+  it("records a duplicated message at each of its stream positions", async () => {
     for (let i = 0; i < 2; i++) await run(b, a, ...Array.from({ length: 100 }, () => b));
     expect(await logged()).to.equal(`ba${"b".repeat(100)}`);
   });
 
-  it("takes nothing from a history that is in doubt", async () => {
+  it("records nothing while the node's history check doubts the stream", async () => {
     await run(a);
     const log = await new KeyLog(dir, silentLogger).load();
     log.isHistoryIntact = () => false;
@@ -110,12 +110,12 @@ describe("a node's key log", () => {
     expect(await logged()).to.equal("a?bc");
   });
 
-  it("lets the node start and verify although it cannot be read or written", async () => {
+  it("does not stop the node from starting and verifying messages if the log cannot be read or written", async () => {
     await mkdir(file());
     expect(await run(a, forged)).to.deep.equal(["alice", "ERR_INVALID_SIGNATURE"]);
   });
 
-  it("holds back a confirmation, and nothing else, until a failed write is repeated", async () => {
+  it("delays only the node's confirmation of a share until a failed write has been retried", async () => {
     const log = await new KeyLog(dir, silentLogger).load();
     const journal = await Journal.open({
       directory: join(dir, "journal"),

@@ -104,7 +104,7 @@ describe("a node's snapshot of THSM_KEY", () => {
     return { resumedAt, errors, directory, state: [state, ends] };
   }
 
-  it("gives the state and the key log of a full replay, wherever it was taken", async () => {
+  it("gives the same state and key log as a full replay of the stream, at whatever position it was taken", async () => {
     const full = await run(messages);
     const logged = await readFile(join(dir, keyLogName), "utf8");
     await Promise.all([keyLogName, "keys.snapshot"].map((name) => rm(join(dir, name))));
@@ -172,7 +172,7 @@ describe("a node's snapshot of THSM_KEY", () => {
     });
   }
 
-  it("is compared again later if the answering server lags", async () => {
+  it("is compared with the stream again later if the answering NATS server lags", async () => {
     await run(messages);
     const stream = [...messages];
     const { errors } = await run(stream, cluster, async (snapshots) => {
@@ -206,7 +206,7 @@ describe("a node's snapshot of THSM_KEY", () => {
     expect((await run(messages, cluster, (one) => one.check())).errors).to.deep.equal([]);
   });
 
-  describe("in a command", () => {
+  describe("when a thsm command reads it,", () => {
     /** The messages after the snapshot, which hold the last refresh. */
     const tail = 16;
     const logOf = (): string => join(dir, keyLogName);
@@ -238,7 +238,7 @@ describe("a node's snapshot of THSM_KEY", () => {
       await append(messages.slice(-tail));
     });
 
-    it("replaces the beginning of the key log", async () => {
+    it("saves replaying the beginning of the key log", async () => {
       expect(await offline()).to.deep.equal({ applied: tail, epochs: [3] });
     });
 
@@ -252,7 +252,7 @@ describe("a node's snapshot of THSM_KEY", () => {
       },
     };
     for (const [doubt, prepare] of Object.entries(doubts)) {
-      it(`yields to the whole key log if ${doubt}`, async () => {
+      it(`is ignored in favour of the whole key log if ${doubt}`, async () => {
         await prepare();
         expect(await offline()).to.deep.equal({ applied: messages.length, epochs: [3] });
       });
@@ -266,7 +266,7 @@ describe("a node's snapshot of THSM_KEY", () => {
       expect(await offline()).to.deep.equal({ applied: 0, epochs: [] });
     });
 
-    it("gives status the state of a full replay, with the other nodes' events and the times", async () => {
+    it("gives thsm status the same state as a full replay, including the other nodes' events and the timestamps", async () => {
       const active = refreshedKey(0);
       const proposal = active[4]!.hash;
       const stream = [
@@ -282,7 +282,7 @@ describe("a node's snapshot of THSM_KEY", () => {
       expect(await status(stream)).to.deep.equal({ replayed: 0, state });
     });
 
-    it("stays unchanged if status finds that the stream differs", async () => {
+    it("stays unchanged if thsm status finds that the stream differs", async () => {
       const before = await readFile(snapshotFile());
       expect((await status(messages)).replayed).to.equal(tail);
       const rebuilt = messages.map((one) => ({ ...one, time: "2027-01-01T00:00:00.000Z" }));

@@ -17,7 +17,7 @@ const binding: ShareBinding = {
 };
 const other: ShareBinding = { ...binding, key: "f".repeat(32) };
 
-describe("key shares at rest", () => {
+describe("the encrypted key shares on a node's disk", () => {
   let dataDir: string;
   let store: KeyStore;
   beforeEach(async () => {
@@ -79,7 +79,7 @@ describe("key shares at rest", () => {
     }
   });
 
-  it("do not open with another node's secret, and are not orphaned silently", async () => {
+  it("cannot be decrypted with another node's secret, and a missing secret causes an error", async () => {
     await store.save(binding, share);
     await writeFile(join(dataDir, "secret"), Buffer.alloc(32), { mode: 0o600 });
     const wrong = await KeyStore.open(dataDir);
@@ -115,7 +115,7 @@ describe("key shares at rest", () => {
     expect(store.shares).to.deep.equal([{ key: other.key, proposal: undefined }]);
   });
 
-  it("are not read when others can read the secret", async () => {
+  it("are not read if other users can read the node's secret file", async () => {
     chmodSync(join(dataDir, "secret"), 0o640);
     expect(await codeOf(KeyStore.open(dataDir))).to.equal("ERR_UNTRUSTED_FILE");
   });

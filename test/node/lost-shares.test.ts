@@ -35,7 +35,7 @@ const refusal = (work: () => unknown): Promise<string> =>
     .then(work)
     .then(() => "accepted", String);
 
-describe("a key that has lost a share", () => {
+describe("a key that has lost one of its shares", () => {
   let rig: JointRig;
   afterEach(() => rig.close());
 
@@ -81,10 +81,10 @@ describe("a key that has lost a share", () => {
     expect(counts()).to.deep.equal(rig.serving.map(() => 1));
   }
 
-  describe("together with its node, for a 3-of-3 ECDSA key,", () => {
+  describe("because a node is gone, if it is a 3-of-3 ECDSA key,", () => {
     beforeEach(() => generate("p256", 3));
 
-    it("follows the replacement, and keeps its old shares until all new ones are proven", async () => {
+    it("is reshared to the replacement node, and keeps its old shares until all new shares are proven", async () => {
       const name = dnskeyNameOf(rig.record.proposal);
       await approveRoster(await replace("n2", "n4"), survivors);
       expect(plan()).to.deep.include({ ...withoutN2, needed: 2, threshold: 3 });
@@ -104,7 +104,7 @@ describe("a key that has lost a share", () => {
       expectSettled(name);
     });
 
-    it("is not reshared while the roster has the node, whatever is approved", async () => {
+    it("is not reshared while the lost node is still in the roster, whatever is approved", async () => {
       await rig.adopt(adding("node", "n4", { quorum: 3 }));
       const nodes = ["n1", "n3", "n4"];
       const advice = "thsm cluster change --replace n2 --lost";
@@ -119,7 +119,7 @@ describe("a key that has lost a share", () => {
       expect(rig.senders("joint-dealt")).to.deep.equal([]);
     });
 
-    it("needs each survivor's approval, on its own console", async () => {
+    it("is reshared only if each surviving node's administrator approves on that node's console", async () => {
       await replace("n2", "n4");
       const redeal = await rig.request(["n1"], withoutN2);
       expect(await refusal(() => rig.attempt([1, 3], { redeal }))).to.include("approved it");
@@ -129,7 +129,7 @@ describe("a key that has lost a share", () => {
       expect(rig.joint.end).to.equal("n3: this node's administrator has not approved the request");
     });
 
-    it("keeps its threshold, clients and custodians", async () => {
+    it("cannot have its threshold, clients or custodians changed by the surviving nodes' resharing", async () => {
       await replace("n2", "n4");
       for (const change of [{ threshold: 2 }, { clients: ["bob"] }, backup]) {
         const text = await refusal(() => rig.request([], { ...withoutN2, ...change }));
@@ -143,7 +143,7 @@ describe("a key that has lost a share", () => {
         expect(await refusal(planning)).to.include("first reshare it");
     });
 
-    it("needs three dealers in a refresh, and in a request that names no survivors", async () => {
+    it("still needs three dealing nodes for a refresh, or for a redeal whose request does not list the surviving nodes", async () => {
       await replace("n2", "n4");
       for (const redeal of [undefined, await rig.request(survivors, { lost: ["n2"] })])
         expect(await refusal(() => rig.attempt([1, 3], { redeal }))).to.include("name 3 dealers");
@@ -157,7 +157,7 @@ describe("a key that has lost a share", () => {
       expect(rig.record.changes.at(-1)?.end).to.include("another operation");
     });
 
-    it("gets no new guard from two holders while the third still serves", async () => {
+    it("gets no new guard from two holders while the third holder is still an active member", async () => {
       const people = await guardKey();
       const { guardId } = rig.record;
       await rig.adopt(adding("node", "n4", { quorum: 3 }));
@@ -168,7 +168,7 @@ describe("a key that has lost a share", () => {
       expect(rig.record.guardId).to.equal(guardId);
     });
 
-    it("keeps a request that release 0.3.0 has carried out, among requests that it skips", async () => {
+    it("keeps on record a redeal request that release 0.3.0 accepts, despite 16 later requests that this release skips", async () => {
       const { hash: proposal } = rig.record.dealing;
       await rig.complete([1, 2, 3]);
       const redeal = await rig.request([]);
@@ -176,7 +176,7 @@ describe("a key that has lost a share", () => {
       expect(redealsOf(rig.record).map(({ hash }) => hash)).to.include(redeal);
     });
 
-    it("needs the approvers of its guard, whose new guard the survivors alone accept", async () => {
+    it("is reshared under a guard only with the approvers' consent, and the surviving nodes alone can accept the new guard", async () => {
       const [name, people] = [dnskeyNameOf(rig.record.proposal), await guardKey()];
       await approveRoster(await replace("n2", "n4"), survivors);
       await rig.request([], withoutN2);
@@ -204,7 +204,7 @@ describe("a key that has lost a share", () => {
     });
   });
 
-  describe("together with its node", () => {
+  describe("because a node is gone", () => {
     const request = (lost: string[], named: string[]): Promise<string> =>
       refusal(() => rig.request([], { lost, survivors: named }, ["n1", "n2", "n6"]));
 
@@ -219,14 +219,14 @@ describe("a key that has lost a share", () => {
       expect(await request(["n4", "n5"], ["n1", "n2", "n3"])).to.include("a quorum of holders");
     });
 
-    it("is not reshared by a majority that does not determine the key", async () => {
+    it("is not reshared by a majority of holders whose shares do not determine the key", async () => {
       await generate("ed25519", 3);
       await replace("n2", "n4");
       expect(await refusal(() => rig.request([], withoutN2))).to.include("at least 3 holders");
       expect(await refusal(plan)).to.match(/only 2 nodes have one$/);
     });
 
-    it("is reshared by three of five ECDSA holders, but not by three of four survivors", async () => {
+    it("is reshared by only three of its five ECDSA holders once both others are retired, but not while a fourth is still a member", async () => {
       await generate("p256", 5, 5);
       const name = dnskeyNameOf(rig.record.proposal);
       await replace("n2", "n6");
@@ -242,7 +242,7 @@ describe("a key that has lost a share", () => {
       expectSettled(name);
     });
 
-    it("needs a quorum in a cluster without a roster", async () => {
+    it("cannot be reshared by fewer than k holders in a cluster without a roster", async () => {
       const node = ["n1", "n2", "n3", "n4"].map(entryOf);
       const clusterOf = (retired: string) => {
         const all = node.map((one) => ({ ...one, retired: one.name === retired }));
@@ -261,7 +261,7 @@ describe("a key that has lost a share", () => {
     });
   });
 
-  describe("on a node that stays", () => {
+  describe("on a node that stays in the cluster", () => {
     const repair = { absent: ["n2"] };
 
     async function spoil(damage: (path: string) => Promise<void>): Promise<void> {
@@ -304,21 +304,21 @@ describe("a key that has lost a share", () => {
       });
     }
 
-    it("is refused for a node that would get no share, or with a change that needs all holders", async () => {
+    it("is not repaired if --repair names a node that would get no share, or comes with a change that needs all holders", async () => {
       await generate("ed25519", 2);
       expect(await refusal(() => plan({ repair: ["n9"] }))).to.include("--repair names n9");
       const text = await refusal(() => plan({ repair: ["n2"], clients: ["bob"] }));
       expect(text).to.include("but n2 cannot");
     });
 
-    it("is not covered by the approval of another node's replacement", async () => {
+    it("is not repaired under an approval that was given for another node's replacement", async () => {
       await generate("ed25519", 2);
       await approveRoster(await replace("n3", "n4"), ["n1", "n2"]);
       expect(approvals(await rig.request([], repair))).to.deep.equal([]);
       expect(approvals(await rig.request([]))).to.deep.equal(["n1", "n2"]);
     });
 
-    it("needs the approvers of its guard, each time", async () => {
+    it("needs the consent of its guard's approvers for each repair", async () => {
       await generate("ed25519", 2);
       const [name, people] = [dnskeyNameOf(rig.record.proposal), await guardKey()];
       await spoil(rm);

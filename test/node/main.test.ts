@@ -63,7 +63,7 @@ describe("thsm-node", function () {
     expect(files.filter((name) => name.endsWith(end))).to.deep.equal([]);
   });
 
-  it("leaves the state code that its administrator is writing during its start", async () => {
+  it("does not delete, at its start, a confirmation code file that its administrator is still writing", async () => {
     const config = await harness.configure("n1");
     await (await startServing(config)).kill();
     const { dataDir } = await readNodeConfig(config);
@@ -73,7 +73,7 @@ describe("thsm-node", function () {
     expect(await readdir(dataDir)).to.include(draft);
   });
 
-  it("knows defaults and resolves paths from its file", async () => {
+  it("applies default settings, and resolves paths relative to its configuration file", async () => {
     const folder = join(harness.dir, "etc");
     await mkdir(folder);
     const path = join(folder, "node.toml");
@@ -102,7 +102,7 @@ describe("thsm-node", function () {
     expect(message).to.contain(path);
   });
 
-  it("checks itself without a NATS server, also while it runs", async () => {
+  it("runs its self-check without a NATS server, even while the node is running", async () => {
     const config = await harness.configure("n2");
     const before = spawnNode(config, "--check");
     expect(await before.ended()).to.equal(0);

@@ -67,7 +67,7 @@ describe("a node with many keys", function () {
     }
   }
 
-  it("starts, ticks and reports without unpacking a record", async () => {
+  it("starts, runs its periodic tasks and reports without expanding any compacted key record", async () => {
     const { shares, gaps } = watch();
     await shares.check(count);
     await rig.pass(10_000, 1000);
@@ -76,7 +76,7 @@ describe("a node with many keys", function () {
     expect([...unpacked]).to.deep.equal([]);
   });
 
-  it("checks a bounded number of files in each pass, and eventually all of them", async () => {
+  it("checks a bounded number of share files in each pass, and eventually all of them", async () => {
     const { shares, gaps, calls } = watch();
     void gaps.gaps;
     calls.has = 0;
@@ -87,7 +87,7 @@ describe("a node with many keys", function () {
     expect(calls.load).to.equal(count);
   });
 
-  it("looks at all files once it has found one missing", async () => {
+  it("checks all share files once it has found one file missing", async () => {
     const { shares, gaps } = watch();
     const lost = [ids[150]!, ids[280]!];
     for (const key of lost) rmSync(sharePath(dataDir, key));
@@ -95,7 +95,7 @@ describe("a node with many keys", function () {
     expect(gaps.gaps.missing).to.deep.equal(lost);
   });
 
-  it("still attends to a key whose file is missing at the start", async () => {
+  it("loads a key's full record at the start if that key's share file is missing", async () => {
     unpacked = new Set();
     await startCustody(dataDir, history, { beforeStart: watchRecords });
     expect([...unpacked]).to.deep.equal([ids[150], ids[280]]);
@@ -119,7 +119,7 @@ describe("a node with many keys", function () {
     const stream = (): StoredMessage[] =>
       Array.from({ length: 9000 }, (_, i) => ({ ...history[i % history.length]!, seq: i + 1 }));
 
-    it("compares one new and one old block of events per pass, and finds an altered event in any block", async () => {
+    it("compares one new and one old block of events with the stream in each pass, and finds an altered event in any block", async () => {
       const [messages, ranges, errors] = [stream(), [] as string[], [] as unknown[]];
       const reader = {
         lastSeq: () => Promise.resolve(messages.length),
@@ -143,7 +143,7 @@ describe("a node with many keys", function () {
       expect(errors).to.deep.equal(["snapshot-differs-from-stream"]);
     });
 
-    it("finds a block in its key log, also after a second history, and misses no damaged line", async () => {
+    it("finds a block of events in its key log, even if the log holds two versions of the stream, and detects every damaged line", async () => {
       const messages = stream();
       const lines = messages.map((message) => formatEntry({ seq: message.seq, message }));
       const holds = (all: string[], from: number): Promise<boolean> => {

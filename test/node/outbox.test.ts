@@ -11,7 +11,7 @@ import { filesSyncedBy } from "../support/synced-files.js";
 import { memoryCluster } from "./memory-cluster.js";
 
 describe("a node's outbox", () => {
-  it("saves its marker so that it survives a power cut", async () => {
+  it("saves the position of the last published message so that it survives a power cut", async () => {
     const dir = mkdtempSync(join(tmpdir(), "thsm-outbox-"));
     const { cluster, keys } = memoryCluster();
     const own = { directory: join(dir, "journal"), key: keys.n1, cluster, log: silentLogger };
@@ -35,7 +35,7 @@ describe("a node's outbox", () => {
     expect(synced).to.include("published");
   });
 
-  it("has a duplicate stored only for an event that the key rules have refused", async () => {
+  it("makes NATS store an event a second time only if the key's state machine refused the first copy", async () => {
     const dir = mkdtempSync(join(tmpdir(), "thsm-outbox-"));
     const { cluster, keys } = memoryCluster();
     const own = { directory: join(dir, "journal"), key: keys.n1, cluster, log: silentLogger };

@@ -25,13 +25,13 @@ function consumer(changes: object = {}, index = 0): ConsumerInfo {
   return { config, ...counts, ...changes } as ConsumerInfo;
 }
 
-describe("a node's check of the path of a request", () => {
+describe("a node's self-check that it can receive and answer signing requests", () => {
   const idle = { isWaiting: false, done: 0 };
   const requests = (config: object, more?: object): Partial<PathAnswers> => ({
     requests: stream("THSM_REQ", config, more),
   });
 
-  it("survives a malformed answer", async () => {
+  it("does not crash on a malformed reply from NATS", async () => {
     let asked = 0;
     const request = () => {
       asked++;
@@ -92,14 +92,14 @@ describe("a node's check of the path of a request", () => {
     ["another filter", { reader: consumer({ config: { filter_subject: "x" } }) }, /^node-stalled/],
   ];
   for (const [what, answers, expected] of cases) {
-    it(`finds ${what}`, () => expect(begin().look(answers)).to.match(expected));
+    it(`detects ${what}`, () => expect(begin().look(answers)).to.match(expected));
   }
 
-  it("needs the consumer if the node may not read the stream directly", () => {
+  it("reports that a missing consumer stops signing if the node may not read the stream directly", () => {
     expect(begin(false).look({ reader: "absent" })).to.match(/^consumer-missing signing/);
   });
 
-  it("finds requests that do not arrive, but not a node that is merely behind", () => {
+  it("reports stored requests that do not reach the node, but no fault if the node is merely behind", () => {
     const { node, look } = begin();
     node.newest = 3;
     expect(look()).to.equal("");
@@ -126,14 +126,14 @@ describe("a node's check of the path of a request", () => {
     expect(rests(() => look({ deals: "absent" }))).to.equal(false);
   });
 
-  it("reports that it only polls, which does not stop signing", () => {
+  it("reports that the node gets requests only by polling, as a fault that does not stop signing", () => {
     const { node, look } = begin(true, true);
     expect(look({ reader: undefined })).to.equal("");
     node.isPolling = true;
     expect(look({ reader: undefined })).to.match(/^consumer-missing nothing .* polls THSM_REQ/);
   });
 
-  it("finds a consumer that waits for acknowledgements", () => {
+  it("detects a consumer that is stalled waiting for acknowledgements", () => {
     const { look } = begin();
     const reader = consumer({ num_ack_pending: 1024 });
     expect(look({ reader })).to.equal("");

@@ -12,7 +12,7 @@ import { clusterStatus } from "../../src/diagnosis/index.js";
 const unprivileged =
   process.getuid?.() === 0 ? ["setpriv", "--bounding-set=-ipc_lock", "--inh-caps=-ipc_lock"] : [];
 
-describe("nodes with less protection for their shares", function () {
+describe("nodes whose hosts lack some protections for shares, such as constant-time arithmetic,", function () {
   this.timeout(120_000);
 
   it("generate keys and sign with the other nodes, and warn once", async () => {

@@ -44,7 +44,7 @@ describe("a key's rate limit", () => {
     expect(await codeOf(rates.take(fast, 1001))).to.equal("ERR_RATE_LIMITED");
   });
 
-  it("is not filled by a restart, nor by a clock that is set back", async () => {
+  it("is not reset by a node's restart, or by a clock that is set back", async () => {
     await (await open()).take(daily, 50);
     now -= 3_600_000;
     const again = await open();

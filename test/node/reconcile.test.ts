@@ -47,13 +47,13 @@ describe("the reconciliation of a node's journal with the streams", () => {
     return published;
   };
 
-  it("publishes again what each stream has lost, in its order", async () => {
+  it("republishes the messages that each stream has lost, in their original order", async () => {
     expect(await again(said[6], said[5], said[3])).to.deep.equal([]);
     expect(await again(said[2], said[5], said[0])).to.deep.equal([4, 5, 7]);
     expect(await again()).to.deep.equal([1, 2, 3, 4, 5, 6, 7]);
   });
 
-  it("publishes no evicted message again, also behind an earlier one that was stored again", async () => {
+  it("republishes no evicted message, even if an earlier message was stored again", async () => {
     const lostSince = async (sinceMs: number, share?: SignedMessage): Promise<number[]> => {
       const usage = { since: new Date(sinceMs).toISOString(), evicts: true };
       const lost = await reconcile({
@@ -74,7 +74,7 @@ describe("the reconciliation of a node's journal with the streams", () => {
     expect(await lostSince(0, said[2])).to.deep.equal([2, 5, 6, 7]);
   });
 
-  it("refuses a different message with the same chain number, even from another stream", async () => {
+  it("fails if any stream has a different message under a hash chain number from the journal", async () => {
     for (const n of [2, 3, 8]) {
       const other = signMessage(keys.n1, shares, "thsm.v1.audit.node.n1", { n });
       expect(await codeOf(again(other, said[5], said[3])), `${n}`).to.equal("ERR_JOURNAL");

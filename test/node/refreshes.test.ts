@@ -198,7 +198,7 @@ describe("a node whose key shares are refreshed", () => {
     node = await startNode(dataDir);
   });
 
-  it("ends an expired refresh, and ends one at once if another process announced readiness in its name", async () => {
+  it("aborts an expired refresh, and aborts a refresh at once if another process announced readiness in the node's name", async () => {
     const late = [
       { wish: wishFor(timeFromNow(-1500)), isSaid: false },
       { wish: wishFor(timeFromNow(-1)), isSaid: true },
@@ -338,7 +338,7 @@ describe("a node whose key shares are refreshed", () => {
     await first("refreshed-accepted");
   });
 
-  it("keeps the shares of unrecorded dealings, whether or not they have signed", async () => {
+  it("keeps the shares of dealings that THSM_KEY lacks, whether or not those shares have signed", async () => {
     const proposals = ["a", "b", "c"].map((digit) => digit.repeat(64));
     const store = await KeyStore.open(dataDir);
     for (const one of proposals) {

@@ -95,7 +95,7 @@ class World {
   }
 }
 
-describe("the requests that reach a node", () => {
+describe("a node's reader of signing requests from THSM_REQ", () => {
   const clock = new VirtualClock();
   let world: World;
   beforeEach(() => {
@@ -104,7 +104,7 @@ describe("the requests that reach a node", () => {
   });
   afterEach(() => world.stop());
 
-  it("are all of the stored ones, each once, whatever is lost, repeated or unreadable for a while", async () => {
+  it("passes on every stored request exactly once, although deliveries are lost or repeated and reads fail for a while", async () => {
     const steps = fc.array(
       fc.tuple(fc.constantFrom("push", "lose", "repeat", "fail", "heal", "wait"), fc.nat(700)),
       { maxLength: 25 },
@@ -129,14 +129,14 @@ describe("the requests that reach a node", () => {
     await fc.assert(property, { numRuns: 8 });
   }).timeout(60_000);
 
-  it("include those that an earlier run saw, but may not have answered", async () => {
+  it("passes on requests that the node saw before a restart, but may not have answered", async () => {
     world.store(3000);
     world.start(2990);
     await clock.advance(1000);
     expect(world.sorted).to.deep.equal(upTo(3000, 2990 - 1023));
   });
 
-  it("cost no more reads after a long absence than after a short one", async () => {
+  it("needs no more reads after a long downtime than after a short downtime", async () => {
     world.expired = world.store(100_000) - 40;
     world.start(10);
     await clock.advance(900);
@@ -144,14 +144,14 @@ describe("the requests that reach a node", () => {
     expect(world.reads).to.be.below(6);
   });
 
-  it("advance the checkpoints' view of the stream, even if all have expired", async () => {
+  it("advances the stream position for checkpoints even if all requests have expired", async () => {
     world.expired = world.store(100);
     world.start();
     await clock.advance(100);
     expect([world.handled, world.recorded.has(100)]).to.deep.equal([[], true]);
   });
 
-  it("leave out those that the stream has removed", async () => {
+  it("skips requests that the stream has removed", async () => {
     world.start();
     world.store(100);
     world.first = 90;
@@ -160,7 +160,7 @@ describe("the requests that reach a node", () => {
     expect(world.sorted).to.deep.equal(upTo(100, 90));
   });
 
-  it("include another message at a known position, which shows that the stream was altered", () => {
+  it("passes on a different message at an already seen position, because it shows that the stream was altered", () => {
     world.start().push(world.store());
     world.push(1);
     world.push(1, { hash: "other" });
@@ -168,7 +168,7 @@ describe("the requests that reach a node", () => {
   });
 
   for (const flooder of ["bob", "invented names"]) {
-    it(`reach it at once during a flood from ${flooder}, which is read later`, async () => {
+    it(`passes on another client's request at once during a flood from ${flooder}, and reads the rest of the flood later`, async () => {
       world.start();
       for (let i = 0; i < 3000; i++)
         world.push(world.store(1, flooder === "bob" ? "bob" : `x${i}`));
@@ -191,14 +191,14 @@ describe("the requests that reach a node", () => {
       return sum;
     }
 
-    it("are limited to the flood's first requests until it has ended", async () => {
+    it("passes on only the flood's first requests until the flood has ended", async () => {
       world.start();
       expect(await admitted(1900, 0.4)).to.equal(512);
       await clock.advance(2000);
       expect(await admitted(10, 1, 10_000)).to.equal(10);
     });
 
-    it("stay limited even if polling reads older requests in between", async () => {
+    it("keeps throttling the flood even if polling reads older requests in between", async () => {
       world.start();
       let sum = 0;
       for (let i = 0; i < 15; i++) {
@@ -208,18 +208,18 @@ describe("the requests that reach a node", () => {
       expect(sum).to.equal(512);
     });
 
-    it("are all those of a client that stays within the limit", async () => {
+    it("passes on all requests of a client that stays within the rate limit", async () => {
       world.start();
       expect(await admitted(1900, 0.5)).to.equal(1900);
     });
 
-    it("keep coming if the stream's clock stands still", async () => {
+    it("keeps passing on requests if the stream's timestamps stop advancing", async () => {
       world.start();
       expect(await admitted(4000, 0)).to.equal(1024);
     });
   });
 
-  it("include a lost one at once, however long a flood has lasted", async () => {
+  it("fetches an undelivered request at once, however long another client's flood has lasted", async () => {
     world.start();
     for (let i = 0; i < 20_000; i++) world.push(world.store(1, i % 50 === 0 ? "alice" : "bob"));
     const lost = world.store();
@@ -228,7 +228,7 @@ describe("the requests that reach a node", () => {
     expect(world.handled).to.include(lost).and.to.have.length.below(2000);
   });
 
-  it("include lost ones that a lagging server does not have yet", async () => {
+  it("retries fetching undelivered requests until a lagging NATS server has them", async () => {
     world.start().lag = 4;
     world.push(world.store(5));
     await clock.advance(100);
@@ -237,14 +237,14 @@ describe("the requests that reach a node", () => {
     expect(world.sorted).to.deep.equal(upTo(5));
   });
 
-  it("include those missed in many separate delivery gaps", async () => {
+  it("fetches the requests that it missed in many separate delivery gaps", async () => {
     world.start();
     for (let i = 0; i < 200; i++) world.push(world.store(2));
     await clock.advance(2000);
     expect(world.sorted).to.deep.equal(upTo(400));
   });
 
-  it("include a lost one before a flood, although its first read has failed", async () => {
+  it("fetches an undelivered request before it reads a later flood, although the first fetch has failed", async () => {
     world.start();
     const lost = world.store();
     world.failure = new HsmError("ERR_BROKER_UNREACHABLE", "no answer");
@@ -255,7 +255,7 @@ describe("the requests that reach a node", () => {
     expect(world.handled).to.include(lost).and.to.have.length.below(2000);
   });
 
-  it("are polled by client during a flood that no consumer delivers, and not for long afterwards", async () => {
+  it("polls each client's requests separately during a flood that no consumer delivers, and stops soon afterwards", async () => {
     world.start();
     world.store(5000, "bob");
     const asked = world.store();
@@ -267,7 +267,7 @@ describe("the requests that reach a node", () => {
     expect(world.reads).to.be.within(4, 6);
   });
 
-  it("are polled by client while a consumer is far behind", async () => {
+  it("polls each client's requests separately while the consumer is far behind", async () => {
     world.start();
     world.store(50_000, "bob");
     world.push(1, {}, 49_999);
@@ -276,7 +276,7 @@ describe("the requests that reach a node", () => {
     expect(world.handled).to.include(asked).and.to.have.length.below(5000);
   });
 
-  it("are polled once a second while idle, quickly while a consumer is silent, and not while it delivers", async () => {
+  it("polls once a second while idle, quickly while the consumer is silent, and not at all while the consumer delivers", async () => {
     world.start();
     await clock.advance(9500);
     expect(world.reads).to.be.within(10, 11);
@@ -294,7 +294,7 @@ describe("the requests that reach a node", () => {
     expect(world.reads).to.equal(0);
   });
 
-  it("count as a fault if they come only by the poll for a minute", async () => {
+  it("reports a fault if requests arrive only by polling for a minute", async () => {
     world.start();
     const states = [];
     for (let i = 0; i < 5; i++) {
@@ -308,7 +308,7 @@ describe("the requests that reach a node", () => {
     );
   });
 
-  it("are left to the consumer where nodes may not read the stream, unless an agent restores the permission", async () => {
+  it("relies on the consumer alone if nodes may not read the stream, until an agent restores that permission", async () => {
     world.failure = new ReadDenied("THSM_REQ");
     world.start(0, false);
     await clock.advance(5000);

@@ -52,7 +52,7 @@ function request(more: object = {}, storedAt: string = at(0)): StoredMessage {
 }
 
 /** A stream that takes everything at once, and a clock that stands still. */
-describe("the request handler", () => {
+describe("a node's handler of signing requests", () => {
   let dataDir: string;
   let published: SignedMessage[];
   let handler: RequestHandler;
@@ -259,7 +259,7 @@ describe("the request handler", () => {
     expect((await readEntry(location)).message.subject).to.contain(rid);
   });
 
-  it("answers the known keys of a multi-key request once, and only if the setting allows it", async () => {
+  it("answers a multi-key request once, for the keys that it knows, and only if such requests are enabled", async () => {
     const known = readRequest(request());
     const unknown = Object.assign({}, known, { rid: randomId(), key: "f".repeat(32) });
     const stored = (...bodies: [object, ...object[]]): StoredMessage => {
@@ -296,7 +296,7 @@ describe("the request handler", () => {
     expect(answers.size).to.equal(0);
   });
 
-  it("does not sign later what it has refused because it expires too far ahead", async () => {
+  it("never signs a request that it has earlier refused for expiring too far in the future", async () => {
     const message = { ...request({ expires: at(600_000) }), seq: 4 };
     expect((await answer(message)).code).to.equal("ERR_EXPIRED");
     const [refusal] = published;
@@ -310,7 +310,7 @@ describe("the request handler", () => {
     expect(published).to.have.length(2);
   });
 
-  it("gives no second answer to what is stored again under another number", async () => {
+  it("gives no second answer to a request that is stored again under another sequence number", async () => {
     const message = { ...request({ expires: at(600_000) }), seq: 4 };
     expect((await answer(message)).code).to.equal("ERR_EXPIRED");
     now = noon + 540_000;
@@ -335,7 +335,7 @@ describe("the request handler", () => {
     expect(journal.last?.n).to.equal(1);
   });
 
-  it("does not publish again what it answered before its start", async () => {
+  it("does not republish answers that the node gave before its restart", async () => {
     const message = { ...request(), seq: 3 };
     await deliver(message);
     await deliver(message);
@@ -416,7 +416,7 @@ describe("the request handler", () => {
     expect(last.reason).to.contain("the call ran out of time").and.not.contain("is wrong");
   });
 
-  it("does not answer what expired before it started", async () => {
+  it("does not answer a request that expired before the node started", async () => {
     now = noon + 20_000;
     await deliver({ ...request(), seq: 3 });
     expect(published).to.have.length(0);

@@ -29,7 +29,7 @@ function erasure({ life: { record }, dealing, party }: KeyEntry): unknown {
   return erasureOf({ isUnused: true, shown, ...facts, ...nothing });
 }
 
-describe("a dealing that a node does not fully understand", () => {
+describe("a dealing with fields or required capabilities that a node may not know", () => {
   const cases = {
     "an unknown requirement": requiring,
     "an unknown field": { ...elliptic, approvers: ["ann"] },
@@ -38,7 +38,7 @@ describe("a dealing that a node does not fully understand", () => {
     "a list of requirements in version 1": { ...elliptic, requires: ["any-length"] },
   };
   for (const [name, fields] of Object.entries(cases)) {
-    it(`is neither taken, used nor erased: ${name}`, async () => {
+    it(`is not accepted, used or erased by the node if it has ${name}`, async () => {
       const directory = directoryAfter(refreshedKey(0, undefined, fields));
       const entry = directory.find(keyId)!;
       const store = { keys: [], hasShareOf: () => false };
@@ -53,7 +53,7 @@ describe("a dealing that a node does not fully understand", () => {
     });
   }
 
-  it("is an ordinary dealing if the node has every required capability", () => {
+  it("is treated as an ordinary dealing if the node has every required capability", () => {
     const fields = { version: 2, requires: ["any-length"] };
     const directory = directoryAfter(refreshedKey(1, 0, fields, fields));
     expect(directory.find(keyId)?.dealing.epoch).to.equal(1);
@@ -61,28 +61,28 @@ describe("a dealing that a node does not fully understand", () => {
     expect(erasure(directory.find(keyId, 0)!)).to.deep.equal({ when: "now" });
   });
 
-  it("cannot lose a requirement in a later dealing", () => {
+  it("cannot have a required capability removed by a later dealing", () => {
     for (const later of [{}, { version: 2, requires: ["any-length"] }]) {
       const directory = directoryAfter(refreshedKey(1, undefined, requiring, later));
       expect(directory.find(keyId)?.dealing.epoch).to.equal(0);
     }
   });
 
-  it("stays restricted if a client drops the unknown field in a refresh", () => {
+  it("stays unusable on the node if a client drops the unknown field in a refresh", () => {
     const messages = refreshedKey(1, undefined, cases["an unknown field"], elliptic);
     const entry = directoryAfter(messages).find(keyId);
     expect(entry?.dealing.epoch).to.equal(1);
     expect(entry?.unsupported).to.include("approvers");
   });
 
-  it("cannot result from a refresh of an existing key that old nodes accepted", () => {
+  it("does not make an existing key unusable if the unknown field first appears in a refresh", () => {
     const messages = refreshedKey(1, undefined, elliptic, cases["an unknown field"]);
     const entry = directoryAfter(messages).find(keyId);
     expect(entry?.dealing.epoch).to.equal(1);
     expect(entry?.unsupported).to.equal(undefined);
   });
 
-  it("is refused if its version and its requirements disagree", async () => {
+  it("is refused if its format version does not match its required capabilities", async () => {
     for (const fields of [{ version: 2 }, { version: 2, requires: [] }, { requires: ["seats"] }]) {
       await failure(() => readKeyEvent(event("alice", "proposed", fields)), "ERR_INVALID_MESSAGE");
     }

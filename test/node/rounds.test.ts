@@ -93,7 +93,7 @@ const anyRequest = (): string => toHex(randomBytes(32));
 const textsOf = (said: readonly SignedRoundMessage[]): string[] =>
   said.map(({ body }) => `${body.node} ${body.words.join()}`);
 
-describe("a signing round", function () {
+describe("the nodes' exchange of messages in a signing round", function () {
   this.timeout(30_000);
   let bus: Bus;
   const clock = new VirtualClock();
@@ -113,7 +113,7 @@ describe("a signing round", function () {
     for (const other of others) expect(other).to.deep.equal(first);
   };
 
-  test("tells all nodes the same, with one message to each other one", async () => {
+  test("gives all nodes the same values, with one message from each node to each other node", async () => {
     await all(anyRequest());
     expect(bus.sent.map(({ from, to, how }) => `${from} ${to} ${how}`)).to.have.members([
       "n1 n2 say",
@@ -138,7 +138,7 @@ describe("a signing round", function () {
     expect(heard?.map(({ body }) => body.node)).to.deep.equal(["n1", "n2"]);
   });
 
-  test("goes on when messages come twice, late, or before the request", async () => {
+  test("completes when round messages arrive twice, late, or before the request", async () => {
     const held: Sent[] = [];
     bus.way = (sent) => {
       held.unshift(sent);
@@ -154,7 +154,7 @@ describe("a signing round", function () {
     expect(said[2]).to.deep.equal(said[0]);
   });
 
-  test("gets what was lost from whoever has it, also when its sender is silent to some", async () => {
+  test("fetches a lost round message from another node, even if the sender does not answer", async () => {
     // n3 speaks to n1 alone, and answers no question of n2.
     bus.way = (sent) => (sent.from === "n3" && sent.to === "n2" ? [] : [sent]);
     await all(anyRequest());
@@ -180,7 +180,7 @@ describe("a signing round", function () {
     expect(await withLateNode()).to.deep.equal(["fulfilled", "fulfilled", "fulfilled"]);
   });
 
-  test("ends when a node says nothing, and names it", async () => {
+  test("fails if a required node sends nothing, and names that node", async () => {
     const request = anyRequest();
     const ended = ["n1", "n2"].map((node) => rejection(bus.exchange(node, request), RoundError));
     for (const { parties, message } of await Promise.all(ended)) {
@@ -189,7 +189,7 @@ describe("a signing round", function () {
     }
   });
 
-  test("goes on without one who is late, where so many are enough", async () => {
+  test("completes without a late node if the other nodes are enough", async () => {
     const request = anyRequest();
     const said = ["n1", "n2"].map((node) => bus.exchange(node, request, [randomBytes(64)], 2));
     for (const one of await Promise.all(said)) {
@@ -197,14 +197,14 @@ describe("a signing round", function () {
     }
   });
 
-  test("waits no longer than others take lately", async () => {
+  test("adapts its timeout to the duration of recent rounds", async () => {
     for (let i = 0; i < 8; i++) await all(anyRequest());
     const startMs = clock.elapsedMs;
     await rejection(bus.exchange("n1", anyRequest()), RoundError);
     expect(clock.elapsedMs - startMs).to.be.within(200, 1500);
   });
 
-  test("is held once about a request: nobody says two different things", async () => {
+  test("happens only once per request, so that no node sends two different round messages", async () => {
     const request = anyRequest();
     await all(request);
     const { parties } = await rejection(bus.exchange("n1", request), RoundError);
@@ -213,7 +213,7 @@ describe("a signing round", function () {
     expect(new Set(own)).to.have.property("size", 1);
   });
 
-  test("is repeated for as long as somebody may wait for it, and not kept when all have had their time", async () => {
+  test("resends round messages on request while a node may still wait for them, and then discards them", async () => {
     const [whole, broken] = [anyRequest(), anyRequest()];
     await all(whole);
     await Promise.all(["n1", "n2"].map((node) => bus.exchange(node, broken, undefined, 2)));
@@ -239,7 +239,7 @@ describe("a signing round", function () {
     );
   });
 
-  test("takes words from nobody but the node that signed them, and the first of its words", async () => {
+  test("ignores a round message that its named node has not signed, or that belongs to another request", async () => {
     const request = anyRequest();
     const say = (by: MemberName, node: string, about = request): void => {
       const words = [toBase64url(randomBytes(64))];
@@ -277,7 +277,7 @@ describe("a signing round", function () {
     });
   };
 
-  test("keeps no replayed words, and counts them", async () => {
+  test("drops and counts a round message that another node replays", async () => {
     const request = anyRequest();
     sendFromN2("n1", request, 2);
     await nextTurn();
@@ -285,14 +285,14 @@ describe("a signing round", function () {
     expect(bus.ignored.get("n3")?.take()).to.deep.equal(["ERR_INVALID_MESSAGE 1"]);
   });
 
-  test("hears its parties when there is no room for early words, and counts what it drops", async () => {
+  test("completes although the buffer for early round messages is full, and counts the dropped messages", async () => {
     replace.value(FairQuota.prototype, "take", () => false);
     sendFromN2("n2", anyRequest(), 1);
     await all(anyRequest());
     expect(bus.ignored.get("n3")?.take()).to.deep.equal(["ERR_RATE_LIMITED 1"]);
   });
 
-  test("answers a node's question although another node has asked too often", async () => {
+  test("resends a lost message to one node although another node has asked for too many resends", async () => {
     const request = anyRequest();
     bus.way = (sent) => (sent.from === "n2" && sent.to === "n1" ? [] : [sent]);
     const ended = all(request);
@@ -300,7 +300,7 @@ describe("a signing round", function () {
     await ended;
   });
 
-  test("keeps its own words when the process pauses for a minute", async () => {
+  test("keeps a node's own round message when the node's process pauses for a minute", async () => {
     const request = anyRequest();
     const paused = bus.exchange("n1", request, undefined, 2);
     clock.elapsedMs += 60_000;
@@ -310,7 +310,7 @@ describe("a signing round", function () {
     expect(said.map(({ body }) => body.node)).to.deep.equal(names);
   });
 
-  test("rests on nothing whose receipt proves nothing: who signs other bytes makes nobody look guilty", async () => {
+  test("ignores a round message with a non-canonical encoding, which could get an honest receiver blamed", async () => {
     const request = anyRequest();
     const words = [toBase64url(randomBytes(64))];
     // What `signRoundMessage` signs, in another order.
@@ -325,7 +325,7 @@ describe("a signing round", function () {
     expect(bus.ignored.get("n1")?.take()).to.deep.equal(["ERR_INVALID_SIGNATURE 1"]);
   });
 
-  test("leaves out who says more or fewer words than there are inputs", async () => {
+  test("excludes a node that sends more or fewer values than the request has inputs", async () => {
     const request = anyRequest();
     const two = [randomBytes(64), randomBytes(64)];
     const wrong = rejection(bus.exchange("n3", request, two), RoundError);

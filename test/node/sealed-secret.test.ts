@@ -65,7 +65,7 @@ describe("a sealed node secret", () => {
     return Object.fromEntries(files.map((name) => [name, readFileSync(at(name), "hex")]));
   }
 
-  it("keeps all shares through sealing, resealing and unsealing, and their files stop growing", async () => {
+  it("keeps all shares readable through sealing, resealing and unsealing, and the share files stay bounded in size", async () => {
     const sizes = new Set<number>();
     for (const isOff of [false, false, true, false]) {
       await seal(undefined, isOff);
@@ -76,7 +76,7 @@ describe("a sealed node secret", () => {
     expect(sizes.size).to.equal(1);
   });
 
-  it("leaves nothing that the earlier secret opens", async () => {
+  it("leaves no file that the node's previous secret can decrypt", async () => {
     const before = contents();
     await seal();
     const ends = Object.fromEntries(
@@ -119,7 +119,7 @@ describe("a sealed node secret", () => {
     });
   }
 
-  it("is tested hourly by the running node, whose report quotes nothing", async () => {
+  it("is test-unsealed hourly by the running node, whose fault report does not quote the underlying error", async () => {
     await seal();
     const watch = new SealWatch(await KeyStore.open(dataDir), silentLogger, 0);
     const codesAt = async (minutes: number): Promise<string[]> => {
@@ -138,7 +138,7 @@ describe("a sealed node secret", () => {
     expect(await codesAt(75)).to.deep.equal([]);
   });
 
-  it("is not replaced on a node without shares that cannot unseal it", async () => {
+  it("is not replaced by a new secret if the node cannot unseal it, even if the node has no shares", async () => {
     rmSync(dataDir, { recursive: true });
     await seal();
     const before = contents();
@@ -147,7 +147,7 @@ describe("a sealed node secret", () => {
     expect(contents()).to.deep.equal(before);
   });
 
-  it("keeps the earlier secret of an interrupted conversion until the new one opens", async () => {
+  it("replaces the previous secret after an interrupted sealing only once the new secret can be unsealed", async () => {
     const old = readFileSync(at("secret"));
     await seal();
     renameSync(at("secret"), at("secret.next"));
@@ -160,7 +160,7 @@ describe("a sealed node secret", () => {
     await expectShares();
   });
 
-  it("removes the files of a conversion that fails", async () => {
+  it("leaves no new files behind if the sealing fails", async () => {
     const before = contents();
     const conversion = await Conversion.open(dataDir);
     await conversion.unlock({ fetch: fetchSealingKey });
@@ -171,7 +171,7 @@ describe("a sealed node secret", () => {
     expect(contents()).to.deep.equal({ ...before, "lock.1": "" });
   });
 
-  it("refuses to convert a running node, or shares whose secret is missing", async () => {
+  it("is not created while the node is running, or if the existing shares' secret is missing", async () => {
     const release = await lockDirectory(dataDir);
     await failure(seal(), "ERR_CONFLICT");
     await release();

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { endOfLines, scanBytes } from "../../src/node/storage/segment-file.js";
 
-describe("the end of a journal file's complete lines", () => {
+describe("the search for the end of the last complete line in a journal file", () => {
   let directory: string;
   before(() => (directory = mkdtempSync(join(tmpdir(), "thsm-segment-"))));
   after(() => rmSync(directory, { recursive: true, force: true }));
@@ -15,11 +15,11 @@ describe("the end of a journal file's complete lines", () => {
     return endOfLines(join(directory, "file"));
   };
 
-  it("is 0 without a complete first line", async () => {
+  it("returns offset 0 if the first line is incomplete", async () => {
     for (const text of ["", "torn", " torn\nwhole\n"]) expect(await endOf(text)).to.equal(0);
   });
 
-  it("is found wherever the damage lies between two pieces of the scan", async () => {
+  it("finds the right offset wherever the damage lies relative to the boundary between two read buffers", async () => {
     for (const shift of [-1024, -513, -512, -511, -256, -1, 0, 1]) {
       const start = first.padEnd(scanBytes + shift - 1, "x");
       const spaces = (count: number): string => `${start}x${" ".repeat(count)}x\nlast\n`;

@@ -32,8 +32,8 @@ function proposed(more: object = {}): KeyEntry {
   return entry;
 }
 
-describe("a node's admission of shares from a dealer", () => {
-  it("excludes a new key whose id is that of a redealt key on its disk", async () => {
+describe("a node's check whether to accept a share from a dealer", () => {
+  it("refuses a new key with the same id as a redealt key on the node's disk", async () => {
     const entry = proposed();
     const times = { clockToleranceMs: 30_000, dealLifetimeMs: 120_000, now: Date.now };
     const store = { keys: [], hasShareOf: (key: string) => key === entry.record.keyId };
@@ -41,7 +41,7 @@ describe("a node's admission of shares from a dealer", () => {
     await failure(() => intake.requireAcceptable(entry), "ERR_CONFLICT");
   });
 
-  it("excludes an RSA record with the bounds of a resharing", () => {
+  it("refuses an RSA key record with parameters that only a resharing may set", () => {
     const entry = proposed({ public: "AQ" });
     const times = { clockToleranceMs: 30_000, dealLifetimeMs: 120_000, now: Date.now };
     const store = { keys: [], hasShareOf: () => false };
@@ -49,7 +49,7 @@ describe("a node's admission of shares from a dealer", () => {
     expect(() => intake.requireAcceptable(entry)).to.throw("only a joint dealing");
   });
 
-  it("leaves room for other tokens' keys, however many one has", async () => {
+  it("still accepts other tokens' keys, however many keys one token has", async () => {
     const entry = proposed();
     /** Of a node that has so many keys of this token, and so many of another one. */
     const take = (own: number, others: number): void => {
@@ -72,7 +72,7 @@ describe("a node's admission of shares from a dealer", () => {
     await failure(() => take(5000, 10_000), "ERR_REFUSED_BY_POLICY");
   });
 
-  it("includes a new dealing of an active key when its token has reached the quota", async () => {
+  it("accepts a new dealing of an active key even if the key's token has reached its quota", async () => {
     const entry = proposed();
     const store = { keys: ["a", "b"], hasShareOf: () => false };
     const times = { clockToleranceMs: 30_000, dealLifetimeMs: 120_000, now: Date.now };
@@ -83,8 +83,8 @@ describe("a node's admission of shares from a dealer", () => {
   });
 });
 
-describe("a token's quota of shares", () => {
-  it("takes 50,000 keys with one count at the start, and notices erasures at the limit", async () => {
+describe("a node's limit on the number of keys per token", () => {
+  it("admits 50,000 keys while listing the stored shares only once, and admits another key after an erasure", async () => {
     const entry = proposed();
     const held: string[] = [];
     let [listings, lookUps, nowMs] = [0, 0, 0];

@@ -107,7 +107,7 @@ describe("the check of a node's share files", () => {
     ],
   ];
   for (const [what, plant, offlineCause] of faults) {
-    it(`finds a file that was ${what}, and its repair`, async () => {
+    it(`detects a share file that was ${what}, and notices when the file is repaired`, async () => {
       const good = readFileSync(path);
       expect(await cause()).to.equal(undefined);
       await plant();
@@ -127,7 +127,7 @@ describe("the check of a node's share files", () => {
     await failure(checkShares(dataDir, "n1", cluster), "ERR_UNTRUSTED_FILE");
   });
 
-  it("distinguishes a share that survives only in memory from one that has stopped signing", async () => {
+  it("distinguishes a share that survives only in memory from a share that can no longer sign", async () => {
     expect(await cause()).to.equal(undefined);
     directory.find(key)!.noteRequest();
     memory.isStopped = true;
@@ -137,7 +137,7 @@ describe("the check of a node's share files", () => {
     expect(await cause()).to.equal("in-memory");
   });
 
-  it("remembers the damage while the key is destroyed", async () => {
+  it("remembers that a share file is damaged while its key is in the destroyed state", async () => {
     flip();
     expect(await cause()).to.equal("damaged");
     const destroyed = say("alice", "destroyed", { proposal });
@@ -152,7 +152,7 @@ describe("the check of a node's share files", () => {
     expect(await cause()).to.equal(undefined);
   });
 
-  it("finds a secret that was replaced or removed", async () => {
+  it("detects that the node's secret was replaced or removed", async () => {
     expect(shares.secretFault).to.equal(undefined);
     writeFileSync(join(dataDir, "secret"), Buffer.alloc(32));
     await shares.check();
@@ -172,7 +172,7 @@ describe("the check of a node's share files", () => {
     expect(await offline()).to.deep.equal([`${key} damaged`]);
   });
 
-  it("finds state that awaits a confirmation, and accepts damage that the node repairs", async () => {
+  it("fails if lost node state awaits the administrator's confirmation, but tolerates damaged files that the node repairs itself", async () => {
     for (const file of ["seen", "checkpoints.json"]) writeFileSync(join(dataDir, file), "{");
     await checkStateFiles(dataDir);
     writeFileSync(join(dataDir, "inventory"), JSON.stringify({ lost: ["active"] }));

@@ -16,7 +16,7 @@ function callOf(texts: readonly string[], other = "n2"): RoundCall {
   return { request: "part", nodes, words, enough: 2, leftMs: 1000 };
 }
 
-describe("a signing round shared by the parts of a multi-key request", () => {
+describe("one signing round that serves all keys of a multi-key request", () => {
   let sent: RoundCall[];
   /** Three parts with two inputs, one and one. */
   function placesWith(others: readonly string[]) {
@@ -35,7 +35,7 @@ describe("a signing round shared by the parts of a multi-key request", () => {
       (error: unknown) => (error instanceof RoundError ? error.parties : error),
     );
 
-  it("waits for all parts, sends one message, and gives each part its own values", async () => {
+  it("waits for all keys, sends one round message, and gives each key its own values", async () => {
     const [first, refused, last] = placesWith(["A", "B", "C", "D"].map(word));
     const rounds = [last.exchange(callOf(["d"])), first.exchange(callOf(["a", "b"]))];
     await turn();
@@ -53,7 +53,7 @@ describe("a signing round shared by the parts of a multi-key request", () => {
     ]);
   });
 
-  it("fails only the part that another node has refused, and names that node", async () => {
+  it("fails only for the key that another node has refused, and names that node", async () => {
     const places = placesWith([word("A"), word("B"), none, word("D")]);
     const calls = [["a", "b"], ["c"], ["d"]].map((texts, at) =>
       places[at]!.exchange(callOf(texts)),
@@ -61,7 +61,7 @@ describe("a signing round shared by the parts of a multi-key request", () => {
     expect(await Promise.all(calls.map(failureOf))).to.deep.equal([undefined, [2], undefined]);
   });
 
-  it("gives a part no values of nodes that do not hold its key", async () => {
+  it("ignores values for a key from nodes that do not hold that key", async () => {
     const [first, foreign, last] = placesWith(["A", "B", "C", "D"].map(word));
     const round = first.exchange(callOf(["a", "b"]));
     expect(await failureOf(foreign.exchange(callOf(["c"], "n3")))).to.deep.equal([]);
@@ -71,7 +71,7 @@ describe("a signing round shared by the parts of a multi-key request", () => {
     expect(sent[0]?.words.map(toBase64url).slice(2)).to.deep.equal([none, none]);
   });
 
-  it("sends nothing if no part needs it", async () => {
+  it("sends no round message if no key needs a round", async () => {
     for (const place of placesWith([])) place.leave();
     await turn();
     expect(sent).to.deep.equal([]);

@@ -26,7 +26,7 @@ const messages = Array.from({ length: 64 }, (_, i) =>
   }),
 );
 
-describe("the signing pool", function () {
+describe("a node's pool of signing threads", function () {
   this.timeout(120_000);
   const replace = replacements();
   let pool: SigningPool;
@@ -46,7 +46,7 @@ describe("the signing pool", function () {
     ...more,
   });
 
-  it("makes the same shares as the scheme, in the order of the inputs", async () => {
+  it("computes the same signature shares as a direct call of the scheme, in the order of the inputs", async () => {
     const signer = new ShareSigner(dealt.group, share);
     const { shares, proofs } = await pool.sign(job(10));
     expect(proofs).to.deep.equal([]);
@@ -57,13 +57,13 @@ describe("the signing pool", function () {
     }
   });
 
-  it("overwrites the share that it takes over", () => {
+  it("wipes the caller's copy of a key share that is added to the pool", () => {
     const bytes = serializeKeyShare(share, dealt.group);
     pool.addKey(new ShoupKey(dealt.group), bytes);
     expect(bytes.every((byte) => byte === 0)).to.equal(true);
   });
 
-  it("has idle threads share a small request", async () => {
+  it("spreads even a small request over the idle threads", async () => {
     let portions = 0;
     const abortReason = (): undefined => void portions++;
     const { shares } = await pool.sign(job(8, { abortReason }));
@@ -89,7 +89,7 @@ describe("the signing pool", function () {
     );
   });
 
-  it("stops a key in every thread when one thread finds a fault, and no other key", async () => {
+  it("disables a key in every thread when one thread finds a fault with it, and disables no other key", async () => {
     // Only the main thread sees the replacement.
     replace.value(ShareSigner.prototype, "signAll", () => {
       throw new HsmError("ERR_INVALID_KEY_SHARE", "a fault");
@@ -106,7 +106,7 @@ describe("the signing pool", function () {
     expect((await pool.sign(job(2, { key: other }))).shares).to.have.length(2);
   });
 
-  it("starts single ECDSA inputs of many keys without a handover, and a faulty key fails alone", async () => {
+  it("starts single ECDSA inputs for many keys on the main thread, and fails only the key with a faulty share", async () => {
     const deal = await prssOn(p256).prepare(0, () => undefined);
     const jobs = Array.from({ length: 8 }, (_, i) => {
       const [one, other] = [deal(3, 3), deal(3, 3)];
@@ -149,7 +149,7 @@ describe("the signing pool", function () {
     expect(order).to.deep.equal(["single", "batch"]);
   });
 
-  it("refuses what would wait too long, and counts what waits", async () => {
+  it("refuses a job that would wait too long, and counts the queued work", async () => {
     const batch = pool.sign(job(64));
     // Two threads have taken two portions each.
     expect(pool.waiting).to.equal(32);
@@ -160,7 +160,7 @@ describe("the signing pool", function () {
     await pool.sign(job(64));
   });
 
-  it("gives each token a fair part of the threads and the queue, however much another has queued", async () => {
+  it("gives each token a fair part of the threads and the queue, however much another token has queued", async () => {
     await pool.close();
     pool = new SigningPool(2, 1024);
     key = pool.addKey(new ShoupKey(dealt.group), serializeKeyShare(share, dealt.group));

@@ -113,7 +113,7 @@ describe("a running node", function () {
     }
   });
 
-  it("answers on the request's slot, and repeats the same bytes for a duplicate request", async () => {
+  it("answers on the reusable NATS subject that the request names, and repeats the same bytes for a duplicate request", async () => {
     const [request, next] = [alice.request(key.id), alice.request(key.id)];
     const message = alice.signed(request, { seat: 7 });
     const last = async (): Promise<StoredMessage | undefined> =>
@@ -140,12 +140,12 @@ describe("a running node", function () {
     expect(heard).to.deep.equal([Buffer.from(given.payload).toString()]);
   });
 
-  it("serves another client of the token", async () => {
+  it("signs for a client of the token other than the key's creator", async () => {
     const { share } = await bob.ask(key.id);
     expect(share).to.include({ kind: "shares", client: "bob" });
   });
 
-  it("stays silent when it is not asked", async () => {
+  it("does not answer a request that asks only other nodes", async () => {
     const request = alice.request(key.id, { parties: [2] });
     await alice.send(request);
     await eventually("n2", () => alice.answerOf("n2", request));
@@ -154,11 +154,15 @@ describe("a running node", function () {
     expect(await alice.answerOf("n1", request)).to.equal(undefined);
   });
 
-  describe("refuses", () => {
+  describe("refuses to sign for", () => {
     const table: [string, string, () => Partial<SignRequest>][] = [
-      ["an epoch that the key has not", "ERR_UNKNOWN_KEY", () => ({ epoch: 1 })],
-      ["what has expired", "ERR_EXPIRED", () => ({ expires: timeFromNow(-1) })],
-      ["what expires too far ahead", "ERR_EXPIRED", () => ({ expires: timeFromNow(130_000) })],
+      ["an epoch that the key does not have", "ERR_UNKNOWN_KEY", () => ({ epoch: 1 })],
+      ["an expired request", "ERR_EXPIRED", () => ({ expires: timeFromNow(-1) })],
+      [
+        "a request that expires too far in the future",
+        "ERR_EXPIRED",
+        () => ({ expires: timeFromNow(130_000) }),
+      ],
       ["an encoding outside the policy", "ERR_REFUSED_BY_POLICY", () => ({ encoding: "raw" })],
       ["a hash outside the policy", "ERR_REFUSED_BY_POLICY", () => ({ hash: "sha1" })],
       ["a later version's encoding", "ERR_REFUSED_BY_POLICY", () => ({ encoding: "pss-2" })],
@@ -175,7 +179,11 @@ describe("a running node", function () {
           salts: ["00".repeat(63)],
         }),
       ],
-      ["a test of another digest", "ERR_REFUSED_BY_POLICY", () => ({ kind: "test" })],
+      [
+        "a test signature request with the wrong digest",
+        "ERR_REFUSED_BY_POLICY",
+        () => ({ kind: "test" }),
+      ],
     ];
     for (const [what, code, changes] of table) {
       it(what, async () => {
@@ -195,7 +203,7 @@ describe("a running node", function () {
       expect(share.code).to.equal("ERR_UNSUPPORTED_MECHANISM");
     });
 
-    it("an unknown encoding or hash that a later version's policy allows, and names it", async () => {
+    it("an unknown encoding or hash, even if a later version's policy allows it, and names the unknown value", async () => {
       const policy = { encodings: ["pss-2", "pkcs1v15"], hashes: ["sha256", "sha3-256"] };
       const { id } = await alice.establish(dealt, ["n1"], policy);
       for (const [changes, name] of [
@@ -208,7 +216,7 @@ describe("a running node", function () {
       }
     });
 
-    it("a client without the token", async () => {
+    it("a client that may not use the key's token", async () => {
       const { share } = await eve.ask(key.id);
       expect(share.code).to.equal("ERR_UNKNOWN_KEY");
     });
@@ -242,12 +250,12 @@ describe("a running node", function () {
       await alice.event(proposed.id, "n1", "accepted");
     });
 
-    it("signs nothing", async () => {
+    it("signs no ordinary request", async () => {
       const { share } = await alice.ask(proposed.id);
       expect(share.code).to.equal("ERR_KEY_NOT_ACTIVE");
     });
 
-    it("signs its dealer's test", async () => {
+    it("signs the dealer's request for a test signature", async () => {
       const { share } = await alice.ask(proposed.id, { kind: "test", inputs: [testDigest()] });
       expect(share.kind).to.equal("shares");
     });
@@ -265,7 +273,7 @@ describe("a running node", function () {
       }
     });
 
-    it("signs from its activation, and nothing from its destruction on", async () => {
+    it("starts signing when the key is activated, and stops when the key is destroyed", async () => {
       // Not by the dealer's word alone.
       await alice.decide("activated", proposed, [1, 3]);
       expect((await alice.ask(proposed.id)).share.code).to.equal("ERR_KEY_NOT_ACTIVE");
@@ -297,7 +305,7 @@ describe("a running node", function () {
       await connection.request(subject, payload, { headers: h, timeout: 20_000 });
     };
 
-    it("by junk, forgeries and strangers, and counts them", async () => {
+    it("by junk, forged messages and unknown senders, and counts those messages", async () => {
       const earlier = (await ignoredCounts(harness)).length;
       const well = eve.request(key.id);
       const stolen = alice.signed(alice.request(key.id));
@@ -336,7 +344,7 @@ describe("a running node", function () {
       first = await startServing(await harness.configure("n1"));
     });
 
-    it("by junk among keys and dealings", async () => {
+    it("by junk messages in THSM_KEY and THSM_DEAL", async () => {
       const stolen = alice.signed(alice.request(key.id));
       for (const subject of [
         `thsm.v1.key.${key.id}`,

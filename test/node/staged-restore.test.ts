@@ -44,7 +44,7 @@ function forge(): Dealt {
   return { group: { ...group, verificationKeys: group.verificationKeys.with(2, last) }, shares };
 }
 
-describe("a restore without proofs", () => {
+describe("a restore whose new shares are not proven to belong to the key", () => {
   let rig: JointRig;
   let first: string;
 
@@ -111,7 +111,7 @@ describe("a restore without proofs", () => {
   });
   afterEach(() => rig.close());
 
-  it("erases no share if one node and a retired client have staged it", async () => {
+  it("makes no honest node erase its old share if one node and a retired client have faked the restore", async () => {
     await rig.adopt({ retire: ["alice"] });
     rig.running.delete("n3");
     const proposal = await restore(forge());
@@ -123,7 +123,7 @@ describe("a restore without proofs", () => {
     expect(report()).to.include("still usable").and.not.include("thsm node erase");
   });
 
-  it("erases the older shares once a joint refresh has proved the new ones", async () => {
+  it("has the old shares erased once a joint refresh has proved the new shares", async () => {
     const proposal = await restore(real);
     await rig.publish("alice", { type: "redealt-activated", proposal, ...test() });
     expect(holders()).to.deep.equal(nodes);

@@ -12,7 +12,7 @@ import { GuardRig } from "./guard-rig.js";
 import { JointRig, keyId, nodes } from "./joint-rig.js";
 import { memoryCluster } from "./memory-cluster.js";
 
-describe("a node that has lost state", function () {
+describe("a node that has lost local state, and needs another node's confirmation code,", function () {
   this.timeout(60_000);
   let rig: JointRig, people: GuardRig;
   const fileOf = (node: string, name: string): string => join(rig.dataDir(node), name);
@@ -46,7 +46,7 @@ describe("a node that has lost state", function () {
   });
   afterEach(() => rig.close());
 
-  describe("of a guarded key", () => {
+  describe("for a guarded key", () => {
     beforeEach(async () => {
       await people.decide(await people.submit(people.guardText()));
       await takeInventory();
@@ -91,7 +91,7 @@ describe("a node that has lost state", function () {
       expect(await ask("n2")).to.include({ code: "" });
     });
 
-    it("notices a file from before a veto, and gets no confirmation code while NATS hides the veto", async () => {
+    it("detects a guard file that was reverted to before a veto, and gets no confirmation code while NATS hides the veto", async () => {
       await cp(fileOf("n1", guardFile), fileOf("n1", "older"));
       const vetoed = await people.submit(people.signText());
       await people.veto(vetoed);
@@ -109,7 +109,7 @@ describe("a node that has lost state", function () {
       expect(await ask("n2")).to.include({ code: "" });
     });
 
-    it("refuses a code from before a veto", async () => {
+    it("refuses a confirmation code that was issued before a veto", async () => {
       const { code } = await ask("n2");
       await people.veto(await people.submit(people.signText()));
       await rm(fileOf("n1", guardFile));
@@ -121,7 +121,7 @@ describe("a node that has lost state", function () {
     });
   });
 
-  it("deals nothing without its record of active dealings, but signs", async () => {
+  it("still signs, but deals no sub-shares, if its record of active dealings is lost", async () => {
     await takeInventory();
     await writeFile(fileOf("n1", "active"), "");
     await rig.restart("n1", {});
@@ -134,7 +134,7 @@ describe("a node that has lost state", function () {
     expect(rig.senders("joint-confirmed")).to.have.members([...nodes]);
   });
 
-  it("erases nothing until it is confirmed", async () => {
+  it("erases no share until its state is confirmed", async () => {
     await writeFile(fileOf("n1", `erasures/${keyId}.state`), "{");
     await rig.restart("n1", {});
     await rig.publish("alice", { type: "destroyed", proposal: rig.record.hash });
@@ -145,7 +145,7 @@ describe("a node that has lost state", function () {
     expect(custodyOf("n1").kept.map(({ cause }) => cause)).to.deep.equal(["destroyed"]);
   });
 
-  it("keeps a share that THSM_KEY lacks, also if all nodes forget that it has signed", async () => {
+  it("keeps a share whose dealing THSM_KEY lacks, even if all nodes have forgotten that the share was in use", async () => {
     const earlier = new Set(rig.bodies.map(({ type }) => type));
     await rig.complete([1, 2]);
     await takeInventory();
@@ -190,7 +190,7 @@ describe("a node that has lost state", function () {
     });
   }
 
-  it("reports a damaged inventory, and needs no confirmation for it", async () => {
+  it("reports a damaged inventory of its state files, but needs no confirmation for that damage alone", async () => {
     await writeFile(fileOf("n1", "inventory"), "");
     await rig.restart("n1", {});
     expect(custodyOf("n1").inventory).to.deep.include({ lost: [] });
@@ -232,7 +232,7 @@ describe("a node that has lost state", function () {
   });
 
   for (const earlier of ["nothing", "a question"]) {
-    it(`keeps a code that arrives during a start which has read ${earlier}`, async () => {
+    it(`keeps for the next start a confirmation code that arrives after the current start has read ${earlier}`, async () => {
       const dataDir = rig.dataDir("n1");
       const { table } = rig.running.get("n1")!.directory;
       const start = (afterReading: () => void): Promise<void> => {
@@ -255,7 +255,7 @@ describe("a node that has lost state", function () {
     });
   }
 
-  it("can issue a confirmation code before it has removed the one that confirmed it", async () => {
+  it("can issue a confirmation code for another node while the code that it received is still on its disk", async () => {
     const [dataDir, { code }] = [rig.dataDir("n1"), await ask("n1")];
     await new AdminConsole(dataDir).confirm({ code: (await ask("n2")).code });
     const removed = delay(200).then(() => custodyOf("n1").checkState());

@@ -8,7 +8,7 @@ import { testKey } from "../support/keys.js";
 import { NatsProxy } from "../support/proxy.js";
 import { startHarness, startServing, type Harness, type NodeProcess } from "./harness.js";
 
-describe("requests that no consumer delivers", function () {
+describe("signing requests that no NATS consumer delivers to a node", function () {
   this.timeout(60_000);
   let harness: Harness;
   let proxy: NatsProxy;
@@ -49,7 +49,7 @@ describe("requests that no consumer delivers", function () {
     await harness.stop();
   });
 
-  it("are answered, and have the same answer when the consumer is back", async () => {
+  it("are answered anyway, and get the same answer when the consumer delivers them later", async () => {
     const alice = await harness.client("alice");
     const key = await alice.establish(testKey(1024), ["n1"]);
     isSilent = true;

@@ -33,13 +33,13 @@ function refusalAfter(refreshes: number): string | undefined {
   return whyNotAdmitted(own, change as never, directory.find(keyId)!);
 }
 
-describe("shares whose successor has no proofs", () => {
-  it("make a node refuse another refresh without proofs once it has 16", () => {
+describe("old shares that a node keeps because the newer shares are not proven valid", () => {
+  it("make the node refuse another refresh without proofs once it keeps 16 old shares", () => {
     expect(refusalAfter(15)).to.equal(undefined);
     expect(refusalAfter(16)).to.include("add [keys]");
   });
 
-  it("are erased neither with a key's other shares nor without a confirmation", async () => {
+  it("are not erased along with the key's other shares, nor without the administrator's confirmation", async () => {
     const dataDir = await mkdtemp(join(tmpdir(), "thsm-unproven-"));
     try {
       const site = { dataDir, configDir: dataDir };

@@ -19,7 +19,7 @@ import { run } from "../support/run.js";
 const root = fileURLToPath(new URL("../../../", import.meta.url));
 const daemon = fileURLToPath(new URL("../../programs/thsm-pkcs11d.js", import.meta.url));
 
-describe("thsm-pkcs11d --check", function () {
+describe("thsm-pkcs11d --check, the daemon's check of its configuration,", function () {
   this.timeout(120_000);
   let cluster: TestCluster;
   let config: string;
@@ -70,7 +70,7 @@ describe("thsm-pkcs11d --check", function () {
     expect(code).to.equal(0);
   });
 
-  it("prints the same result as text", async () => {
+  it("prints the same result as text as it does as JSON", async () => {
     const { text } = await run(process.execPath, [daemon, "--config", config, "--check"]);
     expect(text).to.match(/^good {2}configuration .*\n(good .*\n){5}$/);
   });
@@ -89,7 +89,7 @@ describe("thsm-pkcs11d --check", function () {
     );
   });
 
-  it("finds that wrong PINs could not be counted, and so nobody could log in", async () => {
+  it("reports that nobody could log in if the daemon cannot count wrong PINs", async () => {
     const path = join(cluster.dir, "alice.toml");
     appendFileSync(path, '\npinAttemptsFile = "state/pin.attempts"\n');
     await expectBad(5, "login", /login is impossible.*install -d -m 700 -o \d+ \S+state/);
@@ -98,7 +98,7 @@ describe("thsm-pkcs11d --check", function () {
     await expectBad(5, "login", /login is impossible.*pinAttemptsFile in client\.toml/);
   });
 
-  it("finds an identity without a PIN: nobody could log in", async () => {
+  it("reports that nobody could log in if the client's identity has no PIN", async () => {
     await cluster.clientConfig("bob");
     writeDaemonConfig("bob.toml");
     await expectBad(5, "login", /bob\.json is not protected by a PIN/);
@@ -133,7 +133,7 @@ describe("thsm-pkcs11d --check", function () {
     expect(trusting.code, trusting.text).to.equal(0);
   });
 
-  it("finds that applications would find no token, or another daemon", async () => {
+  it("reports a module configuration with which applications would find no token, or reach another daemon", async () => {
     const file = join(cluster.dir, "pkcs11.conf");
     const socket = join(cluster.dir, "run/socket");
     process.env["THSM_PKCS11_CONF"] = file;
@@ -156,13 +156,13 @@ describe("thsm-pkcs11d --check", function () {
     await expectBad(5, "socket", /there is no user "is-no-user"/);
   });
 
-  it("finds a secret that others can read", async () => {
+  it("reports a secret file that other users can read", async () => {
     chmodSync(join(cluster.dir, "alice.json"), 0o644);
     await expectBad(2, "client", /alice\.json.*ERR_UNTRUSTED_FILE/);
     chmodSync(join(cluster.dir, "alice.json"), 0o600);
   });
 
-  it("finds an identity that is somebody else's", async () => {
+  it("reports an identity file that belongs to another member", async () => {
     await cluster.clientConfig("eve");
     const eve = join(cluster.dir, "eve.toml");
     const text = `version = 1\nname = "alice"\ncluster = "cluster.toml"\nidentityFile = "eve.json"\nloginFile = "alice.nk"\n`;

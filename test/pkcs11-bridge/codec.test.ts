@@ -7,8 +7,8 @@ import { opNames, parsers } from "../../src/pkcs11-bridge/rpc/ops.js";
 import { HsmError } from "../../src/errors.js";
 import { helloPayload } from "./raw-module.js";
 
-describe("the protocol's codec", () => {
-  it("reads what it wrote", () => {
+describe("the codec of the protocol between the PKCS#11 module and the daemon", () => {
+  it("decodes the values that it has encoded", () => {
     fc.assert(
       fc.property(
         fc.nat(0xff),
@@ -61,7 +61,7 @@ describe("the protocol's codec", () => {
     }
   });
 
-  it("throws nothing but ERR_INVALID_MESSAGE on any bytes, or a refusal of a parameter", () => {
+  it("throws only ERR_INVALID_MESSAGE or a parameter error when it decodes arbitrary bytes", () => {
     const parse: readonly ((bytes: Uint8Array) => unknown)[] = [
       parseHello,
       parseRequest,
@@ -82,7 +82,7 @@ describe("the protocol's codec", () => {
     );
   });
 
-  it("refuses every shortened hello and every longer one", () => {
+  it("refuses a hello message that is truncated or has extra bytes", () => {
     const hello = helloPayload();
     expect(parseHello(hello)).to.include({ version: 2, pid: 4711, program: "raw" });
     for (let length = 0; length < hello.length; length++) {

@@ -15,7 +15,7 @@ describe("the daemon's configuration", () => {
   });
   afterEach(() => rmSync(directory, { recursive: true }));
 
-  it("needs no more than a client and a socket", async () => {
+  it("requires only the settings for the client and the socket", async () => {
     writeFileSync(path, good);
     expect(await readDaemonConfig(path)).to.include({
       client: "client.toml",

@@ -13,7 +13,7 @@ import { Bench, buildModule, modulePath, type Outcome } from "./harness.js";
 
 const token = "pkcs11:token=dns";
 
-describe("elliptic keys with the module", function () {
+describe("elliptic-curve keys in the PKCS#11 module", function () {
   this.timeout(180_000);
   let bench: Bench;
   const document = randomBytes(3000);
@@ -100,7 +100,7 @@ describe("elliptic keys with the module", function () {
   });
 
   for (const bits of [256, 384])
-    it(`of P-${bits} are made by pkcs11-tool, sign digests and documents, and OpenSSL agrees`, async () => {
+    it(`of P-${bits} are made by pkcs11-tool, sign digests and documents, and OpenSSL verifies the signatures`, async () => {
       const id = `0${bits}`;
       expect(await keygen(`EC:secp${bits}r1`, id)).to.contain(`EC_POINT ${bits} bits`);
       const key = await publicKey(id, bits === 384);
@@ -120,7 +120,7 @@ describe("elliptic keys with the module", function () {
       }
     });
 
-  it("of Ed25519 are made by pkcs11-tool, sign whole documents, and OpenSSL agrees", async () => {
+  it("of Ed25519 are made by pkcs11-tool, sign whole documents, and OpenSSL verifies the signatures", async () => {
     expect(await keygen("EC:edwards25519", "02")).to.contain("EC_EDWARDS");
     const key = await publicKey("02");
     expect(verify(null, document, key, await sign("02", "EDDSA"))).to.equal(true);
@@ -176,7 +176,7 @@ describe("elliptic keys with the module", function () {
       expect(await succeed(bench.pkcs11Tool("--list-objects"))).not.to.contain("foreign");
     });
 
-  it("keep to the mechanisms of their template, or the log says why they cannot", async () => {
+  it("are restricted to the mechanisms that their template allows, or the log says why they cannot be", async () => {
     const making = [
       "--keypairgen",
       "--key-type",
@@ -191,7 +191,7 @@ describe("elliptic keys with the module", function () {
     expect(stderr).to.contain("refused the request: CKA_ALLOWED_MECHANISMS lists CKM_ECDSA_SHA256");
   });
 
-  it("are refused on other curves, and by mechanisms of other keys", async () => {
+  it("are refused on unsupported curves, and with mechanisms for other key types", async () => {
     const { stderr } = await bench.pkcs11Tool("--keypairgen", "--key-type", "EC:secp521r1");
     expect(stderr).to.contain("0x140").and.contain("algorithms 13 to 15");
     const files = ["--input-file", bench.path("digest"), "--output-file", "/dev/null"];

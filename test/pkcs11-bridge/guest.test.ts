@@ -29,17 +29,17 @@ describe("the PKCS#11 module inside a host application", function () {
     return outcome;
   }
 
-  it("lets its threads be cancelled at any time", async () => {
+  it("lets the application cancel its threads at any time", async () => {
     const [program, module] = guestPaths("plain");
     const { code, stderr } = await bench.run(program, [module, "cancelled"]);
     expect(code, stderr).to.equal(0);
   });
 
-  needs(mountNamespaces()).describe("with a logger of its own", () => {
+  needs(mountNamespaces()).describe("when it writes to syslog", () => {
     for (const [name, scenario] of [
-      ["does not wait for one that does not read", "stopped-logger"],
-      ["finds one that takes a stream", "stream-logger"],
-      ["keeps no descriptor that may become the program's", "closed-descriptors"],
+      ["does not block on a syslog daemon that has stopped reading", "stopped-logger"],
+      ["reaches a syslog daemon that listens on a stream socket", "stream-logger"],
+      ["keeps no file descriptor that the application may close and reuse", "closed-descriptors"],
     ] as const) {
       it(name, async () => {
         delete bench.environment["THSM_PKCS11_DEBUG"];
@@ -56,7 +56,7 @@ describe("the PKCS#11 module inside a host application", function () {
     await expectScenario("standard-error");
   });
 
-  it("gives threads the daemon's few connections in turn", async () => {
+  it("lets threads take turns if the daemon allows fewer connections than there are threads", async () => {
     daemon.limit = 4;
     daemon.script = { sign: after(5) };
     await expectScenario("turns");
@@ -69,7 +69,7 @@ describe("the PKCS#11 module inside a host application", function () {
     expect(daemon.count("keys")).to.be.at.most(3);
   });
 
-  it("keeps a list of keys in little more memory than its bytes", async () => {
+  it("caches a list of keys in little more memory than the list's encoded size", async () => {
     const [attributes, objects, pages] = [128, 1000, 8];
     const empty = (_: unknown, type: number): Buffer =>
       new Writer()
@@ -136,7 +136,7 @@ describe("the PKCS#11 module inside a host application", function () {
     expect(daemon.count("sign")).to.equal(1);
   });
 
-  it("has one deadline for a call, whatever was tried before", async () => {
+  it("applies one deadline to a call, including all of the call's retries", async () => {
     // A daemon that was restarted, and takes its time to see that the login is good.
     // The signature comes too late for the call's deadline, and in time for a renewed one.
     let asked = 0;

@@ -11,7 +11,7 @@ describe("CKA_ALLOWED_MECHANISMS in a key template", () => {
   };
   const sha2 = ["sha224", "sha256", "sha384", "sha512"];
 
-  it("narrows the policy that the nodes enforce", () => {
+  it("narrows the set of mechanisms that the nodes allow for the key", () => {
     expect(policy("rsa", ckm.SHA256_RSA_PKCS)).to.deep.equal({
       encodings: ["pkcs1v15"],
       hashes: ["sha256"],
@@ -23,7 +23,7 @@ describe("CKA_ALLOWED_MECHANISMS in a key template", () => {
     });
   });
 
-  it("never widens the policy", () => {
+  it("never allows a mechanism that the key's policy would otherwise forbid", () => {
     const listed = [ckm.RSA_X_509, ckm.SHA1_RSA_PKCS, ckm.RSA_PKCS_OAEP, ckm.SHA512_RSA_PKCS];
     expect(policy("rsa", ...listed)).to.deep.equal({ encodings: ["pkcs1v15"], hashes: ["sha512"] });
   });

@@ -25,7 +25,7 @@ const maxConnectionsPerApplication = 6;
 const maxCallsPerApplication = 2;
 const maxCallsPerUser = 4;
 
-describe("the daemon's limits for one application and one user", function () {
+describe("the daemon's limits on connections and calls per application and per user", function () {
   this.timeout(60_000);
   let directory: string;
   let socketPath: string;
@@ -116,7 +116,7 @@ describe("the daemon's limits for one application and one user", function () {
     expect(await knock(randomBytes(16))).to.equal(2);
   });
 
-  it("let a light application sign before a busy one has finished", async () => {
+  it("let an application with few calls sign before a busy application has finished", async () => {
     const greedy = await loggedIn(6);
     const [modest] = await loggedIn(1);
     if (modest === undefined) throw new Error("no module");
@@ -133,7 +133,7 @@ describe("the daemon's limits for one application and one user", function () {
     expect(client.maxInFlight).to.equal(maxCallsPerApplication + 1);
   });
 
-  it("let a call wait for those of the user's other applications", async () => {
+  it("queue a call while the user's applications together have maxCallsPerUser calls in flight", async () => {
     const crowd = (await Promise.all([1, 2, 3].map(() => loggedIn(2)))).flat();
     const release = client.holdSignatures();
     const signing = crowd.map((module) => sign(module));
@@ -313,7 +313,7 @@ async function asNobody<T>(act: () => Promise<T>): Promise<T> {
   }
 }
 
-describe("the module at the daemon's limit", function () {
+describe("the PKCS#11 module, when the daemon's limits are reached,", function () {
   // The build may be the first.
   this.timeout(180_000);
   let bench: Bench;
@@ -321,14 +321,14 @@ describe("the module at the daemon's limit", function () {
   before(buildModule);
   afterEach(() => bench.close());
 
-  it("lets its threads wait for each other", async () => {
+  it("makes threads wait for their turn instead of failing their calls", async () => {
     bench = new Bench(60);
     await bench.startDaemon({ maxConnectionsPerApplication: 2 });
     const { code, stderr } = await bench.scenario("plain", "threads", "5");
     expect(code, stderr).to.equal(0);
   });
 
-  it("searches its cached list of objects", async () => {
+  it("answers a search from its cached list of objects", async () => {
     bench = new Bench(30);
     const { traceFile } = bench;
     await bench.startDaemon({ maxConnectionsPerApplication: 1, signDelayMs: 2000, traceFile });

@@ -46,20 +46,23 @@ describe(`a list of ${pairs} key pairs`, function () {
     expect(proxy.total).to.be.at.most(fixed + 2 * pairs);
   });
 
-  needs(slow).it("shows a key that another program makes, though the daemon is slow", async () => {
-    const child = bench.spawnScenario("late-key");
-    const outcome = finished(child);
-    await once(child.stdout ?? child, "data");
-    const late = ["--keypairgen", "--key-type", "rsa:1024", "--id", "07", "--label", "late"];
-    expect((await bench.pkcs11Tool(...late)).code).to.equal(0);
-    // A daemon that is busy with others as well: longer than the module waits for one that is away.
-    const pause = new Int32Array(new SharedArrayBuffer(4));
-    proxy.hooks = { onReply: () => Atomics.wait(pause, 0, 0, 100) !== "ok" };
-    child.stdin?.write("\n");
-    const { code, stderr } = await outcome;
-    proxy.hooks = {};
-    expect(code, stderr).to.equal(0);
-  });
+  needs(slow).it(
+    "shows a key that another application has generated, although the daemon is slow",
+    async () => {
+      const child = bench.spawnScenario("late-key");
+      const outcome = finished(child);
+      await once(child.stdout ?? child, "data");
+      const late = ["--keypairgen", "--key-type", "rsa:1024", "--id", "07", "--label", "late"];
+      expect((await bench.pkcs11Tool(...late)).code).to.equal(0);
+      // A daemon that is busy with others as well: longer than the module waits for one that is away.
+      const pause = new Int32Array(new SharedArrayBuffer(4));
+      proxy.hooks = { onReply: () => Atomics.wait(pause, 0, 0, 100) !== "ok" };
+      child.stdin?.write("\n");
+      const { code, stderr } = await outcome;
+      proxy.hooks = {};
+      expect(code, stderr).to.equal(0);
+    },
+  );
 
   async function list(program: () => Promise<Outcome>, halves: number): Promise<void> {
     proxy.requests.clear();

@@ -13,7 +13,7 @@ import { listenOn } from "./listen.js";
 
 const keyCount = 300;
 
-describe(`a token with ${keyCount} keys`, function () {
+describe(`the PKCS#11 module and the daemon, on a token with ${keyCount} keys,`, function () {
   this.timeout(180_000);
   let bench: Bench;
   let client: FakeClient;
@@ -55,7 +55,7 @@ describe(`a token with ${keyCount} keys`, function () {
     expect(code, stderr).to.equal(0);
   }
 
-  it("reads no other key to generate, find, sign, log out and answer the doctor", async () => {
+  it("read no unrelated key to generate a key, find it, sign, log out or answer thsm doctor", async () => {
     writeFileSync(bench.path("digest"), Buffer.alloc(32, 1));
     for (const parameters of [
       ["--keypairgen", "--key-type", "EC:prime256v1", "--id", "07", "--label", "new"],
@@ -73,7 +73,7 @@ describe(`a token with ${keyCount} keys`, function () {
     expect(client.reads).to.be.within(keyCount, keyCount + 10);
   });
 
-  it("shows an application what others have renamed and destroyed, after any search", async () => {
+  it("show an application, after any search, which keys other applications have renamed or destroyed", async () => {
     const { keyId = "" } = (await client.keys("dns"))[5] ?? {};
     await withSearches(async (search) => {
       expect(await search("key 5")).to.equal("0x0 1, 0x0 key 5");
@@ -87,7 +87,7 @@ describe(`a token with ${keyCount} keys`, function () {
     });
   });
 
-  it("does not answer from its cache with a key that a later search lacked", async () => {
+  it("drop a key from the module's cache once a later search no longer finds the key", async () => {
     const keys = await client.keys("dns");
     await withSearches(async (search) => {
       for (const label of ["key 1", "key 5", "key 7"]) await search(label);
@@ -100,7 +100,7 @@ describe(`a token with ${keyCount} keys`, function () {
     });
   });
 
-  it("prefers its cache to an outdated file of a daemon without the cluster", async () => {
+  it("prefer the module's cache to the daemon's outdated cache file while the cluster is unreachable", async () => {
     const { keyId = "" } = (await client.keys("dns"))[5] ?? {};
     const restart = (file?: SavedObjects): Promise<void> => server.close().then(() => listen(file));
     await restart(cacheFile());
@@ -116,7 +116,7 @@ describe(`a token with ${keyCount} keys`, function () {
     });
   });
 
-  it("serves keys while the read of its file stalls", async () => {
+  it("find keys even while the daemon's read of its cache file stalls", async () => {
     await server.close();
     await listen(Object.assign(cacheFile(), { isUsable: new Promise<boolean>(() => {}) }));
     await withSearches(async (search) => {
@@ -124,7 +124,7 @@ describe(`a token with ${keyCount} keys`, function () {
     });
   });
 
-  it("finds used keys without the daemon, and reports no other key as absent", async () => {
+  it("still find previously used keys while the daemon is down, and fail other searches instead of returning an empty result", async () => {
     await withSearches(async (search) => {
       for (const label of ["key 5", "key 3", "key 200"]) await search(label);
       await server.close();

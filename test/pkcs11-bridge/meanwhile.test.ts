@@ -8,7 +8,7 @@ import { FakeClient } from "./fake-client.js";
 import { Bench, buildModule, finished } from "./harness.js";
 import { listenOn } from "./listen.js";
 
-describe("a program with the module", function () {
+describe("an application that uses the PKCS#11 module", function () {
   this.timeout(180_000);
   let bench: Bench;
   let client: FakeClient;
@@ -29,7 +29,7 @@ describe("a program with the module", function () {
     await bench.close();
   });
 
-  it("stays logged in with a new PIN when the old one's ticket is refused late", async () => {
+  it("stays logged in with a new PIN if the daemon's refusal of the old PIN's ticket arrives late", async () => {
     const child = bench.spawnScenario("login-meanwhile");
     const outcome = finished(child);
     const output = child.stdout ?? child;
@@ -57,7 +57,7 @@ describe("a program with the module", function () {
     expect(code, stderr).to.equal(0);
   });
 
-  it("sees its own renames and destructions although the cluster has just gone down", async () => {
+  it("sees which keys it has renamed or destroyed, although the cluster has just gone down", async () => {
     const loseCluster = (): void => {
       client.failure = "ERR_BROKER_UNREACHABLE";
       setTimeout(() => (client.failure = undefined), 500);
@@ -77,7 +77,7 @@ describe("a program with the module", function () {
     expect(code, stderr).to.equal(0);
   });
 
-  it("changes the PIN once the daemon is there", async () => {
+  it("waits for a daemon that is not running, and then changes the PIN", async () => {
     await server.close();
     const child = bench.spawnScenario("set-pin");
     const changing = finished(child);

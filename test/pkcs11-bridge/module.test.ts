@@ -42,11 +42,11 @@ describe("the PKCS#11 module", function () {
         await expectScenario(kind, "initialize");
       });
 
-      it("shows slots and sessions without a daemon, and survives NULL everywhere", async () => {
+      it("shows slots and sessions without a daemon, and does not crash on NULL arguments", async () => {
         await expectScenario(kind, "local");
       });
 
-      it("follows PKCS#11 through the life of a key", async () => {
+      it("behaves as PKCS#11 specifies from a key's generation to its destruction", async () => {
         await bench.startDaemon();
         await expectScenario(kind, "walk");
       });
@@ -124,12 +124,12 @@ describe("the PKCS#11 module", function () {
     }
   });
 
-  it("turns a session key into a token key, which outlives its original", async () => {
+  it("copies a session key to a token key, which outlives the session key", async () => {
     await bench.startDaemon();
     await expectScenario("asan", "session-key-to-token");
   });
 
-  it("wakes calls that wait when the application finalizes", async () => {
+  it("wakes waiting calls when the application calls C_Finalize", async () => {
     bench.environment["THSM_PKCS11_TIMEOUT"] = "3600";
     await bench.startDaemon({ signDelayMs: 3_600_000, traceFile: bench.traceFile });
     const child = bench.spawnScenario("finalize-during-calls");
@@ -140,7 +140,7 @@ describe("the PKCS#11 module", function () {
     expect(code, stderr).to.equal(0);
   });
 
-  it("logs the application out when the PIN was changed behind its back", async () => {
+  it("logs the application out if another program has changed the PIN", async () => {
     await bench.startDaemon();
     const child = bench.spawnScenario("stale-ticket");
     const outcome = finished(child);
@@ -188,7 +188,7 @@ describe("the PKCS#11 module", function () {
     expect((await bench.pkcs11Tool("--list-slots")).stderr).to.contain("cannot open");
   });
 
-  it("reads its configuration as different editors save it", async () => {
+  it("reads its configuration file in the text formats that different editors save", async () => {
     const { socket } = bench;
     for (const text of [
       `\ufeffsocket = ${socket}\r\ntoken = dns\r\n`,
@@ -205,7 +205,7 @@ describe("the PKCS#11 module", function () {
     }
   });
 
-  it("finds its slots when the configuration is mended while the application runs", async () => {
+  it("finds its slots when the configuration is corrected while the application runs", async () => {
     const conf = bench.path("pkcs11.conf");
     const good = readFileSync(conf, "utf8");
     rmSync(conf);
@@ -218,7 +218,7 @@ describe("the PKCS#11 module", function () {
     expect(code, stderr).to.equal(0);
   });
 
-  it("keeps the newer of two key lists, whichever comes first", async () => {
+  it("keeps the newer of two key lists from the daemon, in whichever order they arrive", async () => {
     const revision = (number: number): Buffer => Buffer.alloc(16, number);
     const noObjects = (number: number): Buffer =>
       Buffer.concat([revision(number), Buffer.from([1, 0, 0, 0, 0, 0, 0])]);
@@ -307,7 +307,7 @@ describe("the PKCS#11 module", function () {
     };
 
     for (const [name, answer] of Object.entries(answers)) {
-      it(`survives ${name}`, async () => {
+      it(`does not crash on ${name}`, async () => {
         await bench.close();
         bench = new Bench(1);
         const sockets = new Set<Socket>();

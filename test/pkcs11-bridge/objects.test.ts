@@ -17,7 +17,7 @@ import { opNumber, RawModule } from "./raw-module.js";
 
 const pin = "1234";
 
-describe("the daemon, asked about objects and PINs", function () {
+describe("the daemon's handling of PKCS#11 calls for objects and PINs", function () {
   this.timeout(60_000);
   let directory: string;
   let socketPath: string;
@@ -62,7 +62,7 @@ describe("the daemon, asked about objects and PINs", function () {
     expect(privateObject({ ...key, isImported: true }).includes(unavailable)).to.equal(true);
   });
 
-  it("lists an object that is marked as a public key, but is none, as data", async () => {
+  it("lists an object as a data object if it is marked as a public key but contains no public key", async () => {
     const names = { token: "dns", kind: "data", label: "", id: Buffer.of() } as const;
     const fields = { application: publicKeyMarker };
     const object = await client.storeObject({ ...names, value: Buffer.from("no key"), fields });
@@ -101,7 +101,7 @@ describe("the daemon, asked about objects and PINs", function () {
     return handlesOf(keyId);
   }
 
-  it("stores one object for one operation id, however often it is sent", async () => {
+  it("stores an object only once if the call is resent with the same operation id", async () => {
     await module.login("dns", pin);
     const operation = randomBytes(16);
     const first = await module.call("store", storeBody(operation));
@@ -216,7 +216,7 @@ describe("the daemon, asked about objects and PINs", function () {
     expect(await seen(module)).to.equal(2);
   });
 
-  it("shows a session's key to its program only, and destroys it with the session", async () => {
+  it("shows a session key only to the application that created it, and destroys the key with the session", async () => {
     await module.login("dns", pin);
     const other = await RawModule.open(socketPath);
     try {
@@ -254,7 +254,7 @@ describe("the daemon, asked about objects and PINs", function () {
     });
   }
 
-  it("destroys a session's key when its program has gone, before the identity is locked", async () => {
+  it("destroys a session key when its application has exited, before locking the client's identity", async () => {
     const own = await RawModule.open(socketPath);
     await module.login("dns", pin);
     await makePair(7n);
@@ -357,7 +357,7 @@ describe("the daemon, asked about objects and PINs", function () {
     }
   });
 
-  it("accepts any kind of notice from the module, but only for a known token", async () => {
+  it("accepts any kind of log notice from the module, but only for a known token", async () => {
     for (const what of [1, 0, 255]) {
       expect((await module.call("note", new Writer().text("dns").u8(what))).code).to.equal(ckr.OK);
     }

@@ -75,7 +75,7 @@ needs(root).describe("the users that may connect to the daemon", function () {
     }
   });
 
-  it("are root, the daemon's own user, and those that are named", async () => {
+  it("are root, the daemon's own user, and the users that the configuration lists", async () => {
     await bench.startDaemon({ socketMode: 0o666, peers: ["nobody"] });
     const { code, text } = await login("65534");
     expect(code, text).to.equal(0);

@@ -13,7 +13,7 @@ import { eventually } from "../support/eventually.js";
 
 const daysAgo = (days: number): string => new Date(Date.now() - days * 86_400_000).toISOString();
 
-describe("the timer of refreshes", () => {
+describe("the daemon's timer for automatic share refreshes", () => {
   it("refreshes keys with old shares, one at a time, while an application is logged in", async () => {
     const keys = [
       { keyId: "old", algorithm: "rsa", dealtAt: daysAgo(8) },

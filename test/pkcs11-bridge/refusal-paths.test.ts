@@ -34,13 +34,13 @@ function patternOf(format: string): string {
     .join(".+");
 }
 
-describe("the PKCS#11 module's refusals", function () {
+describe("the error paths of the PKCS#11 module", function () {
   this.timeout(180_000);
   const log = fixture(async () =>
     execFileSync(await buildRefusalPaths(), { encoding: "utf8" }).split("\n"),
   );
 
-  it("return no error without a reason, except for normal answers of the protocol", () => {
+  it("return no error without logging a reason, except for return values that are normal in PKCS#11", () => {
     const answers = new Set<string>();
     for (const { name, code } of sources) {
       const rest = code
@@ -79,7 +79,7 @@ describe("the PKCS#11 module's refusals", function () {
       .and.not.to.contain("1234");
   });
 
-  it("include a notice where a call succeeds, but does less than was requested", async () => {
+  it("log a notice if a call succeeds but does less than was requested", async () => {
     const lines = await log();
     const formats = formatsOf(String.raw`\bnotice\(`);
     expect(formats).to.have.length.above(0);
@@ -89,7 +89,7 @@ describe("the PKCS#11 module's refusals", function () {
   });
 });
 
-describe("the PKCS#11 module and the addon", function () {
+describe("the PKCS#11 module and the native Node.js addon", function () {
   this.timeout(180_000);
 
   it("need no function that glibc 2.38 renames", async () => {

@@ -16,7 +16,7 @@ describe("a refusal by the nodes", () => {
     ["ERR_INTERNAL", ckr.GENERAL_ERROR],
   ];
   for (const [code, expected] of refusals) {
-    it(`with ${code} reaches the application as 0x${expected.toString(16)}`, () => {
+    it(`with the error code ${code} reaches the application as the PKCS#11 return value 0x${expected.toString(16)}`, () => {
       expect(ckrOf(new HsmError(code, "the nodes refused"), "sign")).to.equal(expected);
     });
   }
@@ -40,7 +40,7 @@ describe("an invalid argument", () => {
     ["check-code", ckr.USER_TYPE_INVALID],
     ["resume", ckr.ARGUMENTS_BAD],
   ] as const) {
-    it(`of ${op} reaches the application as 0x${expected.toString(16)}`, () => {
+    it(`of the call ${op} reaches the application as the PKCS#11 return value 0x${expected.toString(16)}`, () => {
       expect(ckrOf(new HsmError("ERR_INVALID_ARGUMENT", "too long"), op)).to.equal(expected);
     });
   }

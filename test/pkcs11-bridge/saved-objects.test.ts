@@ -15,7 +15,7 @@ import { RawModule, type RawReply } from "./raw-module.js";
 const retry = 2;
 const acceptsSaved = Buffer.concat([Buffer.alloc(8, 0xff), Buffer.alloc(8)]);
 
-describe("the saved list of objects", function () {
+describe("the daemon's cache file of PKCS#11 objects, for use while the cluster is unreachable,", function () {
   this.timeout(120_000);
   let bench: Bench;
   let client: FakeClient;
@@ -100,7 +100,7 @@ describe("the saved list of objects", function () {
 
   const refusedLists = (): number => server?.figures().calls.get(`keys ${ckr.DEVICE_ERROR}`) ?? 0;
 
-  it("has each key as soon as an application can know it, by id and by label", async () => {
+  it("contains each key, by id and by label, as soon as an application can know of the key", async () => {
     await generate(1);
     await list();
     await generate(2);
@@ -114,7 +114,7 @@ describe("the saved list of objects", function () {
     ["a key that it lacks", () => read("--id", "02"), /./],
     ["all keys", () => tool("--list-objects"), /key 2/],
   ] as const) {
-    it(`makes a search for ${what} wait for the cluster`, async () => {
+    it(`does not answer a search for ${what}, which waits for the cluster instead`, async () => {
       await generate(1);
       await list();
       await generate(2);
@@ -128,7 +128,7 @@ describe("the saved list of objects", function () {
     });
   }
 
-  it("turns an absent key into an error at the deadline, not into an empty result", async () => {
+  it("makes a search for an uncached key fail at the deadline, instead of returning an empty result", async () => {
     await generate(1);
     await list();
     await restartWithoutCluster();
@@ -139,7 +139,7 @@ describe("the saved list of objects", function () {
     expect((await read("--id", "02")).stderr).to.match(/C_FindObjectsInit.*CKR_DEVICE_ERROR/);
   });
 
-  it("is not sent to an older module, nor to one that has a list from the cluster", async () => {
+  it("is not sent to an older module, nor to a module that already has an object list from the cluster", async () => {
     await generate(1);
     const revision = (await list()).body.subarray(0, 16);
     await restartWithoutCluster();
@@ -148,7 +148,7 @@ describe("the saved list of objects", function () {
     expect((await list()).code).to.equal(ckr.OK);
   });
 
-  it("gives way to the cluster's list, and no call acts on a key that was destroyed meanwhile", async () => {
+  it("is superseded when the cluster returns, and no call acts on a key that was destroyed meanwhile", async () => {
     const keyId = await generate(1);
     await list();
     await client.destroyKey(keyId);
@@ -188,7 +188,7 @@ describe("the saved list of objects", function () {
     expect(await savedEntries()).to.equal(51);
   });
 
-  it("follows renamed keys and removed objects, and is rewritten before it grows large", async () => {
+  it("is updated for renamed keys and removed objects, and is rewritten before it grows large", async () => {
     const keyId = await generate(1);
     const data = {
       token: "dns",
@@ -217,7 +217,7 @@ describe("the saved list of objects", function () {
     expect((await read("--label", "renamed")).code).to.equal(0);
   });
 
-  it("keeps what is set while it is read, and appends only what differs", async () => {
+  it("keeps an entry that is set while the file is being loaded, and appends only changed entries", async () => {
     const entry = { id: "a", token: "dns", names: ["label a"], objects: [Buffer.of(1)] };
     const sizeAfter = async (names: string[]): Promise<number> => {
       const saved = new SavedObjects(file, "own", silentLogger);

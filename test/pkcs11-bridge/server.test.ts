@@ -91,8 +91,8 @@ describe("the daemon", () => {
     rmSync(directory, { recursive: true });
   });
 
-  describe("and its socket", () => {
-    it("has the permissions that were asked for", () => {
+  describe("when it listens on its Unix socket", () => {
+    it("gives the socket the configured permissions", () => {
       expect(statSync(socketPath).mode & 0o777).to.equal(0o660);
     });
 
@@ -104,7 +104,7 @@ describe("the daemon", () => {
       await open();
     });
 
-    it("does not delete what is not a socket", async () => {
+    it("does not delete a file at the socket's path that is not a socket", async () => {
       const path = join(directory, "file");
       writeFileSync(path, "precious");
       const error = await makeServer({ socketPath: path })
@@ -114,7 +114,7 @@ describe("the daemon", () => {
       expect(statSync(path).size).to.equal(8);
     });
 
-    it("is not put where everybody may replace it", async () => {
+    it("refuses a directory in which any user could replace the socket", async () => {
       // In one like /tmp nobody may remove it, but who comes first after its daemon has ended has the PINs.
       for (const mode of [0o777, 0o1777]) {
         chmodSync(directory, mode);
@@ -139,8 +139,8 @@ describe("the daemon", () => {
     });
   });
 
-  describe("and hostile peers", () => {
-    it("closes on random bytes, at any point, and serves the next one", async function () {
+  describe("when a connected program violates the protocol", () => {
+    it("closes a connection that sends random bytes at any point, and serves the next connection", async function () {
       this.timeout(60_000);
       await fc.assert(
         fc.asyncProperty(
@@ -157,7 +157,7 @@ describe("the daemon", () => {
       await expectAlive();
     });
 
-    it("closes on a well-framed request with a body of noise, and counts it", async function () {
+    it("closes a connection that sends a well-framed request with a random body, and counts the violation", async function () {
       this.timeout(60_000);
       await fc.assert(
         fc.asyncProperty(fc.nat(255), fc.uint8Array({ maxLength: 100 }), async (op, body) => {
@@ -174,7 +174,7 @@ describe("the daemon", () => {
       await expectAlive();
     });
 
-    it("closes on a second request during a call, and on trailing bytes", async () => {
+    it("closes a connection that sends a second request during a call, or trailing bytes", async () => {
       const handle = await makeKey();
       const impatient = await open();
       await impatient.login("dns", "1234");
@@ -212,7 +212,7 @@ describe("the daemon", () => {
     });
   });
 
-  describe("and logins", () => {
+  describe("when applications log in with the PIN", () => {
     it("lets nobody sign on another application's login", async () => {
       const handle = await makeKey();
       const [a, b] = [await open(), await open()];
@@ -248,7 +248,7 @@ describe("the daemon", () => {
       expect((await second.call("sign", signBody(handle))).code).to.equal(ckr.OK);
     });
 
-    it("ends a login with the last socket, and locks the identity", async () => {
+    it("ends a login when the application's last socket closes, and locks the client's identity", async () => {
       const handle = await makeKey();
       const application = randomBytes(16);
       const module = await open(application);
@@ -303,7 +303,7 @@ describe("the daemon", () => {
       await eventually("the lock", () => !client.unlocked || undefined);
     });
 
-    it("distinguishes a wrong PIN from a locked one, and a stale ticket", async () => {
+    it("returns different errors for a wrong PIN, a locked PIN and a stale ticket", async () => {
       const module = await open();
       for (let i = 0; i < 3; i++) {
         expect((await module.login("dns", "no")).code).to.equal(ckr.PIN_INCORRECT);
@@ -314,7 +314,7 @@ describe("the daemon", () => {
     });
   });
 
-  describe("and the cluster", () => {
+  describe("when it forwards calls to the cluster", () => {
     it("tells modules to retry while it is not connected, or NATS is down", async () => {
       isConnected = false;
       const module = await open();
@@ -329,7 +329,7 @@ describe("the daemon", () => {
       expect(await module.call("keys", keysBody())).to.deep.include({ kind: 0, code: ckr.OK });
     });
 
-    it("opens one session per application and token, again after a failure", async () => {
+    it("opens one session per application and token, and tries to open it again after a failure", async () => {
       const handle = await makeKey();
       const application = randomBytes(16);
       const [a, b] = [await open(application), await open(application)];

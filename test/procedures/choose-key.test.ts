@@ -12,7 +12,7 @@ function keyWith(digit: string, label: string, id: string, state: string = "acti
   return { keyId: digit.repeat(32), label, id, state, token: "dns", point, policy };
 }
 
-describe("the names of a key", () => {
+describe("the selection of a key by a name on the command line", () => {
   const ksk = keyWith("a", "example.com. KSK", "0f".repeat(20));
   const zsk = keyWith("b", "zsk", "1e".repeat(16));
   const old = keyWith("c", "old", "2d".repeat(20), "destroyed");
@@ -36,7 +36,7 @@ describe("the names of a key", () => {
     destroyedKeys: async () => [{ ...old, isRevivable: true }],
   } as unknown as HsmClient;
 
-  it("are its label, id, CKA_ID and key tag", async () => {
+  it("accepts the key's label, key id, CKA_ID and key tag", async () => {
     const tags = ["", "example.com KSK ", "Kexample.com.+015+", "example.com/ED25519/"];
     const ids = ["AAAA", ksk.id, Array(20).fill("0F").join(":")];
     for (const name of [ksk.label, ...ids, ...tags.map((start) => `${start}${tag}`)])
@@ -45,19 +45,19 @@ describe("the names of a key", () => {
       await failure(chooseKey(client, undefined, name), "ERR_UNKNOWN_KEY");
   });
 
-  it("do not let a CKA_ID hide another key's id", async () => {
+  it("does not let one key's CKA_ID hide another key's key id", async () => {
     expect((await chooseKey(client, undefined, zsk.keyId)).keyId).to.equal(zsk.keyId);
   });
 
-  it("are ambiguous if a CKA_ID is the beginning of another key's id", async () => {
+  it("refuses a name as ambiguous if it is one key's CKA_ID and the beginning of another key's key id", async () => {
     await failure(chooseKey(client, undefined, "dddd"), "ERR_INVALID_ARGUMENT");
   });
 
-  it("do not let a repeated destruction move on from a label to a CKA_ID", async () => {
+  it("refuses to destroy a key by a CKA_ID that is also the label of an already destroyed key", async () => {
     await failure(idToDestroy(client, undefined, "01"), "ERR_INVALID_ARGUMENT");
   });
 
-  it("select no key to destroy if they also match another key", async () => {
+  it("refuses to destroy a key by a name that also matches another key", async () => {
     expect(tag).to.be.above(999);
     const prefixed = { ...keyWith("2", "prefixed", "22"), keyId: `${tag}`.padEnd(32, "2") };
     const others = [prefixed, keyWith("3", "gone", "eeee", "destroyed"), keyWith("4", "22", "44")];
@@ -71,7 +71,7 @@ describe("the names of a key", () => {
     }
   });
 
-  it("select a key to destroy or revive, except for the tag", async () => {
+  it("accepts every kind of name except the key tag to destroy or revive a key", async () => {
     expect(await idToDestroy(client, undefined, zsk.id)).to.equal(zsk.keyId);
     expect(await idToDestroy(client, undefined, old.keyId)).to.equal(old.keyId);
     await failure(idToDestroy(client, undefined, `${tag}`), "ERR_UNKNOWN_KEY");

@@ -7,8 +7,8 @@ import { stopNode } from "../../src/procedures/dev/cluster.js";
 import { failure } from "../support/errors.js";
 import { rosterFile } from "../support/rosters.js";
 
-describe("a development cluster's commands for nodes", () => {
-  it("know a node that has joined before the agent has stored its roster", async () => {
+describe("the thsm dev commands for nodes", () => {
+  it("recognise a newly joined node even before the agent has stored the roster that adds the node", async () => {
     const dir = await mkdtemp(join(tmpdir(), "thsm-dev-nodes-"));
     try {
       for (const folder of ["nats", "nodes/n8"])

@@ -30,7 +30,7 @@ import { releaseNeededFor } from "../../src/procedures/roster/releases.js";
 import { failure } from "../support/errors.js";
 import { reservePort } from "../support/ports.js";
 
-describe("the features and server settings of a new cluster", function () {
+describe("the management of a cluster's optional features and NATS server settings", function () {
   this.timeout(120_000);
   const hosts = Object.entries({
     s1: "server",
@@ -73,7 +73,7 @@ describe("the features and server settings of a new cluster", function () {
   });
   after(() => rm(dir, { recursive: true }));
 
-  it("has every feature of the table on every host", async () => {
+  it("turns every feature on for every host of a new cluster", async () => {
     for (const [name, role] of [...hosts, ["admin/workstation", "operator"] as const]) {
       const facts = await readFeatureFacts(role, at(name));
       const hasRoundTags = facts.cluster.keys?.roundTags === true;
@@ -81,7 +81,7 @@ describe("the features and server settings of a new cluster", function () {
     }
   });
 
-  it("holds back a step that would stop a node from signing, or that an older machine prevents", async () => {
+  it("does not turn a feature on if it would stop a node from signing, or if a machine's release is too old", async () => {
     const facts = { ...(await readFeatureFacts("node", at("n1"))), files: { "node.toml": {} } };
     const stateWith = (hasConstantTime: boolean, ...older: string[]) =>
       stepsFor({ ...facts, hasConstantTime }, () => older).find(
@@ -94,7 +94,7 @@ describe("the features and server settings of a new cluster", function () {
     ]);
   });
 
-  it("checks the releases for a later roster field, although roster 1 has fields of 0.5.0", async () => {
+  it("requires the newer release for a roster field that was added after 0.5.0, although the first roster already requires 0.5.0", async () => {
     const { rosters } = await openWorkstation(at("admin"));
     const table = features as Feature[];
     table.push({
@@ -112,19 +112,19 @@ describe("the features and server settings of a new cluster", function () {
     }
   });
 
-  it("knows the release of every roster field that 0.3.0 lacks", () => {
+  it("knows which release introduced each roster field that 0.3.0 lacks", () => {
     const first =
       "version predecessor nonce byHand add settings retire reinstate replaces loginUntil tokens quorum archiving";
     const later = features.flatMap(({ rosterFields = [] }) => rosterFields);
     expect(Object.keys(new RosterChange())).to.have.members([...first.split(" "), ...later]);
   });
 
-  it("has the same bundle code without servers.toml", async () => {
+  it("computes the same confirmation code for the bundle if servers.toml is missing", async () => {
     await rm(at("admin/servers.toml"));
     expect((await saveWorkstation(await openWorkstation(at("admin")))).code).to.equal(code);
   });
 
-  it("gives a replaced server the common settings, which no later bundle weakens", async () => {
+  it("gives a replacement server the settings that all servers share, and lets no later bundle weaken them", async () => {
     const chosen = { whenFull: undefined, retention: "365d", storage: 2 ** 33 };
     await changeRoster([], flags({ ...chosen, whenFull: "refuse" }));
     expect(await readFile(at("admin/plan.toml"), "utf8")).to.not.match(/retention|evict/);
@@ -137,12 +137,12 @@ describe("the features and server settings of a new cluster", function () {
     expect(await readAgentConfig(at("s1/agent.toml"))).to.include(chosen);
   });
 
-  it("refuses a storage below the key storage, and to take settings from stopped servers", async () => {
+  it("refuses a total storage size below the size of the key stream, and refuses to adopt settings from stopped servers", async () => {
     await failure(changeRoster([], flags({ storage: 2 ** 21 })), "ERR_INVALID_ARGUMENT");
     await failure(changeRoster([], flags({ serverSettings: true })), "ERR_CONFLICT");
   });
 
-  it("takes a value only from most servers, and names the server that differs", () => {
+  it("adopts a setting only if a majority of the servers has it, and names the server that differs", () => {
     const running = ["1h", "2d", "48h"].map((retention, i) => ({ server: `s${i + 1}`, retention }));
     expect(agreedSettings(running.slice(0, 1), 3)).to.deep.equal({});
     const texts = differingServers(running, agreedSettings(running, 3), "another");
@@ -150,7 +150,7 @@ describe("the features and server settings of a new cluster", function () {
     expect(texts[0]).to.match(/s1 has --retention 1h.*--retention 2d/);
   });
 
-  it("takes only a stronger protection of the audit log from the running servers", () => {
+  it("adopts the running servers' eviction and retention settings only if they protect the audit log better", () => {
     const [weak, strong] = [
       { whenFull: "evict", retention: "1s" },
       { whenFull: "refuse", retention: "365d" },
@@ -158,13 +158,13 @@ describe("the features and server settings of a new cluster", function () {
     expect([stricter(weak, strong), stricter(strong, weak)]).to.deep.equal([strong, strong]);
   });
 
-  it("does not let thsm cluster upgrade displace an open change of members", async () => {
+  it("does not let thsm cluster upgrade replace a pending change of members", async () => {
     await proposalOf(await openWorkstation(at("admin")), [], flags({ dealers: [] }));
     const [host] = await findHosts(at("admin/workstation"));
     await failure(takeSteps(host!, serverSettingsFeature.steps, 0), "ERR_CONFLICT");
   });
 
-  it("adds a setting above the tables of a file", async () => {
+  it("inserts a top-level setting above the tables of a TOML file", async () => {
     await writeFile(at("any.toml"), "a = 1\n[table]\nb = 2\n");
     await setValue(at("any.toml"), "b", true);
     expect(parse(await readFile(at("any.toml"), "utf8"))).to.deep.equal({

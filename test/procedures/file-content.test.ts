@@ -13,7 +13,7 @@ describe("a file with an unusual name", () => {
   beforeEach(() => (dir = mkdtempSync(join(tmpdir(), "thsm-file-content-"))));
   afterEach(() => rmSync(dir, { recursive: true }));
 
-  it("is found as a backup, unless it is a draft, set aside, a request or a named pipe", async () => {
+  it("is recognised as a key backup by its content, unless it is a draft, set aside, a request or a named pipe", async () => {
     const backup = JSON.stringify({ version: 1, type: "thsm-key-backup" }, undefined, 1);
     for (const [name, content] of Object.entries({
       "a.backup": "damaged",
@@ -30,7 +30,7 @@ describe("a file with an unusual name", () => {
     expect(found).to.deep.equal(["a.backup", "b.backup.txt", "c.BAC"]);
   });
 
-  it("is examined by the doctor as Knot's configuration", async () => {
+  it("is recognised by thsm doctor as Knot's configuration by its content", async () => {
     const path = join(dir, "knot.yaml");
     writeFileSync(path, "keystore:\n  - id: hsm\n");
     expect(await findConfigFiles(new DoctorRun(), [path])).to.deep.equal([{ kind: "knot", path }]);

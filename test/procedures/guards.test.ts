@@ -8,7 +8,7 @@ import { failure } from "../support/errors.js";
 import { savedVariants } from "../support/saved-variants.js";
 import { sshKeyTypes, sshSignerOf } from "../support/ssh-signer.js";
 
-describe("the inputs of a guard", () => {
+describe("the file that lists a guard's approvers", () => {
   let dir: string;
   before(() => void (dir = mkdtempSync(join(tmpdir(), "thsm-guards-"))));
   after(() => rmSync(dir, { recursive: true }));
@@ -19,7 +19,7 @@ describe("the inputs of a guard", () => {
     return readApprovers(join(dir, "approvers.txt"));
   };
 
-  it("include a list of approvers as different editors save it", async () => {
+  it("is read in the text formats that different editors save", async () => {
     const text = `# 2027\nann ${keys[0]}\n\n  ben\t${keys[1]} Ben's old laptop\n${keys[2]} cleo@example.com\ndora\u00A0${keys[3]}\n`;
     const expected = ["ann", "ben", "cleo@example.com", "dora"].map((name, i) => ({
       name,
@@ -29,7 +29,7 @@ describe("the inputs of a guard", () => {
       expect(await read(saved), how).to.deep.equal(expected);
   });
 
-  it("are refused with the line and its fault", async () => {
+  it("is refused if it is invalid, with the faulty line and the reason", async () => {
     for (const [line, reason] of [
       ["", "no approver"],
       [`${keys[0]}`, "line 2 must have the form"],

@@ -47,7 +47,7 @@ import { run, succeed } from "../support/run.js";
 import { savedVariants } from "../support/saved-variants.js";
 import { needs, otherUsers } from "../support/needs.js";
 
-describe("thsm join", function () {
+describe("the installation of a host from a bundle with thsm join", function () {
   this.timeout(120_000);
   const keys = new Map<string, IdentityKey>();
   let dir: string, parts: PublicPart[], admin: Workstation, first: Bundle;
@@ -140,7 +140,7 @@ describe("thsm join", function () {
   });
   afterEach(() => rm(dir, { recursive: true }));
 
-  it("shows every host the same code, which covers the settings, the servers and the CA", async () => {
+  it("shows every host the same confirmation code, which covers the settings, the servers and the CA", async () => {
     const codes = await Promise.all(
       parts.map(async ({ name }) => (await reviewOn(name, first)).code),
     );
@@ -219,7 +219,7 @@ describe("thsm join", function () {
     expect(await promptsOnTwoRoles("--settings"), "the node's settings change").to.equal(2);
   });
 
-  it("writes nothing without the code, and takes a bundle as editors save it", async () => {
+  it("writes nothing without the confirmation code, and accepts a bundle that a text editor has saved", async () => {
     const thsm = (source: string, flags: string[], input?: string) =>
       runThsm(
         ["join", source, "--dir", at("n1"), "--no-services", ...flags],
@@ -269,7 +269,7 @@ describe("thsm join", function () {
     },
   );
 
-  it("refuses a damaged line, and a bundle with a path, a second CA or a roster without approvals", async () => {
+  it("refuses a damaged line from thsm enroll, and a bundle that contains a file path, a second CA or a roster without approvals", async () => {
     const line = partLine(parts[0]!);
     for (const damaged of [line.slice(0, -3), line.replace(":n1:", ":n2:")])
       await failure(readPart(damaged), "ERR_INVALID_ARGUMENT");
@@ -290,7 +290,7 @@ describe("thsm join", function () {
     );
   });
 
-  it("shows no code if the workstation has swapped any of the host's keys", async () => {
+  it("shows no confirmation code if the workstation has swapped any of the host's keys", async () => {
     const other = await identity("node", "n1", "impostor");
     for (const field of ["identity", "login", "tlsRequest"] as const) {
       await create(field, parts.with(0, Object.assign({}, parts[0], { [field]: other[field] })));
@@ -298,7 +298,7 @@ describe("thsm join", function () {
     }
   });
 
-  it("gives a new host the code and the settings of its proposal, which a repeated command keeps", async () => {
+  it("shows a new host the confirmation code and settings of the roster proposal that adds it, and a repeated command keeps that proposal", async () => {
     const n4 = await identity("node", "n4");
     const flags = { token: [], retire: [], replace: "n2" };
     const proposal = await proposalOf(admin, [n4], flags);
@@ -315,7 +315,7 @@ describe("thsm join", function () {
     ]);
   });
 
-  it("does not show a proposal's code if a manual change follows it", async () => {
+  it("does not show a roster proposal's confirmation code if the bundle has a manual roster change after the proposal", async () => {
     const n4 = await identity("node", "n4");
     const bundle = await bundleAfter(
       [{ add: addedMember(n4), settings: first.file.settings, replaces: "n2" }, { byHand: true }],
@@ -326,7 +326,7 @@ describe("thsm join", function () {
     );
   });
 
-  it("takes approved rosters silently, never goes back, and asks before a manual change", async () => {
+  it("installs approved rosters without asking, never returns to an older roster, and asks before a manual roster change", async () => {
     await joinOn("n1", first);
     expect(await joinOn("n1", await bundleAfter([{ retire: ["aud"] }]))).to.equal("");
     await joinOn("n1", first);
@@ -346,7 +346,7 @@ describe("thsm join", function () {
     expect(await versionOn("n1")).to.equal(3);
   });
 
-  it("keeps local settings unless the administrator asks for the bundle's, and asks before a new CA", async () => {
+  it("keeps local settings unless the administrator asks for the bundle's settings, and asks before installing a new CA", async () => {
     await joinOn("n1", first);
     const own = async () => [
       (await readNodeConfig(at("n1", "node.toml"))).destroyDelayDays,
@@ -403,7 +403,7 @@ describe("thsm join", function () {
       expect(await text("n1/node.toml")).to.include("requireConstantTime = true");
     });
 
-    it("takes a shorter deletion delay only from a bundle that says so, and is confirmed", async () => {
+    it("shortens the deletion delay of keys only if the bundle states the shorter delay and the administrator confirms", async () => {
       await joinOn("n1", first);
       const weaker = altered(first, { settings: { destroyDelayDays: 0 } });
       await rm(at("n1", "node.toml"));
@@ -442,7 +442,7 @@ describe("thsm join", function () {
     });
   });
 
-  it("names each protection that --settings lowers, and other settings in a manual change", async () => {
+  it("names each protection that --settings weakens, and shows changed settings in a manual roster change", async () => {
     for (const host of ["n1", "alice"]) await joinOn(host, first);
     await writeFile(
       at("alice", "client.toml"),
@@ -456,7 +456,7 @@ describe("thsm join", function () {
     expect(await joinOn("n1", byHand, { settings: true })).to.match(/LOWERS.*\nENDS.*round tags/);
   });
 
-  it("shows a new host every earlier roster, and what its code does not cover", async () => {
+  it("shows a new host every earlier roster, and which parts of the bundle the confirmation code does not cover", async () => {
     const hidden = await bundleAfter([
       { byHand: true, tokens: [{ name: "dns", clients: [] }], retire: ["alice"] },
     ]);
@@ -491,7 +491,7 @@ describe("thsm join", function () {
     );
   });
 
-  it("gets one new CA from a repeated command, and a bundle that can still start the cluster", async () => {
+  it("gets the same new CA if the command that replaces the CA is repeated, in a bundle that can still start a new cluster", async () => {
     const newCa = async () =>
       (await changeRoster([], { dir: at("admin"), token: [], retire: [], newCa: true })).code;
     expect(await newCa())
@@ -507,7 +507,7 @@ describe("thsm join", function () {
     expect((await bundleIn("admin")).file.isNew).to.equal(false);
   });
 
-  it("does not give a server without a roster to another cluster", async () => {
+  it("refuses another cluster's bundle on a NATS server whose own cluster has no roster", async () => {
     await create("old", parts, false);
     await cp(at("old", "s1"), at("s1"), { recursive: true });
     await create("other");
@@ -516,7 +516,7 @@ describe("thsm join", function () {
     ).to.include("another cluster");
   });
 
-  it("migrates only if the roster has the host's members and tokens, and no node's key is on the workstation", async () => {
+  it("migrates a host to a first roster only if the roster has the members and tokens that the host knows, and no node's identity key is on the workstation", async () => {
     await create("old", parts, false);
     for (const host of ["n1", "n2"]) await cp(at("old", host), at(host), { recursive: true });
     await writeFile(
@@ -533,7 +533,7 @@ describe("thsm join", function () {
     ).to.include("only in the bundle: token dns=alice");
   });
 
-  describe("after thsm cluster rebuild", () => {
+  describe("after thsm cluster rebuild has replaced a lost workstation", () => {
     const rebuild = (out: string, host: string, ...sources: string[]) =>
       rebuildWorkstation(at(out), at(host, "cluster.toml"), sources);
     const copyOn = (host: string): string => at(host, "cluster.bundle");
@@ -549,7 +549,7 @@ describe("thsm join", function () {
     }
 
     for (const host of ["n1", "alice", "aud", "s1"]) {
-      it(`keeps a member that the bundle of ${host} lacks, and certifies it once it has its request`, async () => {
+      it(`keeps a member that is missing from the bundle of ${host}, and issues the member's certificate once its certificate request is supplied`, async () => {
         await addLateHost();
         const { retired, warnings, code } = await rebuild("new", host, copyOn(host));
         expect(retired).to.deep.equal(["workstation"]);
@@ -568,7 +568,7 @@ describe("thsm join", function () {
       });
     }
 
-    it("needs no bundle if it has the servers' public files", async () => {
+    it("works without an old bundle if the rebuild was given the NATS servers' public files", async () => {
       await addLateHost();
       await failure(rebuild("new", "n1", partLine(parts[0]!)), "ERR_INVALID_ARGUMENT");
       await rebuild("new", "n1", ...parts.map(partLine));
@@ -576,7 +576,7 @@ describe("thsm join", function () {
       expect(await joinOn("s1", await bundleIn("new"))).to.not.match(/port =|hosts =|tls =/);
     });
 
-    it("has the folder workstation each time, and still opens the workstation-2 of release 0.3.0", async () => {
+    it("names the new workstation's folder 'workstation' after every rebuild, and still opens the folder 'workstation-2' of release 0.3.0", async () => {
       await joinOn("n1", first);
       await rebuild("second", "n1", copyOn("n1"));
       await rename(at("second", "workstation"), at("second", "workstation-2"));
@@ -594,7 +594,7 @@ describe("thsm join", function () {
       expect((await readdir(at("third"))).join()).to.not.include("workstation-");
     });
 
-    it("takes no member from a forged bundle, and shows the nodes a forged server or roster", async () => {
+    it("adopts no member from a forged bundle, and shows a forged server or roster to the node administrators", async () => {
       for (const host of ["n1", "n2"]) await joinOn(host, first);
       const extra = await identity("operator", "extra");
       const impostor = await identity("server", "s1", "impostor");
@@ -618,7 +618,7 @@ describe("thsm join", function () {
         .and.not.include("NEW SERVER");
     });
 
-    it("shows other settings, and replaces a false certificate request only for the member that is named", async () => {
+    it("shows settings that a forged bundle has changed, and replaces a forged certificate request only for the member that the operator names", async () => {
       for (const host of ["n1", "n2"]) await joinOn(host, first);
       const { tlsRequest } = await identity("node", "n2", "impostor");
       const forged = first.file.parts.map((one) =>
@@ -638,7 +638,7 @@ describe("thsm join", function () {
       );
     });
 
-    it("shows a client that new members would get another threshold for the keys that they deal", async () => {
+    it("warns on a client if new members would get a different default threshold for the keys that they deal", async () => {
       await create("dealt", parts, true, false);
       for (const host of ["n1", "alice"]) await joinOn(host, await bundleIn("dealt"));
       const config = await text("alice/client.toml");
@@ -662,14 +662,14 @@ describe("thsm join", function () {
     });
   });
 
-  it("sets no dealers in a cluster without [keys], where every key needs one", async () => {
+  it("sets no list of permitted dealers in a cluster without a [keys] section, where every key needs a dealer", async () => {
     const flags = `--bundles --no-dealerless --name zones --token dns=alice`.split(" ");
     await runThsm(["cluster", "create", "--out", at("plain"), ...flags, ...parts.map(partLine)]);
     const change = ["cluster", "change", "--dir", at("plain"), "--by-hand", "--dealers", "alice"];
     expect((await runThsm(change)).text).to.include("--dealerless before --dealers");
   });
 
-  it("shows and installs the dealers of a new cluster", async () => {
+  it("shows and installs a new cluster's list of permitted dealers", async () => {
     const flags = [
       "--out",
       at("listed"),
@@ -686,7 +686,7 @@ describe("thsm join", function () {
     expect((await readCluster(at("n1", "cluster.toml"))).dealers).to.deep.equal(["alice"]);
   });
 
-  it("is not misled by a proposal that was never approved, or by a damaged proposal.json", async () => {
+  it("ignores a roster proposal that was never approved, and a damaged proposal.json", async () => {
     const [approved, rival] = [
       await identity("operator", "x"),
       await identity("auditor", "x", "y"),
@@ -711,7 +711,7 @@ describe("thsm join", function () {
   });
 
   for (const host of ["n1", "alice", "aud", "s1"]) {
-    it(`finishes the installation of ${host} after it has stopped at any write`, async () => {
+    it(`finishes an installation of ${host} that was interrupted at any file write`, async () => {
       const offered =
         host === "s1"
           ? first

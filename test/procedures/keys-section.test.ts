@@ -57,7 +57,7 @@ describe("the section [keys] of a generated cluster.toml", function () {
     expect((await written()).keys).to.deep.equal({ ...keys, threshold: 2 });
   });
 
-  it("is in a rebuilt plan, and follows the majority if no threshold is set", async () => {
+  it("is the same when the cluster is created again from its members' public files, and its default threshold stays a majority of the nodes", async () => {
     await init();
     const digest = clusterDigest(await written());
     const parts = (await readPlan(dir)).parts.filter(({ role }) => role !== "provisioner");
@@ -76,7 +76,7 @@ describe("the section [keys] of a generated cluster.toml", function () {
     expect((await written()).keys?.threshold).to.equal(2);
   });
 
-  it("reaches an existing cluster only with --dealerless, nodes first", async () => {
+  it("is added to an existing cluster only with --dealerless, with advice to update the nodes first", async () => {
     await init({ dealerless: false });
     await change({ retire: ["n5"] });
     await failure(() => change({ custodians }), "ERR_INVALID_ARGUMENT");
@@ -86,7 +86,7 @@ describe("the section [keys] of a generated cluster.toml", function () {
     expect((await written()).keys?.threshold).to.equal(3);
   });
 
-  it("changes the digest with each setting, and adds nothing to it while absent", async () => {
+  it("changes the digest of the cluster's configuration with each setting, and does not affect the digest while the section is absent", async () => {
     await init({ dealerless: false });
     const plain = await written();
     const members = plain.members.map((one) =>
@@ -109,7 +109,7 @@ describe("the section [keys] of a generated cluster.toml", function () {
     expect(digests).to.include(clusterDigest(await written()));
   });
 
-  it("refuses custodians that no backup could have, and changes nothing", async () => {
+  it("stays unchanged if a command specifies custodians that are invalid for a backup", async () => {
     await init();
     const plan = await readFile(join(dir, "plan.toml"), "utf8");
     for (const flags of [

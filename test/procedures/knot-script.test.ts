@@ -20,9 +20,9 @@ async function asKnotReads(name: string): Promise<string> {
   }
 }
 
-describe("the script that gives Knot its keys", () => {
+describe("the shell script for Knot that thsm key pregenerate prints", () => {
   for (const text of ["-x.test", "0/25.2.0.192.in-addr.arpa", String.raw`a\'\ \$\(id\)\;\*.test`]) {
-    it(`passes the zone ${text} as one argument that is no option`, async () => {
+    it(`quotes the zone name ${text} as one argument that cannot be read as an option`, async () => {
       const zone = parseZone(text);
       const key = {
         zone,

@@ -10,7 +10,7 @@ function leftAfter(...codes: StatusFinding["code"][]): Promise<string[]> {
 }
 
 describe("the warnings at the end of a roster change", () => {
-  it("leave out an agent that only needs time for its reload", async () => {
+  it("do not mention an agent that is merely still reloading its NATS server", async () => {
     expect(await leftAfter("agent-down", "agent-down", "agent-behind")).to.deep.equal([]);
   });
 
@@ -19,7 +19,7 @@ describe("the warnings at the end of a roster change", () => {
     expect(await leftAfter(...always)).to.deep.equal(["agent-down"]);
   });
 
-  it("do not wait for other faults", async () => {
+  it("are printed without delay for a fault that waiting would not clear", async () => {
     expect(await leftAfter("roster-differs")).to.deep.equal(["roster-differs"]);
   });
 });

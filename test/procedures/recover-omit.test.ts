@@ -10,11 +10,11 @@ import { startCluster, type TestCluster } from "../support/cluster.js";
 import { failure } from "../support/errors.js";
 import { omissionIn } from "../../src/procedures/cluster/recover.js";
 
-describe("a recovery that omits a client's flood", () => {
+describe("thsm cluster recover --omit, which drops one client's key events from a given time on,", () => {
   let cluster: TestCluster | undefined;
   after(() => cluster?.stop());
 
-  it("publishes the rest, and adds what a too early time had left out when it is repeated", async () => {
+  it("republishes all other events, and adds the wrongly dropped events when it is repeated with a later time", async () => {
     const own = (cluster = await startCluster({ nodes: ["n1", "n2"] }));
     const file = `${own.dir}/cluster.toml`;
     const text = await readFile(file, "utf8");

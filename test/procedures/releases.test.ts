@@ -5,8 +5,8 @@ import { failure } from "../support/errors.js";
 
 const [old, current] = ["0.4.0-g44908671", "0.10.0"];
 
-describe("the check of releases before the first list of dealers", () => {
-  it("refuses an older release that runs, even if a newer one is installed", async () => {
+describe("the check of the machines' releases before a cluster first restricts who may deal", () => {
+  it("fails if a machine still runs an older release, even if a newer release is installed there", async () => {
     const machines: MachineStatus[] = [
       { name: "s1", role: "server", state: "unknown" },
       { name: "n1", role: "node", state: "reporting", software: current },
@@ -22,7 +22,7 @@ describe("the check of releases before the first list of dealers", () => {
     expect(machinesBefore("0.5.0", status, ["s1", "n1", "alice"]).older).to.deep.equal([]);
   });
 
-  it("returns the machines that have never reported, or were older when they last did", () => {
+  it("lists the machines that have never reported their release, or last reported an older release", () => {
     const machines: MachineStatus[] = [
       { name: "alice", role: "client", state: "offline", software: current },
       { name: "bob", role: "client", state: "offline", software: old },

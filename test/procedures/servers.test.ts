@@ -105,7 +105,7 @@ describe("a change of the NATS servers", function () {
   });
   after(() => rm(dir, { recursive: true }));
 
-  it("takes only two new servers with usable addresses, and only while the single server works", async () => {
+  it("grows a single server only by exactly two servers with usable addresses, and only while the single server works", async () => {
     const adding = (held: Workstation, ...added: PublicPart[]) =>
       refusal(() => planForServers(held, [...held.parts, ...added]));
     expect(await adding(admin, s2)).to.include("from one NATS server to three");
@@ -117,13 +117,13 @@ describe("a change of the NATS servers", function () {
     expect(await adding({ ...admin, reached: undefined }, s2, s3)).to.include("must work");
   });
 
-  it("is refused by a workstation that was restored from before the cluster grew", async () => {
+  it("is refused on a workstation that was restored from a copy made before servers were added", async () => {
     requireAllServers(admin);
     const outdated = () => requireAllServers({ ...admin, reached: "clustered" });
     expect(await refusal(outdated)).to.include("thsm cluster rebuild");
   });
 
-  it("does not give the agent the server's certificate from a forged bundle", async () => {
+  it("does not let a forged bundle install the server's certificate as the agent's certificate", async () => {
     const { certificates } = single.file;
     const forged = { ...certificates, "s1 member": certificates["s1 server"]! };
     const file = Object.assign({}, single.file, { certificates: forged });
@@ -143,7 +143,7 @@ describe("a change of the NATS servers", function () {
     expect(await conf("s2")).to.not.match(/STREAM\.(CREATE|RESTORE|DELETE)|# provisioner|# node/);
   });
 
-  it("never opens the single server's store in a cluster, and can go back to it until the copy is complete", async () => {
+  it("never reuses the single server's store in clustered mode, and can return to that store until the streams are copied", async () => {
     const [reviewed, before] = [reviewOn("s1", unaware), await conf("s1")];
     await reviewed;
     expect(await refusal(reviewOn("s1", grown), "ERR_CONFLICT")).to.include("store is mounted");
@@ -186,7 +186,7 @@ describe("a change of the NATS servers", function () {
     expect(await refusal(reviewOn("s1", single), "ERR_CONFLICT")).to.include("fewer NATS servers");
   });
 
-  it("keeps a server's keys at a new address, and names the missing step", async () => {
+  it("keeps a server's keys when its address changes, and tells the operator which step is still missing", async () => {
     expect(await enroll("server", "s2", 12)).to.deep.include({
       tlsRequest: s2.tlsRequest,
       hosts: [`${network}.12`],

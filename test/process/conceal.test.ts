@@ -11,8 +11,8 @@ import { need, skipWithout } from "../support/needs.js";
 const conceal = JSON.stringify(new URL("../../src/process/conceal.js", import.meta.url));
 const begin = `import { concealProcess } from ${conceal}; concealProcess();`;
 
-describe("a process with secrets", () => {
-  it("opens no debugger on SIGUSR1, as Node.js does by itself", async () => {
+describe("the protection of a process that holds secrets", () => {
+  it("keeps Node.js from opening its debugger on SIGUSR1", async () => {
     const children: ChildProcess[] = [];
     /** Starts a process and signals it. Returns what it has written to standard error so far. */
     const signalled = async (script: string): Promise<() => string> => {
@@ -39,7 +39,7 @@ describe("a process with secrets", () => {
     }
   });
 
-  it("leaves no core dump", function () {
+  it("prevents a core dump", function () {
     const cwd = mkdtempSync(join(tmpdir(), "thsm-core-"));
     const abort = (script: string): string => {
       const program = `ulimit -c unlimited && "$0" --input-type=module -e "$1"; true`;
@@ -57,7 +57,7 @@ describe("a process with secrets", () => {
   });
 
   for (const name of ["thsm", "thsm-node", "thsm-pkcs11d", "dealer-child"]) {
-    it(`is how ${name} runs from its start`, () => {
+    it(`is active in ${name} from the program's start`, () => {
       const program = fileURLToPath(new URL(`../../programs/${name}.js`, import.meta.url));
       const hook = `process.on("exit", () => process.stdout.write("handlers: " + process.listenerCount("SIGUSR1")));`;
       const preload = `data:text/javascript,${encodeURIComponent(hook)}`;

@@ -17,15 +17,15 @@ for (const [cores, jobs, server] of [
   [2, 2, {}],
   [64, 4, { GOMAXPROCS: "16" }],
 ] as const) {
-  describe(`a ${cores}-core machine`, () => {
+  describe(`on a ${cores}-core machine`, () => {
     beforeEach(() => reportCores(() => cores));
     afterEach(() => reportCores(availableParallelism));
 
-    it(`audits with --jobs ${jobs} by default`, () => {
+    it(`thsm audit uses --jobs ${jobs} by default`, () => {
       expect([jobsOf(undefined), jobsOf("32")]).to.deep.equal([jobs, 32]);
     });
 
-    it("gives nats-server at most 16 cores by default", () => {
+    it("nats-server gets at most 16 cores by default", () => {
       const environments = [{}, { GOMAXPROCS: "32" }];
       for (const env of environments) limitServerCores(env);
       expect(environments).to.deep.equal([server, { GOMAXPROCS: "32" }]);

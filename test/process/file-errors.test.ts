@@ -7,8 +7,8 @@ import { readSmallFile } from "../../src/util/small-file.js";
 
 const described = (error: unknown): string => describeError(withFileAdvice(error));
 
-describe("a failure after a file was opened", () => {
-  it("names the file that is full", async () => {
+describe("the error message for a failed read or write of an open file", () => {
+  it("names the file if the disk is full", async () => {
     expect(await writeFile("/dev/full", "x").catch(described)).to.match(
       /^cannot use \/dev\/full: .*ENOSPC.*\(ERR_INVALID_ARGUMENT\)$/,
     );

@@ -28,22 +28,19 @@ async function mostMiB(call: string, program: string): Promise<number> {
   return Number((await succeed(process.execPath, [...flags, "-e", script])).text);
 }
 
-describe("a node's heap", () => {
+describe("the V8 heap settings of a node", () => {
   // Debian builds its Node.js without them.
   const precompiled = need(process.features.cached_builtins, "a Node.js with precompiled modules");
-  needs(precompiled).it(
-    "has settings under which Node.js loads its own modules precompiled",
-    async () => {
-      const flags = asInstalled(nodeProgram).slice(0, -1);
-      const script = `import("${heap}").then((heap) => { heap.resetSemiSpaceFlag(); require("node:tls") })`;
-      const env = { ...process.env, NODE_DEBUG_NATIVE: "CODE_CACHE" };
-      const { text } = await succeed(process.execPath, [...flags, "-e", script], { env });
-      expect(text).to.match(/^Code cache of tls .*is accepted/m);
-    },
-  );
+  needs(precompiled).it("let Node.js load its built-in modules precompiled", async () => {
+    const flags = asInstalled(nodeProgram).slice(0, -1);
+    const script = `import("${heap}").then((heap) => { heap.resetSemiSpaceFlag(); require("node:tls") })`;
+    const env = { ...process.env, NODE_DEBUG_NATIVE: "CODE_CACHE" };
+    const { text } = await succeed(process.execPath, [...flags, "-e", script], { env });
+    expect(text).to.match(/^Code cache of tls .*is accepted/m);
+  });
 
   needs(precompiled).it(
-    "and an agent's heap both let Node.js load its precompiled modules",
+    "and of an agent both let Node.js load its built-in modules precompiled",
     async () => {
       const agent = asInstalled(nodeProgram.replace(/node\.js$/, "agent.js"));
       const env = { ...process.env, NODE_DEBUG_NATIVE: "CODE_CACHE" };
@@ -52,7 +49,7 @@ describe("a node's heap", () => {
     },
   );
 
-  it("does not override a worker thread's young generation size", async () => {
+  it("do not override a worker thread's young generation size", async () => {
     const options = "{ eval: true, resourceLimits: { maxYoungGenerationSizeMb: 4 } }";
     const thread = `new worker_threads.Worker(${JSON.stringify(churn)}, ${options})`;
     expect(await mostMiB("", thread)).to.be.above(4);

@@ -82,7 +82,7 @@ function useDirectory(): void {
   afterEach(() => rmSync(dir, { recursive: true }));
 }
 
-needs(otherUsers).describe("root", function () {
+needs(otherUsers).describe("a thsm command that runs as root", function () {
   this.timeout(120_000);
   let untouched: string;
   useDirectory();
@@ -97,7 +97,7 @@ needs(otherUsers).describe("root", function () {
   });
   const expectUntouched = (): unknown => expect(listing("roots")).to.equal(untouched);
 
-  it("is refused by every function that changes a path, in a service's directory and through its links", async () => {
+  it("cannot change a path as root inside a service user's directory, or through symlinks there, with any file function", async () => {
     const before = listing("service");
     for (const folder of ["service", "service/folder"]) {
       const [path, fresh] = [at(`${folder}/file`), at(`${folder}/new`)];
@@ -130,7 +130,7 @@ needs(otherUsers).describe("root", function () {
     expectUntouched();
   });
 
-  it("lets the service's user write a public file, even below a directory that is closed to that user", async () => {
+  it("writes a public file as the service's user, even below a directory that is closed to that user", async () => {
     chmodSync(dir, 0o700);
     const denied = await files.writeFile(at("service/file"), "x").catch(String);
     expect(denied).to.include("EACCES").and.to.include(at("service/file"));
@@ -141,7 +141,7 @@ needs(otherUsers).describe("root", function () {
     expectUntouched();
   });
 
-  it("gives no other task root's rights while the service's user writes", async () => {
+  it("gives no concurrent task root's privileges while it writes as the service's user", async () => {
     const [paths, users]: [string[], number[]] = [[], []];
     const write = async (path: string): Promise<void> => {
       await setImmediate();
@@ -159,13 +159,13 @@ needs(otherUsers).describe("root", function () {
     expect(users).to.have.length(2).and.not.include(0);
   });
 
-  it("replaces a metrics file in its own directory below a service's", async () => {
+  it("replaces a metrics file in a root-owned directory inside a service user's directory", async () => {
     directory("service/node-exporter", 0);
     await writeFileDurably(at("service/node-exporter/thsm.prom"), "x", 0o644);
     expect(ownerAt("service/node-exporter/thsm.prom")).to.equal(0);
   });
 
-  it("writes in a sticky directory and in an administrator's, but not in one that is open to all", async () => {
+  it("writes in a sticky directory and in an administrator's directory, but not in a world-writable directory without the sticky bit", async () => {
     directory("home", administrator);
     directory("tmp", 0);
     chmodSync(at("tmp"), 0o1777);
@@ -181,7 +181,7 @@ needs(otherUsers).describe("root", function () {
     expectUntouched();
   });
 
-  it("can regain root privileges for one step", async () => {
+  it("can regain root's privileges for one step after switching to a service's user", async () => {
     const uids = await asOwner(userWith(nobody, nobody), async () => [
       await asCaller(() => Promise.resolve(process.geteuid?.())),
       process.geteuid?.(),
@@ -189,7 +189,7 @@ needs(otherUsers).describe("root", function () {
     expect([...uids, process.geteuid?.()]).to.deep.equal([0, nobody, 0]);
   });
 
-  it("creates an identity as the service that owns the directory, and keeps the recovery passphrase from it", async () => {
+  it("creates an identity as the service user that owns the directory, and hides the recovery passphrase from that user", async () => {
     directory("empty", nobody);
     writeFileSync(at("pin"), "12345678", { mode: 0o600 });
     const create = "thsm identity create --role client --name c --pin-source pin";
@@ -200,13 +200,13 @@ needs(otherUsers).describe("root", function () {
     expectUntouched();
   });
 
-  it("creates no cluster or custodian through a service's link", async () => {
+  it("writes no files of a new cluster or custodian through a service user's symlink", async () => {
     for (const line of ["init --dir", "custodian create --name anna --out"])
       await expectExit(2, `thsm ${line} service/folder/new`, "root does not write");
     expectUntouched();
   });
 
-  describe("with a cluster whose members belong to a service", () => {
+  describe("on a cluster whose files belong to a service's user", () => {
     beforeEach(async () => {
       await expectExit(
         0,
@@ -221,7 +221,7 @@ needs(otherUsers).describe("root", function () {
       chmodSync(at("c"), 0o755);
     }
 
-    it("renews certificates as that service", async () => {
+    it("renews certificates as the service's user", async () => {
       plant("c/n1/cert.pem", "roots/file");
       await expectExit(0, "thsm cluster renew --dir c");
       expect(readFileSync(at("c/n1/cert.pem"), "utf8")).to.include("CERTIFICATE");
@@ -229,7 +229,7 @@ needs(otherUsers).describe("root", function () {
       expectUntouched();
     });
 
-    it("runs thsm-node as that service", async () => {
+    it("runs thsm-node as the service's user", async () => {
       setDataDir("c/n1/data");
       await expectExit(0, "thsm-node --config c/n1/node.toml --accept-history");
       expect(readdirSync(at("c/n1/data"))).to.include("lock.1");
@@ -240,7 +240,7 @@ needs(otherUsers).describe("root", function () {
       expectUntouched();
     });
 
-    it("follows no program's configuration to its own files", async () => {
+    it("does not follow a configuration file that is a symlink to one of root's files", async () => {
       writeFileSync(at("log"), "");
       const lines = {
         "agent.toml": ["thsm-agent --config", "thsm agent show --config"],
@@ -258,7 +258,7 @@ needs(otherUsers).describe("root", function () {
       expectUntouched();
     });
 
-    it("writes the output that it names, in a directory that is closed to the service", async () => {
+    it("writes the output file named on the command line, even in a directory that is closed to the service's user", async () => {
       const audit = await AuditCommand.over(honestHistory());
       try {
         execFileSync("chown", ["-R", `${nobody}:${nobody}`, audit.path("")]);
@@ -274,7 +274,7 @@ needs(otherUsers).describe("root", function () {
       }
     });
 
-    it("keeps its rights only for the named files, and for requests to the custodians", async () => {
+    it("uses root's privileges only to write or delete files named on the command line, and restore requests for the custodians", async () => {
       const words = ["--root-writer", at("roots"), at("named")];
       const child = fork(thsmProgram, words, { execArgv: [] });
       const answerTo = async (name: string, content?: string): Promise<unknown> => {
@@ -297,18 +297,18 @@ needs(otherUsers).describe("root", function () {
       }
     });
 
-    it("does not recover with the logins of two users", async () => {
+    it("refuses thsm cluster recover with configuration files that belong to two different users", async () => {
       const line = "thsm cluster recover log --as c/operator/operator.toml --as roots/file";
       await expectExit(2, line, "specify the configurations of one user");
     });
   });
 });
 
-describe("an output file", function () {
+describe("the error for an output file in a missing directory", function () {
   this.timeout(60_000);
   useDirectory();
 
-  it("in a missing directory is named in the error, with a code and advice", async () => {
+  it("names the file, and has an error code and advice", async () => {
     await expectExit(0, "thsm init --dir c --parties 2 --threshold 2 --host 127.0.0.1 --port 1");
     for (const line of [
       "thsm --config c/operator/operator.toml dashboard --out missing/out",

@@ -25,7 +25,7 @@ import { Mailbox } from "../../src/approvals/mailbox.js";
 
 const nobody = 65_534;
 
-describe("a service's directory", () => {
+describe("the protection against symlinks in a service user's directory", () => {
   let dir: string;
   const at = (path: string): string => join(dir, path);
   beforeEach(async () => {
@@ -44,7 +44,7 @@ describe("a service's directory", () => {
     await program.parseAsync(["--config", at(config), ...line.split(" ")], { from: "user" });
   }
 
-  it("has the temporary file of a failed write erased, but not the target of a symlink in its place", async () => {
+  it("erases the temporary file of a failed write, but not the target of a symlink in that file's place", async () => {
     const { rename } = files;
     files.rename = async (draft) => {
       await rename(draft, at("moved"));
@@ -61,20 +61,23 @@ describe("a service's directory", () => {
     expect(await readdir(at("service"))).to.deep.equal([]);
   });
 
-  needs(otherUsers).it("does not lead root to another node's console", async () => {
-    const redeals = await new Mailbox(at("other"), "redeal").open();
-    await redeals.show({ version: 1, node: "n2", fingerprint: "", redeals: [] });
-    await (await new Mailbox(at("other"), "erasure").open()).show({ shares: [] });
-    for (const name of ["console", "erasures"])
-      await symlink(at(`other/${name}`), at(`service/${name}`));
-    await chown(at("service"), nobody, nobody);
-    for (const line of ["approve --yes 00", "reject 00", "erase 00 --yes", "keep 00"]) {
-      const { cause } = await failure(thsm("node.toml", `node ${line}`), "ERR_INVALID_CONFIG");
-      expect(cause, line).to.include({ code: "EACCES" });
-    }
-  });
+  needs(otherUsers).it(
+    "keeps root's command from being redirected to another node's console",
+    async () => {
+      const redeals = await new Mailbox(at("other"), "redeal").open();
+      await redeals.show({ version: 1, node: "n2", fingerprint: "", redeals: [] });
+      await (await new Mailbox(at("other"), "erasure").open()).show({ shares: [] });
+      for (const name of ["console", "erasures"])
+        await symlink(at(`other/${name}`), at(`service/${name}`));
+      await chown(at("service"), nobody, nobody);
+      for (const line of ["approve --yes 00", "reject 00", "erase 00 --yes", "keep 00"]) {
+        const { cause } = await failure(thsm("node.toml", `node ${line}`), "ERR_INVALID_CONFIG");
+        expect(cause, line).to.include({ code: "EACCES" });
+      }
+    },
+  );
 
-  needs(otherUsers).it("does not lead thsm agent set to root's files", async () => {
+  needs(otherUsers).it("keeps thsm agent set from being redirected to root's files", async () => {
     await symlink(at("other/secret"), at("service/agent.toml"));
     await chown(at("service"), nobody, nobody);
     const { cause } = await failure(
@@ -84,9 +87,12 @@ describe("a service's directory", () => {
     expect(cause).to.include({ code: "EACCES" });
   });
 
-  needs(otherUsers).it("is refused if another user's configuration names it", async () => {
-    await chown(at("service"), nobody, nobody);
-    await chown(at("node.toml"), nobody - 1, nobody - 1);
-    await failure(thsm("node.toml", "node reject 00"), "ERR_UNTRUSTED_FILE");
-  });
+  needs(otherUsers).it(
+    "refuses the directory if another user's configuration names it",
+    async () => {
+      await chown(at("service"), nobody, nobody);
+      await chown(at("node.toml"), nobody - 1, nobody - 1);
+      await failure(thsm("node.toml", "node reject 00"), "ERR_UNTRUSTED_FILE");
+    },
+  );
 });

@@ -7,10 +7,10 @@ function runMain(main: string): Promise<Outcome> {
   return run(process.execPath, ["--input-type=module", "-e", script]);
 }
 
-describe("a program that waits for something that cannot happen", function () {
+describe("a program whose event loop empties before its work is done", function () {
   this.timeout(60_000);
 
-  it("reports that and exits with 2, unlike one that finishes", async () => {
+  it("reports the unfinished work and exits with 2, unlike a program that finishes", async () => {
     const { code, text } = await runMain("() => new Promise(() => {})");
     expect(text).to.match(/^thsm: stopped before it had finished.*\(ERR_ABORTED\)/m);
     expect(code).to.equal(2);

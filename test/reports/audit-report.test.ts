@@ -93,7 +93,7 @@ describe("thsm audit report", () => {
     expect(JSON.parse(JSON.stringify(statistics))).to.deep.include({ requests: 17, failed: 1 });
   }).timeout(60_000);
 
-  it("lists redeals and destructions, but not a destruction that did not count", async () => {
+  it("lists redeals and key destructions, but not a destruction that had no effect", async () => {
     expect(clean).to.include("No key was imported");
     const history = new HistoryBuilder();
     const session = history.openSession();
@@ -116,7 +116,7 @@ describe("thsm audit report", () => {
     expect(await pageOf(other)).to.include('<strong class="keep">destruction</strong>');
   }).timeout(60_000);
 
-  it("puts restores, exposures and destructions first, however many rollovers there were", async () => {
+  it("lists restores, exposures of whole keys and destructions first, however many key rollovers there were", async () => {
     expect(clean).not.to.include("Restores, exposures");
     const history = new HistoryBuilder();
     const session = history.openSession();
@@ -140,7 +140,7 @@ describe("thsm audit report", () => {
     );
   }).timeout(60_000);
 
-  it("starts with names, and with figures that agree", async () => {
+  it("starts with a summary that has readable key names and consistent counts", async () => {
     const label = "fcb100a783472d11c205e4f9b97e6054726a4197";
     const history = new HistoryBuilder();
     const session = history.openSession();
@@ -161,7 +161,7 @@ describe("thsm audit report", () => {
     expect(page).not.to.match(/<th scope="col"[^>]*>THSM_/);
   }).timeout(60_000);
 
-  it("claims no entries from after it was made", async () => {
+  it("does not claim to cover entries that were stored after the report was made", async () => {
     const history = new HistoryBuilder();
     history.makeKey(history.openSession());
     const report = await collectReport(memoryHistory(history.streams), history.cluster);
@@ -170,7 +170,7 @@ describe("thsm audit report", () => {
     expect(renderPage(report)).to.include("to 2026-03-01 13:00.");
   }).timeout(60_000);
 
-  it("shows a culprit whose proof comes after the last listed finding", async () => {
+  it("names a misbehaving node even if the proof against it comes after the last finding that the report lists", async () => {
     const history = new HistoryBuilder();
     const session = history.openSession();
     history.makeKey(session);

@@ -75,7 +75,7 @@ describe("thsm key list", () => {
     }
   });
 
-  it("keeps the released columns, without a header, for scripts", () => {
+  it("prints the same columns as earlier releases, without a header, for scripts", () => {
     expect(keyLines([ed25519, rsa()])).to.deep.equal([
       `${"a".repeat(32)}  dns  ed25519  2-of-3  2026-03-01T12:00:00.000Z  csk`,
       `${"b".repeat(32)}  dns  rsa512  2-of-3  2026-03-01T12:00:00.000Z  zsk`,

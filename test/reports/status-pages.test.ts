@@ -34,8 +34,8 @@ function downOf(status: ClusterStatus): unknown[] {
   return hostsOf(status).flatMap(({ name, isDown }) => (isDown ? name : []));
 }
 
-describe("the warnings of the status and the dashboard", () => {
-  it("show a dead machine as one cause, without live figures", () => {
+describe("the warnings of thsm status and the dashboard", () => {
+  it("group a dead machine's faults under one cause, and show no live metrics for that machine", () => {
     const status = statusWith({ down: h2, overdue: h2 });
     expect(status.findings).to.have.length(5);
     const text = formatStatus(status, false);
@@ -57,7 +57,7 @@ describe("the warnings of the status and the dashboard", () => {
     ["machine-fault", "CERTIFICATE_WRONG", "report-missing"],
     ["unit-fault", "SETTING_WRONG", "node-away"],
   ] as const) {
-    it(`list ${effect} below ${cause}, but only on the same host`, () => {
+    it(`list ${effect} as a consequence of ${cause}, but only if both are on the same host`, () => {
       const findings = [
         { code: effect, machine: "n2", text: "effect" },
         { code, cause, machine: "n2", text: "cause" },
@@ -69,7 +69,7 @@ describe("the warnings of the status and the dashboard", () => {
     });
   }
 
-  it("call a host down only if nothing on it shows life", () => {
+  it("report a host as down only if none of its services responds", () => {
     const stopped = { code: "node-away", machine: "n2", text: "n2 is not running" } as const;
     expect(downOf(statusWith({ down: h2 }))).to.deep.equal(["h2.example.net"]);
     expect(downOf(statusWith({ down: ["n4"], overdue: ["n4"] }))).to.deep.equal(["h4.example.net"]);
@@ -83,7 +83,7 @@ describe("the warnings of the status and the dashboard", () => {
     );
   });
 
-  it("find the dead server's host for a client, which knows only its address", () => {
+  it("name the host of a dead NATS server even on a client, which knows only the server's address", () => {
     const status = statusWith({ down: h2, overdue: h2 });
     const servers = { ...status.standing.servers, away: ["h2.example.net:4222"] };
     const agents = ["nats-1", "nats-3"].map((server) => ({ server, software: "0.5.0" }));
@@ -91,7 +91,7 @@ describe("the warnings of the status and the dashboard", () => {
     expect(causesOf(seen)).to.deep.equal(["h2.example.net server-away node-away report-missing"]);
   });
 
-  it("treat a server and a node with a stopped timer alike", () => {
+  it("show overdue reports from a NATS server and a node on the same host as one warning", () => {
     const status = statusWith({ overdue: ["n3", "nats-3"] });
     expect(causesOf(status)).to.deep.equal(["h3.example.net report-missing"]);
     expect(rowsOf(status)[3]).to.match(
@@ -111,7 +111,7 @@ describe("the warnings of the status and the dashboard", () => {
     ]);
   });
 
-  it("put first what stops signing, and fold a zone's second warning", () => {
+  it("list faults that stop signing first, and collapse a zone's second warning", () => {
     const findings = [
       { code: "of-a-later-release", machine: "n1", text: "new" },
       { code: "knot-fault", machine: "ns", cause: "KNOT_ZONE", text: "twice: it has expired" },
@@ -155,13 +155,13 @@ describe("the warnings of the status and the dashboard", () => {
   });
 });
 
-describe("the zones of the status and the dashboard", () => {
+describe("the DNS zones in thsm status and on the dashboard", () => {
   const many = (length: number, state: "valid" | "failing" = "valid") =>
     Array.from({ length }, (_, i) => zone(`${state}${i}`, { state }));
   const shown = (...zones: ReturnType<typeof zone>[]): string[] =>
     zoneRows(zones).map(({ title, state, machines }) => `${title} ${state} ${machines.join(" ")}`);
 
-  it("come before the warnings", () => {
+  it("are shown above the warnings", () => {
     const status = statusWith({ down: ["n4"] });
     expect(formatStatus(status, false).split("\n")[2]).to.equal(
       "zone example.org on ns: valid, first RRSIG expiry 2026-03-13T12:00:00.000Z, KSK 19695, ZSK 22508",
@@ -173,7 +173,7 @@ describe("the zones of the status and the dashboard", () => {
     ).to.deep.equal(["zones", "warnings", "keys"]);
   });
 
-  it("have one row each on the dashboard, whose headline agrees with them", () => {
+  it("have one row each on the dashboard, whose headline agrees with the zones' states", () => {
     const healthy = statusWith({ zones: pairedZones() });
     const dead = statusWith({
       zones: pairedZones({ state: "unknown", cause: "no-report", servers: [] }),
@@ -187,7 +187,7 @@ describe("the zones of the status and the dashboard", () => {
       );
   });
 
-  it("are summarised, except for the first faulty ones", () => {
+  it("are summarised if there are many, and only the first faulty zones are listed", () => {
     expect(shown(...many(20))).to.deep.equal(["20 zones valid ns"]);
     expect(shown(...many(1993), ...many(7, "failing")).slice(4)).to.deep.equal([
       "failing4 failing ns",
@@ -196,7 +196,7 @@ describe("the zones of the status and the dashboard", () => {
     ]);
   });
 
-  it("have one row for the name servers that agree", () => {
+  it("have one shared row for name servers that report the same state", () => {
     const second = { machine: "ns2" };
     expect(
       shown(zone("a"), zone("a", second), zone("b"), zone("b", { ...second, state: "failing" })),

@@ -40,7 +40,7 @@ const warnings = (statement: Statement, ...earlier: Statement[]): string =>
     .map(({ text }) => text)
     .join("\n");
 
-describe("the summary of a statement", () => {
+describe("the summary that an approver reads before signing a statement", () => {
   const guard = exampleGuard(["alice", "bob", "carol"].map((name) => sshSignerOf(name)));
   let quarter: SignStatement;
   before(async () => (quarter = statementOf(await examplePlan())));
@@ -58,13 +58,13 @@ describe("the summary of a statement", () => {
     expect(`${text}\n${summaryOf(guard)}`).to.not.match(/.{81}|WARNING/);
   });
 
-  it("warns of each ZSK without a reported origin, even if the reader has approved it before", () => {
+  it("warns of each ZSK for which no report says how it was generated, even if the approver has approved that ZSK before", () => {
     const found = warningsOf(quarter, { earlier: [formatStatement(quarter)], now: start });
     const zsks = quarter.dnskeys.filter(({ flags }) => flags === 256);
     expect(found.map(({ tag }) => tag)).to.deep.equal(zsks.map(({ tag }) => tag));
   });
 
-  it("warns of a key from the nodes that a name server may have restored", () => {
+  it("warns of a key that the nodes generated, if a name server may have held it during a restore", () => {
     const report = generated(quarter);
     const exposures = [{ kind: "restored", client: "ns", isCertain: false, isTrusted: false }];
     for (const key of report.keys) Object.assign(key, { exposures });
@@ -85,7 +85,7 @@ describe("the summary of a statement", () => {
     ["bind", 120],
     ["knot", 80],
   ] as const) {
-    it(`names an extra ZSK in any run of bundles, in ${days} days of ${format}`, async () => {
+    it(`warns of an extra ZSK that is inserted into any consecutive key sets of a ${days}-day plan in the format ${format}`, async () => {
       const honest = statementOf(await examplePlan({ until: start + days * day }, ksrs[format]));
       expect(warnings(honest)).to.equal("");
       for (let first = 0; first < honest.bundles.length; first++) {
@@ -100,7 +100,7 @@ describe("the summary of a statement", () => {
     });
   }
 
-  it("warns of other ways to add a key", () => {
+  it("warns of other suspicious key changes, such as a second KSK or a ZSK that disappears and returns", () => {
     expect(warnings(planted(quarter, exampleKey("extra", 257), (i) => i === 3))).to.include(
       "is a second KSK",
     );
@@ -149,7 +149,7 @@ describe("the summary of a statement", () => {
     expect(warnings(early)).to.match(/(?<!and )ZSK \d+ and ZSK \d+ are published together/);
   });
 
-  it("warns of changes at the parent, and of long signatures", async () => {
+  it("warns of changes to the parent's DS records, and of long signature validity periods", async () => {
     const other = exampleKey("other", 257);
     const text = warnings(
       statementOf(
@@ -168,7 +168,7 @@ describe("the summary of a statement", () => {
       expect(text).to.include(part);
   });
 
-  it("compares a guard with the newest known one, whichever it names", () => {
+  it("compares a new guard with the newest known guard, whichever predecessor the new guard names", () => {
     const second = { ...guard, guard: statementId(formatStatement(guard)), quorum: 3 };
     for (const named of [guard.guard, second.guard]) {
       expect(warnings({ ...guard, guard: named, quorum: 1 }, guard, second))
@@ -179,7 +179,7 @@ describe("the summary of a statement", () => {
     expect(warnings(second, guard)).to.not.include("NOT CONTINUE");
   });
 
-  it("lists what a guard changes, and its weaknesses", () => {
+  it("lists what a new guard changes, and its weak settings", () => {
     const approvers = [
       ...guard.approvers.slice(0, 1),
       ...["bob", "eve"].map((name) => ({ name, key: sshSignerOf(`new ${name}`).key })),

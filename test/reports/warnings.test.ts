@@ -12,8 +12,8 @@ import {
   warningsAfterDestruction,
 } from "../../src/reports/key/changes.js";
 
-describe("the warnings of thsm", () => {
-  it("give the limits of this cluster's P-256 keys, once for each threshold", () => {
+describe("the warnings that thsm commands print", () => {
+  it("state how many compromised nodes this cluster's P-256 keys tolerate, once for each threshold", () => {
     const key = (
       threshold: number,
       nodes: number,
@@ -32,14 +32,14 @@ describe("the warnings of thsm", () => {
     expect(ecdsaWarnings([{ ...key(3, 5), algorithm: "ed25519" }])).to.deep.equal([]);
   });
 
-  it("are about the key's copies after an import, and not about old releases", () => {
+  it("mention the remaining copies of a key after its import, and do not mention old releases", () => {
     const dnskeys = [{ flags: 257, algorithm: 8, keyTag: 12_345 }];
     const text = notesOn({ dnskeys, copies: ["my key.pem"] }).join("\n");
     expect(text).to.include("tag 12345 as a KSK").and.include("shred -u 'my key.pem'");
     expect(text).not.to.include("0.1.0");
   });
 
-  it("mention a backup, or a key with the same key pair, only if the destroyed key has one", () => {
+  it("mention, when a key is destroyed, a backup or a second key with the same key pair only if one exists", () => {
     const own = { keyId: "a", publicKey: "A" };
     const unrelated = { keyId: "b", publicKey: "B" };
     expect(warningsAfterDestruction("a", [unrelated])).to.deep.equal([]);
@@ -50,7 +50,7 @@ describe("the warnings of thsm", () => {
     expect(twin).to.include("key c is the same key pair");
   });
 
-  it("advise wiping a disk only when all new shares are confirmed", () => {
+  it("advise wiping a replaced node's disk only when all new shares are confirmed", () => {
     for (const canLostReconstruct of [true, false]) {
       const receipts = { pending: ["n1"], lost: ["n2"], canLostReconstruct };
       expect(describeReceipts({ ...receipts, unconfirmed: [] })).to.include("wipe");

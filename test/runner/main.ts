@@ -32,7 +32,7 @@ const options = command.opts<{
   after?: string;
 }>();
 
-/** Some suites have names such as "scheme/combine". */
+/** Some suites have a slash in their names. */
 const isPath = (word: string): boolean =>
   /^(\.*\/|(dist\/)?test(\/|$))|\.test\.m?[jt]s$/.test(word);
 const paths = command.args.filter(isPath);

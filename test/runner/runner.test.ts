@@ -8,7 +8,7 @@ import { expect } from "chai";
 import { run } from "../support/run.js";
 import { usesPrograms } from "./files.js";
 
-describe("a run of the tests", () => {
+describe("the test runner", () => {
   let cwd: string;
   const { SLOW: _slow, THSM_SEED: _seed, ...env } = process.env;
   const write = (name: string, text: string) =>
@@ -28,7 +28,7 @@ describe("a run of the tests", () => {
   });
   afterEach(() => rm(cwd, { recursive: true }));
 
-  it("succeeds, and counts a test of a higher tier as skipped", async () => {
+  it("succeeds if all tests pass, and counts a test of a slower tier as skipped", async () => {
     const needs = new URL("../support/needs.js", import.meta.url).href;
     await write(
       "a",
@@ -43,7 +43,7 @@ describe("a run of the tests", () => {
     expect((await start("main.js", "test/b.test.ts")).end).to.match(/^1: .*no test file/);
   });
 
-  it("fails for every way in which a file can go wrong, and still runs the others", async () => {
+  it("fails for every way in which a test file can go wrong, and still runs the other files", async () => {
     const faults = {
       assertion: `it("x", () => { throw new Error("no"); });`,
       hook: `describe("x", () => { before(() => { throw new Error("no"); }); it("x", () => {}); });`,
@@ -117,7 +117,7 @@ describe("a run of the tests", () => {
     expect((await start("main.js")).end).to.equal("0: 1 passed, 0 failed, 0 skipped");
   });
 
-  it("repeats only the recorded files that a tool or the tier can change", async () => {
+  it("reruns a test file that has already passed only if an external tool or the test tier can change its result", async () => {
     const support = new URL("../support", import.meta.url).href;
     const kinds = {
       pure: "",
@@ -144,7 +144,7 @@ describe("a run of the tests", () => {
     expect(ran).to.have.members(["program", "skipped", "tier", "tools"]);
   });
 
-  it("hides the variables of the user's own cluster", async () => {
+  it("hides the environment variables of the user's own cluster from the tests", async () => {
     await write("a", `it("x", () => { if (process.env.THSM_PIN) throw new Error("visible"); });`);
     expect((await start("main.js")).end).to.equal("0: 1 passed, 0 failed, 0 skipped");
   });
@@ -164,7 +164,7 @@ describe("a run of the tests", () => {
     expect(existsSync(join(cwd, ".user"))).to.equal(false);
   });
 
-  it("resumes after an interruption with the same seed, but not silently with other sources", async () => {
+  it("resumes an interrupted run with the same seed, but not silently if the sources have changed", async () => {
     const record = (name: string) => `fs.appendFileSync(".${name}", process.env.THSM_SEED + " ")`;
     await write("a", `it("x", () => ${record("a")});`);
     await write(
@@ -184,7 +184,7 @@ describe("a run of the tests", () => {
     expect(existsSync(join(cwd, ".state"))).to.equal(false);
   });
 
-  it("soaks with a new seed in each round, and names the seed that fails", async () => {
+  it("uses a new seed in each round of a soak test, and names the seed that fails", async () => {
     await write(
       "a",
       `it("x", () => fs.writeFileSync(".seed", process.env.THSM_SEED, { flag: "wx" }));`,
@@ -195,14 +195,14 @@ describe("a run of the tests", () => {
     expect(end).to.equal("1: 1 passed, 1 failed, 0 skipped");
   });
 
-  it("ends a soak on time", async () => {
+  it("ends a soak test when its time is up", async () => {
     await write("a", `it("x", (_done) => {}).timeout(0);`);
     const { text, code } = await start("soak.js", "--minutes", "0.02", "test");
     expect(text).to.include("(stopped before its end)");
     expect(code).to.equal(0);
   });
 
-  it("bundles the programs only for tests that can use them", () => {
+  it("builds the bundled programs only if the selected tests can use them", () => {
     expect(usesPrograms(["dist/test/smoke.test.js"])).to.equal(true);
     expect(usesPrograms(["dist/test/node/rate-limits.test.js"])).to.equal(false);
   });

@@ -3,7 +3,7 @@ import { expect } from "chai";
 import { testFilesAt } from "./files.js";
 import { filesOfTier, lists } from "./tiers.js";
 
-describe("the tiers of tests", () => {
+describe("the test tiers in tiers.toml", () => {
   const files = testFilesAt("test");
 
   it("list only files that exist", () => {
@@ -11,7 +11,7 @@ describe("the tiers of tests", () => {
     expect(listed.filter((name) => !existsSync(`test/${name}.test.ts`))).to.deep.equal([]);
   });
 
-  it("each include the one before, and the last has every file", () => {
+  it("each include the previous tier, and the last tier has every test file", () => {
     const gate = filesOfTier(files, "gate", false);
     expect(gate).to.include.members(filesOfTier(files, "quick", false));
     expect(filesOfTier(files, "all", false)).to.have.members(files);

@@ -26,7 +26,7 @@ const group = testKey(1024).group;
 const { modulus } = group;
 const below = fc.bigInt({ min: 0n, max: modulus - 1n });
 
-describe("scheme/bytes", () => {
+describe("the conversion between big integers and bytes", () => {
   it("round-trips a number at exactly the requested length", () => {
     fc.assert(
       fc.property(below, (value) => {
@@ -43,11 +43,11 @@ describe("scheme/bytes", () => {
     expect(numberToBytes(0n, 2)).to.deep.equal(Uint8Array.of(0, 0));
   });
 
-  it("reads a view at its own offset", () => {
+  it("decodes a typed array that starts at an offset in its buffer", () => {
     expect(bytesToNumber(Uint8Array.of(9, 1, 2, 9).subarray(1, 3))).to.equal(258n);
   });
 
-  it("refuses numbers that do not fit", () => {
+  it("refuses numbers that do not fit the requested length", () => {
     expect(() => numberToBytes(256n, 1)).to.throw(RangeError);
     expect(() => numberToBytes(-1n, 1)).to.throw(RangeError);
     expect(() => numberToBytes(-100n, 1)).to.throw(RangeError);
@@ -56,7 +56,7 @@ describe("scheme/bytes", () => {
     expect(() => uint32(1.5)).to.throw(RangeError);
   });
 
-  it("draws every number below a limit, and none at it", () => {
+  it("turns random bytes into every number below a limit, and never into the limit itself", () => {
     const random = fixedRandom("below");
     const seen = new Set(Array.from({ length: 300 }, () => randomBelow(5n, random)));
     expect([...seen]).to.have.members([0n, 1n, 2n, 3n, 4n]);
@@ -67,7 +67,7 @@ describe("scheme/bytes", () => {
   });
 });
 
-describe("scheme/inverse", () => {
+describe("modular inversion", () => {
   it("agrees with extended Euclid", () => {
     fc.assert(
       fc.property(
@@ -111,7 +111,7 @@ describe("scheme/inverse", () => {
   });
 });
 
-describe("scheme/modexp", () => {
+describe("modular exponentiation", () => {
   const edges = [0n, 1n, 2n, modulus - 1n];
   const exponent = fc.bigInt({ min: 1n, max: 2n ** 300n });
 
@@ -161,13 +161,13 @@ describe("scheme/modexp", () => {
     });
   }
 
-  it("keeps a bounded number of exponents", () => {
+  it("caches only a bounded number of exponents", () => {
     for (let power = 3n; power < 300n; power += 2n) {
       expect(publicPower(group, 2n, power, "openssl")).to.equal(modPow(2n, power, modulus));
     }
   });
 
-  it("multiplies powers", () => {
+  it("computes a product of several powers correctly", () => {
     const small = fc.bigInt({ min: 0n, max: 100n });
     fc.assert(
       fc.property(fc.array(fc.tuple(below, small), { maxLength: 5 }), (factors) => {
@@ -195,7 +195,7 @@ describe("scheme/modexp", () => {
   });
 });
 
-describe("scheme/polynomial", () => {
+describe("the secret-sharing polynomial", () => {
   const order = 2n ** 127n - 1n;
 
   it("interpolates every value from any k others, with a denominator that divides n!", () => {
@@ -228,7 +228,7 @@ describe("scheme/polynomial", () => {
   });
 });
 
-describe("scheme/primes", () => {
+describe("the search for safe RSA primes", () => {
   it("finds safe primes with their two top bits set", async () => {
     const prime = await generateSafePrime(128);
     expect(isSafePrime(prime)).to.equal(true);
@@ -240,7 +240,7 @@ describe("scheme/primes", () => {
     expect(failure).to.be.instanceOf(Error);
   });
 
-  it("distinguishes safe primes from others", () => {
+  it("distinguishes safe primes from other numbers", () => {
     expect([7n, 11n, 23n, 47n].every(isSafePrime)).to.equal(true);
     expect([1n, 5n, 13n, 15n, 17n, 19n].some(isSafePrime)).to.equal(false);
   });

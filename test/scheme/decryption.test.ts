@@ -32,7 +32,7 @@ function bytesOf(value: bigint, length: number): Buffer {
   return Buffer.from(value.toString(16).padStart(2 * length, "0"), "hex");
 }
 
-describe("decryption", () => {
+describe("threshold RSA decryption", () => {
   for (const modulusBits of [1024, 2048]) {
     describe(`with ${modulusBits} bits`, () => {
       const pair = generateKeyPairSync("rsa", { modulusLength: modulusBits });
@@ -91,7 +91,7 @@ describe("decryption", () => {
 
       for (const hash of ["sha1", "sha256", "sha384"] as const) {
         const most = length - 2 * { sha1: 20, sha256: 32, sha384: 48 }[hash] - 2;
-        it(`opens what OpenSSL encrypts with OAEP and ${hash}, and the other way round`, () => {
+        it(`decrypts what OpenSSL encrypts with OAEP and ${hash}, and the other way round`, () => {
           for (const label of [empty, Buffer.from("label")]) {
             const options: OaepOptions = { hash, maskHash: hash, label };
             for (const size of [0, 1, most]) {
@@ -118,7 +118,7 @@ describe("decryption", () => {
         });
       }
 
-      it("opens what OpenSSL encrypts with PKCS #1 v1.5, and the other way round", () => {
+      it("decrypts what OpenSSL encrypts with PKCS #1 v1.5, and the other way round", () => {
         for (const size of [0, 1, 48, length - 11]) {
           const message = randomBytes(size);
           const padding = constants.RSA_PKCS1_PADDING;
@@ -137,10 +137,10 @@ describe("decryption", () => {
     });
   }
 
-  describe("padding checks", () => {
+  describe("when it checks the padding", () => {
     const options: OaepOptions = { hash: "sha256", maskHash: "sha1", label: empty };
 
-    it("accepts OAEP with another hash for the mask", () => {
+    it("accepts OAEP with a different hash for MGF1", () => {
       const message = randomBytes(20);
       expect(decodeOaep(encodeOaep(256, options, message, randomBytes), options)).to.deep.equal(
         Uint8Array.from(message),

@@ -68,7 +68,7 @@ function thrown(call: () => unknown): Error {
   throw new Error("expected a failure");
 }
 
-describe("Ed25519 by FROST", function () {
+describe("threshold Ed25519 signing with FROST", function () {
   this.timeout(60_000);
   let curve: Curve;
   before(async () => {
@@ -110,7 +110,7 @@ describe("Ed25519 by FROST", function () {
   const deal = (parties: number, threshold: number, seed = "frost"): Dealt =>
     dealFrostKey(curve, parties, threshold, { random: fixedRandom(seed) });
 
-  it("makes the signature shares and the signature of the RFC's vector", () => {
+  it("reproduces the signature shares and the signature of RFC 9591's test vector", () => {
     const publicKey = fromHex(vector.publicKey);
     const verificationKeys = [1, 2, 3].map((party) => {
       const known = vector.signers.find((one) => one.party === party);
@@ -173,7 +173,7 @@ describe("Ed25519 by FROST", function () {
     expect(results[1]).to.deep.equal(results[0]);
   });
 
-  it("validates the same without native code, also for invalid or truncated points", () => {
+  it("validates points identically with and without native code, including invalid or truncated points", () => {
     const [small, none] = [`01${"00".repeat(31)}`, "07".repeat(32)].map(fromHex);
     const scalar = curve.reduce(createHash("sha512").update("scalar").digest());
     const point = curve.multiplyBase(scalar);
@@ -313,7 +313,7 @@ describe("Ed25519 by FROST", function () {
       expect(secret.every((byte) => byte === 0)).to.equal(true);
     });
 
-    it("leaves no copy of its share in the pool that all small buffers share", () => {
+    it("leaves no copy of its share in Node.js's shared buffer pool", () => {
       const secret = dealt.secretOf(1);
       const share = Buffer.from(secret.buffer, secret.byteOffset + secret.length - 32, 32);
       const before = Buffer.allocUnsafe(1).buffer;

@@ -82,7 +82,7 @@ const messageOf = (bytes: Uint8Array): Uint8Array => Uint8Array.from([1, ...byte
 describe("RSA sharing over the integers", function () {
   this.timeout(120_000);
 
-  it("signs with every k of n parties, for every exponent that they can have", () => {
+  it("signs with every k of n parties, for every public exponent that works with n parties", () => {
     const exponents = fc.constantFrom(3n, 17n, 65537n, 2n ** 32n + 1n, 2n ** 64n - 59n);
     fc.assert(
       fc.property(fc.constantFrom(...choices), exponents, fc.nat(99), messages, (...drawn) => {
@@ -114,7 +114,7 @@ describe("RSA sharing over the integers", function () {
     expect(() => deal([3, 2], "few", { publicExponent: 3n })).to.throw(RangeError, "exponent 3");
   });
 
-  it("combines nothing with a wrong share, and makes a suspect of its party, never a culprit", () => {
+  it("makes no signature from a wrong signature share, and marks the sender as a suspect, never as a proven culprit", () => {
     fc.assert(
       fc.property(fc.nat(99), fc.integer({ min: 1, max: 5 }), messages, (seed, party, bytes) => {
         const dealing = deal([5, 3], String(seed));
@@ -140,7 +140,7 @@ describe("RSA sharing over the integers", function () {
     );
   });
 
-  it("combines no shares of two dealings", () => {
+  it("makes no signature from shares of two different dealings", () => {
     fc.assert(
       fc.property(fc.nat(99), messages, (seed, bytes) => {
         const [one, other] = [deal([4, 3], `${seed}`), deal([4, 3], `${seed}`, { again: "2" })];
@@ -162,7 +162,7 @@ describe("RSA sharing over the integers", function () {
     );
   });
 
-  it("hides d from any k-1 parties: another d gives them the same shares with coefficients in range", () => {
+  it("hides the private exponent from any k-1 parties: another exponent could give them the same shares", () => {
     const modulus = 2n ** 256n - 189n;
     for (const [parties, threshold] of choices) {
       const delta = factorial(parties);
@@ -217,7 +217,7 @@ describe("RSA sharing over the integers", function () {
     }
   });
 
-  it("never deals a coefficient or share beyond its limit", () => {
+  it("never deals a coefficient or share that exceeds its maximum size", () => {
     fc.assert(
       fc.property(fc.constantFrom(...choices), fc.nat(99), (choice, seed) => {
         const { group, shares } = deal(choice, String(seed));
@@ -298,7 +298,7 @@ describe("RSA sharing over the integers", function () {
     });
   });
 
-  describe("refuses to import", () => {
+  describe("when a key is imported, refuses", () => {
     const good = { ...ordinaryPrimes(2048), publicExponent: 65537n };
     const options = { parties: 5, leastBits: 2048 };
     const wrong: [string, Partial<RsaPrivateKey>, string][] = [
@@ -340,7 +340,7 @@ describe("RSA sharing over the integers", function () {
       expect(() => requireDealable(key, options)).to.throw("CVE-2017-15361");
     });
 
-    it("no valid key, with or without safe primes", () => {
+    it("no valid key, whether or not its primes are safe primes", () => {
       requireDealable(good, options);
       requireDealable({ ...testPrimes(2048), publicExponent: 65537n }, options);
     });

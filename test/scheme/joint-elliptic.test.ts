@@ -28,7 +28,7 @@ for (const [scheme, group] of [
   [prss, ellipticGroupOf(p256)],
   [prss384, ellipticGroupOf(p384)],
 ] as const) {
-  describe(`joint dealings on ${group.name}`, () => {
+  describe(`joint dealing of keys on ${group.name}`, () => {
     const joint = jointOf(scheme);
 
     it("generates a key that signs after every refresh, resharing and restore", async () => {
@@ -37,13 +37,13 @@ for (const [scheme, group] of [
       await expectLifeCycle(held);
     });
 
-    it("generates with absent parties, and includes them by resharing", async () => {
+    it("generates a key while some parties are absent, and gives them shares later by resharing", async () => {
       const held = await run(joint, generation(3, 5, [2, 4, 5]));
       await expectSigns(held);
       await expectSigns(await run(joint, resharing(held, 3, 5), held), held.key);
     });
 
-    it("multiplies public points as it does secret scalars", async () => {
+    it("gets the same products from its multiplication for public values as from its multiplication for secret scalars", async () => {
       const secrets = await group.secrets();
       for (const k of [1n, 2n ** 31n - 1n, 2n ** 31n, 3n ** 150n].flatMap((one) => [
         one,
@@ -59,7 +59,7 @@ for (const [scheme, group] of [
       }
     });
 
-    it("refuses a dealer that cancels the key or a party's share", async () => {
+    it("refuses a dealer whose contribution makes the key or a party's share zero", async () => {
       const plan = generation(3, 5);
       const { commitments, dealt } = await exchange(joint, plan);
       const own = must(dealt.get(5));
@@ -83,7 +83,7 @@ for (const [scheme, group] of [
       }
     });
 
-    it("rejects a record that pairs the public key with shares of another key", async () => {
+    it("rejects a key's public record that pairs the public key with shares of another key", async () => {
       const [real, other] = [
         await run(joint, generation(3, 5)),
         await run(joint, generation(3, 5)),
@@ -102,10 +102,10 @@ for (const [scheme, group] of [
   });
 }
 
-describe("subset keys in joint dealings", () => {
+describe("the secrets that each subset of nodes shares for ECDSA nonces, in a joint dealing,", () => {
   const joint = jointOf(prss);
 
-  it("are drawn by the first present member, and sent to members only", async () => {
+  it("are drawn by the subset's first present member, and sent only to the subset's members", async () => {
     const { commitments, piecesOf } = await exchange(joint, generation(3, 5, [2, 4, 5]));
     expect([...commitments.led.values()].map(({ length }) => length)).to.deep.equal([4, 1, 0]);
     expect([...piecesOf(2).led.values()].map(({ length }) => length / 32)).to.deep.equal([4, 0, 0]);
@@ -122,7 +122,7 @@ describe("subset keys in joint dealings", () => {
     expect(joint.backupOf(held.key, must(held.shares.get(1)))).to.have.length(32);
   });
 
-  it("must match their leader's commitments", async () => {
+  it("must match the commitments of the node that drew them", async () => {
     const plan = generation(3, 5);
     const { commitments, piecesOf } = await exchange(joint, plan);
     const { dealt, led } = piecesOf(3);

@@ -73,13 +73,13 @@ async function expectUsable({ key, shares }: Held): Promise<void> {
   expect(knowledge.length).to.be.at.most(2048);
 }
 
-describe("joint dealings of RSA keys", () => {
+describe("joint dealing of RSA keys", () => {
   for (const [name, deal] of Object.entries({ generated, imported })) {
     it(`keeps ${name} keys signing after every refresh, resharing and restore`, async () => {
       await expectLifeCycle(deal());
     });
 
-    it(`decrypts, proves and blames with reshared ${name} keys`, async () => {
+    it(`supports decryption, share proofs and the identification of faulty parties with reshared ${name} keys`, async () => {
       const first = deal();
       const held = await reshare(first);
       await expectUsable(held);
@@ -89,7 +89,7 @@ describe("joint dealings of RSA keys", () => {
   }
 
   for (const bits of runsAll ? [1024, 2048, 4096] : [1024]) {
-    it(`reshares ${bits} bits up to the length limit, and still refreshes and restores`, async () => {
+    it(`reshares a ${bits}-bit key until its shares reach the length limit, and can then still refresh and restore the key`, async () => {
       const first = generated(bits);
       let held = first;
       const lastDeal = () => ({ ...resharing(held, 3, 5), dealers: [3, 4, 5] });
@@ -107,7 +107,7 @@ describe("joint dealings of RSA keys", () => {
     }).timeout(3_600_000);
   }
 
-  it("accepts the longest exponents in this machine's engine and in OpenSSL", () => {
+  it("can compute with the longest permitted shares, both in this machine's arithmetic engine and in OpenSSL", () => {
     const [{ modulus }, exponent] = [testKey(1024).group, 3n ** 5600n];
     for (const one of [new Exponentiator(modulus), new Exponentiator(modulus, "openssl")]) {
       expect(one.setExponent(exponent).power(5n)).to.equal(modPow(5n, exponent, modulus));
@@ -124,7 +124,7 @@ describe("joint dealings of RSA keys", () => {
     expectCode(() => shoup.refresh.contribute(key), "ERR_INVALID_MESSAGE");
   });
 
-  it("refuses a generation, a single node, and more nodes than the exponent allows", () => {
+  it("refuses to generate a key, to reshare to a single node, or to use more nodes than the public exponent allows", () => {
     const held = imported(testPrimes(1024), 7n);
     expect(joint.fault(generation(3, 5))).to.contain("dealer");
     expect(joint.fault(resharing(held, 1, 1))).to.contain("single node");
@@ -132,7 +132,7 @@ describe("joint dealings of RSA keys", () => {
     expect(joint.fault(resharing(held, 4, 6))).to.equal(undefined);
   });
 
-  it("hides the residues and the leading bits of old shares", async () => {
+  it("leaks neither the residues nor the leading bits of old shares in a resharing", async () => {
     const held = generated();
     const plan = resharing(held, 5, 7);
     const { piecesOf } = await exchange(joint, plan, held);
@@ -162,7 +162,7 @@ describe("joint dealings of RSA keys", () => {
     expect(await shifted(room + 1n)).to.deep.equal({ dealers: [1], leaders: [] });
   });
 
-  it("squares commitments, and refuses those that cancel a party's share", async () => {
+  it("squares the dealers' commitments, and refuses commitments that would cancel out a party's share", async () => {
     const held = generated();
     const [plan, { modulus }] = [resharing(held, 3, 5), rsaKeyOf(held.key)];
     const { commitments, piecesOf } = await exchange(joint, plan, held);
@@ -217,8 +217,8 @@ describe("joint dealings of RSA keys", () => {
     );
   });
 
-  describe("a record written without the private key", () => {
-    it("is rejected if the public exponent divides the parameter K, although it is consistent", () => {
+  describe("a key's public record that is forged without the private key", () => {
+    it("is rejected if the public exponent divides the resharing parameter K, although the record is consistent", () => {
       const { group } = testKey(1024, 5, 3);
       const forged = {
         ...group,
@@ -236,7 +236,7 @@ describe("joint dealings of RSA keys", () => {
       }
     });
 
-    it("has no share proofs if its base has a known e-th root, although Schnorr's equation holds", () => {
+    it("gets no share proof accepted if its verification base has a known e-th root, although Schnorr's equation holds", () => {
       const real = rsaKeyOf(imported(testPrimes(1024), 17n).key);
       const { modulus, verificationBase: root } = real;
       const base = modPow(root, 17n, modulus);

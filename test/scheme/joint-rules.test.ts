@@ -46,7 +46,7 @@ const cases = [
 const empty = new Uint8Array();
 
 for (const { scheme, invalid } of cases) {
-  describe(`rules of joint dealings: ${scheme.scheme}`, () => {
+  describe(`joint dealing with the scheme ${scheme.scheme}`, () => {
     const joint = jointOf(scheme);
     const first = async () =>
       joint.canGenerate ? await run(joint, generation(3, 5)) : heldOf(asDealt(rsa));
@@ -175,7 +175,7 @@ for (const { scheme, invalid } of cases) {
       });
     });
 
-    it("deals only its own share, only to receivers, and only until it is erased", async () => {
+    it("lets a party deal only its own share, only to the planned receivers, and only until its secrets are erased", async () => {
       const held = await first();
       const [plan, share] = [resharing(held, 3, 5), must(held.shares.get(1))];
       await assert.rejects(joint.contribute(plan, 4, share), { code: "ERR_INVALID_KEY_SHARE" });

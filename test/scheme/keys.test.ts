@@ -24,8 +24,8 @@ const order = ((p - 1n) / 2n) * ((q - 1n) / 2n);
 const deal = (one: bigint, other: bigint) => () =>
   dealKey({ p: one, q: other, parties: 3, threshold: 2 });
 
-describe("scheme/dealer", () => {
-  it("deals shares that fit the public record", () => {
+describe("the dealer of RSA keys", () => {
+  it("deals shares that match the key's public verification keys", () => {
     expect(shares.map(({ index }) => index)).to.deep.equal([1, 2, 3, 4, 5]);
     expect(shares.every((share) => verifyKeyShare(group, share))).to.equal(true);
     expect(parseGroupKey(groupKeyBytes(group))).to.deep.equal(group);
@@ -82,7 +82,7 @@ describe("scheme/dealer", () => {
   });
 });
 
-describe("scheme/group-key", () => {
+describe("the public record of a shared RSA key", () => {
   const good = groupKeyBytes(group);
   const length = group.modulusLength;
   const factor = numberToBytes(p, length);
@@ -143,14 +143,14 @@ describe("scheme/group-key", () => {
     expect(Object.isFrozen(parsed) && Object.isFrozen(parsed.verificationKeys)).to.equal(true);
   });
 
-  it("has no verification key for a party that is not there", () => {
+  it("has no verification key for an unknown party number", () => {
     for (const index of [0, 6, 1.5, NaN]) {
       expect(() => verificationKey(group, index)).to.throw(RangeError);
     }
   });
 });
 
-describe("scheme/key-share", () => {
+describe("an RSA key share", () => {
   const [share] = shares as readonly [KeyShare];
   const bytes = serializeKeyShare(share, group);
   const copy = (): KeyShare => parseKeyShare(bytes, group);
@@ -164,7 +164,7 @@ describe("scheme/key-share", () => {
     }
   });
 
-  it("is refused after a change of any byte, by its ranges or by the verification key", () => {
+  it("is refused after a change of any byte, by a range check or by the verification key", () => {
     const accepted = Array.from(bytes.keys()).filter((position) => {
       try {
         return verifyKeyShare(group, parseKeyShare(mutated(bytes, position, 0x01), group));
@@ -176,7 +176,7 @@ describe("scheme/key-share", () => {
     expect(accepted).to.deep.equal([]);
   });
 
-  it("is refused when it is cut, extended, or of another group", () => {
+  it("is refused if it is truncated, extended, or belongs to another key", () => {
     for (const length of [0, 1, 4, 7, 8, bytes.length - 1]) {
       expectCode(() => parseKeyShare(bytes.subarray(0, length), group), "ERR_INVALID_KEY_SHARE");
     }
@@ -196,7 +196,7 @@ describe("scheme/key-share", () => {
     expect(parseKeyShare(withSecret(group.modulus / 4n), group).index).to.equal(1);
   });
 
-  it("never crashes on random bytes", () => {
+  it("is parsed from random bytes without a crash", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), (garbage) => {
         expectCode(() => parseKeyShare(garbage, group), "ERR_INVALID_KEY_SHARE");
@@ -205,7 +205,7 @@ describe("scheme/key-share", () => {
     );
   });
 
-  it("does not verify for another party, or a party that is not there", () => {
+  it("does not verify for another party, or for an unknown party number", () => {
     for (const index of [0, 2, 6, 1.5, NaN]) {
       expect(verifyKeyShare(group, new KeyShare(index, numberToBytes(share.secret, 128)))).to.equal(
         false,

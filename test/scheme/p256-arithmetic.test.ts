@@ -162,7 +162,7 @@ describe("ECDSA on digests", () => {
   });
 });
 
-describe("pseudorandom values from subset keys", () => {
+describe("pseudorandom secret sharing for ECDSA", () => {
   const at = (
     values: ReadonlyMap<number, bigint>,
     parties: readonly number[],
@@ -191,7 +191,7 @@ describe("pseudorandom values from subset keys", () => {
     [2, 7],
     [4, 9],
   ] as const) {
-    it(`lie on polynomials, with subsets that exclude ${degree} of ${parties} parties`, () => {
+    it(`gives the parties values on one polynomial, if each shared secret is withheld from ${degree} of ${parties} parties`, () => {
       const keys = excludedSets(degree, parties).map((excluded) => ({
         excluded,
         key: randomBytes(32),

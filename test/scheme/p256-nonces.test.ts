@@ -29,7 +29,7 @@ function atZero(parties: readonly number[], values: readonly bigint[], at = 0): 
 
 const anyName = new Uint8Array(15);
 
-describe("a P-256 nonce", () => {
+describe("a nonce of threshold ECDSA on P-256", () => {
   // Tags would hide the checks behind them, which must hold against a party that has its share.
   const five = new P256Parties(3, 5, undefined, false);
   const { group } = five.dealt;
@@ -165,7 +165,7 @@ describe("a P-256 nonce", () => {
     expect(divided(divided(numerator, factor) - number, r)).to.equal(secret);
   });
 
-  it("is never used by a party whose secrets are damaged: it stops", () => {
+  it("is never used by a party whose secrets are damaged, because the party stops signing", () => {
     const messages = [messageOf("text")];
     const attempt = { request: newRequest(), parties: [1, 2, 3, 4, 5] };
     // In the middle of x_1, and in a subset key.
@@ -197,7 +197,7 @@ describe("a P-256 nonce", () => {
     }
   });
 
-  it("gets no other answer after a bit of a subset key's weight has flipped", () => {
+  it("still yields the same signature share if the data that weights the nonce's secrets is corrupted after the signer has started", () => {
     const [messages, attempt] = [[messageOf("text")], { request: newRequest(), parties: quorum }];
     const words = five.words(messages, attempt);
     const share = exposedShare(group, five.dealt.shares[0] ?? new Uint8Array());
@@ -225,7 +225,7 @@ describe("a P-256 nonce", () => {
     expectCode(() => signers[0]?.sign([message], attempt, [round], 0), "ERR_INVALID_KEY_SHARE");
   });
 
-  it("is not agreed without the party's own round message, whose absence does not mark the share as damaged", () => {
+  it("is not used by a party whose own round message is missing, and the party does not then mark its key share as damaged", () => {
     const parties = [1, 2, 3, 4, 5];
     const words = five.words([messageOf("text")], { request: newRequest(), parties });
     const published = parties.map((party) => ({

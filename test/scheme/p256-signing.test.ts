@@ -25,7 +25,7 @@ describe("threshold ECDSA", () => {
   const five = new P256Parties(3, 5, undefined, false);
   const seven = new P256Parties(5, 7, undefined, false);
 
-  it("signs by any three of five, and any five of seven", () => {
+  it("signs with any three of five parties, and with any five of seven", () => {
     for (const [parties, all] of [
       [five, subsets(allOf(5), 3)],
       [seven, [...subsets(allOf(7), 5)].filter((_, i) => i % 5 === 0)],
@@ -72,7 +72,7 @@ describe("threshold ECDSA", () => {
     }
   });
 
-  it("gives the same answer whether other nodes respond, misbehave or are silent", () => {
+  it("gives a party the same signature share whether other nodes respond, misbehave or are silent", () => {
     const messages = [messageOf("a"), messageOf("b")];
     const attempt = { request: newRequest(), parties: allOf(5) };
     const words = five.words(messages, attempt);
@@ -104,7 +104,7 @@ describe("threshold ECDSA", () => {
     expectCode(() => again.sign(2, messages, attempt, words), "ERR_KEY_NOT_ACTIVE");
   });
 
-  it("answers the same when threads divide a request", () => {
+  it("gives the same signature shares when a request is divided among threads", () => {
     const messages = ["a", "b", "c"].map(messageOf);
     const attempt = { request: newRequest(), parties: [1, 3, 4] };
     const whole = five.signer(3).open(messages, attempt, 0);
@@ -114,7 +114,7 @@ describe("threshold ECDSA", () => {
     expect(parts.flat()).to.deep.equal(whole);
   });
 
-  it("finds two faulty nodes among seven, each in another input", () => {
+  it("gives the same signature shares although two of seven nodes send wrong nonce points, each for a different input", () => {
     const messages = ["a", "b", "c"].map(messageOf);
     const attempt = { request: newRequest(), parties: allOf(7) };
     const words = seven.words(messages, attempt);
@@ -143,7 +143,7 @@ describe("threshold ECDSA", () => {
   });
 });
 
-describe("the maximum tolerated number of faulty parties, in either round,", () => {
+describe("threshold ECDSA with the maximum tolerated number of faulty parties, in either round,", () => {
   const clusters = [
     [3, 4],
     [3, 5],
@@ -155,7 +155,7 @@ describe("the maximum tolerated number of faulty parties, in either round,", () 
   const sometimes = (bytes: Uint8Array, lie: (bytes: Uint8Array) => Uint8Array): Uint8Array =>
     chance.once(2) ? lie(bytes) : bytes;
 
-  it("do not prevent the signature, and are the only ones blamed", () => {
+  it("still makes the signature, and blames only the faulty parties", () => {
     for (let run = 0; run < numRuns / 4; run++) {
       const cluster = chance.pick(clusters);
       const { group } = cluster.dealt;
@@ -233,7 +233,7 @@ describe("a P-256 key that is redealt", () => {
   });
 });
 
-describe("invalid signature shares", () => {
+describe("invalid ECDSA signature shares", () => {
   const five = new P256Parties(3, 5);
   const { group } = five.dealt;
   const message = messageOf("text");
@@ -288,7 +288,7 @@ describe("invalid signature shares", () => {
     });
   });
 
-  it("give only suspects until all have answered, if two of seven may be faulty", () => {
+  it("identify only suspects, not culprits, until all parties have answered, if two of seven may be faulty", () => {
     const seven = new P256Parties(5, 7);
     const attempt = { request: newRequest(), parties: allOf(7) };
     const [honest = []] = seven.answers([message], attempt);
@@ -300,7 +300,7 @@ describe("invalid signature shares", () => {
     expect(certain).to.deep.include({ culprits: [3, 6], suspects: [], quorum: [1, 2, 4, 5, 7] });
   });
 
-  it("do not make honest ones look like culprits when the signature is valid", () => {
+  it("do not make honest parties look like culprits when the signature is valid", () => {
     const honest = answersOf(allOf(5));
     const signature = signatureOf(honest.slice(0, 3)) ?? new Uint8Array();
     const s = BigInt(`0x${Buffer.from(signature.subarray(32)).toString("hex")}`);

@@ -106,7 +106,7 @@ describe("the proof of an RSA signature share", () => {
     expect(signer.prove(message, context, fixedRandom("r"))).to.deep.equal(one);
   });
 
-  it("refuses an epoch that does not fit its transcript", () => {
+  it("cannot be made for an epoch number that is not an unsigned 32-bit integer", () => {
     for (const epoch of [-1, 2 ** 32, 1.5, NaN]) {
       expect(() => signer.prove(message, { ...context, epoch })).to.throw(RangeError);
     }

@@ -197,7 +197,7 @@ const layouts = range(maxEcdsaParties).flatMap((n) =>
 );
 
 for (const curve of ecdsaCurves) {
-  describe(`the simulator of prss on ${curve.name}`, function () {
+  describe(`the simulator from the security proof of threshold ECDSA on ${curve.name}`, function () {
     this.timeout(300_000);
 
     // P-384 has the same algebra, and slower points.
@@ -207,7 +207,7 @@ for (const curve of ecdsaCurves) {
       // All 423 coalitions take minutes.
       const isComplete = isSlow || (t === 1 && curve.name === "P-256");
 
-      it(`rebuilds the honest messages at ${k} of ${n}, for ${isComplete ? "every" : "a random"} coalition`, () => {
+      it(`reproduces the honest parties' messages at ${k} of ${n}, for ${isComplete ? "every" : "a random"} coalition of corrupted parties`, () => {
         const chance = new Chance(`${curve.name} ${k} of ${n}`);
         // σ has one rule for exactly k parties, and another for more.
         for (const size of new Set([k, n])) {
@@ -236,7 +236,7 @@ for (const curve of ecdsaCurves) {
       ["w(0)", ({ coins }) => ({ coins: { ...coins, w0: coins.w0 + 1n } }), ["answer"]],
     ];
     for (const [what, change, expected] of controls) {
-      it(`control: fails with another ${what}`, () => {
+      it(`does not reproduce the real messages if it is given another ${what} (negative control)`, () => {
         const viewOf = realRun(new Chance(what), curve, { k: 3, n: 5, parties: range(5) });
         const { known, real } = viewOf([2]);
         const last = simulate({ ...known, ...change(known) }).at(-1)!;

@@ -55,19 +55,19 @@ function keyOf({ k, n, ...vector }: KeyVector): P256Parties {
   });
 }
 
-describe("the test vectors of prss", () => {
+describe("the test vectors of threshold ECDSA", () => {
   for (const vector of vectors("prss.json") as KeyVector[]) {
     const curve = ecdsaCurveOf(vector.curve)!;
 
     describe(`${curve.name}, ${vector.k} of ${vector.n}`, () => {
-      it("the record is sound, and the shares give the private key", () => {
+      it("the key's public record is valid, and the shares reconstruct the private key", () => {
         const { dealt, shares } = keyOf(vector);
         expect(isEcdsaGroupSound(dealt.group)).to.equal(true);
         expect(recoverEcdsaKey(dealt.group, shares)).to.equal(BigInt(`0x${vector.privateKey}`));
       });
 
       for (const { hash, parties, context, sigma, inputs, tags } of vector.requests) {
-        it(`the signers ${parties.join()} give the same messages and signatures`, () => {
+        it(`the signers ${parties.join()} reproduce the vector's messages and signatures`, () => {
           const [key, attempt] = [keyOf(vector), { request: hash, parties }];
           const messages = inputs.map(({ digest }) => messageOfDigest(curve, fromHex(digest)));
           expect(messages.map(toHex)).to.deep.equal(inputs.map(({ h }) => h));
@@ -86,7 +86,7 @@ describe("the test vectors of prss", () => {
         });
 
         for (const kind of ["native", "reference"]) {
-          it(`the ${kind} arithmetic gives the points and answers of ${parties.join()}`, () => {
+          it(`the ${kind} arithmetic reproduces the nonce points and signature shares of the signers ${parties.join()}`, () => {
             const arithmetic = (kind === "native" ? arithmeticOf : referenceArithmetic)(curve);
             expect(arithmetic.isNative).to.equal(kind === "native");
             const { shares } = keyOf(vector);
@@ -116,7 +116,7 @@ describe("the test vectors of prss", () => {
   }
 
   needs(slow, installed("python3"))
-    .it("are what prss.py writes", () => {
+    .it("equal the output of the Python implementation, prss.py", () => {
       const dir = mkdtempSync(join(tmpdir(), "thsm-vectors-"));
       try {
         const file = join(dir, "prss.json");

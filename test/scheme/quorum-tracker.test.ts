@@ -58,8 +58,8 @@ function spoilt(party: number, inputs: readonly number[] = [0, 1], by = 3n): Par
 const accused = (tracker: QuorumTracker): number[] =>
   tracker.accusations.map(({ party }) => party).toSorted((a, b) => a - b);
 
-describe("the quorum tracker", () => {
-  it("finds the signatures among any answers with three right ones, and blames no honest party", () => {
+describe("the combination of RSA signature shares as the nodes' answers arrive", () => {
+  it("finds the signatures whenever three answers are valid, and blames no honest party", () => {
     fc.assert(
       fc.property(
         fc.shuffledSubarray([1, 2, 3, 4, 5], { minLength: 5 }),
@@ -85,7 +85,7 @@ describe("the quorum tracker", () => {
     );
   });
 
-  it("names one faulty node exactly once all have answered", () => {
+  it("identifies a single faulty node when all nodes have answered", () => {
     for (const liar of [1, 2, 3, 4, 5]) {
       const tracker = new QuorumTracker(key, encoded);
       for (const party of [liar, 1, 2, 3, 4, 5]) {
@@ -97,7 +97,7 @@ describe("the quorum tracker", () => {
     }
   });
 
-  it("signs although two colluders make their errors cancel, in another quorum for each input", () => {
+  it("signs although two colluding parties make their errors cancel out, in a different set of k shares for each input", () => {
     // For the quorum {1, 2, 3} Lagrange's coefficients of 1 and 2 are 3 and -3, for {1, 2, 4}
     // they are 8/3 and -2: errors g^a, g^b with 3a = 3b, and 8a = 6b, cancel.
     const g = 9n;

@@ -25,7 +25,7 @@ import {
 } from "./fixture.js";
 import { allShares, encoded, numRuns, signersOf, toHex } from "./support.js";
 
-describe("scheme/quorum", () => {
+describe("the search for k valid RSA signature shares", () => {
   const otherMessage = allShares(key, encoded(group, "other"));
   const wrongValues: Record<string, (share: SignatureShare) => bigint> = {
     x·y: ({ value }) => smallerOf(group, (value * 0xabcdefn) % modulus),
@@ -51,7 +51,7 @@ describe("scheme/quorum", () => {
     });
   }
 
-  it("finds the signature among as many wrong shares as there are parties to spare", () => {
+  it("finds the signature with up to n-k wrong shares", () => {
     const picks = fc.constantFrom(...choices).chain(([parties, threshold]) =>
       fc.record({
         choice: fc.constant([parties, threshold] as const),
@@ -89,7 +89,7 @@ describe("scheme/quorum", () => {
     expect(found?.culprits).to.deep.equal([]);
   });
 
-  it("finds no signature without a valid quorum", () => {
+  it("finds no signature with fewer than k valid shares", () => {
     expect(findQuorum(group, message, [])).to.equal(undefined);
     const none = shares.map(({ index }) => ({ index, value: 2n }));
     expect(findQuorum(group, message, none)).to.equal(undefined);
@@ -137,14 +137,14 @@ describe("scheme/quorum", () => {
     const withBad = (bad: readonly number[]): SignatureShare[] =>
       all.map((share) => (bad.includes(share.index) ? spoiled(many.group, share) : share));
 
-    it("finds a quorum among some wrong shares", () => {
+    it("finds k valid shares although some shares are wrong", () => {
       for (const bad of [[], [1], [7, 20], [1, 2, 3, 4]]) {
         const found = findQuorum(many.group, encodedMessage, withBad(bad));
         expect([...(found?.culprits ?? []), ...(found?.suspects ?? [])]).to.deep.equal(bad);
       }
     });
 
-    it("gives up after a bounded number of quorums", function () {
+    it("gives up after trying a bounded number of combinations", function () {
       this.timeout(120_000);
       expect(maxQuorumsTried).to.be.at.most(1000);
       const bad = Array.from({ length: 15 }, (_, i) => 2 * i + 1);

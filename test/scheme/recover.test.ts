@@ -16,14 +16,14 @@ import { allShares, encoded, expectCode } from "./support.js";
 const secretsOf = ({ group, shares }: TestKey): Uint8Array[] =>
   shares.map((share) => serializeKeyShare(share, group));
 
-describe("scheme/recover", () => {
+describe("the reconstruction of an RSA key from its shares", () => {
   const old = testKey(1024, 5, 3);
   const oldKey = new ShoupKey(old.group);
   const secrets = secretsOf(old);
   const recover = (key: ShoupKey, chosen: readonly Uint8Array[]): Uint8Array =>
     shoup.recover(key, chosen);
 
-  it("finds the primes out of any k shares, whatever k, n and the size", () => {
+  it("recovers the primes from any k shares, for any k, n and key size", () => {
     const [p, q] = [old.p, old.q].map((prime) => prime.toString(16));
     for (const chosen of subsets(secrets, 3)) {
       const whole = Buffer.from(recover(oldKey, chosen)).toString("hex");
@@ -40,7 +40,7 @@ describe("scheme/recover", () => {
     }
   });
 
-  it("refuses too few shares, two of one party, and those of another dealing", () => {
+  it("refuses too few shares, two shares of one party, and shares of another dealing", () => {
     const [one, two, three] = secrets.slice(0, 3) as [Uint8Array, Uint8Array, Uint8Array];
     const others = secretsOf(testKey(1024, 5, 4)).slice(0, 3);
     const mixed = [one, two, others[2] ?? three];

@@ -129,7 +129,7 @@ function expectWhole(dealing: Dealing): void {
   }
 }
 
-describe("scheme/refresh", function () {
+describe("the refresh of key shares", function () {
   this.timeout(300_000);
 
   it("produces shares with which any k of n sign, for each kind of sharing", () => {
@@ -259,7 +259,7 @@ describe("scheme/refresh", function () {
     }
   });
 
-  it("draws coefficients from the whole range, which does not follow from the length of N alone", () => {
+  it("draws polynomial coefficients from their whole range, which does not depend on the length of the RSA modulus alone", () => {
     const { group } = small([3, 2], "range");
     const limit = refreshLimit(group);
     let drawn = 0;
@@ -339,7 +339,7 @@ describe("scheme/refresh", function () {
     );
   });
 
-  it("does not let the last dealer leave a party without a share", async () => {
+  it("does not let the last dealer cancel out a party's share", async () => {
     const { group } = testKey(1024, 3, 2);
     const [one, two] = ["one", "two"].map((name) => contribute(group, fixedRandom(name)));
     const honest = one?.commitments[0] ?? new Uint8Array();
@@ -369,7 +369,7 @@ describe("scheme/refresh", function () {
     expect(refusal.message).to.match(/party 2 .* no share/);
   });
 
-  it("leaves a readable record, valid proofs, and a key that can be redealt", () => {
+  it("leaves a key whose public record parses, whose share proofs verify, and that can be redealt", () => {
     const old = testKey(1024, 5, 3);
     const dealing = refreshed(refreshed(serialized(old), "one"), "two");
     const { record } = new ShoupKey(dealing.group);

@@ -30,11 +30,11 @@ interface DigestInfoVectors {
 const names = Object.keys(hashInfos) as Hash[];
 const digestOf = (hash: Hash): Uint8Array => createHash(hash).update("zone").digest();
 
-describe("RFC 8017 section 9: encodings", () => {
+describe("RSA signature encoding (RFC 8017 section 9)", () => {
   for (const vector of vectors("emsa.json") as EmsaVector[]) {
     const { encoding, modulusBits, hash, data, salt, encodedMessage } = vector;
     const facts = [hash, `${data.length / 2} bytes`, salt && `salt of ${salt.length / 2}`];
-    it(`${encoding}, ${modulusBits} bits, ${facts.filter(Boolean).join(", ")}`, () => {
+    it(`matches the test vector for ${encoding}, ${modulusBits} bits, ${facts.filter(Boolean).join(", ")}`, () => {
       const input = {
         encoding,
         data: fromHex(data),
@@ -159,7 +159,7 @@ describe("RFC 8017 section 9: encodings", () => {
   }
 });
 
-describe("RFC 8017 section 9.2: DigestInfo", () => {
+describe("the parser of DigestInfo (RFC 8017 section 9.2)", () => {
   const { valid, invalid } = vectors("digest-info.json") as DigestInfoVectors;
 
   for (const { name, hash, digest, bytes } of valid) {

@@ -156,9 +156,9 @@ class Network {
 }
 
 for (const curve of ecdsaCurves) {
-  describe(`round tags of ${curve.name}`, () => {
+  describe(`round tags, which authenticate the nodes' ECDSA round messages on ${curve.name},`, () => {
     for (const [k, n] of layouts) {
-      it(`let no honest party give a second answer for one nonce, at ${k} of ${n}`, () => {
+      it(`keep every honest party from giving two different signature shares for one nonce, at ${k} of ${n}`, () => {
         const network = new Network(curve, k, n);
         expect(network.run(isSlow ? 4000 : 100), `seed ${seed}`).to.equal(0);
         expect(network.answers.size).to.be.at.least(5 * k);
@@ -166,12 +166,12 @@ for (const curve of ecdsaCurves) {
       });
     }
 
-    it("are necessary, and do not protect against one corrupted party more than tolerated", () => {
+    it("are necessary to prevent nonce reuse, and do not prevent it with one more corrupted party than the key tolerates", () => {
       expect(new Network(curve, 3, 5, false).run(40)).to.be.above(0);
       expect(new Network(curve, 3, 3, true, 2).run(40)).to.be.above(0);
     });
 
-    it("cover every input, and an invalid tag discards only its sender's points", () => {
+    it("cover every input of a request, and an invalid tag discards only its sender's nonce points", () => {
       const network = new Network(curve, 3, 5);
       const { messages, words, ...attempt } = network.request(network.all, 2);
       const answer = (forged: readonly number[]) => {

@@ -41,14 +41,14 @@ import {
 import { leaksIn, printed } from "../support/needles.js";
 import { rejection } from "../support/errors.js";
 
-describe("scheme/signer", () => {
-  it("signs the same message the same way", () => {
+describe("one party's RSA signer", () => {
+  it("computes the same signature share each time for the same message", () => {
     const signer = new ShareSigner(group, key.shares[0] as KeyShare);
     expect(signer.sign(message)).to.deep.equal(signer.sign(message));
     expect(signer.sign(message)).to.have.length(length);
   });
 
-  it("signs only numbers in range", () => {
+  it("refuses a message that is out of range for the modulus", () => {
     const [signer] = signersOf(key) as [ShareSigner];
     for (const bytes of [
       new Uint8Array(length),
@@ -90,7 +90,7 @@ describe("scheme/signer", () => {
     });
   }
 
-  it("neither signs nor proves after erase", () => {
+  it("makes no signature share or share proof after its key share is erased", () => {
     const share = parseKeyShare(serializeKeyShare(key.shares[0] as KeyShare, group), group);
     const signer = new ShareSigner(group, share);
     signer.erase();
@@ -178,8 +178,8 @@ describe("an RSA signature share", () => {
   });
 });
 
-describe("scheme/combine", () => {
-  it("gives one signature, whichever k of n and in whatever order", () => {
+describe("the combination of RSA signature shares", () => {
+  it("gives the same signature for any k of n shares, in any order", () => {
     fc.assert(
       fc.property(
         fc.constantFrom(...choices),
@@ -279,8 +279,8 @@ describe("scheme/combine", () => {
   });
 });
 
-describe("errors of the scheme", () => {
-  it("carry neither secrets nor messages", async () => {
+describe("errors from the threshold RSA code", () => {
+  it("contain neither secrets nor the messages to be signed", async () => {
     const secrets = { message, share: numberToBytes(key.shares[0]!.secret, message.length) };
     for (const call of [
       () => parseSignatureShare(group, 1, message.subarray(1)),

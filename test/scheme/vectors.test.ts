@@ -47,7 +47,7 @@ function replay(numbers: readonly string[]): RandomSource {
   return (length) => fromHex((left.shift() ?? "").padStart(2 * length, "0"));
 }
 
-describe("Shoup 2000, against a second implementation", () => {
+describe("threshold RSA (Shoup 2000), compared with a second implementation,", () => {
   for (const vector of vectors("shoup.json") as ShoupVector[]) {
     const { modulusBits, parties, threshold, proof } = vector;
     const group = parseGroupKey({
@@ -77,7 +77,7 @@ describe("Shoup 2000, against a second implementation", () => {
         expect(bytes).to.deep.equal(vector.keyShares);
       });
 
-      it("reads its key shares, which verify", () => {
+      it("parses and verifies the second implementation's key shares", () => {
         expect(keyShares.every((share) => verifyKeyShare(group, share))).to.equal(true);
       });
 

@@ -27,7 +27,7 @@ function withKeys(keys: readonly bigint[], base: bigint = v): GroupKey {
   return parseGroupKey(groupKeyBytes(changed));
 }
 
-describe("scheme/verify-group", () => {
+describe("the verification of the public values of a dealt RSA key", () => {
   it("accepts what an honest dealer publishes, for any threshold", () => {
     for (const [parties, threshold] of [
       [1, 1],
@@ -59,7 +59,7 @@ describe("scheme/verify-group", () => {
     }
   });
 
-  it("refuses shares of another exponent than the public key's", () => {
+  it("refuses shares of a private exponent that does not match the public key", () => {
     const keys = verificationKeys.map((key) => (key * v) % modulus);
     expect(verifyGroupKey(withKeys(keys))).to.equal(false);
   });

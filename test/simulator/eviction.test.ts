@@ -14,7 +14,7 @@ import { isSlow } from "../support/slow.js";
 import { Dice } from "./dice.js";
 import { capacity, EvictionWorld, nodeNames } from "./eviction-world.js";
 
-describe("checkpoints on streams that evict", () => {
+describe("the nodes' checkpoints, on simulated streams that evict old entries,", () => {
   let directory: string;
   let world: EvictionWorld;
 
@@ -71,7 +71,7 @@ describe("checkpoints on streams that evict", () => {
     await world.start(...nodes);
   }
 
-  it("continue in the same tree if one node has missed evicted requests", async () => {
+  it("continue in the same Merkle tree if one node has missed evicted requests", async () => {
     await evictWithout("n3");
     expect(await agreed()).to.equal(0);
     expect(world.signed.every(({ skipped }) => skipped === 0)).to.equal(true);
@@ -79,7 +79,7 @@ describe("checkpoints on streams that evict", () => {
     expect(codesOf(audit(10, Infinity))).to.deep.equal(["AUDIT_CHECKPOINT_NOT_COMPARED"]);
   });
 
-  it("continue on a node that eviction overtakes while it reads missed requests", async () => {
+  it("continue on a node even if requests are evicted while the node is catching up on them", async () => {
     world.capacity = 300;
     await world.pass(1, 1);
     world.request(250);
@@ -94,7 +94,7 @@ describe("checkpoints on streams that evict", () => {
   });
 
   for (const down of [nodeNames, ["n2", "n3"]]) {
-    it(`restart once if ${down.length} of 3 nodes have missed evicted requests`, async () => {
+    it(`start a new Merkle tree, only once, if ${down.length} of 3 nodes have missed evicted requests`, async () => {
       const before = parseCheckpoint(world.signed.at(-1)!.note.text);
       await evictWithout(...down);
       const skipped = await agreed();
@@ -116,7 +116,7 @@ describe("checkpoints on streams that evict", () => {
     });
   }
 
-  it("restart if one node is down and another has missed evicted requests, and the first follows later", async () => {
+  it("start a new Merkle tree if one node is down and another has missed evicted requests, and the node that was down adopts that tree later", async () => {
     await world.stop("n1");
     await evictWithout("n2");
     const skipped = await agreed();
@@ -125,7 +125,7 @@ describe("checkpoints on streams that evict", () => {
     expect(await agreed()).to.equal(skipped);
   });
 
-  it("return to the majority's tree on a node that has restarted alone", async () => {
+  it("return to the majority's Merkle tree on a node that has started a new tree alone", async () => {
     await evictWithout("n3");
     await world.stop("n1", "n2");
     world.events.length = 0;
@@ -136,7 +136,7 @@ describe("checkpoints on streams that evict", () => {
     expect(audit()).to.deep.equal([]);
   });
 
-  it("are not restarted by one compromised node", async () => {
+  it("cannot be forced into a new Merkle tree by one compromised node", async () => {
     await world.stop("n3");
     for (const perSecond of [0, 0, 0, 0, 1, 0, 1, 0]) {
       await world.pass(1, perSecond);
@@ -147,7 +147,7 @@ describe("checkpoints on streams that evict", () => {
     expect(audit()).to.deep.equal([]);
   });
 
-  it("do not continue from one compromised node's tree, neither on a node nor in the audit", async () => {
+  it("do not continue from one compromised node's Merkle tree, neither on a node nor in the audit", async () => {
     await world.stop("n3");
     await evictWithout("n2");
     const forged = world.treeOf(0, world.requests.length - 1);
@@ -158,7 +158,7 @@ describe("checkpoints on streams that evict", () => {
     expect(audit().flatMap(({ node }) => node ?? [])).to.deep.equal(["n3"]);
   });
 
-  it("come without subtrees, and never restart, while the streams do not evict", async () => {
+  it("carry no subtree hashes, and never start a new Merkle tree, while eviction is turned off", async () => {
     world.evicts = false;
     await world.pass(5);
     world.signed.length = 0;
@@ -175,7 +175,7 @@ describe("checkpoints on streams that evict", () => {
   });
 
   for (let seed = 1; seed <= (isSlow ? 200 : 2); seed++) {
-    it(`survive the floods, outages, replays and forgeries of seed ${seed}`, async () => {
+    it(`stay correct through random floods, outages, replays and forgeries (seed ${seed})`, async () => {
       const dice = new Dice(seed);
       const isCompromised = dice.oneIn(3);
       const honest = isCompromised ? nodeNames.slice(0, 2) : nodeNames;

@@ -2,8 +2,8 @@ import { expect } from "chai";
 import { gate, needs } from "../support/needs.js";
 import { passingFamily } from "./passing.js";
 
-needs(gate).describe("the simulator without a roster", () => {
-  it("finds no violation with guards", async function () {
+needs(gate).describe("the simulation of a cluster without a roster", () => {
+  it("finds no invariant violation in runs with guarded keys", async function () {
     const summary = await passingFamily(this, "guards");
     const causes = [
       "with a first share",

@@ -1,8 +1,8 @@
 import { expect } from "chai";
 import { passingFamily } from "./passing.js";
 
-describe("the simulator in the installed mode", () => {
-  it("finds no violation with guards and rosters together", async function () {
+describe("the simulation of a cluster with the settings of a real installation", () => {
+  it("finds no invariant violation in runs with both guarded keys and roster changes", async function () {
     const summary = await passingFamily(this, "installed");
     const onNewNode = [
       "guard changed with a first share",

@@ -25,10 +25,13 @@ const jointStates = [
   "signs after the faults",
 ];
 
-needs(gate).describe("the simulator with only [keys]", () => {
-  it("finds no violation with joint dealings", async function () {
-    const summary = await passingFamily(this, "joint");
-    expect(summary.reached).to.include.keys(jointStates);
-    expect(summary.settled).to.have.keys(purposes);
-  });
-});
+needs(gate).describe(
+  "the simulation of a cluster whose only optional feature is joint dealing",
+  () => {
+    it("finds no invariant violation in runs with joint dealings", async function () {
+      const summary = await passingFamily(this, "joint");
+      expect(summary.reached).to.include.keys(jointStates);
+      expect(summary.settled).to.have.keys(purposes);
+    });
+  },
+);

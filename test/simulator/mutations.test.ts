@@ -8,20 +8,20 @@ import { allSeedsOf, limitMsFor } from "./batches.js";
 import { batchesFor, firstCatch } from "./mutation-trial.js";
 import { mutated, mutations, urlOf } from "./mutations.js";
 
-describe("the simulator's mutations", () => {
+describe("mutation testing, which plants bugs for the cluster simulator to find,", () => {
   for (const [name, { edits }] of Object.entries(mutations)) {
-    it(`still applies to the code: ${name}`, async () => {
+    it(`can still apply this mutation to the code: ${name}`, async () => {
       for (const edit of edits) await transform(mutated(await readFile(urlOf(edit), "utf8"), edit));
     });
   }
 
-  it("refuses a pattern that is missing or ambiguous", () => {
+  it("refuses a mutation whose search pattern is missing from the code or ambiguous", () => {
     for (const source of ["", "check(); check();"]) {
       expect(() => mutated(source, ["x.js", "check()", ""])).to.throw("update mutations.ts");
     }
   });
 
-  it("tries first only seeds that the gate runs", () => {
+  it("starts each mutation only with seeds that the regular test run also uses", () => {
     const seeds = allSeedsOf("gate");
     const first = Object.values(mutations).map(({ caughtBy }) => caughtBy);
     expect(seeds).to.include.members(first.filter((one) => typeof one === "number"));
@@ -37,7 +37,7 @@ describe("the simulator's mutations", () => {
     .timeout(limitMsFor(20));
 
   needs(slow)
-    .it("are all caught by the runs of the gate", async () => {
+    .it("detects every mutation with the simulations of the regular test run", async () => {
       const command = fileURLToPath(new URL("mutate.js", import.meta.url));
       const failure = await new Promise((resolve) => {
         execFile(process.execPath, [command], (error, out, err) => resolve(error && out + err));

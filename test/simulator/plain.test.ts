@@ -36,7 +36,7 @@ const states = [
   "redeal without a restriction",
 ];
 
-needs(gate).describe("the simulator without [keys]", () => {
+needs(gate).describe("the simulation of a cluster without joint dealings", () => {
   it("finds no violation of an invariant, in runs that reach every state of interest", async function () {
     const summary = await passingFamily(this, "plain");
     expect(summary.reached).to.include.keys(states);

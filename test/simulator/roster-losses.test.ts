@@ -2,8 +2,8 @@ import { expect } from "chai";
 import { gate, needs } from "../support/needs.js";
 import { passingFamily } from "./passing.js";
 
-needs(gate).describe("the simulator of lost shares", () => {
-  it("finds no violation when survivors reshare a key, or a share is repaired", async function () {
+needs(gate).describe("the simulation of a cluster that loses shares", () => {
+  it("finds no invariant violation when the surviving nodes reshare a key, or a share is repaired", async function () {
     const summary = await passingFamily(this, "losses");
     expect(summary.reached).to.include.keys(
       "survivors reshared without 1",

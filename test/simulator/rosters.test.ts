@@ -2,8 +2,8 @@ import { expect } from "chai";
 import { gate, needs } from "../support/needs.js";
 import { passingFamily } from "./passing.js";
 
-needs(gate).describe("the simulator without guards", () => {
-  it("finds no violation with rosters", async function () {
+needs(gate).describe("the simulation of a cluster without guards", () => {
+  it("finds no invariant violation in runs with roster changes", async function () {
     const summary = await passingFamily(this, "rosters");
     expect(summary.reached).to.include.keys(
       "roster adopted",

@@ -2,8 +2,8 @@ import { expect } from "chai";
 import { allScenarios, limitMsFor } from "./batches.js";
 import { passing } from "./passing.js";
 
-describe("the simulator's scenarios", () => {
-  it("find no invariant violation where a key depends on a single safety check", async () => {
+describe("the cluster simulator's scripted scenarios", () => {
+  it("find no invariant violation in situations where only one safety check protects a key", async () => {
     const summary = await passing(allScenarios);
     expect(summary.reached).to.include.keys(
       "store recovered",

@@ -6,8 +6,8 @@ import { Dice } from "./dice.js";
 import { drawSeed, familyNames, isOf } from "./families.js";
 import { passing } from "./passing.js";
 
-describe("the simulator's seeds", () => {
-  it("mostly simulate an installed cluster's settings, and cover every family of runs", () => {
+describe("the cluster simulator's random seeds", () => {
+  it("mostly select the settings of a real installation, and cover every kind of simulation", () => {
     const dice = new Dice(1);
     const drawn = Array.from({ length: 1000 }, () => drawSeed(dice));
     for (const seeds of [allSeedsOf("gate"), allSeedsOf("all"), allSeedsOf("long"), drawn]) {

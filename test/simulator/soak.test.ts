@@ -19,8 +19,8 @@ function fail(output: string): never {
   throw new Error(`simulator seed ${last[1]} fails. Replay it with: ${command}${details}`);
 }
 
-needs(slow).describe("the simulator's soak", () => {
-  it("finds no violation in derived seeds", async () => {
+needs(slow).describe("the cluster simulator's soak test", () => {
+  it("finds no invariant violation in runs with further random seeds", async () => {
     // Shrinking can take minutes, so it is left to the replay.
     const batch = [...words.map(String), "--explore", "--no-shrink"];
     const summary = await runBatch(batch, limitMs).catch((error: unknown) => fail(String(error)));

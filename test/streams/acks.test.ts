@@ -30,7 +30,7 @@ const refused = (err_code: number, code: number, description: string): Spoken =>
 });
 const noLeader: Answer = { headers: "NATS/1.0 503\r\n\r\n" };
 
-describe("the server's reply to a publish", () => {
+describe("JetStream's reply to a publish", () => {
   const clock = new VirtualClock();
   let cluster: TestCluster;
   let proxy: NatsProxy;
@@ -127,7 +127,7 @@ describe("the server's reply to a publish", () => {
     expect((await publish()).seq).to.be.below(1e12);
   });
 
-  it("goes to a subject that the previous one does not reveal", async () => {
+  it("goes to a reply subject that cannot be guessed from the previous reply subject", async () => {
     await publish();
     await publish();
     const [one, two] = replies.map((subject) => subject.split(".").at(-1));

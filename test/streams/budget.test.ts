@@ -17,12 +17,12 @@ describe("a member's outgoing rate limit", () => {
     return { sent: stats.outMsgs, earned };
   }
 
-  it("stops unanswered messages at half of the burst", () => {
+  it("stops a client whose messages get no answer at half of the burst that NATS allows", () => {
     const { sent, earned } = send("client", 1e6, 0);
     expect(sent).to.be.within(burstUnits / 2, burstUnits / 2 + earned + 1);
   });
 
-  it("stops a node that is made to repeat large answers", () => {
+  it("throttles a node that is provoked into resending large answers", () => {
     const { sent, earned } = send("node", 1e6, 49 * 4096, 0);
     expect(sent).to.be.within(burstUnits / 100, (burstUnits / 2 + earned) / 50 + 1);
   });

@@ -35,8 +35,8 @@ describe("the check of a NATS server's certificate", () => {
   });
 });
 
-describe("a CA of thirty years", () => {
-  it("is reported during the last tenth of its life", async () => {
+describe("a CA certificate that is valid for thirty years", () => {
+  it("is reported as expiring during the last tenth of its validity", async () => {
     const dir = await mkdtemp(join(tmpdir(), "thsm-certificates-"));
     const [file, now] = [join(dir, "ca.pem"), Date.now.bind(Date)];
     await writeFile(file, Authority.create("test").pem.cert);

@@ -12,7 +12,7 @@ import { replacements } from "../support/replace.js";
 describe("a node whose consumer does not respond", () => {
   const replace = replacements();
 
-  it("repeats its pull although the clock is set back", async () => {
+  it("repeats its pull request even if the system clock is set back", async () => {
     const cluster = await startCluster({ nodes: ["n1", "n2"] });
     const proxy = await NatsProxy.start(cluster.server.url);
     const [servers, loginFile] = [[`nats://127.0.0.1:${proxy.port}`], join(cluster.dir, "n1.nk")];

@@ -15,7 +15,7 @@ import { startNatsServer, type NatsServer } from "../support/nats-server.js";
 import { replacements } from "../support/replace.js";
 import { eventually } from "../support/eventually.js";
 
-describe("a connection with TLS", () => {
+describe("a TLS connection to NATS", () => {
   const replace = replacements();
   let dir: string;
   let tls: TlsFiles;
@@ -84,7 +84,7 @@ describe("a connection with TLS", () => {
   });
 
   for (const step of ["peekInfo", "loadFile", "setupHandlers"] as const) {
-    it(`survives a reset at ${step}, in the first dial and in a later one`, async () => {
+    it(`recovers from a TCP reset at the step ${step}, both when it first connects and when it reconnects`, async () => {
       const original = Reflect.get(NodeTransport.prototype, step) as (...all: unknown[]) => unknown;
       let resets = 1;
       function resetting(this: NodeTransport, ...all: unknown[]): unknown {

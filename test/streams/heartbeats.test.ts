@@ -9,7 +9,7 @@ import { VirtualClock } from "../support/virtual-clock.js";
 const { cluster, keys } = memoryCluster();
 const report = { cluster: "0".repeat(32), missing: [], causes: [], unrecorded: [], faults: [] };
 
-describe("a listener to a node's unchanged heartbeat reports", () => {
+describe("a member that receives the same signed report in each of a node's heartbeats", () => {
   const clock = new VirtualClock();
   let connection: never;
   let [sender, forger]: HeartbeatSender[] = [];
@@ -34,7 +34,7 @@ describe("a listener to a node's unchanged heartbeat reports", () => {
     [sender, forger] = [keys.n1, keys.n2].map((key) => new HeartbeatSender({ ...own, key }));
   });
 
-  it("verifies one in five repetitions, and keeps the report current", async () => {
+  it("verifies only one in five repetitions, and still treats the report as current", async () => {
     for (let second = 0; second < 20; second++) {
       sender?.sendCapabilities(["seats"]);
       sender?.report({ ...report, lifetimeMs: 1000 });
@@ -44,7 +44,7 @@ describe("a listener to a node's unchanged heartbeat reports", () => {
     expect(heard).to.have.length(4);
   });
 
-  it("takes a change at once, even after a forged copy of it", () => {
+  it("accepts a changed report at once, even after a forged copy of that report", () => {
     for (const lifetimeMs of [1000, 2000, 1000]) {
       for (const one of [forger, sender]) one?.report({ ...report, lifetimeMs });
       expect(reportsOf(connection).get("n1")).to.include({ lifetimeMs });

@@ -14,7 +14,7 @@ import { allKeys, storedSubject, type StreamName } from "../../src/streams/wire/
 import { startCluster, testLimits, type TestCluster } from "../support/cluster.js";
 import { eventually } from "../support/eventually.js";
 
-describe("notifications of newly stored messages", () => {
+describe("the notifications that tell a stream's readers of newly stored messages", () => {
   const heard: string[] = [];
   let cluster: TestCluster;
   let auditor: NatsConnection;
@@ -52,7 +52,7 @@ describe("notifications of newly stored messages", () => {
     ["n1", ["share.n1.alice.s.1", "audit.node.n1", "audit.node.n1.checkpoint"], ["key.k"]],
     ["op", ["audit.operator.op"], ["key.tls", "audit.operator.op.n1"]],
   ] as const) {
-    it(`follow only those messages of ${name} that readers wait for`, async () => {
+    it(`are sent only for those messages of ${name} that readers wait for`, async () => {
       await publish(name, [...unread, ...awaited]);
       await eventually("the hints", () => heard.length >= awaited.length);
       expect(heard).to.deep.equal(awaited.map((subject) => `thsm.v1.stored.${subject} 0`));
@@ -83,7 +83,7 @@ describe("notifications of newly stored messages", () => {
     }
   });
 
-  describe("in a flood", () => {
+  describe("when an attacker sends a flood of notifications", () => {
     let [alice, node]: NatsConnection[] = [];
     let follower: StreamFollower;
 

@@ -23,7 +23,7 @@ const badName = "NATS/1.0\r\nbad name: x\r\n\r\n";
 const hashOf = (entry: Entry | undefined): string =>
   entry !== undefined && "message" in entry ? entry.message.hash : "junk";
 
-describe("hostile bytes on the bus", () => {
+describe("the handling of hostile NATS messages", () => {
   let cluster: TestCluster;
   let alice: NatsConnection;
   let n1: NatsConnection;
@@ -57,7 +57,7 @@ describe("hostile bytes on the bus", () => {
     expect(entries.map(hashOf)).to.deep.equal(["junk", "junk", hash]);
   });
 
-  it("recovers a message that leaves room only for the shortest header", async () => {
+  it("republishes, in a recovery, a key event so large that only the shortest header fits beside it", async () => {
     const stream = streamNames.keys;
     const subject = `thsm.v1.key.object.alice.zones.${"1".repeat(32)}`;
     const body = { type: "later", more: "" };
@@ -87,7 +87,7 @@ describe("hostile bytes on the bus", () => {
     subscription.unsubscribe();
   });
 
-  it("reads a malformed header on an auditor's scratch server", async () => {
+  it("reads a message with a malformed header from an auditor's temporary NATS server", async () => {
     const server = await startNatsServer({ dir: `${cluster.dir}/scratch` });
     const scratch = await connectScratch(server.url);
     try {

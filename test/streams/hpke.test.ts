@@ -32,10 +32,10 @@ function library(): { suite: CipherSuite; derived: Uint8Array[] } {
   };
 }
 
-describe("HPKE with erasable secrets", () => {
+describe("our HPKE implementation, whose secrets can be erased,", () => {
   const seed = createHash("sha256").update("seed").digest();
 
-  it("derives the library's keys, and exchanges messages with it", async () => {
+  it("derives the same keys as the HPKE library, and exchanges messages with that library", async () => {
     const [{ suite }, ours, info] = [library(), await createRecipientKey(seed), randomBytes(40)];
     const pair = await suite.kem.deriveKeyPair(seed);
     expect(ours.publicKey).to.equal(text(await suite.kem.serializePublicKey(pair.publicKey)));
@@ -53,7 +53,7 @@ describe("HPKE with erasable secrets", () => {
     }
   });
 
-  it("refuses keys of small order or wrong length, short ciphertexts, and everything after its erasure", async () => {
+  it("refuses keys of small order or wrong length, short ciphertexts, and every call after its secrets are erased", async () => {
     const [key, info] = [await createRecipientKey(), new Uint8Array()];
     const sealed = await encryptTo(key.publicKey, info, randomBytes(32));
     for (const bad of [Buffer.alloc(32), Buffer.alloc(31, 9), Buffer.alloc(33, 9)].map((one) =>

@@ -20,8 +20,8 @@ function stored(changes: Readonly<Record<string, string>>): Entry | undefined {
   return entryOf("THSM_KEY", reply as Msg);
 }
 
-describe("the error message of a junk entry", () => {
-  it("is the same as in earlier releases", () => {
+describe("the error message for an invalid stream entry", () => {
+  it("is the same as in earlier releases, because auditors' bookmarks hash it", () => {
     const entries = [
       stored({ "Nats-Stream": "OTHER" }),
       stored({ "Nats-Subject": "other" }),

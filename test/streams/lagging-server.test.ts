@@ -19,7 +19,7 @@ import { VirtualClock } from "../support/virtual-clock.js";
 const stream = streamNames.keys;
 const nowhere = 1_000_000;
 
-describe("reading from a server that is behind the others", () => {
+describe("reading a stream from a NATS server whose replica lags", () => {
   const clock = new VirtualClock();
   let cluster: TestCluster;
   let connection: NatsConnection;
@@ -72,7 +72,7 @@ describe("reading from a server that is behind the others", () => {
     expect(entries.map(({ seq }) => seq)).to.deep.equal([last - 2, last - 1, last]);
   });
 
-  it("does not skip a message that arrives, with a later one, just after the last try", async () => {
+  it("does not skip a message that reaches the server, together with a later message, just after the last retry", async () => {
     const last = await publish(2);
     // Each of the eight tries asks twice.
     lag(last - 2, 16);
@@ -102,7 +102,7 @@ describe("reading from a server that is behind the others", () => {
     expect(await reader.lastSeq(stream, allKeys, last)).to.equal(last);
   });
 
-  describe("a stream follower", () => {
+  describe("a reader that follows the stream continuously", () => {
     let applied: number[];
     let follower: StreamFollower;
 

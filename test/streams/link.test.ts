@@ -13,7 +13,7 @@ import { NatsProxy } from "../support/proxy.js";
 import { request } from "./messages.js";
 import { settled, VirtualClock } from "../support/virtual-clock.js";
 
-describe("a connection to one of three servers", function () {
+describe("a member's connection to one of three NATS servers", function () {
   this.timeout(60_000);
   const clock = new VirtualClock();
   const silent = new Set<Gate>();
@@ -138,7 +138,7 @@ describe("a connection to one of three servers", function () {
     expect(present()).to.equal(second);
   });
 
-  it("connects at the start although two are silent, and knows them later", async () => {
+  it("is established although two servers are silent at the start, and can use those servers later", async () => {
     const [first, second, third] = gates;
     shut(first, second);
     await pastSilentServers(connectTo(urls()));
@@ -149,7 +149,7 @@ describe("a connection to one of three servers", function () {
     expect(present()).to.equal(first);
   });
 
-  it("does not wait for one that has hung up during the login", async () => {
+  it("does not wait for a server that has closed the connection during the login", async () => {
     await connectTo(urls().slice(0, 1));
     const only = present();
     only?.hangUp(3);

@@ -8,7 +8,7 @@ import { createLogin } from "../../src/deployment/member-files.js";
 import { readLogin } from "../../src/streams/connection/login.js";
 
 describe("the login to NATS", () => {
-  it("answers a server's nonce exactly as the library's authenticator does", async () => {
+  it("answers a server's nonce exactly as the NATS library's authenticator does", async () => {
     const dir = await mkdtemp(join(tmpdir(), "thsm-login-"));
     try {
       const seed = createUser().getSeed();
@@ -23,7 +23,7 @@ describe("the login to NATS", () => {
     }
   });
 
-  it("is created with the public key that the library derives from its seed", async () => {
+  it("is created with the public key that the NATS library derives from its seed", async () => {
     const dir = await mkdtemp(join(tmpdir(), "thsm-login-"));
     try {
       const file = join(dir, "login.nk");

@@ -143,7 +143,7 @@ const empty: Readonly<Record<string, readonly string[]>> = {
   "object-relabelled": ["id"],
 };
 
-describe("messages", () => {
+describe("the cluster's protocol messages", () => {
   for (const [name, example] of Object.entries(examples)) {
     describe(name, () => {
       it("is parsed as in its test vector", () => {
@@ -222,7 +222,7 @@ describe("messages", () => {
     }
   });
 
-  it("of any content whatever throw nothing but HsmError", () => {
+  it("with arbitrary content make the parser throw only HsmError", () => {
     const subjects = Object.values(examples).map(({ subject }) => subject);
     fc.assert(
       fc.property(fc.constantFrom(...subjects), fc.json(), (subject, text) => {
@@ -281,7 +281,7 @@ describe("NATS subjects", () => {
     );
   });
 
-  it("of answers contain the address of their request", () => {
+  it("of the nodes' answers identify the request that they answer", () => {
     fc.assert(
       fc.property(requests, token, (request, node) => {
         const answer = formatSubject({ ...request, kind: "share", node });
@@ -315,7 +315,7 @@ describe("NATS subjects", () => {
   });
 });
 
-describe("a message's signature envelope", () => {
+describe("a signed protocol message", () => {
   const keys = ["alice", "n1"].map((_, i) => new IdentityKey(new Uint8Array(32).fill(i + 1)));
   const entry = (name: string, i: number): object => ({
     name,

@@ -13,7 +13,7 @@ describe("the nearest NATS server", function () {
   this.timeout(180_000);
   const clock = new VirtualClock();
 
-  it("is chosen at the start, and again when the distances change", async () => {
+  it("is chosen when a member connects, and again when the latencies change", async () => {
     const cluster = await startCluster({ nodes: ["n1", "n2"], isBare: true });
     const gates = await Promise.all([0, 1, 2].map(() => Gate.open(cluster.server.url)));
     const makeNear = (near: number): void => {
@@ -43,7 +43,7 @@ describe("the nearest NATS server", function () {
     }
   });
 
-  it("is searched for less and less often, and never while some pings are fast", async () => {
+  it("is searched for at growing intervals, and never while the current server answers some pings quickly", async () => {
     clock.install();
     const [distant, busy] = [new SearchSchedule(), new SearchSchedule()];
     const searches = [];

@@ -25,11 +25,11 @@ function signed(payload: object, slot = "0"): SignedMessage {
   );
 }
 
-describe("a multi-key request", () => {
+describe("a signing request for several keys", () => {
   const [one, two] = [partNumber(1), partNumber(2)];
   const whole = joinParts("request", [one, two]) as { parts: object[] };
 
-  it("reads as ordinary requests, each with a hash of its own", () => {
+  it("is parsed into ordinary single-key requests, each with its own hash", () => {
     const message = signed(whole);
     const parts = readRequests(message);
     expect(parts.map(({ body }) => JSON.parse(JSON.stringify(body)))).to.deep.equal([one, two]);
@@ -68,7 +68,7 @@ describe("a multi-key request", () => {
     });
   }
 
-  it("is invalid on the subject of a single request id", () => {
+  it("is invalid on a NATS subject that is meant for a single-key request", () => {
     expect(() => readRequests(signed(whole, one.rid))).to.throw("disagree on rid");
   });
 });

@@ -113,7 +113,7 @@ describe("publishing into a stream", () => {
     await failure(publisher.publish(second), "ERR_CONFLICT");
   });
 
-  it("does not advise a rotation if THSM_KEY is full", async () => {
+  it("does not advise thsm audit rotate if the full stream is THSM_KEY", async () => {
     const subject = formatSubject({ kind: "key", key: randomId() });
     const fill = async (): Promise<void> => {
       for (let i = 0; i < 40; i++) {
@@ -138,19 +138,19 @@ describe("publishing into a stream", () => {
     expect(error.message).to.match(/^THSM_AUDIT is full .*: export and rotate it, or raise/);
   });
 
-  it("does not call a stream full because a message is too long", async () => {
+  it("does not report a stream as full when a message is merely too long", async () => {
     const long = request(cluster.key("alice"), { text: "x".repeat(200 * 1024) });
     const error = await failure(publisher.publish(long), "ERR_BROKER");
     expect(error.message).to.include("message size exceeds maximum");
   });
 
-  it("reports at once that a login may not publish there", async () => {
+  it("reports at once that a login may not publish on the subject", async () => {
     const foreign = request(cluster.key("alice"), {}, "bob");
     const error = await failure(publisher.publish(foreign, { timeoutMs: 3_600_000 }), "ERR_BROKER");
     expect(error.message).to.include("does not permit");
   });
 
-  it("does not believe an acknowledgement of another stream", async () => {
+  it("does not accept an acknowledgement that names another stream", async () => {
     const message = { ...request(cluster.key("alice")), stream: "THSM_KEY" } as const;
     const error = await failure(publisher.publish(message), "ERR_BROKER");
     expect(error.message).to.equal("expected an ack of THSM_KEY, got one of THSM_REQ");
@@ -181,7 +181,7 @@ describe("publishing into a stream", () => {
     expect(await reader.last(streamNames.requests, lost.subject)).to.equal(undefined);
   });
 
-  it("repeats what was lost also when the clock is set back meanwhile", async () => {
+  it("resends a lost message even if the clock is set back meanwhile", async () => {
     const send = connection.publish.bind(connection);
     connection.publish = () => void (connection.publish = send);
     const stored = publisher.publish(request(cluster.key("alice")));
@@ -205,8 +205,8 @@ describe("publishing into a stream", () => {
   });
 });
 
-describe("publishing while the streams are still created", () => {
-  it("waits for the stream", async () => {
+describe("publishing into a stream that has not been created yet", () => {
+  it("waits until the stream exists", async () => {
     const cluster = await startCluster({ isBare: true, nodes: ["n1", "n2"] });
     try {
       const connection = await cluster.connect("alice");

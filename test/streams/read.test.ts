@@ -57,7 +57,7 @@ describe("reading a stream", () => {
     });
   }
 
-  it("finds an entry by its time, unless the server is too old", async () => {
+  it("finds an entry by its time, unless the nats-server release is too old", async () => {
     await publish(3);
     const time = new Date(Date.now() + 2);
     await eventually("that time", () => Date.now() > time.getTime());
@@ -129,7 +129,7 @@ describe("reading a stream", () => {
     expect(await reader.last(stream, "thsm.v1.key.poison")).to.equal(undefined);
   });
 
-  it("believes the server's headers, not those that a sender put before them", async () => {
+  it("trusts the headers that the NATS server adds, not forged copies that a sender put before them", async () => {
     const message = keyMessage(cluster.key("alice"));
     const h = messageHeaders(message);
     for (const name of ["Nats-Stream", "Nats-Subject", "Nats-Sequence", "Nats-Time-Stamp"]) {
@@ -143,7 +143,7 @@ describe("reading a stream", () => {
     expect((await all(reader.replay(stream, 1, 2)))[0]).to.deep.equal(entry);
   });
 
-  it("takes no message of another subject for the one that it asked for", async () => {
+  it("rejects a returned message whose subject is not the requested subject", async () => {
     const [one, other] = [keyMessage(cluster.key("alice")), keyMessage(cluster.key("alice"))];
     await publisher.publish(one);
     await publisher.publish(other);
@@ -173,7 +173,7 @@ describe("reading a stream", () => {
     expect(error.message).to.include("not permitted");
   });
 
-  it("follows from the beginning and across a kill of the server", async function () {
+  it("delivers the messages from the beginning, and continues after the NATS server is killed and restarted", async function () {
     this.timeout(120_000);
     const before = await publish(50);
     const applied: string[] = [];

@@ -9,7 +9,7 @@ import { chainStart, type StoredMessage } from "../../src/streams/wire/envelope.
 import { keptStreams } from "../../src/streams/wire/subjects.js";
 import { entryOf, keyOf, rosterCluster } from "../support/rosters.js";
 
-describe("archive receipts that are read with a snapshot", () => {
+describe("the reader of the auditors' receipts, which caches its progress in a snapshot file,", () => {
   const auditors = ["aud", "aud2"];
   const roster = { quorum: 3, archiving: auditors };
   const cluster = rosterCluster({ auditor: auditors.map(entryOf), roster });
@@ -62,7 +62,7 @@ describe("archive receipts that are read with a snapshot", () => {
     return (await receipts.update()).newest.map(({ segment }) => segment);
   }
 
-  it("need no more requests when the cluster is ten times as old", async () => {
+  it("needs no more NATS requests when the cluster is ten times as old", async () => {
     expect(await newest()).to.deep.equal([20, 20]);
     const young = requests;
     store(21, 200);
@@ -70,7 +70,7 @@ describe("archive receipts that are read with a snapshot", () => {
     expect(requests).to.equal(young);
   });
 
-  it("take no snapshot from the archive that they must check", async () => {
+  it("ignores a snapshot file inside the archive that the receipts are meant to verify", async () => {
     await newest();
     await newest(`${dir}-archive`);
     expect(requests).to.be.below(40);
@@ -78,7 +78,7 @@ describe("archive receipts that are read with a snapshot", () => {
     expect(requests).to.be.at.least(40);
   });
 
-  it("follow a store that was rolled back, or refilled in another order", async () => {
+  it("finds the newest receipts after the NATS store was rolled back, or refilled in another order", async () => {
     stream.length = 6;
     expect(await newest()).to.deep.equal([3, 3]);
     store(50, 50);
@@ -86,7 +86,7 @@ describe("archive receipts that are read with a snapshot", () => {
     expect(await newest()).to.deep.equal([50, 50]);
   });
 
-  it("ignore an old receipt that is stored again", async () => {
+  it("ignores an old receipt that is stored again", async () => {
     stream.push({ ...stream[0]!, seq: stream.length + 1 });
     expect(await newest()).to.deep.equal([20, 20]);
   });

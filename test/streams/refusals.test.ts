@@ -23,7 +23,7 @@ describe("a NATS server without streams", () => {
   });
   afterEach(() => cluster.stop());
 
-  it("is reported by a client that is still trying to read the keys", async () => {
+  it("is named as the cause by a client that is still trying to read the keys", async () => {
     const configFile = await cluster.clientConfig("alice");
     const client = await connect({ configFile, log: silentLogger });
     try {
@@ -58,7 +58,7 @@ describe("a NATS server without streams", () => {
     expect(lacksResponder()).to.equal(true);
   });
 
-  it("is reported by a publisher until the stream exists", async () => {
+  it("is named as the cause of failed publishes until the stream exists", async () => {
     const connection = await cluster.connect("alice");
     const publisher = new Publisher(connection, new StreamReader(connection), "alice");
     try {

@@ -34,9 +34,9 @@ function onLogin(answer: (socket: Socket) => void): (socket: Socket) => void {
   };
 }
 
-describe("a command's login during a reload of the server", () => {
+describe("a command's login while the NATS server reloads its configuration", () => {
   // A real server rejects it only if the reload falls between the greeting and the login.
-  it("is tried once more, and only once", async () => {
+  it("is retried exactly once if the server rejects it", async () => {
     let rejections = 3;
     const reject = onLogin((socket) =>
       socket.write(rejections-- > 0 ? "-ERR 'Authorization Violation'\r\n" : "PONG\r\n"),

@@ -10,12 +10,12 @@ import { Snapshots, type Snapshot } from "../../src/streams/files/snapshots.js";
 import { eventually } from "../support/eventually.js";
 import { adoption, advance, rosterCluster } from "../support/rosters.js";
 
-describe("a snapshot under rosters", () => {
+describe("a member's snapshot file of the keys' state, when the roster changes,", () => {
   let dir: string;
   before(async () => void (dir = await mkdtemp(join(tmpdir(), "thsm-snapshot-"))));
   after(() => rm(dir, { recursive: true }));
 
-  it("stays valid under the next roster, and is written again for it", async () => {
+  it("stays valid under the next approved roster, and is then written again", async () => {
     const cluster = rosterCluster();
     const file = () => new SnapshotFile<Snapshot<string>>(join(dir, "snapshot"), cluster, "test");
     const projection = { snapshot: () => "state", restore: () => true };
@@ -35,7 +35,7 @@ describe("a snapshot under rosters", () => {
     expect(await file().read()).to.equal(undefined);
   });
 
-  it("is tied to its roster if the member has refused a cluster event", () => {
+  it("is discarded if the member had rejected a roster event before the snapshot was taken", () => {
     const cluster = rosterCluster();
     const [clean, refusing] = [new KeyTracker(cluster), new KeyTracker(cluster)];
     const event = adoption(advance(rosterCluster(), {}).step!);

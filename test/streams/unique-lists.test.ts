@@ -4,7 +4,7 @@ import { validated } from "../../src/validation/validate.js";
 import { failure } from "../support/errors.js";
 import { examples } from "./examples.js";
 
-describe("a list that must not have duplicates", () => {
+describe("a message's list field whose items must be unique", () => {
   const check = (parties: unknown): SignRequest =>
     validated(SignRequest, { ...examples["request"]?.body, parties }, "ERR_INVALID_MESSAGE");
 

@@ -47,7 +47,7 @@ export function request(fields: RequestFields): RequestFields {
 // @ts-expect-error A misspelt type.
 export const sessionEvent: SessionEventFields = { type: "session-close", requests: 0 };
 
-describe("signing a message without a type", () => {
+describe("signMessage, which signs a message without checking its TypeScript type,", () => {
   it("is used only by the journal, which gets typed messages from the node's outbox", () => {
     const users = readdirSync("src", { recursive: true, encoding: "utf8" }).filter(
       (file) => file.endsWith(".ts") && /\bsignMessage\(/.test(readFileSync(`src/${file}`, "utf8")),

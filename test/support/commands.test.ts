@@ -2,7 +2,7 @@ import { expect } from "chai";
 import { runThsm, thsmProgram } from "./commands.js";
 import { run } from "./run.js";
 
-describe("commands that share a process", () => {
+describe("thsm commands that the tests run in one shared process", () => {
   it("give the same results as in separate processes, whatever ran before", async () => {
     const cases = [
       ["key list", { THSM_CONFIG: "/dev/null/one" }],

@@ -20,12 +20,12 @@ async function dealModulus(): Promise<bigint> {
   }
 }
 
-describe("a dealer that a test starts", () => {
+describe("an RSA dealer that a test starts", () => {
   const replace = replacements();
   const choose = (mode: string): void =>
     replace.value(process, "env", { ...process.env, THSM_TEST_PRIMES: mode });
 
-  it("takes published primes, and another pair than the dealers beside it", async () => {
+  it("uses fixed test primes, and a different pair than concurrent dealers", async () => {
     choose("fixed");
     const moduli = await Promise.all([dealModulus(), dealModulus(), dealModulus()]);
     expect(new Set(moduli).size).to.equal(3);

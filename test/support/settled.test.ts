@@ -9,7 +9,7 @@ import { TestCluster } from "./dev-cluster.js";
 import { eventually } from "./eventually.js";
 import { signText } from "./sign-text.js";
 
-describe("waiting for a cluster to be at rest", () => {
+describe("the test helper that waits until a cluster is idle", () => {
   let cluster: TestCluster;
   let client: HsmClient | undefined;
   after(async () => {

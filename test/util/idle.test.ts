@@ -10,7 +10,7 @@ import { VirtualClock } from "../support/virtual-clock.js";
 describe("periodic timers", () => {
   const clock = new VirtualClock();
 
-  it("fire together although they start apart, until they are stopped", async () => {
+  it("fire at the same moments although they were started at different times, until they are stopped", async () => {
     clock.install();
     const times: number[] = [];
     const stops = [];
@@ -25,13 +25,13 @@ describe("periodic timers", () => {
   });
 });
 
-describe("a folder that is listed every second", () => {
+describe("the cached listing of a folder that is polled every second", () => {
   const clock = new VirtualClock();
   let dir: string;
   beforeEach(async () => (dir = await mkdtemp(join(tmpdir(), "thsm-stamp-"))));
   afterEach(() => rm(dir, { recursive: true }));
 
-  it("is seldom read, but at once after a change", async () => {
+  it("seldom reads the folder, but reads it at once after a change", async () => {
     // The file system's clock stays real, and must advance.
     await sleep(20);
     clock.install();

@@ -20,7 +20,7 @@ const script = `
 `;
 
 describe("a pool of threads", () => {
-  it("can be ended at any moment of its start", async function () {
+  it("can be shut down at any moment while its threads are starting", async function () {
     this.timeout(300_000);
     const directory = await mkdtemp(join(tmpdir(), "thsm-threads-"));
     try {

@@ -26,15 +26,15 @@ class WithUnknownDecorator {
   @IsDefined() @IsInt() readonly n!: number;
 }
 
-describe("the fast validation", () => {
-  it("passes genuine messages", () => {
+describe("the fast path of message validation", () => {
+  it("accepts valid messages", () => {
     for (const { type, plain } of bodies) {
       if (type === SigningResult && plain["type"] !== "result") continue;
       expect(isCertainlyValid(type, instance(type, plain)), type.name).to.equal(true);
     }
   });
 
-  it("passes nothing that class-validator refuses", () => {
+  it("accepts nothing that class-validator refuses", () => {
     const odd = fc.oneof(
       fc.constantFrom<unknown>(undefined, null, [], {}, "", 0, -1, 1.5, 33, 2 ** 53, NaN, true),
       fc.constantFrom<unknown>([1, 1], ["AAAA"], ["A"], [1, "1"], new Set([1]), new Map(), [null]),
@@ -52,7 +52,7 @@ describe("the fast validation", () => {
     );
   });
 
-  it("refuses a list item that is only too long, or only malformed", () => {
+  it("refuses a list item that is well-formed but too long, or short enough but malformed", () => {
     const { plain = {} } = bodies.find(({ type }) => type === ShareMessage) ?? {};
     const verdicts = ["A".repeat(2820), "A".repeat(2822), "AB", "AAAA\n"].map((share) =>
       isCertainlyValid(ShareMessage, instance(ShareMessage, { ...plain, shares: ["AA", share] })),

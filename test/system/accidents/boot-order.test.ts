@@ -203,21 +203,24 @@ describe("after a power cut", function () {
 
     for (const order of [nameServerFirst, ...otherOrders]) {
       const isInGate = order === nameServerFirst;
-      needs(!isInGate && slow).it(`serves and signs in the order ${order.join(", ")}`, async () => {
-        await cutPower();
-        let reloader;
-        for (const part of order) {
-          if (part === "NATS") await bootNats();
-          else if (part === "nodes") await bootNodes();
-          else {
-            reloader = await bootNameServer();
-            if (part !== order.at(-1)) await loadFailed(due);
-            await served(`ns1.${stored}`);
-            expect(await signedAnswer(`ns1.${stored}`)).to.equal(answer);
+      needs(!isInGate && slow).it(
+        `serves and signs its zone if the machines boot in the order ${order.join(", ")}`,
+        async () => {
+          await cutPower();
+          let reloader;
+          for (const part of order) {
+            if (part === "NATS") await bootNats();
+            else if (part === "nodes") await bootNodes();
+            else {
+              reloader = await bootNameServer();
+              if (part !== order.at(-1)) await loadFailed(due);
+              await served(`ns1.${stored}`);
+              expect(await signedAnswer(`ns1.${stored}`)).to.equal(answer);
+            }
           }
-        }
-        await expectRecovery(reloader);
-      });
+          await expectRecovery(reloader);
+        },
+      );
     }
 
     it("serves one zone while another waits for the cluster", async () => {
@@ -230,7 +233,7 @@ describe("after a power cut", function () {
       await expectRecovery(reloader);
     });
 
-    it("changes no key and recovers if the daemon has lost its list of objects", async () => {
+    it("changes no key, and resumes signing, if the daemon has lost its cache file of PKCS#11 objects", async () => {
       await cutPower();
       const { name, outboxDirectory } = await readClientConfig(cluster.env["THSM_CONFIG"] ?? "");
       const file = join(outboxDirectory, `objects.${name}.cache`);

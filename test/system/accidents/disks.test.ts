@@ -38,14 +38,14 @@ async function runIsolated(...parameters: string[]): Promise<string> {
   }
 }
 
-needs(root).describe("accidents to the disks", function () {
+needs(root).describe("a cluster whose disks lose power or fill up", function () {
   this.timeout(timeoutMs + 60_000);
   const fileSystems = new Chance("file systems").shuffled(["ext4", "xfs"]);
   const [loops, cuts] = [need(existsSync("/dev/loop-control"), "loop devices"), isSlow ? 15 : 2];
 
   for (const fileSystem of runsAll ? fileSystems : fileSystems.slice(0, 1)) {
     needs(loops, installed("xfs_io")).it(
-      `lose no key and need no command: ${cuts} power cuts on ${fileSystem} during signing, generation and refresh`,
+      `loses no key and needs no repair after ${cuts} power cuts on ${fileSystem} during signing, generation and refresh`,
       async () => {
         expect(await runIsolated("power-cuts", fileSystem, String(cuts))).to.include(
           `power cut ${cuts} `,
@@ -54,7 +54,7 @@ needs(root).describe("accidents to the disks", function () {
     );
   }
 
-  needs(slow).it("resolve automatically once a full disk has space again", async () => {
+  needs(slow).it("recovers automatically once a full disk has space again", async () => {
     expect(await runIsolated("full-disks", isSlow ? "5" : "1")).to.include("all keys sign");
   });
 });

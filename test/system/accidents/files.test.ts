@@ -27,7 +27,7 @@ const mayNeedCommand = /^data\/(active|(guards|erasures)\/ID\.state)$|\.attempts
 const irreplaceable = /\.share$|^data\/secret$/;
 const everyHost = Object.keys(folders);
 
-describe("accidents to the hosts' files", function () {
+describe("a cluster whose hosts' files are damaged, deleted or reverted", function () {
   this.timeout(isSlow ? 4 * 3_600_000 : 1_200_000);
   const step = procedure();
   const chance = new Chance("accidents");
@@ -109,7 +109,7 @@ describe("accidents to the hosts' files", function () {
   }
 
   step(
-    "never lose a key, and are repaired automatically or by the command that the host prints",
+    "never loses a key, and is repaired automatically or by the command that the host prints",
     async () => {
       const all = ["n1", "pkcs11d", "agent", "archive"].flatMap((host) =>
         [...filesByKind(site.folderOf(host)).keys()].toSorted().flatMap((kind) => {
@@ -144,7 +144,7 @@ describe("accidents to the hosts' files", function () {
   );
 
   step(
-    "include the whole journal of every node, which continues its chain and reports it",
+    "recovers if every node loses its whole journal: each node continues its hash chain and reports the loss",
     async () => {
       await stop(nodes);
       await site.crash(nodes);
@@ -156,7 +156,7 @@ describe("accidents to the hosts' files", function () {
     },
   );
 
-  step("include a node that is reverted to a snapshot, and rejoins with one command", async () => {
+  step("lets a node that was reverted to a snapshot rejoin with one command", async () => {
     const data = join(site.folderOf("n3"), "data");
     await site.crash(["n3"]);
     await inflict("reverted", data, join(copyOf("early", "n3"), "data"));
@@ -176,7 +176,7 @@ describe("accidents to the hosts' files", function () {
     expect(closed).to.include(site.vetoed);
   });
 
-  step("include all nodes being reverted at once", async () => {
+  step("recovers if all nodes are reverted to snapshots at once", async () => {
     await rm(site.cluster.path("recent"), { recursive: true, force: true });
     await site.copyTo(site.cluster.path("recent"));
     await site.heal();
@@ -191,15 +191,18 @@ describe("accidents to the hosts' files", function () {
     expect(site.commands).to.have.members(nodes.map((node) => `${node} confirm`));
   });
 
-  step("leave a clean audit that lists each recovery, and a status without warnings", async () => {
-    const { code, text } = await site.cluster.thsm("audit", "verify", "--notes");
-    expect(code, text).to.equal(0);
-    expect(text).to.include("AUDIT_NODE_RECOVERED").and.include("confirmed its state against n1");
-    let status = "";
-    await until("status is silent", async () => {
-      status = (await site.cluster.thsm("status")).text;
-      // The site's ceremony covers only one day.
-      return status.startsWith("SIGNING WORKS") && !/^WARNING (?!zone example)/m.test(status);
-    }).catch(() => expect.fail(status));
-  });
+  step(
+    "ends with a clean audit that lists each recovery, and a status without warnings",
+    async () => {
+      const { code, text } = await site.cluster.thsm("audit", "verify", "--notes");
+      expect(code, text).to.equal(0);
+      expect(text).to.include("AUDIT_NODE_RECOVERED").and.include("confirmed its state against n1");
+      let status = "";
+      await until("status is silent", async () => {
+        status = (await site.cluster.thsm("status")).text;
+        // The site's ceremony covers only one day.
+        return status.startsWith("SIGNING WORKS") && !/^WARNING (?!zone example)/m.test(status);
+      }).catch(() => expect.fail(status));
+    },
+  );
 });

@@ -49,7 +49,7 @@ async function split(file: string): Promise<void> {
   await truncate(file, middle);
 }
 
-describe("a damaged copy of THSM_KEY on one of three servers", function () {
+describe("a damaged replica of THSM_KEY on one of three NATS servers", function () {
   this.timeout(400_000);
   const site = new AgentCluster({ servers: 3, syncAlways: true });
   const step = procedure();
@@ -168,15 +168,18 @@ describe("a damaged copy of THSM_KEY on one of three servers", function () {
     });
   }
 
-  step("lets a node start while the repaired server leads", async () => {
-    await site.stop("n1");
-    site.logs.delete("n1");
-    site.startNodes(["n1"]);
-    await site.until("n1", () => site.logs.get("n1")?.includes('"serving"'));
-  });
+  step(
+    "is repaired so that a node can start while the repaired server leads the stream",
+    async () => {
+      await site.stop("n1");
+      site.logs.delete("n1");
+      site.startNodes(["n1"]);
+      await site.until("n1", () => site.logs.get("n1")?.includes('"serving"'));
+    },
+  );
 
   needs(slow).using(step)(
-    "loses no key event that a truncated leader has acknowledged",
+    "causes no loss of a key event that the stream's leader acknowledged while its replica was truncated",
     async () => {
       const { last } = await agreed();
       await restartWith("has a truncated block", "leader", async () => {
@@ -188,19 +191,22 @@ describe("a damaged copy of THSM_KEY on one of three servers", function () {
     },
   );
 
-  step("is found in a running server, which its container restarts", async () => {
-    await site.stop("agent-s3", "SIGTERM");
-    await site.stop("s3", "SIGTERM");
-    site.startAgent("s3", ["--supervise"]);
-    await elect("s3");
-    const whole = await agreed();
-    await accidents["has a changed byte"](await blocks("s3"));
-    await warns("s3", "was damaged, and");
-    expect((await agreed()).summary).to.equal(whole.summary);
-  });
+  step(
+    "is detected while the server runs, and the server's container then restarts the server",
+    async () => {
+      await site.stop("agent-s3", "SIGTERM");
+      await site.stop("s3", "SIGTERM");
+      site.startAgent("s3", ["--supervise"]);
+      await elect("s3");
+      const whole = await agreed();
+      await accidents["has a changed byte"](await blocks("s3"));
+      await warns("s3", "was damaged, and");
+      expect((await agreed()).summary).to.equal(whole.summary);
+    },
+  );
 
   step(
-    "is not replaced a second time, but neither leads nor serves, and status reports it",
+    "is not replaced automatically a second time, but then neither leads the stream nor serves reads, and thsm status reports it",
     async () => {
       const before = await asides();
       await restartWith("loses its oldest block", "leader");
@@ -251,23 +257,26 @@ describe("a damaged copy of THSM_KEY on one of three servers", function () {
     },
   );
 
-  step("stays while a second copy is damaged, and is then replaced on request", async () => {
-    const before = await asides();
-    await accidents["has a changed byte"](await blocks("s2"));
-    await warns("s2", "fewer than two other servers");
-    await warns("s3", "fewer than two other servers");
-    const requested = permitRepair();
-    await signs();
-    expect((await status()).standing.servers.damaged).to.deep.equal(["s2", "s3"]);
-    expect(await asides()).to.deep.equal(before);
-    const whole = await copyOf("s1");
-    // The same change restores the byte.
-    await accidents["has a changed byte"](await blocks("s2"));
-    expect((await agreed()).summary).to.equal(whole.summary);
-    await requested;
-    expect(await asides()).to.have.lengthOf(before.length + 1);
-    await signs();
-  });
+  step(
+    "is not replaced automatically while a second replica is damaged, but is replaced on request",
+    async () => {
+      const before = await asides();
+      await accidents["has a changed byte"](await blocks("s2"));
+      await warns("s2", "fewer than two other servers");
+      await warns("s3", "fewer than two other servers");
+      const requested = permitRepair();
+      await signs();
+      expect((await status()).standing.servers.damaged).to.deep.equal(["s2", "s3"]);
+      expect(await asides()).to.deep.equal(before);
+      const whole = await copyOf("s1");
+      // The same change restores the byte.
+      await accidents["has a changed byte"](await blocks("s2"));
+      expect((await agreed()).summary).to.equal(whole.summary);
+      await requested;
+      expect(await asides()).to.have.lengthOf(before.length + 1);
+      await signs();
+    },
+  );
 
   needs(slow).using(step)("is replaced when an administrator empties the store", async () => {
     const whole = await agreed();

@@ -187,7 +187,7 @@ describe("access control", function () {
       ["+10m", /is (59\d|60\d) s behind this host's/],
       ["-10m", /is (59\d|60\d) s ahead of this host's/],
     ] as const) {
-      it(`a client whose clock is wrong by ${offset} gets nothing signed, and is told whose clock it is`, async () => {
+      it(`a client whose clock is wrong by ${offset} gets nothing signed, and is told whose clock is wrong`, async () => {
         const { code, text } = await sign(await clock(offset));
         expect(code, text).to.equal(2);
         expect(text).to.contain("the client's clock is wrong").and.to.contain("ERR_EXPIRED");

@@ -136,7 +136,7 @@ describe("a hostile NATS server", function () {
   for (const [name, aim] of Object.entries(aims)) {
     for (const [what, make] of Object.entries(harmless)) {
       if (!isTried(what)) continue;
-      scenario(`${name}: each ${what}, and signing goes on`, async () => {
+      scenario(`does not stop signing by tampering with ${name}: each ${what}`, async () => {
         const outcomes = await tell(`${name} ${what}`, aim, make(), responseTimeoutMs);
         const codes = outcomes.map((error) => error?.message);
         expect(codes.filter((code) => code !== undefined)).to.deep.equal([]);
@@ -145,22 +145,25 @@ describe("a hostile NATS server", function () {
     for (const [what, make] of Object.entries(harmful)) {
       if (!isTried(what)) continue;
       if (what.includes("reply") && !/acknowledge|requests on their way/.test(name)) continue;
-      scenario(`${name}: each ${what}, and nothing wrong comes of it`, async () => {
-        const lie = make();
-        const aimed: Aim = (packet, member) =>
-          aim(packet, member) || (asking.has(name) && sharesToClient(packet, member));
-        const outcomes = await tell(`${name} ${what}`, aimed, (packet, link) =>
-          aim(packet, link.member) ? lie(packet, link) : [],
-        );
-        for (const error of outcomes) {
-          if (error !== undefined) expect(allowed, error.message).to.include(error.code);
-        }
-        await expectRecovery(`${name} ${what}`);
-      });
+      scenario(
+        `causes no wrong signature or unexpected error by tampering with ${name}: each ${what}`,
+        async () => {
+          const lie = make();
+          const aimed: Aim = (packet, member) =>
+            aim(packet, member) || (asking.has(name) && sharesToClient(packet, member));
+          const outcomes = await tell(`${name} ${what}`, aimed, (packet, link) =>
+            aim(packet, link.member) ? lie(packet, link) : [],
+          );
+          for (const error of outcomes) {
+            if (error !== undefined) expect(allowed, error.message).to.include(error.code);
+          }
+          await expectRecovery(`${name} ${what}`);
+        },
+      );
     }
   }
 
-  summary("has every signature's request on its stream", async () => {
+  summary("cannot cause a signature whose request is missing from the request stream", async () => {
     const inputs = new Set(
       (await readHistory(place.cluster))
         .filter(({ stream }) => stream === "THSM_REQ")
@@ -172,13 +175,13 @@ describe("a hostile NATS server", function () {
     expect(failures.size).to.be.above(1);
   });
 
-  summary("has no nonce serve two messages", () => {
+  summary("cannot make a node use one nonce for two messages", () => {
     expect(watch.count).to.be.above(10);
     expect(watch.reused).to.deep.equal([]);
   });
 
   scenario(
-    "requests that are never delivered: the nodes read them, and signing continues",
+    "does not stop signing by never delivering requests, because the nodes read them from the stream",
     async () => {
       const aim = aims["requests on their way to nodes"]!;
       const outcomes = await tell("no deliveries", aim, () => [], responseTimeoutMs);

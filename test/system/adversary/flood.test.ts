@@ -49,7 +49,7 @@ interface Stalled {
   readonly meanwhile: Outcome;
 }
 
-describe(`floods (THSM_SEED=${seed})`, function () {
+describe(`a cluster that is flooded with invalid messages (THSM_SEED=${seed})`, function () {
   this.timeout(1_800_000);
   const { scenario, summary } = scenarios();
   let cluster: TestCluster;
@@ -235,7 +235,7 @@ describe(`floods (THSM_SEED=${seed})`, function () {
   }
 
   scenario(
-    `${count} messages of an intruder with all permissions, on every kind of subject`,
+    `still signs after ${count} messages from an intruder with all permissions, on every kind of subject`,
     async () => {
       const connection = await login("", "intruder");
       const before = await state();
@@ -261,25 +261,28 @@ describe(`floods (THSM_SEED=${seed})`, function () {
     },
   );
 
-  scenario("a flood from each role, on the subjects that its login allows", async () => {
-    const before = await state();
-    const roles: [folder: string, name: string, own: RegExp][] = [
-      ["nodes/n3", "n3", /^thsm\.v1\.(share\.n3|audit\.node\.n3|key|beat\.n3)\b/],
-      ["client", "c1", /^thsm\.v1\.(req\.c1|audit\.client\.c1|key|deal)\b/],
-      ["operator", "operator", /^thsm\.v1\.(key|audit\.operator)\b/],
-      ["auditor", "auditor", /./],
-      ["provisioner", "provisioner", /./],
-    ];
-    for (const [folder, name, own] of roles) {
-      const one = await login(folder, name);
-      const subjects = seen.map(({ subject }) => subject).filter((subject) => own.test(subject));
-      await flood(one, name, count / roles.length, subjects);
-      await one.close();
-    }
-    await expectUnharmed(before);
-  });
+  scenario(
+    "still signs after a flood from each role, on the subjects that the role's login allows",
+    async () => {
+      const before = await state();
+      const roles: [folder: string, name: string, own: RegExp][] = [
+        ["nodes/n3", "n3", /^thsm\.v1\.(share\.n3|audit\.node\.n3|key|beat\.n3)\b/],
+        ["client", "c1", /^thsm\.v1\.(req\.c1|audit\.client\.c1|key|deal)\b/],
+        ["operator", "operator", /^thsm\.v1\.(key|audit\.operator)\b/],
+        ["auditor", "auditor", /./],
+        ["provisioner", "provisioner", /./],
+      ];
+      for (const [folder, name, own] of roles) {
+        const one = await login(folder, name);
+        const subjects = seen.map(({ subject }) => subject).filter((subject) => own.test(subject));
+        await flood(one, name, count / roles.length, subjects);
+        await one.close();
+      }
+      await expectUnharmed(before);
+    },
+  );
 
-  summary("leaves every journal whole", async () => {
+  summary("keeps every node's journal intact", async () => {
     for (const name of isSlow ? nodes : ["n1", "n3"]) {
       const config = join(cluster.dir, "nodes", name, "node.toml");
       const { text } = await succeed(process.execPath, [
@@ -332,7 +335,7 @@ describe(`floods (THSM_SEED=${seed})`, function () {
     new Promise((resolve) => (socket.closed ? resolve(undefined) : socket.once("close", resolve)));
 
   scenario(
-    `on the daemon's socket: ${count} frames, random, mutated, truncated, too long`,
+    `still signs after ${count} random, mutated, truncated or oversized frames on the daemon's socket`,
     async () => {
       const chance = new Chance("socket");
       const before = await state();
@@ -390,7 +393,7 @@ describe(`floods (THSM_SEED=${seed})`, function () {
   }
 
   scenario(
-    "on the daemon's socket: sockets that send a byte now and then, or nothing, or only half, or never read",
+    "still signs despite connections to the daemon that send slowly, send nothing, send half a frame, or never read",
     async () => {
       const { before, sockets, closed, meanwhile } = stalled;
       expect(meanwhile.code, "others are served meanwhile").to.equal(0);

@@ -62,7 +62,7 @@ describe("a NATS server that hides the activation of new shares from nodes", fun
   };
   for (const [kind, renew] of Object.entries(ways)) {
     needs(kind === "redealt" && slow).using(scenario)(
-      `makes them sign with the previous shares, when they are ${kind}`,
+      `only makes the nodes sign with the previous shares, if the shares are ${kind}`,
       async () => {
         const before = (await now())?.epoch ?? 0;
         place.proxy.lie = (packet, { member }) =>
@@ -86,7 +86,7 @@ describe("a NATS server that hides the activation of new shares from nodes", fun
     );
   }
 
-  summary("leaves a history without a finding", async () => {
+  summary("leaves an audit log that passes the audit", async () => {
     const { findings } = await auditOf(place.cluster);
     const wrong = findings.filter(({ severity }) => severity === "finding");
     expect(wrong.map(({ text }) => text)).to.deep.equal([]);

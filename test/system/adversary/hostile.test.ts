@@ -283,7 +283,7 @@ describe("hostile members", function () {
       (who, _, honest) =>
         who.say({ ...honest, ...change(honest, who.group) });
 
-    scenario("that is honest is not accused", async () => {
+    scenario("that behaves correctly is not accused of misbehaviour", async () => {
       const cleared = await cluster.thsm("node", "clear", "n2");
       expect(cleared.code, cleared.text).to.equal(0);
       await signWith(honestly, () => true);
@@ -387,21 +387,24 @@ describe("hostile members", function () {
       expect(events.filter(({ event }) => event === "culprit")).to.have.length(1);
     });
 
-    scenario("that bypasses the stream with its share is identified by the audit", async () => {
-      const headers = { "Nats-Expected-Last-Sequence": "4000000000" };
-      await signWith(
-        (who, _, honest) => who.say(honest, headers),
-        isSeen(/"event":"(suspect|culprit)"/),
-      );
-      const { stdout } = await cluster.thsm("--json", "audit", "verify");
-      const { findings } = JSON.parse(stdout.toString("utf8")) as {
-        findings: { code: string; node?: string }[];
-      };
-      const unstored = findings.filter(({ code }) => code === "AUDIT_RESULT_WITHOUT_QUORUM");
-      expect(unstored.map(({ node }) => node)).to.include("n2");
-    });
+    scenario(
+      "that sends its signature share without storing it in the stream is identified by the audit",
+      async () => {
+        const headers = { "Nats-Expected-Last-Sequence": "4000000000" };
+        await signWith(
+          (who, _, honest) => who.say(honest, headers),
+          isSeen(/"event":"(suspect|culprit)"/),
+        );
+        const { stdout } = await cluster.thsm("--json", "audit", "verify");
+        const { findings } = JSON.parse(stdout.toString("utf8")) as {
+          findings: { code: string; node?: string }[];
+        };
+        const unstored = findings.filter(({ code }) => code === "AUDIT_RESULT_WITHOUT_QUORUM");
+        expect(unstored.map(({ node }) => node)).to.include("n2");
+      },
+    );
 
-    summary("is named by the audit too, and nobody else of the nodes", async () => {
+    summary("that misbehaves is also named by the audit, which names no other node", async () => {
       const { code, stdout } = await cluster.thsm("--json", "audit", "verify");
       expect(code).to.equal(3);
       const { findings } = JSON.parse(stdout.toString("utf8")) as {
@@ -423,7 +426,7 @@ describe("hostile members", function () {
     });
 
     scenario(
-      "stops when it returns and finds that an impostor has signed in its name",
+      "stops if it finds, after a restart, that an impostor has signed messages in its name",
       async () => {
         await haveAnswered();
         await liar.close();

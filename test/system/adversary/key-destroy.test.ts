@@ -28,7 +28,7 @@ import { until } from "../../support/until.js";
 const data = createHash("sha256").update("what to sign").digest();
 const what = (keyId: string) => ({ keyId, encoding: "pkcs1v15", hash: "sha256", data }) as const;
 
-describe("destroyed keys, and other clients' keys", function () {
+describe("key destruction and the separation of clients' keys", function () {
   this.timeout(120_000);
   const { scenario, summary } = scenarios();
   let cluster: TestCluster;
@@ -99,7 +99,7 @@ describe("destroyed keys, and other clients' keys", function () {
   }
 
   scenario(
-    "a returning node erases a destroyed key before it serves, reports that, and refuses to sign",
+    "a node that was down during a destruction erases its share before it serves, reports the erasure, and refuses to sign with the key",
     async () => {
       const key = await second.generateKey({ token: "other", label: "short", modulusBits: 1024 });
       const dataDir = join(cluster.dir, "nodes/n5/data");
@@ -137,7 +137,7 @@ describe("destroyed keys, and other clients' keys", function () {
   );
 
   scenario(
-    "`thsm key destroy` tells when the key can never sign again, and waits for the rest",
+    "`thsm key destroy` reports when the key can never sign again, and waits for the remaining nodes to erase their shares",
     async () => {
       const { keyId } = await first.generateKey({ token: "dns", label: "ends", modulusBits: 1024 });
       await cluster.kill("n4");
@@ -176,7 +176,7 @@ describe("destroyed keys, and other clients' keys", function () {
   });
 
   scenario(
-    "nodes enforce the policy that `thsm key generate` was given, and `thsm key show` tells it",
+    "nodes enforce the policy that `thsm key generate` was given, and `thsm key show` prints that policy",
     async () => {
       const flags = "--hash sha256 --encoding pkcs1v15 --client c1 --max-inputs 4 --rate 3/86400";
       const command = `key generate --label strict --bits 1024 ${flags}`;
@@ -202,12 +202,15 @@ describe("destroyed keys, and other clients' keys", function () {
     },
   );
 
-  summary("leaves a history in which only the requests past the library stand out", async () => {
-    const { text } = await cluster.thsm("audit", "verify");
-    const found = [...text.matchAll(/^FINDING (\w+) .* of client (\w+)/gm)];
-    const facts = found.map(([, finding, client]) => `${finding} ${client}`);
-    expect(facts).to.deep.equal(["AUDIT_SESSION_NOT_OPENED c2", "AUDIT_SESSION_NOT_OPENED c2"]);
-  });
+  summary(
+    "the audit reports only the requests that the test sent without the client library",
+    async () => {
+      const { text } = await cluster.thsm("audit", "verify");
+      const found = [...text.matchAll(/^FINDING (\w+) .* of client (\w+)/gm)];
+      const facts = found.map(([, finding, client]) => `${finding} ${client}`);
+      expect(facts).to.deep.equal(["AUDIT_SESSION_NOT_OPENED c2", "AUDIT_SESSION_NOT_OPENED c2"]);
+    },
+  );
 });
 
 async function sign(client: HsmClient, token: string, keyId: string): Promise<Uint8Array> {

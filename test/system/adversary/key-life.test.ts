@@ -31,7 +31,7 @@ const crashes: Crash[] = allPoints(parties, threshold).flatMap((point) =>
 );
 const chosen = chance.shuffled(isSlow ? crashes : someCrashes(crashes, chance));
 
-describe(`a key's life, with a death at ${isSlow ? "each" : `some`} of its steps (seed ${seed})`, function () {
+describe(`a key's life cycle, with a process killed at ${isSlow ? "each" : `some`} of its steps (seed ${seed})`, function () {
   this.timeout(300_000);
   const { scenario, summary } = scenarios();
   let stage: Stage;
@@ -127,35 +127,38 @@ describe(`a key's life, with a death at ${isSlow ? "each" : `some`} of its steps
 
   for (const crash of chosen) {
     const { victim, event, count, stage: when, phase } = crash;
-    scenario(`${victim} dies when ${event} ${count} is ${when}`, async () => {
-      const known = phase === "destroy" ? await stage.generateKey() : undefined;
-      wasServerKilled ||= victim === "nats";
-      // No sealed share of this scenario is older than this.
-      const beganMs = Date.now();
-      const { so, asked } = await strike(crash, known);
-      await stage.revive(victim);
-      await asked;
-      const key = so.key ?? "";
-      let wrong: string | undefined;
-      const isSettled = async (): Promise<boolean> =>
-        (wrong = await disorder(key, crash)) === undefined;
-      await until("a consistent state", isSettled, responseTimeoutMs).catch((cause: unknown) => {
-        throw new Error(wrong, { cause });
-      });
-      if (!wasServerKilled) {
-        const why = "the sealed shares may have expired instead of being deleted";
-        expect(Date.now() - beganMs, why).to.be.at.most(responseTimeoutMs);
-      }
-      const record = await stage.recordOf(key);
-      if (record?.state === "active") await expectSigns(record);
-      rounds += 1;
-      if (rounds % auditEvery === 0) await expectCleanHistory();
-    });
+    scenario(
+      `leaves either a key that signs or no key if ${victim} is killed when the event ${event} number ${count} is ${when}`,
+      async () => {
+        const known = phase === "destroy" ? await stage.generateKey() : undefined;
+        wasServerKilled ||= victim === "nats";
+        // No sealed share of this scenario is older than this.
+        const beganMs = Date.now();
+        const { so, asked } = await strike(crash, known);
+        await stage.revive(victim);
+        await asked;
+        const key = so.key ?? "";
+        let wrong: string | undefined;
+        const isSettled = async (): Promise<boolean> =>
+          (wrong = await disorder(key, crash)) === undefined;
+        await until("a consistent state", isSettled, responseTimeoutMs).catch((cause: unknown) => {
+          throw new Error(wrong, { cause });
+        });
+        if (!wasServerKilled) {
+          const why = "the sealed shares may have expired instead of being deleted";
+          expect(Date.now() - beganMs, why).to.be.at.most(responseTimeoutMs);
+        }
+        const record = await stage.recordOf(key);
+        if (record?.state === "active") await expectSigns(record);
+        rounds += 1;
+        if (rounds % auditEvery === 0) await expectCleanHistory();
+      },
+    );
   }
 
-  summary("leaves no sealed share behind", async () => {
+  summary("leaves no encrypted share behind in NATS", async () => {
     await until("an empty THSM_DEAL", async () => (await undealt()).messages === 0, 180_000);
   });
 
-  summary("leaves a history without a finding", expectCleanHistory);
+  summary("leaves an audit log that passes the audit", expectCleanHistory);
 });

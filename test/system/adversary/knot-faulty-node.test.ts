@@ -29,7 +29,7 @@ for (const [proofs, behaviours] of [
   ["always", withProofs],
 ] as const) {
   needs(slow).describe(
-    `Knot with a misbehaving node, its key asking for share proofs ${proofs}`,
+    `Knot with a misbehaving node, and a key whose setting for share proofs is ${proofs},`,
     function () {
       this.timeout(1_200_000);
       let cluster: TestCluster;

@@ -120,7 +120,7 @@ describe("a misbehaving node", function () {
 
   function behave(behaviour: Behaviour): void {
     const { name, lie } = behaviour;
-    it(`with ${name}: signing continues, status and evidence name it`, async () => {
+    it(`does not stop signing with ${name}, and thsm status and the evidence name the node`, async () => {
       const startMs = Date.now();
       // A comparison of speeds needs many rounds.
       await (isSlow ? expectAsFast(lie) : forgive());
@@ -186,7 +186,7 @@ describe("a misbehaving node", function () {
     }
   });
 
-  it("is not proven guilty by a file without evidence, and the check reports that", async () => {
+  it("is not proven to have misbehaved by a file without evidence, and the check of that file says so", async () => {
     const file = cluster.path("nothing.json");
     for (const [text, expected] of [
       ["{}", 2],
@@ -199,7 +199,7 @@ describe("a misbehaving node", function () {
     expect((await cluster.thsm("node", "clear", "n9")).text).to.match(/there is no node n9/);
   });
 
-  needs(slow).describe("whose key asks for share proofs", () => {
+  needs(slow).describe("that holds a share of a key that requires share proofs", () => {
     const swapKeys = async (): Promise<void> => {
       await liar.close();
       [key, proven] = [proven, key];

@@ -47,9 +47,9 @@ describe("a JetStream API call that a client names as its reply subject", () => 
   }
 });
 
-describe("a publisher", () => {
+describe("a member that publishes into a stream", () => {
   for (const binary of natsServers.filter(outlastsFullDisk)) {
-    it(`reports whose disk is full when ${binary} stores nothing`, async () => {
+    it(`reports which server's disk is full when ${binary} cannot store the message`, async () => {
       const scripts = await mkdtemp(join(tmpdir(), "thsm-publish-"));
       const small = await serverOnSmallDisk(scripts, binary, 0);
       const cluster = await startCluster({ natsServer: () => small, nodes: ["n1", "n2"] });

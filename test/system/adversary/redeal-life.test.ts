@@ -183,19 +183,22 @@ describe(`replacing a key's shares, with a crash at ${isSlow ? "each" : "some"} 
 
   for (const crash of chosen) {
     const { victim, event, count, stage: when, phase } = crash;
-    onNextLane(`${phase}: ${victim} dies when ${event} ${count} is ${when}`, async (place) => {
-      if (phase === "redeal" && event.startsWith("joint-")) await replaceWornKey(place, 10);
-      const { asked } = await begin(place, crash);
-      await place.stage.revive(victim);
-      await expectSigns(place);
-      await asked;
-      await expectNext(place, crash);
-    });
+    onNextLane(
+      `${phase}: ${victim} is killed when the event ${event} number ${count} is ${when}, and the key still signs`,
+      async (place) => {
+        if (phase === "redeal" && event.startsWith("joint-")) await replaceWornKey(place, 10);
+        const { asked } = await begin(place, crash);
+        await place.stage.revive(victim);
+        await expectSigns(place);
+        await asked;
+        await expectNext(place, crash);
+      },
+    );
   }
 
   for (const point of inDealing) {
     onNextLane(
-      `redeal: the processes with the key die when the first ${point.event} is stored`,
+      `redeal: the key still signs if the processes that hold the whole key are killed when the first ${point.event} is stored`,
       async (place) => {
         let killed = 0;
         // The redeal must not finish before this process has seen the event.
@@ -224,7 +227,7 @@ describe(`replacing a key's shares, with a crash at ${isSlow ? "each" : "some"} 
   for (const point of copied) {
     const { victim, event, phase } = point;
     onNextLane(
-      `${phase}: ${victim} gets its folder back as it was when the first ${event} was stored`,
+      `${phase}: ${victim} has its files rolled back to when the first ${event} was stored, and the key still signs`,
       async (place) => {
         const { cluster } = place.stage;
         const folder = join(cluster.dir, "nodes", victim);

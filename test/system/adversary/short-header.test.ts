@@ -17,7 +17,7 @@ describe("a message whose header block has one byte", function () {
   });
   after(() => cluster.close());
 
-  it("is junk in every stream, and stops neither the server nor signing", async () => {
+  it("is treated as invalid in every stream, and stops neither the NATS server nor signing", async () => {
     const [client, node, auditor] = await Promise.all(
       ["client/client.toml", "nodes/n3/node.toml", "auditor/auditor.toml"].map(
         async (file) => (await openMember(join(cluster.dir, file))).connection,

@@ -37,7 +37,7 @@ function isRead({ way, subject, headers }: Packet, { member }: Link): boolean {
     : headers.includes(`Nats-Stream: ${streamNames.requests}`);
 }
 
-describe("a NATS server that shows one node another history", function () {
+describe("a NATS server that shows one node different requests than the other nodes", function () {
   this.timeout(600_000);
   // The second step leaves the node with a wrong history for good.
   const step = procedure();

@@ -180,7 +180,7 @@ async function acceptAll({ cluster }: Place): Promise<void> {
   }
 }
 
-describe("changed history", function () {
+describe("the nodes, when an attacker on the NATS server alters the streams,", function () {
   this.timeout(240_000);
   const { scenario } = scenarios();
   const clusters = new Clusters();
@@ -208,7 +208,7 @@ describe("changed history", function () {
   }
 
   onOwnCluster(
-    "a key directory erased by STREAM.UPDATE: nodes refuse, and keep their shares",
+    "refuse to sign, and keep their shares, if STREAM.UPDATE has erased the key events",
     async (place) => {
       const { cluster } = place;
       await marked(place);
@@ -226,7 +226,7 @@ describe("changed history", function () {
   );
 
   onOwnCluster(
-    "an empty server in its place: nodes refuse, and keep their shares",
+    "refuse to sign, and keep their shares, if an empty server replaces the real server",
     async (place) => {
       const { cluster } = place;
       const shares = await shareFiles(place);
@@ -245,7 +245,7 @@ describe("changed history", function () {
   );
 
   onOwnCluster(
-    "a store rolled back to a backup: nodes refuse, and go on by themselves when it is put back",
+    "refuse to sign on a store that was rolled back to a backup, and resume automatically when the current store returns",
     async (place) => {
       const { cluster } = place;
       await marked(place);
@@ -277,7 +277,7 @@ describe("changed history", function () {
   );
 
   onOwnCluster(
-    "a stream deleted and made again: nodes refuse until their operator accepts it",
+    "refuse to sign after a stream was deleted and created again, until their administrator accepts the new stream",
     async (place) => {
       const { cluster } = place;
       await marked(place);

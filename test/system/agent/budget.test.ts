@@ -19,7 +19,7 @@ import { procedure } from "../../support/steps.js";
 
 const flooder = fileURLToPath(new URL("../../support/flooder.js", import.meta.url));
 
-describe("the resource budget of a NATS login", function () {
+describe("the agent's limit on each NATS login's connections and messages", function () {
   this.timeout(180_000);
   const site = new AgentCluster({ storage: 512 << 20 });
   const step = procedure();
@@ -44,7 +44,7 @@ describe("the resource budget of a NATS login", function () {
       return !!state?.roster && !state.warnings.some((one) => pattern.test(one));
     });
 
-  step("starts a cluster with a key of 2 of 3 nodes", async () => {
+  step("lets a cluster start and generate a 2-of-3 key", async () => {
     await site.install();
     const file = site.at("s1/agent.toml");
     const config = agentConfigOf(await readAgentConfig(file), { monitorPort: await reservePort() });
@@ -65,46 +65,55 @@ describe("the resource budget of a NATS login", function () {
     await sign();
   });
 
-  step("suspends a client that holds the connections, and names it in the status", async () => {
-    misuse("bob", "hold", "140");
-    await warning(/bob holds more than 128 connections, and is suspended/);
-    await site.stop("flooder-bob");
-    const { text } = await site.thsm(
-      "op/operator.toml",
-      "status",
-      "--as",
-      site.at("op/operator.toml"),
-    );
-    expect(text).to.include("bob holds more than 128 connections");
-    await failure(site.connect("bob"), "ERR_BROKER_UNREACHABLE");
-    await sign();
-  });
+  step(
+    "suspends a client that holds too many connections, and names the client in thsm status",
+    async () => {
+      misuse("bob", "hold", "140");
+      await warning(/bob holds more than 128 connections, and is suspended/);
+      await site.stop("flooder-bob");
+      const { text } = await site.thsm(
+        "op/operator.toml",
+        "status",
+        "--as",
+        site.at("op/operator.toml"),
+      );
+      expect(text).to.include("bob holds more than 128 connections");
+      await failure(site.connect("bob"), "ERR_BROKER_UNREACHABLE");
+      await sign();
+    },
+  );
 
-  step("suspends a node that floods, until the key needs it", async () => {
-    // This subject has no stream, and no subscriber whose speed would matter.
-    misuse("n3", "publish", "20000000", "thsm.v1.round.n3.none.x");
-    await warning(/n3 publishes more than its budget, and is suspended/);
-    await site.until("n3 to lose NATS", () => site.logs.get("n3")?.includes('"nats-lost"'));
-    await site.stop("flooder-n3");
-    await sign();
-    await site.stop("n2");
-    await noWarning(/n3 [^.]*is suspended/);
-    await sign();
-  });
+  step(
+    "suspends a node that floods NATS, and lifts the suspension when a key cannot sign without that node",
+    async () => {
+      // This subject has no stream, and no subscriber whose speed would matter.
+      misuse("n3", "publish", "20000000", "thsm.v1.round.n3.none.x");
+      await warning(/n3 publishes more than its budget, and is suspended/);
+      await site.until("n3 to lose NATS", () => site.logs.get("n3")?.includes('"nats-lost"'));
+      await site.stop("flooder-n3");
+      await sign();
+      await site.stop("n2");
+      await noWarning(/n3 [^.]*is suspended/);
+      await sign();
+    },
+  );
 
-  step("ends the suspensions when the agent is stopped", async () => {
+  step("lifts all suspensions of logins when the agent is stopped", async () => {
     await site.stop("agent-s1", "SIGTERM");
     await site.until("bob's login", () => site.connect("bob").catch(() => undefined));
   });
 
-  needs(slow).using(step)("frees a full server that does not admit its agent", async () => {
-    await site.stop("agent-s1");
-    misuse("alice", "hold", "300");
-    await site.until("a full server", () => site.logs.get("s1")?.includes("maximum connections"));
-    site.startAgent("s1");
-    await warning(/alice holds more than 128 connections, and is suspended/);
-    await site.stop("flooder-alice");
-    await noWarning(/cannot connect/);
-    await site.connect("bob");
-  });
+  needs(slow).using(step)(
+    "frees connections on a server that is too full to admit its own agent",
+    async () => {
+      await site.stop("agent-s1");
+      misuse("alice", "hold", "300");
+      await site.until("a full server", () => site.logs.get("s1")?.includes("maximum connections"));
+      site.startAgent("s1");
+      await warning(/alice holds more than 128 connections, and is suspended/);
+      await site.stop("flooder-alice");
+      await noWarning(/cannot connect/);
+      await site.connect("bob");
+    },
+  );
 });

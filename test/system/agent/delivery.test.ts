@@ -30,7 +30,7 @@ async function storedAnswers(reader: StreamReader) {
 }
 
 for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
-  describe(`the delivery of requests on nats-server ${versionOf(binary)}`, function () {
+  describe(`the delivery of signing requests to the nodes on nats-server ${versionOf(binary)}`, function () {
     this.timeout(300_000);
     const site = new AgentCluster({ servers: 3, binary });
     const step = procedure();
@@ -58,7 +58,7 @@ for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
       await site.until(`${node} to serve`, () => starts(node) > before);
     }
 
-    step("needs one consumer, which keeps no file", async () => {
+    step("uses one shared consumer, which keeps no state on disk", async () => {
       await site.install();
       await site.start();
       await Promise.all(nodes.map(restart));
@@ -84,7 +84,7 @@ for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
       expect(await readdir(folder).catch(() => [])).to.deep.equal([]);
     });
 
-    step("cannot be forged by a member that has NATS reply to the nodes", async () => {
+    step("cannot be forged by a member that redirects a NATS reply to the nodes", async () => {
       const [listener, bob, n1] = await Promise.all(
         ["n2", "bob", "n1"].map((name) => site.connect(name)),
       );
@@ -147,25 +147,31 @@ for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
       );
     });
 
-    step("removes the consumer that an upgraded node has left", async () => {
-      const [, settings] = nodeConsumers("n1")[0]!;
-      await (await site.manager("provisioner")).consumers.add("THSM_REQ", settings);
-      await sign();
-      await site.until("the removal", async () => (await consumers()) === "nodes");
-      await sign();
-    });
+    step(
+      "removes a node's own consumer after the node has been upgraded to use the shared consumer",
+      async () => {
+        const [, settings] = nodeConsumers("n1")[0]!;
+        await (await site.manager("provisioner")).consumers.add("THSM_REQ", settings);
+        await sign();
+        await site.until("the removal", async () => (await consumers()) === "nodes");
+        await sign();
+      },
+    );
 
     const canChoose = need(canChooseLeader(versionOf(binary)), "nats-server 2.11 or later");
-    needs(slow, canChoose).using(step)("starts at the server that leads the stream", async () => {
-      const isPlaced = async (): Promise<boolean> =>
-        (await shared())?.cluster?.leader ===
-        (await manager.streams.info("THSM_REQ")).cluster!.leader;
-      await site.until("the first handover", isPlaced);
-      await operator.request(sharedConsumerCalls.stepDown, "", { timeout: 30_000 });
-      await site.until("another leader", async () => !(await isPlaced()));
-      await sign();
-      await site.until("the handover", isPlaced);
-    });
+    needs(slow, canChoose).using(step)(
+      "uses a consumer that is led by the same server as the stream",
+      async () => {
+        const isPlaced = async (): Promise<boolean> =>
+          (await shared())?.cluster?.leader ===
+          (await manager.streams.info("THSM_REQ")).cluster!.leader;
+        await site.until("the first handover", isPlaced);
+        await operator.request(sharedConsumerCalls.stepDown, "", { timeout: 30_000 });
+        await site.until("another leader", async () => !(await isPlaced()));
+        await sign();
+        await site.until("the handover", isPlaced);
+      },
+    );
 
     step("continues when the consumer's leader crashes", async () => {
       const leader = await site.until("a leader", async () => (await shared())?.cluster?.leader);

@@ -11,7 +11,7 @@ import { needs, slow } from "../../support/needs.js";
 
 for (const binary of natsServers.filter((one) => !versionOf(one).startsWith("2.9."))) {
   needs(slow).describe(
-    `the move from one server to three, on nats-server ${versionOf(binary)}`,
+    `the move from one NATS server to three, on nats-server ${versionOf(binary)},`,
     function () {
       this.timeout(300_000);
       const site = new AgentCluster({ servers: 3, binary, storage: 128 << 20, whenFull: "evict" });
@@ -33,7 +33,7 @@ for (const binary of natsServers.filter((one) => !versionOf(one).startsWith("2.9
       };
       after(() => site.close());
 
-      it("keeps streams that have evicted entries, although the agent is killed", async () => {
+      it("preserves streams that have evicted entries, although the agent is killed during the move", async () => {
         await site.install();
         for (const name of site.servers)
           for (const file of ["agent.toml", "server.conf"]) await rm(site.at(name, file));

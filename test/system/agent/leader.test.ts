@@ -24,7 +24,7 @@ const capable = natsServers.filter((one) => canChooseLeader(versionOf(one)));
 needs(need(capable.length > 0, "nats-server 2.11 or later")).note("the placement of the leader");
 
 for (const binary of capable) {
-  describe(`the leader of THSM_REQ on nats-server ${versionOf(binary)}`, function () {
+  describe(`the leader of THSM_REQ, which agents move near the signing client, on nats-server ${versionOf(binary)}`, function () {
     this.timeout(300_000);
     const site = new AgentCluster({ servers: 3, binary });
     const step = procedure();
@@ -81,17 +81,20 @@ for (const binary of capable) {
       sign = () => session.sign({ keyId, encoding: "eddsa", data: randomBytes(32) });
     });
 
-    step("stays if the login may not find the request's sender", async () => {
-      const before = await leader();
-      const placer = new LeaderPlacer(operator, silentLogger);
-      for (let pass = 0; pass < 35; pass++) {
-        await sign();
-        await placer.pass(true, 0);
-      }
-      expect(await leader()).to.equal(before);
-    });
+    step(
+      "is not moved if the NATS login lacks the permission to find out which client sends the requests",
+      async () => {
+        const before = await leader();
+        const placer = new LeaderPlacer(operator, silentLogger);
+        for (let pass = 0; pass < 35; pass++) {
+          await sign();
+          await placer.pass(true, 0);
+        }
+        expect(await leader()).to.equal(before);
+      },
+    );
 
-    needs(slow).using(step)("stays while the placement is off", async () => {
+    needs(slow).using(step)("is not moved while --place-leader is off", async () => {
       for (let second = 0; second < 45; second++) await Promise.all([sign(), delay(1000)]);
       expect(handovers()).to.deep.equal([]);
     });

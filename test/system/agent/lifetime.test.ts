@@ -34,7 +34,7 @@ async function authorityOf(site: AgentCluster): Promise<Authority> {
 }
 
 // The workstation lives in the past. The first certificates, also the members' as in release 0.4.0, last until today.
-describe("three years of certificates", function () {
+describe("the renewal of TLS certificates over three years", function () {
   this.timeout(180_000);
   const site = new AgentCluster({ binary });
   const step = procedure();
@@ -77,7 +77,7 @@ describe("three years of certificates", function () {
     asAlice("sign", "--key", "k", "-o", site.at("signature"), site.at("ca/ca.crt"));
   after(() => site.close());
 
-  step("nothing is due in the first year, and status warns after 14 months", async () => {
+  step("no renewal is due in the first year, and thsm status warns after 14 months", async () => {
     await daysAgo(1098, async () => {
       await site.install();
       const ca = await authorityOf(site);
@@ -107,7 +107,7 @@ describe("three years of certificates", function () {
   });
 
   step(
-    "members install one lasting certificate, and the server loads a new one each year",
+    "members install one long-lived certificate, and the NATS server loads a new certificate each year",
     async () => {
       await site.stop("n3");
       for (const days of [732, 366, 0]) {
@@ -124,55 +124,69 @@ describe("three years of certificates", function () {
     },
   );
 
-  step("machines that were offline for over a year catch up", async () => {
-    expect(await ageOf("n3/cert.pem")).to.equal(1098);
-    site.startNodes(["n3"]);
-    await sign();
-    const { code, text } = await site.thsm(
-      "aud/auditor.toml",
-      "audit",
-      "verify",
-      "--auditor",
-      site.at("aud/auditor.toml"),
-    );
-    expect(code, text).to.equal(0);
-    const client = await connect({ configFile: site.at("bob/client.toml") });
-    try {
-      await reachAge(732, ["n3/cert.pem", "bob/cert.pem", "aud/cert.pem"]);
-    } finally {
-      await client.close();
-    }
-    await site.until("no warnings", async () => (await overdue()) === "");
-  });
+  step(
+    "machines that were offline for over a year install their renewed certificates",
+    async () => {
+      expect(await ageOf("n3/cert.pem")).to.equal(1098);
+      site.startNodes(["n3"]);
+      await sign();
+      const { code, text } = await site.thsm(
+        "aud/auditor.toml",
+        "audit",
+        "verify",
+        "--auditor",
+        site.at("aud/auditor.toml"),
+      );
+      expect(code, text).to.equal(0);
+      const client = await connect({ configFile: site.at("bob/client.toml") });
+      try {
+        await reachAge(732, ["n3/cert.pem", "bob/cert.pem", "aud/cert.pem"]);
+      } finally {
+        await client.close();
+      }
+      await site.until("no warnings", async () => (await overdue()) === "");
+    },
+  );
 
-  step("a certificate that ends sooner or has another usage is ignored", async () => {
-    const [ca, before] = [await authorityOf(site), await readFile(site.at("aud/cert.pem"), "utf8")];
-    const { tlsRequest = "" } = site.parts.find(({ name }) => name === "aud")!;
-    for (const more of [
-      { usage: "member", validDays: 1 },
-      { usage: "server", validDays: 20_000 },
-    ] as const) {
-      const certificate = ca.certify(tlsRequest, { name: "aud", hosts: [], ...more });
-      await site.publish("op", { type: "tls-renewed", operator: "op", holder: "aud", certificate });
-    }
-    const holder = {
-      cluster: site.cluster,
-      connection: await site.connect("aud"),
-      name: "aud",
-      log: silentLogger,
-    };
-    await new Renewals(holder, [
-      { certFile: site.at("aud/cert.pem"), caFile: site.at("aud/ca.pem") },
-    ]).install();
-    expect(await readFile(site.at("aud/cert.pem"), "utf8")).to.equal(before);
-  });
+  step(
+    "a new certificate that expires sooner than the installed one, or has another key usage, is ignored",
+    async () => {
+      const [ca, before] = [
+        await authorityOf(site),
+        await readFile(site.at("aud/cert.pem"), "utf8"),
+      ];
+      const { tlsRequest = "" } = site.parts.find(({ name }) => name === "aud")!;
+      for (const more of [
+        { usage: "member", validDays: 1 },
+        { usage: "server", validDays: 20_000 },
+      ] as const) {
+        const certificate = ca.certify(tlsRequest, { name: "aud", hosts: [], ...more });
+        await site.publish("op", {
+          type: "tls-renewed",
+          operator: "op",
+          holder: "aud",
+          certificate,
+        });
+      }
+      const holder = {
+        cluster: site.cluster,
+        connection: await site.connect("aud"),
+        name: "aud",
+        log: silentLogger,
+      };
+      await new Renewals(holder, [
+        { certFile: site.at("aud/cert.pem"), caFile: site.at("aud/ca.pem") },
+      ]).install();
+      expect(await readFile(site.at("aud/cert.pem"), "utf8")).to.equal(before);
+    },
+  );
 
   step("signing continues without the agent", async () => {
     await site.stop("agent-s1");
     await sign();
   });
 
-  step("renewals that a lost store had are published again", async () => {
+  step("renewed certificates are published again after the NATS store is lost", async () => {
     for (const name of ["n1", "n2", "n3", "s1"]) await site.stop(name);
     await rm(site.at("s1/store/jetstream"), { recursive: true });
     site.startServer("s1");
@@ -191,7 +205,7 @@ describe("an agent that is killed", function () {
   beforeEach(() => (site = new AgentCluster({ binary })).install());
   afterEach(() => site.close());
 
-  it("finishes a roster and a renewal, whichever write it died at", async () => {
+  it("finishes installing a roster and a renewed certificate after its restart, at whichever file write it was killed", async () => {
     await site.start();
     // Before and after the renames of two certificates, the roster, the draft and server.conf.
     for (const point of isSlow ? [1, 2, 3, 4, 5, 6, 7, 8, 9, 10] : [2, 10]) {
@@ -224,7 +238,7 @@ describe("an agent that is killed", function () {
     await site.manager();
   });
 
-  it("bounds the cores of the server that --supervise starts on a large machine", async () => {
+  it("limits the CPU cores of the NATS server that --supervise starts on a large machine", async () => {
     const preload = site.at("cores.cjs");
     await writeFile(preload, 'require("node:os").availableParallelism = () => 64;');
     site.startAgent("s1", ["--supervise"], {

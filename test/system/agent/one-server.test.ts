@@ -17,7 +17,7 @@ import { keyOf, stepOf } from "../../support/rosters.js";
 import { succeed } from "../../support/run.js";
 import { procedure } from "../../support/steps.js";
 
-describe("an agent", function () {
+describe("the agent of a single NATS server", function () {
   this.timeout(180_000);
   const site = new AgentCluster();
   const step = procedure();
@@ -73,32 +73,38 @@ describe("an agent", function () {
     await site.adopt({ retire: ["c0", "c1", "c2"] });
   });
 
-  step("blocks, unlocks, and recreates a consumer from the first share", async () => {
-    const { streams, consumers } = await site.manager("provisioner");
-    const update = () =>
-      streams.update("THSM_AUDIT", { description: "changed" }).then(() => "done", String);
-    expect(await update()).to.match(/permission/i);
-    await (await site.connect("alice")).request("thsm.v1.deal.n1.x", "", { timeout: 30_000 });
-    await set(0, "--block", "bob", "--unlock");
-    await isRefused("bob");
-    expect(await update()).to.equal("done");
-    await consumers.delete("THSM_DEAL", "node-n1");
-    const created = await site.until("the consumer", () =>
-      consumers.info("THSM_DEAL", "node-n1").catch(() => undefined),
-    );
-    expect(created.num_pending).to.equal(1);
-    await set(0, "--unblock", "bob", "--lock");
-    await site.connect("bob");
-    expect(await update()).to.match(/permission/i);
-  });
+  step(
+    "blocks a member with --block, permits stream changes with --unlock, and recreates a node's deleted consumer without skipping a pending share",
+    async () => {
+      const { streams, consumers } = await site.manager("provisioner");
+      const update = () =>
+        streams.update("THSM_AUDIT", { description: "changed" }).then(() => "done", String);
+      expect(await update()).to.match(/permission/i);
+      await (await site.connect("alice")).request("thsm.v1.deal.n1.x", "", { timeout: 30_000 });
+      await set(0, "--block", "bob", "--unlock");
+      await isRefused("bob");
+      expect(await update()).to.equal("done");
+      await consumers.delete("THSM_DEAL", "node-n1");
+      const created = await site.until("the consumer", () =>
+        consumers.info("THSM_DEAL", "node-n1").catch(() => undefined),
+      );
+      expect(created.num_pending).to.equal(1);
+      await set(0, "--unblock", "bob", "--lock");
+      await site.connect("bob");
+      expect(await update()).to.match(/permission/i);
+    },
+  );
 
-  step("refuses unknown members, and storage that the streams or the disk do not fit", async () => {
-    const before = await readFile(site.at("s1/agent.toml"), "utf8");
-    expect(await set(2, "--block", "nobody")).to.include("no member nobody");
-    expect(await set(2, "--storage", "32MiB")).to.include("cannot shrink");
-    expect(await set(2, "--storage", "100TiB")).to.include("holds only");
-    expect(await readFile(site.at("s1/agent.toml"), "utf8")).to.equal(before);
-  });
+  step(
+    "refuses settings that name an unknown member, or a storage size that is too small for the streams or too large for the disk",
+    async () => {
+      const before = await readFile(site.at("s1/agent.toml"), "utf8");
+      expect(await set(2, "--block", "nobody")).to.include("no member nobody");
+      expect(await set(2, "--storage", "32MiB")).to.include("cannot shrink");
+      expect(await set(2, "--storage", "100TiB")).to.include("holds only");
+      expect(await readFile(site.at("s1/agent.toml"), "utf8")).to.equal(before);
+    },
+  );
 
   /** Valid, so that only its delivery tells it from an agent's. */
   const imitation = {
@@ -115,7 +121,7 @@ describe("an agent", function () {
     warnings: [],
   } satisfies AgentBeat;
 
-  step("has no heartbeat that a member can imitate with a reply subject", async () => {
+  step("sends heartbeats that a member cannot forge by redirecting a NATS reply", async () => {
     const [operator, client] = [await site.connect("op"), await site.connect("bob")];
     const [heard, subject] = [new Set<string>(), agentBeatSubject("s9")];
     onAgentBeat(operator, ({ server }) => heard.add(server));
@@ -128,25 +134,28 @@ describe("an agent", function () {
     expect([...heard]).to.deep.equal(["s1"]);
   });
 
-  step("ignores a suspension or vote in a reply without headers", async () => {
-    const [operator, client] = [await site.connect("op"), await site.connect("bob")];
-    const heard: AgentBeat[] = [];
-    onAgentBeat(operator, (beat) => heard.push(beat));
-    await site.until("the agent's heartbeat", () => heard.length > 0);
-    const raw = operator.subscribe(agentBeatSubject("s9"));
-    await operator.flush();
-    for (const index of [0, 1]) {
-      const beat = JSON.stringify({ ...imitation, index });
-      const ack = await client.request("thsm.v1.key.x", beat, { timeout: 30_000 });
-      const question = JSON.stringify({ seq: ack.json<{ seq: number }>().seq, no_hdr: true });
-      client.publish("$JS.API.DIRECT.GET.THSM_KEY", question, { reply: agentBeatSubject("s9") });
-    }
-    await site.until("both replies", () => raw.getReceived() === 2);
-    await operator.flush();
-    expect(heard.filter(({ server }) => server === "s9")).to.deep.equal([]);
-    expect(heard[0]).to.include({ server: "s1", whenFull: "refuse" });
-    expect(heard[0]?.unchangedMs).to.be.at.least(0);
-  });
+  step(
+    "sends heartbeats in which a member cannot forge a suspension or vote by redirecting a NATS reply without headers",
+    async () => {
+      const [operator, client] = [await site.connect("op"), await site.connect("bob")];
+      const heard: AgentBeat[] = [];
+      onAgentBeat(operator, (beat) => heard.push(beat));
+      await site.until("the agent's heartbeat", () => heard.length > 0);
+      const raw = operator.subscribe(agentBeatSubject("s9"));
+      await operator.flush();
+      for (const index of [0, 1]) {
+        const beat = JSON.stringify({ ...imitation, index });
+        const ack = await client.request("thsm.v1.key.x", beat, { timeout: 30_000 });
+        const question = JSON.stringify({ seq: ack.json<{ seq: number }>().seq, no_hdr: true });
+        client.publish("$JS.API.DIRECT.GET.THSM_KEY", question, { reply: agentBeatSubject("s9") });
+      }
+      await site.until("both replies", () => raw.getReceived() === 2);
+      await operator.flush();
+      expect(heard.filter(({ server }) => server === "s9")).to.deep.equal([]);
+      expect(heard[0]).to.include({ server: "s1", whenFull: "refuse" });
+      expect(heard[0]?.unchangedMs).to.be.at.least(0);
+    },
+  );
 
   step("applies a roster from its own file, and replaces an edited server.conf", async () => {
     await appendFile(site.at("s1/server.conf"), "debug: true\n");
@@ -173,7 +182,7 @@ describe("an agent", function () {
   });
 
   step(
-    "the doctor finds a retired operator, and a directory that cannot take rosters",
+    "has a cluster in which thsm doctor reports a retired operator, and a member's directory to which rosters cannot be written",
     async () => {
       const retiring = site.step({ ...(await site.adding("operator", "op2")), retire: ["op"] });
       const text = await readFile(site.at("s1/cluster.toml"), "utf8");
@@ -194,18 +203,21 @@ describe("an agent", function () {
     },
   );
 
-  step("keeps settings for a stopped agent, and their owner if root changes them", async () => {
-    const { uid, gid } = await stat(site.at("s1"));
-    await chown(site.at("s1"), uid || 65_534, gid);
-    await set(3, "--retention", "5s");
-    expect((await stat(site.at("s1/agent.toml"))).uid).to.equal(uid || 65_534);
-    await chown(site.at("s1"), uid, gid);
-    await installAgent(site.at("s1"), { ...site.settings.get("s1")!, storage: 1 << 30 });
-    expect(await readAgentConfig(site.at("s1/agent.toml"))).to.include({
-      retention: "5s",
-      storage: 64 << 20,
-    });
-  });
+  step(
+    "can have its settings changed while it is stopped, and the settings file keeps its owner if root changes it",
+    async () => {
+      const { uid, gid } = await stat(site.at("s1"));
+      await chown(site.at("s1"), uid || 65_534, gid);
+      await set(3, "--retention", "5s");
+      expect((await stat(site.at("s1/agent.toml"))).uid).to.equal(uid || 65_534);
+      await chown(site.at("s1"), uid, gid);
+      await installAgent(site.at("s1"), { ...site.settings.get("s1")!, storage: 1 << 30 });
+      expect(await readAgentConfig(site.at("s1/agent.toml"))).to.include({
+        retention: "5s",
+        storage: 64 << 20,
+      });
+    },
+  );
 
   step("recreates no lost stream, and reports a reload that the server refuses", async () => {
     await site.stop("s1");

@@ -24,7 +24,7 @@ const recent = natsServers.filter((binary) => !versionOf(binary).startsWith("2.9
 const all = recent.length > 0 ? recent : natsServers;
 
 for (const binary of all) {
-  const title = `three agents beside nats-server ${versionOf(binary)}`;
+  const title = `the agents of three NATS servers, on nats-server ${versionOf(binary)},`;
   needs(binary !== all.at(-1) && slow).describe(title, function () {
     this.timeout(180_000);
     const site = new AgentCluster({ servers: 3, binary, storage: storage / 4 });
@@ -39,7 +39,7 @@ for (const binary of all) {
     };
     after(() => site.close());
 
-    step("create replicated streams that divide the storage", async () => {
+    step("create replicated streams, and divide the configured storage among them", async () => {
       await site.install();
       await site.start();
       const { config } = await (await site.manager()).streams.info("THSM_SHARE");
@@ -144,53 +144,59 @@ for (const binary of all) {
       );
     });
 
-    step("make the streams evict once most servers are set to it", async () => {
-      const { streams } = await site.manager();
-      const modes = async (): Promise<string> => {
-        const infos = await Promise.all(keptStreams.map((name) => streams.info(name)));
-        return infos.map(({ config }) => config.discard).join();
-      };
-      const choose = async (server: string): Promise<void> => {
-        const flags = ["agent", "set", "--when-full", "evict"];
-        const { code, text } = await site.thsm(`${server}/agent.toml`, ...flags);
-        expect(code, text).to.equal(0);
-      };
-      await choose("s1");
-      await site.until("a warning", async () => (await findings()).join() === "agent-warning s1");
-      expect(await modes()).to.equal("new,new,new,new");
-      await choose("s2");
-      await site.until("eviction", async () => (await modes()) === "new,old,old,old");
-      await choose("s3");
-      await site.until("no warning", async () => (await findings()).length === 0);
-    });
+    step(
+      "turn eviction on for the streams once a majority of the servers is configured to evict",
+      async () => {
+        const { streams } = await site.manager();
+        const modes = async (): Promise<string> => {
+          const infos = await Promise.all(keptStreams.map((name) => streams.info(name)));
+          return infos.map(({ config }) => config.discard).join();
+        };
+        const choose = async (server: string): Promise<void> => {
+          const flags = ["agent", "set", "--when-full", "evict"];
+          const { code, text } = await site.thsm(`${server}/agent.toml`, ...flags);
+          expect(code, text).to.equal(0);
+        };
+        await choose("s1");
+        await site.until("a warning", async () => (await findings()).join() === "agent-warning s1");
+        expect(await modes()).to.equal("new,new,new,new");
+        await choose("s2");
+        await site.until("eviction", async () => (await modes()) === "new,old,old,old");
+        await choose("s3");
+        await site.until("no warning", async () => (await findings()).length === 0);
+      },
+    );
 
-    step("keep an open report through a flood of THSM_AUDIT", async () => {
-      const [alice, n1, { streams }] = [
-        await site.connect("alice"),
-        await site.connect("n1"),
-        await site.manager(),
-      ];
-      const flood = async (capacities: number): Promise<void> => {
-        const junk = Buffer.alloc(120_000);
-        for (let sent = 0; sent < capacities * limitsFor(storage).audit; sent += junk.length)
-          await n1.request("thsm.v1.audit.node.n1", junk, { timeout: 30_000 });
-      };
-      await flood(1);
-      const message = reportOnN1(site.keys.get("alice")!);
-      const [{ subject, payload }, headers] = [message, messageHeaders(message)];
-      const { seq } = (await alice.request(subject, payload, { headers, timeout: 30_000 })).json<{
-        seq: number;
-      }>();
-      await flood(0.85);
-      await site.until("a copy", () => [...site.logs.values()].join().includes("stored-again"));
-      await flood(0.3);
-      expect((await streams.info("THSM_AUDIT")).state.first_seq).to.be.above(seq);
-      const as = ["--as", site.at("op/operator.toml")];
-      const { stdout } = await site.thsm("op/operator.toml", "--json", "status", ...as);
-      const status = JSON.parse(stdout.toString()) as ClusterStatus;
-      expect(status.blames.map(({ node }) => node)).to.deep.equal(["n1"]);
-      expect(status.findings.filter(({ code }) => code.startsWith("stream-"))).to.deep.equal([]);
-    });
+    step(
+      "store an unresolved report of misbehaviour again before a flood of THSM_AUDIT evicts it",
+      async () => {
+        const [alice, n1, { streams }] = [
+          await site.connect("alice"),
+          await site.connect("n1"),
+          await site.manager(),
+        ];
+        const flood = async (capacities: number): Promise<void> => {
+          const junk = Buffer.alloc(120_000);
+          for (let sent = 0; sent < capacities * limitsFor(storage).audit; sent += junk.length)
+            await n1.request("thsm.v1.audit.node.n1", junk, { timeout: 30_000 });
+        };
+        await flood(1);
+        const message = reportOnN1(site.keys.get("alice")!);
+        const [{ subject, payload }, headers] = [message, messageHeaders(message)];
+        const { seq } = (await alice.request(subject, payload, { headers, timeout: 30_000 })).json<{
+          seq: number;
+        }>();
+        await flood(0.85);
+        await site.until("a copy", () => [...site.logs.values()].join().includes("stored-again"));
+        await flood(0.3);
+        expect((await streams.info("THSM_AUDIT")).state.first_seq).to.be.above(seq);
+        const as = ["--as", site.at("op/operator.toml")];
+        const { stdout } = await site.thsm("op/operator.toml", "--json", "status", ...as);
+        const status = JSON.parse(stdout.toString()) as ClusterStatus;
+        expect(status.blames.map(({ node }) => node)).to.deep.equal(["n1"]);
+        expect(status.findings.filter(({ code }) => code.startsWith("stream-"))).to.deep.equal([]);
+      },
+    );
 
     step("name a server whose agent is down or cannot apply the roster", async () => {
       await site.stop("agent-s1");

@@ -43,7 +43,7 @@ async function buildServer(dir: string, version: string): Promise<string> {
 }
 
 needs(installed("go")).describe(
-  "a cluster whose workstation only renews certificates",
+  "a cluster that runs for twelve years with no maintenance but certificate renewals",
   function () {
     this.timeout(1_500_000);
     const site = new AgentCluster({ isArchiving: true, servers: 3 });
@@ -138,7 +138,7 @@ needs(installed("go")).describe(
         .and.not.match(/WARNING.*(certificate|CA |clock)/);
     }
 
-    step("is installed today", async () => {
+    step("is installed with all clocks at today's date", async () => {
       await site.install();
       site.binary = await buildServer(site.dir, versionOf(site.binary));
       await compile("test/system/ceremony/clock.c", site.at("clock.so"), ["-shared", "-fPIC"]);

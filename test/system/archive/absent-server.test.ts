@@ -50,7 +50,7 @@ function threeServers(isMigrated: boolean) {
   return { site, info, logged, fillTo, archiveAndStopServer };
 }
 
-describe("trimming with three servers", function () {
+describe("the trimming of streams on three NATS servers", function () {
   this.timeout(180_000);
   const { site, info, logged, fillTo, archiveAndStopServer } = threeServers(false);
 
@@ -79,7 +79,7 @@ describe("trimming with three servers", function () {
   });
 });
 
-describe("trimming of migrated streams with three servers", function () {
+describe("the trimming of streams from an earlier release on three NATS servers", function () {
   this.timeout(180_000);
   const { site, info, logged, fillTo, archiveAndStopServer } = threeServers(true);
   const step = procedure();

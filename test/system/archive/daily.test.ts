@@ -41,7 +41,7 @@ describe("the daily audit of an archive", function () {
   const replace = replacements();
   const step = procedure();
 
-  step("reads the new segment and the one before", async () => {
+  step("reads only the new segment and the previous segment", async () => {
     waitForSlowNodes(replace);
     await rig.sign(20);
     await runArchive({ configFile: rig.auditorFile });
@@ -66,7 +66,7 @@ describe("the daily audit of an archive", function () {
     expect(await nextDay()).to.include({ clean: true, fromSegment: 7 });
   });
 
-  step("reads everything once a week", async () => {
+  step("reads the whole archive once a week", async () => {
     const [path, owner] = [join(rig.archive, "bookmark"), { cluster: rig.cluster, auditor: "aud" }];
     const mark = (await readBookmark(path, owner))!;
     await writeBookmark(path, { ...mark, time: ago(6) }, owner, rig.key("aud"));
@@ -88,32 +88,38 @@ describe("the daily audit of an archive", function () {
     expect((await runArchive({ configFile })).audit).to.include({ clean: true });
   });
 
-  step("writes a segment that becomes due during an audit", async () => {
-    // The audit waits for this pipe, which it takes for an acknowledgement.
-    const pipe = join(dirname(rig.auditorFile), "acknowledgements", "pipe.ack");
-    await succeed("mkfifo", [pipe]);
-    const running = runArchive({ configFile: rig.auditorFile, isForced: true, checkMs: 100 });
-    const writer = await open(pipe, "w");
-    const before = (await rig.reader.state("THSM_REQ"))!.last;
-    await rig.sign(70);
-    await eventually("a receipt for the new requests", async () => {
-      const { event } = (await new Receipts(rig.cluster, rig.reader).update()).of("aud")!;
-      return rangeOf(event, "THSM_REQ").last > before;
-    }).finally(() => void writer.close());
-    await rm(pipe);
-    expect((await running).audit).to.include({ clean: true });
-  });
+  step(
+    "does not keep a new segment from being written if the segment becomes due during the audit",
+    async () => {
+      // The audit waits for this pipe, which it takes for an acknowledgement.
+      const pipe = join(dirname(rig.auditorFile), "acknowledgements", "pipe.ack");
+      await succeed("mkfifo", [pipe]);
+      const running = runArchive({ configFile: rig.auditorFile, isForced: true, checkMs: 100 });
+      const writer = await open(pipe, "w");
+      const before = (await rig.reader.state("THSM_REQ"))!.last;
+      await rig.sign(70);
+      await eventually("a receipt for the new requests", async () => {
+        const { event } = (await new Receipts(rig.cluster, rig.reader).update()).of("aud")!;
+        return rangeOf(event, "THSM_REQ").last > before;
+      }).finally(() => void writer.close());
+      await rm(pipe);
+      expect((await running).audit).to.include({ clean: true });
+    },
+  );
 
   step("finds damage to an old segment", async () => {
     await writeFile(join(rig.archive, "000001", "THSM_SHARE.ndjson.gz"), "damaged");
     expect(codesOf(await nextDay())).to.include("AUDIT_ARCHIVE_DAMAGED");
   });
 
-  step("does not audit every minute for damage that is acknowledged", async () => {
-    await rename(join(rig.archive, "000001"), join(rig.dir, "lost"));
-    await acknowledge(await nextDay());
-    expect(await nextDay()).to.include({ clean: true });
-    const idle = await runArchive({ configFile: rig.auditorFile });
-    expect(idle).to.include({ outcome: "not-due", findings: 0 });
-  });
+  step(
+    "is not repeated every minute because of archive damage that an operator has acknowledged",
+    async () => {
+      await rename(join(rig.archive, "000001"), join(rig.dir, "lost"));
+      await acknowledge(await nextDay());
+      expect(await nextDay()).to.include({ clean: true });
+      const idle = await runArchive({ configFile: rig.auditorFile });
+      expect(idle).to.include({ outcome: "not-due", findings: 0 });
+    },
+  );
 });

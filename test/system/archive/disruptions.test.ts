@@ -12,7 +12,7 @@ import { procedure } from "../../support/steps.js";
 import { startRig, type Rig } from "./rig.js";
 import { runThsm } from "../../support/commands.js";
 
-describe("disrupted archiving", function () {
+describe("the archiving of the audit log, when it is disrupted,", function () {
   this.timeout(120_000);
   let rig: Rig;
   before(async () => (rig = await startRig(200)));
@@ -22,27 +22,30 @@ describe("disrupted archiving", function () {
     runArchive({ configFile: rig.auditorFile, isForced: true });
   const step = procedure();
 
-  step("stores a receipt although another auditor directs replies to its subject", async () => {
-    await rig.sign(30);
-    await archive();
-    await rig.hosts.adopt(await rig.hosts.adding("auditor", "other"));
-    await rig.hosts.applied();
-    const other = await rig.hosts.connect("other");
-    const reply = handOverSubject("aud");
-    let replies = 0;
-    other.subscribe(reply, {
-      callback(_, { headers }) {
-        if (headers === undefined || headers.has("Nats-Sequence")) return void replies++;
-        other.publish("$JS.API.DIRECT.GET.THSM_KEY.thsm.v1.key.receipt", "", { reply });
-        other.publish("$JS.API.STREAM.INFO.THSM_KEY", "", { reply });
-      },
-    });
-    await other.flush();
-    expect(await archive()).to.include({ receipt: "stored", findings: 0 });
-    expect(replies).to.be.above(0);
-    await other.close();
-    expect(rig.hosts.logs.get("agent-s1")).not.to.contain("receipt-not-stored");
-  });
+  step(
+    "stores its receipt although another auditor redirects NATS replies to the receipt's subject",
+    async () => {
+      await rig.sign(30);
+      await archive();
+      await rig.hosts.adopt(await rig.hosts.adding("auditor", "other"));
+      await rig.hosts.applied();
+      const other = await rig.hosts.connect("other");
+      const reply = handOverSubject("aud");
+      let replies = 0;
+      other.subscribe(reply, {
+        callback(_, { headers }) {
+          if (headers === undefined || headers.has("Nats-Sequence")) return void replies++;
+          other.publish("$JS.API.DIRECT.GET.THSM_KEY.thsm.v1.key.receipt", "", { reply });
+          other.publish("$JS.API.STREAM.INFO.THSM_KEY", "", { reply });
+        },
+      });
+      await other.flush();
+      expect(await archive()).to.include({ receipt: "stored", findings: 0 });
+      expect(replies).to.be.above(0);
+      await other.close();
+      expect(rig.hosts.logs.get("agent-s1")).not.to.contain("receipt-not-stored");
+    },
+  );
 
   step("loses nothing if the only agent dies during a trim and returns", async () => {
     await rig.hosts.stop("agent-s1");
@@ -56,58 +59,61 @@ describe("disrupted archiving", function () {
     expect(await archive()).to.include({ receipt: "stored", findings: 0 });
   });
 
-  step("continues after a recovery, whose old receipts excuse no deletion", async () => {
-    const { hosts } = rig;
-    for (const node of rig.nodes.values()) await node.kill();
-    await hosts.stop("s1");
-    await rm(hosts.at("s1", "store"), { recursive: true });
-    await mkdir(hosts.at("s1", "store"));
-    hosts.startServer("s1");
-    const admin = await hosts.until("NATS", () =>
-      hosts.connect("provisioner").catch(() => undefined),
-    );
-    await provision(admin, limitsFor(64 << 20), nodeNames, 1);
-    const logs = nodeNames.map((name) => hosts.at(name, "data", "THSM_KEY.ndjson"));
-    const operator = hosts.at("op", "operator.toml");
-    const { code, text } = await hosts.thsm(
-      "op/operator.toml",
-      "cluster",
-      "recover",
-      "--as",
-      operator,
-      ...logs,
-    );
-    expect(code, text).to.equal(0);
-    const { receipt, audit } = await archive();
-    expect(receipt).to.equal("stored");
-    expect(audit?.summary.byCode.AUDIT_ARCHIVE_DIVERGED).to.equal(1);
+  step(
+    "continues after the recovery of a lost NATS store, and receipts from before the recovery do not justify deleting new entries",
+    async () => {
+      const { hosts } = rig;
+      for (const node of rig.nodes.values()) await node.kill();
+      await hosts.stop("s1");
+      await rm(hosts.at("s1", "store"), { recursive: true });
+      await mkdir(hosts.at("s1", "store"));
+      hosts.startServer("s1");
+      const admin = await hosts.until("NATS", () =>
+        hosts.connect("provisioner").catch(() => undefined),
+      );
+      await provision(admin, limitsFor(64 << 20), nodeNames, 1);
+      const logs = nodeNames.map((name) => hosts.at(name, "data", "THSM_KEY.ndjson"));
+      const operator = hosts.at("op", "operator.toml");
+      const { code, text } = await hosts.thsm(
+        "op/operator.toml",
+        "cluster",
+        "recover",
+        "--as",
+        operator,
+        ...logs,
+      );
+      expect(code, text).to.equal(0);
+      const { receipt, audit } = await archive();
+      expect(receipt).to.equal("stored");
+      expect(audit?.summary.byCode.AUDIT_ARCHIVE_DIVERGED).to.equal(1);
 
-    for (const name of nodeNames) await acceptHistory(hosts.at(name, "data"));
-    await Promise.all(nodeNames.map((name) => rig.startNode(name)));
-    await rig.sign(5);
+      for (const name of nodeNames) await acceptHistory(hosts.at(name, "data"));
+      await Promise.all(nodeNames.map((name) => rig.startNode(name)));
+      await rig.sign(5);
 
-    // The nodes republish in the background, which would change the list between the two commands.
-    for (const node of rig.nodes.values()) await node.kill();
-    await archive();
-    const acknowledge = ["--json", "audit", "acknowledge", "--auditor", rig.auditorFile];
-    const listed = await runThsm(acknowledge);
-    const list = JSON.parse(listed.stdout.toString()) as { code: string };
-    const confirm = ["--confirm", list.code, "--reason", "the store was lost"];
-    const signed = await runThsm([...acknowledge, ...confirm]);
-    expect(signed.code, signed.text).to.equal(0);
-    const after = await archive();
-    expect(after.findings, JSON.stringify(after.audit?.findings)).to.equal(0);
-    expect(after.audit?.findings.map((one) => one.acknowledged?.code)).to.include(
-      "AUDIT_ARCHIVE_DIVERGED",
-    );
-    expect((await rig.audit()).findings).to.deep.equal([]);
+      // The nodes republish in the background, which would change the list between the two commands.
+      for (const node of rig.nodes.values()) await node.kill();
+      await archive();
+      const acknowledge = ["--json", "audit", "acknowledge", "--auditor", rig.auditorFile];
+      const listed = await runThsm(acknowledge);
+      const list = JSON.parse(listed.stdout.toString()) as { code: string };
+      const confirm = ["--confirm", list.code, "--reason", "the store was lost"];
+      const signed = await runThsm([...acknowledge, ...confirm]);
+      expect(signed.code, signed.text).to.equal(0);
+      const after = await archive();
+      expect(after.findings, JSON.stringify(after.audit?.findings)).to.equal(0);
+      expect(after.audit?.findings.map((one) => one.acknowledged?.code)).to.include(
+        "AUDIT_ARCHIVE_DIVERGED",
+      );
+      expect((await rig.audit()).findings).to.deep.equal([]);
 
-    // Only the lost store's receipts reach as far as these requests.
-    await Promise.all(nodeNames.map((name) => rig.startNode(name)));
-    await rig.sign(5);
-    await shrink(admin, "THSM_REQ", 2);
-    await restoreLimits(admin, "THSM_REQ");
-    const { byCode } = (await rig.audit({ archive: false })).summary;
-    expect(byCode).to.include({ AUDIT_SEQUENCE_GAP: 1 });
-  });
+      // Only the lost store's receipts reach as far as these requests.
+      await Promise.all(nodeNames.map((name) => rig.startNode(name)));
+      await rig.sign(5);
+      await shrink(admin, "THSM_REQ", 2);
+      await restoreLimits(admin, "THSM_REQ");
+      const { byCode } = (await rig.audit({ archive: false })).summary;
+      expect(byCode).to.include({ AUDIT_SEQUENCE_GAP: 1 });
+    },
+  );
 });

@@ -7,7 +7,7 @@ import { run } from "../../support/run.js";
 import { procedure } from "../../support/steps.js";
 import { clusterStatus } from "../../../src/diagnosis/index.js";
 
-describe("the end of archiving", function () {
+describe("a roster change that retires the only archiving auditor", function () {
   this.timeout(120_000);
   let cluster: TestCluster;
   before(async () => {
@@ -39,13 +39,16 @@ describe("the end of archiving", function () {
     }
   });
 
-  step("only warns in a script, and then in the status until it is confirmed", async () => {
-    const change = ["cluster", "change", "--dir", cluster.dir];
-    const { code, text } = await cluster.thsm(...change, "--retire", "auditor");
-    expect(code, text).to.equal(0);
-    expect(text).to.include("leaves no archiving auditor");
-    expect(await codes()).to.include("archiving-ended");
-    await cluster.thsmJson(...change, "--by-hand", "--archiving", "");
-    expect(await codes()).not.to.include("archiving-ended");
-  });
+  step(
+    "proceeds with a warning in a script, and thsm status warns until the operator confirms that archiving has ended",
+    async () => {
+      const change = ["cluster", "change", "--dir", cluster.dir];
+      const { code, text } = await cluster.thsm(...change, "--retire", "auditor");
+      expect(code, text).to.equal(0);
+      expect(text).to.include("leaves no archiving auditor");
+      expect(await codes()).to.include("archiving-ended");
+      await cluster.thsmJson(...change, "--by-hand", "--archiving", "");
+      expect(await codes()).not.to.include("archiving-ended");
+    },
+  );
 });

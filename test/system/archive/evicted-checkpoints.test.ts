@@ -13,7 +13,7 @@ import { startRig, type Rig } from "./rig.js";
 
 const capacity = 60;
 
-describe("checkpoints on real streams that evict", function () {
+describe("checkpoints, on a real cluster whose streams evict old entries,", function () {
   this.timeout(300_000);
   let rig: Rig;
 
@@ -105,19 +105,22 @@ describe("checkpoints on real streams that evict", function () {
       expect(node.output()).not.to.match(/had-lost-messages|history-(looks-)?broken|restarted/);
   });
 
-  needs(slow).it("restart after all nodes have missed evicted requests", async () => {
-    await archive(await checkpointed());
-    await Promise.all([...rig.nodes.values()].map((node) => node.stop()));
-    const alice = await rig.hosts.connect("alice");
-    for (let i = 0; i < 2 * capacity; i++)
-      await alice.request("thsm.v1.req.alice.junk", Buffer.alloc(660), { timeout: 30_000 });
-    await Promise.all(nodeNames.map((node) => rig.startNode(node)));
-    await rig.sign(1);
-    for (const node of nodeNames) await logged(node, /checkpoints-(restarted|resumed)/);
-    const newest = await checkpointed();
-    expect(checkpointIn(rig.cluster, newest.note).skipped).to.be.above(2 * capacity);
-    await archive(newest);
-    const [whole] = await reported();
-    expect(whole).to.deep.equal(["AUDIT_CHECKPOINT_RESTARTED 1"]);
-  });
+  needs(slow).it(
+    "start a new Merkle tree after all nodes have missed evicted requests",
+    async () => {
+      await archive(await checkpointed());
+      await Promise.all([...rig.nodes.values()].map((node) => node.stop()));
+      const alice = await rig.hosts.connect("alice");
+      for (let i = 0; i < 2 * capacity; i++)
+        await alice.request("thsm.v1.req.alice.junk", Buffer.alloc(660), { timeout: 30_000 });
+      await Promise.all(nodeNames.map((node) => rig.startNode(node)));
+      await rig.sign(1);
+      for (const node of nodeNames) await logged(node, /checkpoints-(restarted|resumed)/);
+      const newest = await checkpointed();
+      expect(checkpointIn(rig.cluster, newest.note).skipped).to.be.above(2 * capacity);
+      await archive(newest);
+      const [whole] = await reported();
+      expect(whole).to.deep.equal(["AUDIT_CHECKPOINT_RESTARTED 1"]);
+    },
+  );
 });

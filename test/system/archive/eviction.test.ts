@@ -44,12 +44,12 @@ interface Sizes {
   readonly isMigrated: boolean;
 }
 
-describe("small migrated streams that evict", function () {
+describe("small streams that were switched to evicting old entries", function () {
   this.timeout(600_000);
   scenario({ kibibytes: 128, turns: [3, 1.2], isMigrated: true });
 });
 
-needs(slow).describe("larger streams that evict", function () {
+needs(slow).describe("larger streams that evict old entries", function () {
   this.timeout(3_600_000);
   const kibibytes = Number(process.env["EVICTION_KIB"] ?? (isSlow ? 10_240 : 256));
   const turns = Number(process.env["EVICTION_TURNS"] ?? (isSlow ? 10 : 2));
@@ -155,86 +155,95 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
 
   const step = procedure();
 
-  step("let Knot sign without an auditor, and the next audit reports exactly the gap", async () => {
-    expect(await archive()).to.include({ receipt: "stored", findings: 0 });
-    const start = await receipt();
-    for (const name of ["agent-s3", "s3"]) await rig.hosts.stop(name);
-    for (let turns = [0]; Math.max(...turns) < absent || Math.min(...turns) < 1.1;) {
-      await signZone();
-      turns = await turnsSince(start);
-    }
-    // The streams evict while the auditor reads them.
-    await knot.beginSigning();
-    const [run] = await Promise.all([archive(true), knot.finishSigning()]);
-    expect(run.receipt).to.equal("stored");
-    const findings = openIn(run.audit?.findings);
-    expect(
-      findings.map(({ code }) => code),
-      JSON.stringify(findings),
-    ).to.deep.equal(["AUDIT_EVICTED"]);
-    gap = findings[0]!;
-    expect(gap.gap?.ranges).to.deep.equal(await missingFromArchive());
-    for (const stream of rotatedStreams) {
-      const ranges = gap.gap!.ranges.filter((one) => one.stream === stream);
-      expect(ranges[0]?.first).to.equal(rangeOf(start, stream).last + 1);
-      expect(ranges.at(-1)?.last).to.be.below(rangeOf(await receipt(), stream).first);
-    }
-    expect(openIn((await rig.audit()).findings)).to.deep.equal([gap]);
-    const idle = [await archive(), await archive()];
-    expect(idle.map((one) => one.audit ?? one.findings > 0)).to.deep.equal([true, true]);
-  });
+  step(
+    "let Knot sign while no auditor archives, and the next audit reports exactly which entries were evicted",
+    async () => {
+      expect(await archive()).to.include({ receipt: "stored", findings: 0 });
+      const start = await receipt();
+      for (const name of ["agent-s3", "s3"]) await rig.hosts.stop(name);
+      for (let turns = [0]; Math.max(...turns) < absent || Math.min(...turns) < 1.1;) {
+        await signZone();
+        turns = await turnsSince(start);
+      }
+      // The streams evict while the auditor reads them.
+      await knot.beginSigning();
+      const [run] = await Promise.all([archive(true), knot.finishSigning()]);
+      expect(run.receipt).to.equal("stored");
+      const findings = openIn(run.audit?.findings);
+      expect(
+        findings.map(({ code }) => code),
+        JSON.stringify(findings),
+      ).to.deep.equal(["AUDIT_EVICTED"]);
+      gap = findings[0]!;
+      expect(gap.gap?.ranges).to.deep.equal(await missingFromArchive());
+      for (const stream of rotatedStreams) {
+        const ranges = gap.gap!.ranges.filter((one) => one.stream === stream);
+        expect(ranges[0]?.first).to.equal(rangeOf(start, stream).last + 1);
+        expect(ranges.at(-1)?.last).to.be.below(rangeOf(await receipt(), stream).first);
+      }
+      expect(openIn((await rig.audit()).findings)).to.deep.equal([gap]);
+      const idle = [await archive(), await archive()];
+      expect(idle.map((one) => one.audit ?? one.findings > 0)).to.deep.equal([true, true]);
+    },
+  );
 
-  step("leave a record of who signed in the nodes' journals", async () => {
-    const directories = [];
-    for (const node of rig.nodes.keys())
-      directories.push(
-        join((await readNodeConfig(rig.hosts.at(node, "node.toml"))).dataDir, "journal"),
-      );
-    const [, command = ""] = /run thsm (.*) DIR/.exec(gap.text) ?? [];
-    const flags = ["--cluster", rig.hosts.at("aud", "cluster.toml"), ...directories];
-    const { stdout } = await succeed(process.execPath, [
-      thsmProgram,
-      "--json",
-      ...command.split(" "),
-      ...flags,
-    ]);
-    const { journals } = JSON.parse(stdout.toString()) as { journals: JournalSummary[] };
-    const uses = journals.flatMap((one) => one.uses);
-    const named = new Set(uses.map(({ client, key }) => `${client} ${key}`));
-    expect([...named]).to.deep.equal([`bob ${rig.signingKey.keyId}`]);
-    // Two nodes answer for each signature, and the streams have kept the last ones.
-    expect(uses.reduce((sum, { inputs }) => sum + inputs, 0)).to.be.above(signatures);
-  });
+  step(
+    "still leave a record, in the nodes' journals, of which client requested the evicted signatures",
+    async () => {
+      const directories = [];
+      for (const node of rig.nodes.keys())
+        directories.push(
+          join((await readNodeConfig(rig.hosts.at(node, "node.toml"))).dataDir, "journal"),
+        );
+      const [, command = ""] = /run thsm (.*) DIR/.exec(gap.text) ?? [];
+      const flags = ["--cluster", rig.hosts.at("aud", "cluster.toml"), ...directories];
+      const { stdout } = await succeed(process.execPath, [
+        thsmProgram,
+        "--json",
+        ...command.split(" "),
+        ...flags,
+      ]);
+      const { journals } = JSON.parse(stdout.toString()) as { journals: JournalSummary[] };
+      const uses = journals.flatMap((one) => one.uses);
+      const named = new Set(uses.map(({ client, key }) => `${client} ${key}`));
+      expect([...named]).to.deep.equal([`bob ${rig.signingKey.keyId}`]);
+      // Two nodes answer for each signature, and the streams have kept the last ones.
+      expect(uses.reduce((sum, { inputs }) => sum + inputs, 0)).to.be.above(signatures);
+    },
+  );
 
-  step("lose nothing more while the auditor runs, and its audits are clean", async () => {
-    const history = await openHistory({ configFile: rig.auditorFile });
-    await history.acknowledge({ reason: "the auditor was away", findings: [gap] });
-    await history.close();
-    const start = await receipt();
-    const command = ["--quiet", "audit", "archive", "--auditor", rig.auditorFile, "--every", "1"];
-    const timer = host.adopt(spawn(process.execPath, [thsmProgram, ...command]));
-    // Small streams fill within one period of the timer, and would then evict what the audit has yet to read.
-    const letAuditorCatchUp = async (): Promise<void> => {
-      const isClose = async () => Math.max(...(await turnsSince(await receipt()))) < 0.2;
-      if (kibibytes < 10_240) await rig.hosts.until("a receipt", isClose);
-    };
-    while (Math.max(...(await turnsSince(start))) < present) {
+  step(
+    "lose no further unarchived entries while the auditor runs, and the audits are clean",
+    async () => {
+      const history = await openHistory({ configFile: rig.auditorFile });
+      await history.acknowledge({ reason: "the auditor was away", findings: [gap] });
+      await history.close();
+      const start = await receipt();
+      const command = ["--quiet", "audit", "archive", "--auditor", rig.auditorFile, "--every", "1"];
+      const timer = host.adopt(spawn(process.execPath, [thsmProgram, ...command]));
+      // Small streams fill within one period of the timer, and would then evict what the audit has yet to read.
+      const letAuditorCatchUp = async (): Promise<void> => {
+        const isClose = async () => Math.max(...(await turnsSince(await receipt()))) < 0.2;
+        if (kibibytes < 10_240) await rig.hosts.until("a receipt", isClose);
+      };
+      while (Math.max(...(await turnsSince(start))) < present) {
+        await letAuditorCatchUp();
+        await signZone();
+      }
       await letAuditorCatchUp();
-      await signZone();
-    }
-    await letAuditorCatchUp();
-    await knot.beginSigning();
-    const [live] = await Promise.all([rig.audit({ isAtOnce: true }), knot.finishSigning()]);
-    expect(openIn(live.findings), JSON.stringify(openIn(live.findings))).to.deep.equal([]);
-    timer.kill("SIGTERM");
-    await once(timer, "exit");
-    expect(openIn((await archive(true)).audit?.findings)).to.deep.equal([]);
-    expect(await missingFromArchive()).to.deep.equal(gap.gap?.ranges);
-    // Only the receipts tell an auditor without the archive about the gap. Their ranges may equal the acknowledged ones.
-    const unarchived = await rig.audit({ archive: false, isUnacknowledged: true });
-    expect(openIn(unarchived.findings).map(({ code }) => code)).to.deep.equal(["AUDIT_EVICTED"]);
-    if (!isMigrated) expect([...rig.hosts.logs.values()].join()).to.contain("stream-trimmed");
-  });
+      await knot.beginSigning();
+      const [live] = await Promise.all([rig.audit({ isAtOnce: true }), knot.finishSigning()]);
+      expect(openIn(live.findings), JSON.stringify(openIn(live.findings))).to.deep.equal([]);
+      timer.kill("SIGTERM");
+      await once(timer, "exit");
+      expect(openIn((await archive(true)).audit?.findings)).to.deep.equal([]);
+      expect(await missingFromArchive()).to.deep.equal(gap.gap?.ranges);
+      // Only the receipts tell an auditor without the archive about the gap. Their ranges may equal the acknowledged ones.
+      const unarchived = await rig.audit({ archive: false, isUnacknowledged: true });
+      expect(openIn(unarchived.findings).map(({ code }) => code)).to.deep.equal(["AUDIT_EVICTED"]);
+      if (!isMigrated) expect([...rig.hosts.logs.values()].join()).to.contain("stream-trimmed");
+    },
+  );
 
   step("have clean daily and weekly audits", async () => {
     const ago = (days: number): string => new Date(Date.now() - days * dayMs).toISOString();
@@ -251,21 +260,26 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
     }
   });
 
-  step("stop signing and lose no unarchived entry once they are set to refuse", async () => {
-    await Promise.all(
-      living.map((name) =>
-        rig.hosts.thsm(`${name}/agent.toml`, "agent", "set", "--when-full", "refuse"),
-      ),
-    );
-    for (const stream of rotatedStreams)
-      await rig.hosts.until("the change", async () => !(await stateOf(stream)).usage?.evicts);
-    const start = await receipt();
-    const fill = async (): Promise<void> => {
-      while (Math.max(...(await turnsSince(start))) < 2) await signZone();
-    };
-    const refusal = () => fill().catch(String);
-    expect(await (isMigrated ? betweenTrims(refusal) : refusal())).to.match(/(error|warning): \[/);
-    await archive();
-    expect(await missingFromArchive()).to.deep.equal(gap.gap?.ranges);
-  });
+  step(
+    "stop signing, and lose no unarchived entry, once they are set to refuse new entries when full",
+    async () => {
+      await Promise.all(
+        living.map((name) =>
+          rig.hosts.thsm(`${name}/agent.toml`, "agent", "set", "--when-full", "refuse"),
+        ),
+      );
+      for (const stream of rotatedStreams)
+        await rig.hosts.until("the change", async () => !(await stateOf(stream)).usage?.evicts);
+      const start = await receipt();
+      const fill = async (): Promise<void> => {
+        while (Math.max(...(await turnsSince(start))) < 2) await signZone();
+      };
+      const refusal = () => fill().catch(String);
+      expect(await (isMigrated ? betweenTrims(refusal) : refusal())).to.match(
+        /(error|warning): \[/,
+      );
+      await archive();
+      expect(await missingFromArchive()).to.deep.equal(gap.gap?.ranges);
+    },
+  );
 }

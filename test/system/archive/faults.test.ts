@@ -125,27 +125,30 @@ describe("thsm audit archive", function () {
     expect(await waiting).to.include({ outcome: "not-due" });
   });
 
-  step("has forged, stale and replayed receipts refused", async () => {
-    const { event, message } = (await receipts()).of("aud")!;
-    expect(await admit(await nextReceipt())).not.to.equal(undefined);
-    expect(await admit(message)).to.equal(undefined);
-    expect(await admit(await nextReceipt({ segment: 1 }))).to.equal(undefined);
-    await failure(admit(await nextReceipt({}, "alice")), "ERR_UNKNOWN_SENDER");
-    await failure(
-      admit({ ...(await nextReceipt()), signature: message.signature }),
-      "ERR_INVALID_SIGNATURE",
-    );
-    const other = "1".repeat(64);
-    for (const change of [
-      { roster: other },
-      { streams: event.streams.map((line) => line.replace(/\w{64}$/, other)) },
-      { streams: event.streams.map((line) => line.replace(/ 1 /, " 1 9")) },
-      { subtrees: event.subtrees.map(() => other) },
-      { checkpoint: `${event.checkpoint.split("\n").slice(0, 5).join("\n")}\n` },
-    ]) {
-      await failure(admit(await nextReceipt(change)), "ERR_INVALID_MESSAGE");
-    }
-  });
+  step(
+    "stores receipts that are accepted, whereas forged, stale and replayed receipts are refused",
+    async () => {
+      const { event, message } = (await receipts()).of("aud")!;
+      expect(await admit(await nextReceipt())).not.to.equal(undefined);
+      expect(await admit(message)).to.equal(undefined);
+      expect(await admit(await nextReceipt({ segment: 1 }))).to.equal(undefined);
+      await failure(admit(await nextReceipt({}, "alice")), "ERR_UNKNOWN_SENDER");
+      await failure(
+        admit({ ...(await nextReceipt()), signature: message.signature }),
+        "ERR_INVALID_SIGNATURE",
+      );
+      const other = "1".repeat(64);
+      for (const change of [
+        { roster: other },
+        { streams: event.streams.map((line) => line.replace(/\w{64}$/, other)) },
+        { streams: event.streams.map((line) => line.replace(/ 1 /, " 1 9")) },
+        { subtrees: event.subtrees.map(() => other) },
+        { checkpoint: `${event.checkpoint.split("\n").slice(0, 5).join("\n")}\n` },
+      ]) {
+        await failure(admit(await nextReceipt(change)), "ERR_INVALID_MESSAGE");
+      }
+    },
+  );
 
   step("stores four receipts a day, unless the streams grow", async () => {
     for (const receipt of ["stored", "stored", "deferred"])
@@ -179,7 +182,7 @@ describe("thsm audit archive", function () {
     expect(await now()).to.include({ findings: 0 });
   });
 
-  step("finishes the job after a kill at any write", async () => {
+  step("completes the archive on the next run after being killed at any file write", async () => {
     await rig.sign(5);
     let kills = 0;
     for (let at = 1; ; at += isSlow ? 1 : 4, kills++) {
@@ -203,36 +206,39 @@ describe("thsm audit archive", function () {
     expect(kills).to.be.above(3);
   });
 
-  step("gives an auditor without the archive a note, and a new bookmark", async () => {
-    waitForSlowNodes(replace);
-    const history = await openHistory({ configFile: rig.auditorFile });
-    await writeHistory(history.source, join(rig.dir, "export"));
-    await history.close();
-    const marks: Mark[] = [];
-    const onMark = (mark: Mark): void => void marks.push(mark);
-    await rig.audit({ archive: false }, { onMark });
-    for (const stream of rotatedStreams)
-      expect((await rig.reader.state(stream))?.first).to.equal(1);
-    for (const requests of [120, 160]) {
-      await rig.sign(requests - (await rig.reader.state("THSM_REQ"))!.last);
-      await checkpointed();
-      await now();
-    }
-    for (const stream of rotatedStreams) {
-      await eventually("a trim", async () => {
-        const { state, config } = await infoOf(rig.admin, stream);
-        return state.first_seq > 1 && state.bytes < 0.7 * config.max_bytes;
+  step(
+    "lets an auditor without the archive audit the trimmed streams, with a note about the trimming and a new bookmark",
+    async () => {
+      waitForSlowNodes(replace);
+      const history = await openHistory({ configFile: rig.auditorFile });
+      await writeHistory(history.source, join(rig.dir, "export"));
+      await history.close();
+      const marks: Mark[] = [];
+      const onMark = (mark: Mark): void => void marks.push(mark);
+      await rig.audit({ archive: false }, { onMark });
+      for (const stream of rotatedStreams)
+        expect((await rig.reader.state(stream))?.first).to.equal(1);
+      for (const requests of [120, 160]) {
+        await rig.sign(requests - (await rig.reader.state("THSM_REQ"))!.last);
+        await checkpointed();
+        await now();
+      }
+      for (const stream of rotatedStreams) {
+        await eventually("a trim", async () => {
+          const { state, config } = await infoOf(rig.admin, stream);
+          return state.first_seq > 1 && state.bytes < 0.7 * config.max_bytes;
+        });
+      }
+      const report = await rig.audit({ archive: false }, { onMark, bookmark: marks[0]! });
+      expect(textOf(report)).to.equal("");
+      expect(report.summary.byCode.AUDIT_TRIMMED).to.equal(3);
+      expect(marks).to.have.length(2);
+      expect((await rig.audit({ exportDir: rig.archive })).summary).to.include({
+        findings: 0,
+        notJudged: 0,
       });
-    }
-    const report = await rig.audit({ archive: false }, { onMark, bookmark: marks[0]! });
-    expect(textOf(report)).to.equal("");
-    expect(report.summary.byCode.AUDIT_TRIMMED).to.equal(3);
-    expect(marks).to.have.length(2);
-    expect((await rig.audit({ exportDir: rig.archive })).summary).to.include({
-      findings: 0,
-      notJudged: 0,
-    });
-  });
+    },
+  );
 
   step("exports the whole archive without the cluster", async () => {
     const exportDir = join(rig.dir, "whole");
@@ -241,14 +247,17 @@ describe("thsm audit archive", function () {
     expect((await rig.audit({ exportDir })).summary).to.include({ findings: 0, requests: 160 });
   });
 
-  step("does not rely on an import for entries that the streams have", async () => {
-    const { segment } = await archive({
-      directory: join(rig.dir, "third"),
-      imports: [join(rig.dir, "whole")],
-    });
-    const bounds = await exportedHistory(segment!).bounds();
-    expect(bounds.THSM_KEY.first).to.equal(1);
-  });
+  step(
+    "archives entries from the streams, not from an imported export, if the streams still have them",
+    async () => {
+      const { segment } = await archive({
+        directory: join(rig.dir, "third"),
+        imports: [join(rig.dir, "whole")],
+      });
+      const bounds = await exportedHistory(segment!).bounds();
+      expect(bounds.THSM_KEY.first).to.equal(1);
+    },
+  );
 
   step("starts again after the loss of the archive, and imports an export once", async () => {
     const directory = join(rig.dir, "second");
@@ -267,35 +276,41 @@ describe("thsm audit archive", function () {
     );
   });
 
-  step("reports a rolled-back store, keeps both histories, and continues", async () => {
-    const [store, copy] = [rig.hosts.at("s1", "store"), join(rig.dir, "store-copy")];
-    await rig.hosts.stop("s1", "SIGINT");
-    await cp(store, copy, { recursive: true });
-    rig.hosts.startServer("s1");
-    await rig.sign(12);
-    const before = await now();
-    expect(before).to.include({ receipt: "stored", findings: 0 });
-    for (const node of rig.nodes.values()) await node.kill();
-    await rig.hosts.stop("s1", "SIGINT");
-    await rm(store, { recursive: true });
-    await rename(copy, store);
-    rig.hosts.startServer("s1");
-    await rig.hosts.until("NATS", () => rig.reader.state("THSM_KEY").catch(() => undefined));
-    const after = await archive();
-    expect(textOf(after.audit))
-      .to.match(/^AUDIT_ARCHIVE_DIVERGED .*$/)
-      .and.contain(before.segment);
-    const { summary } = await rig.audit({ exportDir: before.segment! });
-    expect(summary.findings).to.equal(0);
-    expect(summary.requests).to.be.at.least(after.audit!.summary.requests + 12);
-    expect(await now()).to.include({ outcome: "archived", findings: 1 });
-  });
+  step(
+    "reports a rolled-back NATS store, keeps the entries from before and after the rollback, and continues",
+    async () => {
+      const [store, copy] = [rig.hosts.at("s1", "store"), join(rig.dir, "store-copy")];
+      await rig.hosts.stop("s1", "SIGINT");
+      await cp(store, copy, { recursive: true });
+      rig.hosts.startServer("s1");
+      await rig.sign(12);
+      const before = await now();
+      expect(before).to.include({ receipt: "stored", findings: 0 });
+      for (const node of rig.nodes.values()) await node.kill();
+      await rig.hosts.stop("s1", "SIGINT");
+      await rm(store, { recursive: true });
+      await rename(copy, store);
+      rig.hosts.startServer("s1");
+      await rig.hosts.until("NATS", () => rig.reader.state("THSM_KEY").catch(() => undefined));
+      const after = await archive();
+      expect(textOf(after.audit))
+        .to.match(/^AUDIT_ARCHIVE_DIVERGED .*$/)
+        .and.contain(before.segment);
+      const { summary } = await rig.audit({ exportDir: before.segment! });
+      expect(summary.findings).to.equal(0);
+      expect(summary.requests).to.be.at.least(after.audit!.summary.requests + 12);
+      expect(await now()).to.include({ outcome: "archived", findings: 1 });
+    },
+  );
 
-  step("removes the limit that a killed agent has left", async () => {
-    await shrink(rig.admin, "THSM_SHARE", 1_000_000);
-    await eventually(
-      "the normal limit",
-      async () => !isShrunk(await infoOf(rig.admin, "THSM_SHARE")),
-    );
-  });
+  step(
+    "has a stream's normal size limit restored if an agent was killed while the limit was lowered for trimming",
+    async () => {
+      await shrink(rig.admin, "THSM_SHARE", 1_000_000);
+      await eventually(
+        "the normal limit",
+        async () => !isShrunk(await infoOf(rig.admin, "THSM_SHARE")),
+      );
+    },
+  );
 });

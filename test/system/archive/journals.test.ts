@@ -14,7 +14,7 @@ import { eventually } from "../../support/eventually.js";
 import { procedure } from "../../support/steps.js";
 import { startRig, type Rig } from "./rig.js";
 
-describe("archived journals", function () {
+describe("a node's journal files whose entries an auditor has archived", function () {
   this.timeout(120_000);
   let rig: Rig;
   before(async () => (rig = await startRig(200)));
@@ -28,14 +28,17 @@ describe("archived journals", function () {
 
   const step = procedure();
 
-  step("are confirmed only on request, and then from the first segment on", async () => {
-    await rig.sign(10);
-    expect((await archive()).chains).to.equal(undefined);
-    await appendFile(rig.auditorFile, "confirmJournals = true\n");
-    await rig.sign(10);
-    const runs = chainRunsOf(await archive()).filter(({ first }) => first === 1);
-    expect(runs.map(({ node }) => node)).to.deep.equal(["n1", "n2", "n3"]);
-  });
+  step(
+    "are confirmed as archived only if confirmJournals is set, and then from the archive's first segment on",
+    async () => {
+      await rig.sign(10);
+      expect((await archive()).chains).to.equal(undefined);
+      await appendFile(rig.auditorFile, "confirmJournals = true\n");
+      await rig.sign(10);
+      const runs = chainRunsOf(await archive()).filter(({ first }) => first === 1);
+      expect(runs.map(({ node }) => node)).to.deep.equal(["n1", "n2", "n3"]);
+    },
+  );
 
   step("are deleted by a node, which then starts and signs as before", async () => {
     const configFile = rig.hosts.at("n1", "node.toml");
@@ -74,7 +77,7 @@ describe("archived journals", function () {
     expect(text).to.include(`${folder}: node n1`).and.include(`${directory}: node n1`);
   });
 
-  step("are not confirmed by a damaged archive", async () => {
+  step("are not confirmed as archived if the archive is damaged", async () => {
     const segment = join(rig.archive, "000001");
     await rename(segment, join(dirname(rig.archive), "lost"));
     const { segment: newest = "" } = await runArchive({

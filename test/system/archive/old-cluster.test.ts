@@ -81,7 +81,7 @@ describe("a cluster with years of archives", function () {
     return stored;
   }
 
-  step("is set up as a new cluster", async () => {
+  step("starts as a new cluster, before the test adds years of archives", async () => {
     await site.install();
     await site.start();
     site.startNodes();
@@ -147,13 +147,16 @@ describe("a cluster with years of archives", function () {
     expect(segments.slice(0, 50)).to.deep.equal(Array.from({ length: 50 }, (_, i) => i + 1));
   });
 
-  step(`needs at most twice the round trips for a repeated status in year ${years}`, async () => {
-    await storeReceipts(365 * years);
-    for (let year = 1; year <= years; year++) await renewCertificates(site.dir);
-    for (const [i, config] of viewers.entries()) {
-      // The forecast of THSM_KEY searches only a stream that is older than two months.
-      await roundTrips(config, 70);
-      expect(await roundTrips(config, 70), config).to.be.at.most(2 * young[i]!);
-    }
-  });
+  step(
+    `needs at most twice a new cluster's NATS round trips for a repeated thsm status in year ${years}`,
+    async () => {
+      await storeReceipts(365 * years);
+      for (let year = 1; year <= years; year++) await renewCertificates(site.dir);
+      for (const [i, config] of viewers.entries()) {
+        // The forecast of THSM_KEY searches only a stream that is older than two months.
+        await roundTrips(config, 70);
+        expect(await roundTrips(config, 70), config).to.be.at.most(2 * young[i]!);
+      }
+    },
+  );
 });

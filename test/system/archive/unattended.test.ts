@@ -17,7 +17,7 @@ import { runThsm } from "../../support/commands.js";
 
 const capacity = isSlow ? 4000 : 200;
 
-describe("a cluster that archives unattended", function () {
+describe("a cluster that archives and trims its audit log automatically", function () {
   // The long run makes about 40,000 signatures, which take about an hour of processor time.
   this.timeout(isSlow ? 3 * 3_600_000 : 300_000);
   let rig: Rig;
@@ -67,55 +67,61 @@ describe("a cluster that archives unattended", function () {
 
   const step = procedure();
 
-  step("signs ten times the capacity of each stream with a node down", async () => {
-    await rig.sign(10);
-    await dailyAudit();
-    await rig.nodes.get("n3")!.stop();
-    while ((await usage()).turns < 10) {
-      // Such small streams fill within one period of the timers, so the client waits for them.
-      if (!isSlow && (await usage()).used > 0.8) {
-        // The client holds its results back for up to 0.1 s, and the usage must include them.
-        await sleep(150);
-        await eventually("a trim", async () => (await usage()).used < 0.91);
+  step(
+    "keeps signing, with a node down, until ten times each stream's capacity has been written",
+    async () => {
+      await rig.sign(10);
+      await dailyAudit();
+      await rig.nodes.get("n3")!.stop();
+      while ((await usage()).turns < 10) {
+        // Such small streams fill within one period of the timers, so the client waits for them.
+        if (!isSlow && (await usage()).used > 0.8) {
+          // The client holds its results back for up to 0.1 s, and the usage must include them.
+          await sleep(150);
+          await eventually("a trim", async () => (await usage()).used < 0.91);
+        }
+        await rig.sign(4);
+        signed += 4;
+        if (isSlow && signed === 5 * capacity) {
+          const { cluster } = await infoOf(rig.admin, "THSM_SHARE");
+          await rig.hosts.stop(`agent-${cluster?.leader}`);
+        }
       }
-      await rig.sign(4);
-      signed += 4;
-      if (isSlow && signed === 5 * capacity) {
-        const { cluster } = await infoOf(rig.admin, "THSM_SHARE");
-        await rig.hosts.stop(`agent-${cluster?.leader}`);
-      }
-    }
-    expect(peak).to.be.below(0.99);
-    if (isSlow)
-      process.stdout.write(
-        `${signed} signatures, peak usage ${peak}, ${(await readdir(rig.archive)).length} files in the archive\n`,
-      );
-  });
-
-  step("lets the node return, sign and resume checkpoints", async () => {
-    const node = await rig.startNode("n3");
-    await eventually(
-      "a checkpoint of all three nodes",
-      async () => {
-        if ((await usage()).used < 0.92) await rig.sign(1);
-        const history = await openHistory({ configFile: rig.auditorFile, archive: false });
-        const note = await witnessedCheckpoint(history.source, rig.cluster, 3).catch(
-          () => undefined,
+      expect(peak).to.be.below(0.99);
+      if (isSlow)
+        process.stdout.write(
+          `${signed} signatures, peak usage ${peak}, ${(await readdir(rig.archive)).length} files in the archive\n`,
         );
-        await history.close();
-        return note;
-      },
-      120_000,
-    );
-    expect(node.output()).to.contain("checkpoints-resumed");
-    expect(node.output()).not.to.match(/had-lost-messages|history-(looks-)?broken/);
-    await node.stop();
-    await rig.startNode("n3");
-    await rig.nodes.get("n1")!.stop();
-    await rig.sign(3);
-  });
+    },
+  );
 
-  step("has a clean audit of the whole history, with the same command line", async () => {
+  step(
+    "lets a node that was down during the trimming return, sign and resume checkpoints",
+    async () => {
+      const node = await rig.startNode("n3");
+      await eventually(
+        "a checkpoint of all three nodes",
+        async () => {
+          if ((await usage()).used < 0.92) await rig.sign(1);
+          const history = await openHistory({ configFile: rig.auditorFile, archive: false });
+          const note = await witnessedCheckpoint(history.source, rig.cluster, 3).catch(
+            () => undefined,
+          );
+          await history.close();
+          return note;
+        },
+        120_000,
+      );
+      expect(node.output()).to.contain("checkpoints-resumed");
+      expect(node.output()).not.to.match(/had-lost-messages|history-(looks-)?broken/);
+      await node.stop();
+      await rig.startNode("n3");
+      await rig.nodes.get("n1")!.stop();
+      await rig.sign(3);
+    },
+  );
+
+  step("passes an audit of both the archive and the streams, without extra flags", async () => {
     archiver.kill("SIGTERM");
     expect(await once(archiver, "exit")).to.deep.equal([0, null]);
     const { summary } = await dailyAudit();
@@ -125,7 +131,7 @@ describe("a cluster that archives unattended", function () {
       expect(messages).to.equal(last);
   });
 
-  step("shows the receipts in the report", async () => {
+  step("shows the auditor's receipts in the audit report", async () => {
     const file = join(rig.dir, "report.html");
     await thsm("report", "--no-recombine", "--html", file);
     expect(await readFile(file, "utf8")).to.match(/auditor aud archived segment \d+/);

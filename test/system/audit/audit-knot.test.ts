@@ -98,7 +98,7 @@ describe("the audit of a zone that Knot signed", function () {
     }
   });
 
-  it("matches every RRSIG: exit code 0", async () => {
+  it("finds every RRSIG in the audit log, and exits with 0", async () => {
     const { code, text, stdout } = await cluster.thsm("--json", "audit", "zone", file);
     expect(code, text).to.equal(0);
     const report = JSON.parse(stdout.toString("utf8")) as ZoneReport;
@@ -109,7 +109,7 @@ describe("the audit of a zone that Knot signed", function () {
     expect(report.keys.some(({ elsewhere }) => elsewhere.count > 0)).to.equal(true);
   });
 
-  it("explains the origin of every RRSIG", async () => {
+  it("shows for every RRSIG which request produced it", async () => {
     const questions: { signature: string }[] = [];
     for await (const record of zoneRecords(createInterface({ input: createReadStream(file) }))) {
       if (record.type === "RRSIG") questions.push({ signature: rrsigOf(record).signature });

@@ -63,12 +63,12 @@ describe("thsm audit", function () {
     return cluster.path("export");
   });
 
-  it("is prepared by signing, which causes no Node.js warning", () => {
+  it("gets its test data from signing calls that cause no Node.js warning", () => {
     expect(warnings).to.deep.equal([]);
     expect(history.length).to.be.greaterThan(50);
   });
 
-  it("finds an honest history clean: exit code 0", async () => {
+  it("reports no finding for an untampered audit log, and exits with 0", async () => {
     const { code, text } = await cluster.thsm("audit", "verify");
     expect(code, text).to.equal(0);
     // Twelve wishes and two keys' tests.
@@ -78,7 +78,7 @@ describe("thsm audit", function () {
     expect([clean, findings.map((one) => one.code)]).to.deep.equal([true, ["AUDIT_ARCHIVED"]]);
   });
 
-  it("gives the same result for an export", async () => {
+  it("gives the same result for an export as for the live streams", async () => {
     const offline = await auditOf(cluster, {}, { exportDir: await exported() });
     expect(withoutTime(offline)).to.deep.equal(withoutTime(await report()));
   });
@@ -94,7 +94,7 @@ describe("thsm audit", function () {
     expect(outcome.text).to.match(/^FINDING AUDIT_BAD_SIGNATURE THSM_SHARE 1: /m);
   });
 
-  describe("of a history that is stored again, message by message,", () => {
+  describe("of an audit log that was copied message by message", () => {
     it("has no findings if the copy is unchanged", async () => {
       const dir = await republish(cluster, "same", history);
       const { findings, summary } = await auditOf({ dir });
@@ -132,7 +132,7 @@ describe("thsm audit", function () {
     }
   });
 
-  it("reads the history of a stopped cluster, and leaves it stopped", async () => {
+  it("reads the audit log of a stopped cluster, and leaves the cluster stopped", async () => {
     await cluster.down();
     try {
       const { code, text } = await cluster.thsm("audit", "verify", "--dir", cluster.dir);

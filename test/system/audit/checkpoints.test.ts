@@ -109,7 +109,7 @@ describe("checkpoints of a real cluster", function () {
     expect(premature.text).to.contain("no checkpoint is signed by 3 nodes yet");
   });
 
-  it("are signed by the cluster only when the nodes have made them themselves", async () => {
+  it("get the cluster's threshold signature only if the nodes have computed the same checkpoint themselves", async () => {
     const { text } = parseNote(await readFile((await kept()).today, "utf8"));
     const honest = parseCheckpoint(text);
     const forged = { ...honest, root: digest("another history") };
@@ -125,7 +125,7 @@ describe("checkpoints of a real cluster", function () {
     expect(await ask(audit.keyId, "checkpoint", checkpointDigest(honest))).to.have.length(128);
   });
 
-  it("have a key that PKCS#11 shows as one that signs nothing", async () => {
+  it("are signed with a key that PKCS#11 shows as unusable for signing", async () => {
     const { code, text } = await cluster.pkcs11Tool("--list-objects", "--type", "privkey");
     expect(code, text).to.equal(0);
     const usage = (label: string): string =>
@@ -160,7 +160,7 @@ describe("checkpoints of a real cluster", function () {
     expect((await cluster.thsm("audit", "check-proof", inFile("absent.proof"))).code).to.equal(2);
   });
 
-  it("are verified with the page's commands, which find what was changed", async () => {
+  it("can be verified with the commands in the manual, which detect tampering", async () => {
     const proof = await inclusion();
     const all = commandsOf("Verify a checkpoint");
     const [node, key] = [

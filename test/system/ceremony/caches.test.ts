@@ -17,7 +17,7 @@ async function breaks(procedure: Promise<unknown>): Promise<void> {
   expect((await rejection(procedure, Error)).message).to.include("status: SERVFAIL");
 }
 
-describe("a caching resolver", function () {
+describe("a caching resolver that validates a zone during the manual's procedures", function () {
   this.timeout(300_000);
   let cluster: TestCluster;
   let site: Site;
@@ -37,19 +37,19 @@ describe("a caching resolver", function () {
     await breaks(sendFirstDs(0));
   });
 
-  it("accepts a move after a rollover, which the comparison of the keys permits", async () => {
+  it("accepts the zone if it moves to another signer after a rollover, when the manual's key comparison permits the move", async () => {
     const { watched, code } = await move(6);
     expect(code).to.equal(0);
     await watched.wait(2 * hour);
   });
 
-  it("rejects a move during a rollover, which the comparison of the keys refuses", async () => {
+  it("rejects the zone if it moves to another signer during a rollover, when the manual's key comparison forbids the move", async () => {
     const { watched, code } = await move(0);
     expect(code).to.equal(1);
     await breaks(watched.wait(60));
   });
 
-  it("accepts the short SKR of a migration for ten days, but not longer", async () => {
+  it("accepts the zone for ten days, but not longer, under the short first SKR of a migration to an offline KSK", async () => {
     const watched = await watch(await start({ "zsk-lifetime: 30d": "zsk-lifetime: 11d" }));
     await watched.follow("existing-zones", "Prepare Knot");
     watched.changes["ksk1"] = await watched.shell("cat old-ksk.id");

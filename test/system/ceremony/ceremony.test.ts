@@ -21,7 +21,7 @@ describe(`key ceremonies with ${programs.join(" and ")}`, function () {
   needs(need(isInstalled("BIND"), "bin/setup --with-bind")).note("with BIND");
   needs(slow, need(isInstalled("Knot 3.4"), "bin/setup --with-knot")).note("with Knot 3.4");
 
-  it("give a partial SKR with RSA, which ends at the look-ahead", async () => {
+  it("produce, with an RSA KSK, a partial SKR that ends at the guard's look-ahead limit", async () => {
     await site.generateKsk("rsa", "rsasha256");
     await withEachProgram(
       site,

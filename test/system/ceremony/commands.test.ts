@@ -98,7 +98,7 @@ describe("thsm ceremony", function () {
     expect(await validate()).to.match(/error|invalid/i);
   });
 
-  it("explains what a guarded KSK lacks, and can be repeated", async () => {
+  it("explains what is still missing before a guarded KSK can sign, and can then be run again", async () => {
     const key = await client.generateKey({
       token: "dns",
       label: "ksk",

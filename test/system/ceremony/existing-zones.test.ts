@@ -25,7 +25,7 @@ const untilAllAreRenewed = 22 * day;
 /** The nodes keep the real time, so all quarters lie ahead of them. */
 const lookAhead = "--look-ahead 500d";
 
-describe("a zone that Knot already signs stays valid for a resolver", function () {
+describe("a zone that Knot already signs, as a caching resolver sees it,", function () {
   this.timeout(900_000);
   let cluster: TestCluster;
   let site: Site;
@@ -65,7 +65,7 @@ describe("a zone that Knot already signs stays valid for a resolver", function (
   });
 
   needs(slow).using(story)(
-    "while its KSK in the token gets a guard, and the zone then leaves for key files",
+    "stays valid while its KSK in the token gets a guard, and the zone then moves from the cluster to key files",
     async () => {
       const watched = await watch(await startOnline("ed25519"));
       await keepKsk(watched);
@@ -78,27 +78,27 @@ describe("a zone that Knot already signs stays valid for a resolver", function (
   );
 
   story(
-    "while its KSK is imported and guarded, and the zone then rolls from algorithm 8 to 13",
+    "stays valid while its KSK is imported and guarded, and the zone then rolls from algorithm 8 to 13",
     async () => {
       await rollAlgorithm(await importKsk("imported"));
     },
   );
 
   needs(slow).using(story)(
-    "while a guarded KSK replaces its own, and the zone then gets a second provider",
+    "stays valid while a guarded KSK replaces its old KSK, and the zone then gets a second DNS provider",
     async () => {
       await replaceKskAndAddProvider(dsTtl);
     },
   );
 
   needs(slow).using(story)(
-    "while it migrates away from the cluster with an online KSK",
+    "stays valid while it migrates away from the cluster with an online KSK",
     async () => {
       await leave(await publishKeyFiles(), dsTtl);
     },
   );
 
-  story("and the doctor reports keys that Knot has in another keystore", async () => {
+  story("is reported by thsm doctor if Knot has the zone's keys in another keystore", async () => {
     // The doctor finds Knot by this path, and uses its daemon. Other tests' Knots have the usual path too.
     const config = cluster.path("examined-knot.conf");
     const zone = await startOnline("ed25519", {
@@ -118,29 +118,38 @@ describe("a zone that Knot already signs stays valid for a resolver", function (
     await zone.server.stop();
   });
 
-  story("but not if it leaves before the new DS record is in the cache", async () => {
-    await breaks(leave(await publishKeyFiles(), 2 * hour));
-  });
+  story(
+    "becomes bogus if it stops using the cluster's keys before the new DS record is in the cache",
+    async () => {
+      await breaks(leave(await publishKeyFiles(), 2 * hour));
+    },
+  );
 
   const slowStory = needs(slow).using(story);
 
-  slowStory("but not if its old ZSK is removed while its signatures are in a cache", async () => {
-    const error = await rejection(leave(await publishKeyFiles(), dsTtl, 0), Error);
-    expect(error.message).to.include("caches may have signatures");
-  });
+  slowStory(
+    "is not safe if its old ZSK is removed while that ZSK's signatures are in a cache",
+    async () => {
+      const error = await rejection(leave(await publishKeyFiles(), dsTtl, 0), Error);
+      expect(error.message).to.include("caches may have signatures");
+    },
+  );
 
-  slowStory("but not if a new KSK signs before its DS record is in the cache", async () => {
+  slowStory("becomes bogus if a new KSK signs before its DS record is in the cache", async () => {
     await breaks(replaceKsk(await watch(await startOnline("ed25519", inFiles)), 0));
   });
 
-  slowStory("but not if the parent has the DS record of algorithm 13 too early", async () => {
+  slowStory("becomes bogus if the parent has the DS record of algorithm 13 too early", async () => {
     const watched = await importKsk("early");
     await breaks(rollAlgorithm(watched, { isDsEarly: true }));
   });
 
-  slowStory("but not if the second provider answers before its keys are in the cache", async () => {
-    await breaks(replaceKskAndAddProvider(0));
-  });
+  slowStory(
+    "becomes bogus if a second DNS provider answers before its keys are in the cache",
+    async () => {
+      await breaks(replaceKskAndAddProvider(0));
+    },
+  );
 
   async function breaks(procedure: Promise<void>): Promise<void> {
     expect((await rejection(procedure, Error)).message).to.include("status: SERVFAIL");

@@ -21,7 +21,7 @@ import { addSecondClient, writeSecondConfig } from "../../support/second-client.
 import { readStatements } from "../../../src/procedures/ceremony/directory.js";
 import { decideGuard } from "../guards/guarded-key.js";
 
-describe("the origins of a ceremony's ZSKs", function () {
+describe("the report that tells a ceremony's approvers how each ZSK was generated", function () {
   this.timeout(300_000);
   const onNameServer = "--config c/client2/client.toml";
   const rsa = "--algorithm rsa --bits 1024";
@@ -122,7 +122,7 @@ describe("the origins of a ceremony's ZSKs", function () {
     expect(await approve(await plan(zsk))).to.match(/WARNING: ZSK \d+ is DESTROYED/);
   });
 
-  it("warns of another dealer whatever clients it names, unless the operator trusts it", async () => {
+  it("warns of a ZSK that a client other than the ceremony host has dealt, for whichever clients, unless the operator trusts that dealer", async () => {
     const zsk = await zskFrom(`generate ${rsa} --client ${host.name} ${onNameServer}`);
     expect(await approve(await plan(zsk))).to.match(/WARNING: ZSK \d+ has been WHOLE on c2,/);
     expect(await approve(await plan(zsk, "--trust-dealer c2")))
@@ -130,7 +130,7 @@ describe("the origins of a ceremony's ZSKs", function () {
       .and.not.include("WARNING");
   });
 
-  it("warns of a dealer that can sign with the key, even if it is trusted or plans", async () => {
+  it("warns of a ZSK whose dealer can also sign with it, even if that dealer is trusted or has planned the ceremony", async () => {
     const zsk = await zskFrom(`generate ${rsa} ${onNameServer}`);
     for (const flags of ["--trust-dealer c2", onNameServer])
       expect(await approve(await plan(zsk, flags))).to.include("has been WHOLE on c2,");
@@ -144,13 +144,13 @@ describe("the origins of a ceremony's ZSKs", function () {
     expect(await approve(await plan(zsk))).to.match(/WARNING: ZSK \d+ was IMPORTED/);
   });
 
-  it("warns of a second provider's key, and signs it", async () => {
+  it("warns of a second DNS provider's ZSK, which the ceremony still signs", async () => {
     const dir = await plan(exampleKey("provider"));
     expect(await approve(dir)).to.match(/WARNING: ZSK \d+ is UNKNOWN to the cluster/);
     await sign(dir);
   });
 
-  it("treats a damaged report, or one on other keys, as missing", async () => {
+  it("is treated as missing if it is damaged or describes other keys", async () => {
     const dir = await plan(await zskFrom(`generate ${rsa} --client c2`));
     const file = cluster.path(dir, "origins.json");
     const good = await readFile(file, "utf8");
@@ -172,7 +172,7 @@ describe("the origins of a ceremony's ZSKs", function () {
   });
 
   needs(releasedBuild(beforeTags.commit)).it(
-    `works with release ${beforeTags.version} in both directions`,
+    `does not keep this release and release ${beforeTags.version} from reading each other's ceremonies`,
     async () => {
       const fresh = await plan(exampleKey("one"));
       expect(await approve(fresh, beforeTagsBuild)).to.not.include("origins.json");

@@ -109,7 +109,7 @@ function signed(type: number, rdata: Buffer[], signers: Key[], isExpired = false
   return [...rdata.map((data) => line(type, data)), ...rrsigs].join("");
 }
 
-describe("the timeline of a plan", function () {
+describe("a key ceremony's planned sequence of key sets", function () {
   this.timeout(600_000);
   let dir: string;
   const verdicts = new Map<string, boolean>();
@@ -188,7 +188,7 @@ describe("the timeline of a plan", function () {
     return true;
   }
 
-  it("is refused exactly if dnssec-verify or dnssec-cds rejects what a resolver can hold", async () => {
+  it("is refused if and only if dnssec-verify or dnssec-cds rejects a combination of records that a resolver could have cached", async () => {
     const chance = new Chance("timeline");
     const reasons = new Set<string | undefined>();
     for (let i = 0; i < plans; i++) {

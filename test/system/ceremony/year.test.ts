@@ -43,7 +43,7 @@ describe(`a year of key ceremonies with ${programs.join(" and ")}`, function () 
   afterEach(() => cluster?.close());
 
   for (const algorithm of ["ecdsap256sha256", "rsasha256", "ed25519"] as const) {
-    const title = `validates through rollovers, a failed ceremony and a node replacement, with ${algorithm}`;
+    const title = `keeps the zone valid through rollovers, a failed ceremony and a node replacement, with ${algorithm}`;
     needs(slow).it(title, async () => {
       cluster = await TestCluster.start();
       const site = await Site.start(cluster);

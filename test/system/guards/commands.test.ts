@@ -23,7 +23,7 @@ import { runThsm } from "../../support/commands.js";
 const nodes = ["n1", "n2", "n3"];
 const custodians = "--custodians eve.custodian.toml fay.custodian.toml";
 
-describe("the commands for guards", function () {
+describe("the thsm commands that manage a KSK's guard", function () {
   this.timeout(600_000);
   const step = procedure();
   const approving = new AbortController();
@@ -138,7 +138,7 @@ describe("the commands for guards", function () {
   const first = "key guard ksk --zone Example.com --approvers approvers.txt --quorum 2";
 
   step(
-    "demand a backup of an imported RSA key, and keep their statement when repeated",
+    "require a backup before an imported RSA key gets a guard, and keep the same statement when they are repeated",
     async () => {
       const { privateKey } = generateKeyPairSync("rsa", { modulusLength: 1024 });
       const content = Buffer.from(privateKey.export({ type: "pkcs8", format: "pem" }));
@@ -160,36 +160,39 @@ describe("the commands for guards", function () {
     },
   );
 
-  step("set a first guard, whose id each administrator types", async () => {
-    const { id, text } = await approve("g1", "ann", "ben");
-    expect(await thsm(2, "statement submit g1")).to.include("ask cleo");
-    await thsm(0, "approver approve g1 --key cleo --yes");
-    expect(await thsm(3, "statement submit g1 --wait 0")).to.include("not in force yet");
-    await shownGuard(cluster, "n1", text);
-    const shown = await thsm(0, onNode("n1", "approve"));
-    expect(shown).to.include("a first guard").and.not.include(id.slice(0, 8));
-    await thsm(0, onNode("n1", /node (reject \w+)/.exec(shown)?.[1] ?? ""));
-    expect(await thsm(2, onNode("n1", `approve --yes ${id}`))).to.include("no pending request");
-    const command = `"${process.execPath}" "${thsmProgram}" ${onNode("n1", "approve")}`;
-    const type = async (answer: string): Promise<string> =>
-      (await run("script", ["-qec", command, "/dev/null"], { input: `${answer}\n` })).text;
-    expect(await type(id.slice(0, 47))).to.include("nothing was approved");
-    await Promise.all([
-      type(grouped(id.slice(0, 48)).toUpperCase()).then((screen) =>
-        expect(screen).to.not.include("nothing was approved"),
-      ),
-      thsm(0, onNode("n2", `approve --guard ${id}`)),
-    ]);
-    await eventually("the guard", async () => (await currentKey(client, key)).guard);
-    expect(await thsm(3, "statement submit g1 --wait 0")).to.match(
-      /not yet stored by .*n3.* Start, upgrade/,
-    );
-    await Promise.all([thsm(0, "statement submit g1"), decideGuard(cluster, ["n3"], text)]);
-    expect(await currentKey(client, key)).to.include({ epoch: 2, isUndestroyable: true });
-    expect(await thsm(0, "key list")).to.include("guarded for example.com. by 2 of 3");
-    expect(await thsm(0, "key show ksk")).to.match(/approver +ben SHA256:/);
-    await signs("q1");
-  });
+  step(
+    "set a key's first guard after each node administrator has typed the guard's id",
+    async () => {
+      const { id, text } = await approve("g1", "ann", "ben");
+      expect(await thsm(2, "statement submit g1")).to.include("ask cleo");
+      await thsm(0, "approver approve g1 --key cleo --yes");
+      expect(await thsm(3, "statement submit g1 --wait 0")).to.include("not in force yet");
+      await shownGuard(cluster, "n1", text);
+      const shown = await thsm(0, onNode("n1", "approve"));
+      expect(shown).to.include("a first guard").and.not.include(id.slice(0, 8));
+      await thsm(0, onNode("n1", /node (reject \w+)/.exec(shown)?.[1] ?? ""));
+      expect(await thsm(2, onNode("n1", `approve --yes ${id}`))).to.include("no pending request");
+      const command = `"${process.execPath}" "${thsmProgram}" ${onNode("n1", "approve")}`;
+      const type = async (answer: string): Promise<string> =>
+        (await run("script", ["-qec", command, "/dev/null"], { input: `${answer}\n` })).text;
+      expect(await type(id.slice(0, 47))).to.include("nothing was approved");
+      await Promise.all([
+        type(grouped(id.slice(0, 48)).toUpperCase()).then((screen) =>
+          expect(screen).to.not.include("nothing was approved"),
+        ),
+        thsm(0, onNode("n2", `approve --guard ${id}`)),
+      ]);
+      await eventually("the guard", async () => (await currentKey(client, key)).guard);
+      expect(await thsm(3, "statement submit g1 --wait 0")).to.match(
+        /not yet stored by .*n3.* Start, upgrade/,
+      );
+      await Promise.all([thsm(0, "statement submit g1"), decideGuard(cluster, ["n3"], text)]);
+      expect(await currentKey(client, key)).to.include({ epoch: 2, isUndestroyable: true });
+      expect(await thsm(0, "key list")).to.include("guarded for example.com. by 2 of 3");
+      expect(await thsm(0, "key show ksk")).to.match(/approver +ben SHA256:/);
+      await signs("q1");
+    },
+  );
 
   step("fetch and veto a pending guard", async () => {
     await thsm(0, "key guard ksk --quorum 1 --dir weak");
@@ -207,7 +210,7 @@ describe("the commands for guards", function () {
     expect(await thsm(2, "statement submit weak")).to.include("vetoed by cleo");
   });
 
-  step("replace the guard, and keep what is not named", async () => {
+  step("replace the guard, and keep the terms that the command line does not specify", async () => {
     list("ann", "ben");
     await thsm(0, "key guard ksk --approvers approvers.txt --delay 0 --dir g2");
     const { text, statement } = await approve("g2", "ann", "ben");
@@ -221,22 +224,25 @@ describe("the commands for guards", function () {
     expect(await thsm(2, "statement submit q1")).to.include("outdated");
   });
 
-  step("move the key and add custodians, but never through a dealer", async () => {
-    expect(await thsm(2, "key redeal ksk --dealer")).to.include("leave out --dealer");
-    expect(await thsm(2, "key redeal ksk --nodes n1,n2 --dir m1")).to.include(
-      "thsm ceremony submit m1",
-    );
-    await approve("m1", "ann", "ben");
-    expect(await thsm(0, "statement submit m1")).to.include("fingerprint for the administrators");
-    expect((await currentKey(client, key)).parties).to.deep.equal(["n1", "n2"]);
-    const backUp = `key redeal ksk ${custodians} gus.custodian.toml --backup new --dir m2`;
-    await thsm(2, backUp);
-    await approve("m2", "ann", "ben");
-    expect(await thsm(3, "statement submit m2")).to.include("new custodians");
-    await thsm(0, backUp);
-    await thsm(0, "statement submit m2");
-    await signs("q2");
-  });
+  step(
+    "move the guarded key to other nodes and add custodians, but never through a dealer",
+    async () => {
+      expect(await thsm(2, "key redeal ksk --dealer")).to.include("leave out --dealer");
+      expect(await thsm(2, "key redeal ksk --nodes n1,n2 --dir m1")).to.include(
+        "thsm ceremony submit m1",
+      );
+      await approve("m1", "ann", "ben");
+      expect(await thsm(0, "statement submit m1")).to.include("fingerprint for the administrators");
+      expect((await currentKey(client, key)).parties).to.deep.equal(["n1", "n2"]);
+      const backUp = `key redeal ksk ${custodians} gus.custodian.toml --backup new --dir m2`;
+      await thsm(2, backUp);
+      await approve("m2", "ann", "ben");
+      expect(await thsm(3, "statement submit m2")).to.include("new custodians");
+      await thsm(0, backUp);
+      await thsm(0, "statement submit m2");
+      await signs("q2");
+    },
+  );
 
   step("leave a restored key locked, movable, and ready for a first guard", async () => {
     expect(await restore("x1", "old"))
@@ -251,41 +257,50 @@ describe("the commands for guards", function () {
     await signs("q3");
   });
 
-  step("show the key's whole life to status and to the auditor", async () => {
-    const last = (await client.statements("dns")).at(-1)?.text ?? "";
-    await client.reportSkr(last, new Date("2100-01-01"));
-    const { text } = await cluster.thsm("status", "--metrics", cluster.path("status.prom"));
-    expect(text)
-      .to.match(/guard of key ksk .*2 of ann, ben; complete/)
-      .and.include("WARNING zone example.com. has signed key sets only until");
-    expect(readFileSync(cluster.path("status.prom"), "utf8")).to.match(
-      /approvals_end_timestamp_seconds\{zone="example.com."\} \d/,
-    );
-    const history = await thsm(0, `audit key ${key.keyId} --guards --jobs 1`);
-    expect(history).to.match(/First guard.*VETOED by +cleo.*Operation: restore.*First guard/s);
-    const [, id] = /^Ceremony (\w+)/m.exec(history) ?? [];
-    const screen = await thsm(0, `audit ceremony ${id} --out transcript --jobs 1`);
-    expect(screen).to.match(/signed +1 RRSIG/);
-    const commands = screen.match(/^ssh-keygen .*/gm) ?? [];
-    expect(commands).to.have.length(2);
-    await succeed("sh", ["-ec", commands.join("\n")], { cwd: cluster.path("transcript") });
-  });
+  step(
+    "leave a record of all changes to the guarded key, which thsm status and the audit show",
+    async () => {
+      const last = (await client.statements("dns")).at(-1)?.text ?? "";
+      await client.reportSkr(last, new Date("2100-01-01"));
+      const { text } = await cluster.thsm("status", "--metrics", cluster.path("status.prom"));
+      expect(text)
+        .to.match(/guard of key ksk .*2 of ann, ben; complete/)
+        .and.include("WARNING zone example.com. has signed key sets only until");
+      expect(readFileSync(cluster.path("status.prom"), "utf8")).to.match(
+        /approvals_end_timestamp_seconds\{zone="example.com."\} \d/,
+      );
+      const history = await thsm(0, `audit key ${key.keyId} --guards --jobs 1`);
+      expect(history).to.match(/First guard.*VETOED by +cleo.*Operation: restore.*First guard/s);
+      const [, id] = /^Ceremony (\w+)/m.exec(history) ?? [];
+      const screen = await thsm(0, `audit ceremony ${id} --out transcript --jobs 1`);
+      expect(screen).to.match(/signed +1 RRSIG/);
+      const commands = screen.match(/^ssh-keygen .*/gm) ?? [];
+      expect(commands).to.have.length(2);
+      await succeed("sh", ["-ec", commands.join("\n")], { cwd: cluster.path("transcript") });
+    },
+  );
 
-  step("lock a new key from a backup that is older than the guard", async () => {
-    await client.destroyKey(key.keyId);
-    await restore("x2", `--as-new ${filesIn("old")}`);
-    key = await eventually("the new key", async () => (await client.keys("dns"))[0]);
-    await expectLocked();
-  });
+  step(
+    "lock a key that is restored as a new key from a backup made before the guard was set",
+    async () => {
+      await client.destroyKey(key.keyId);
+      await restore("x2", `--as-new ${filesIn("old")}`);
+      key = await eventually("the new key", async () => (await client.keys("dns"))[0]);
+      await expectLocked();
+    },
+  );
 
-  step("lock a new key on request, whose guard records that it was created unguarded", async () => {
-    await thsm(0, `key generate --label plain --algorithm ed25519 ${custodians} --backup plain`);
-    await thsm(0, "key destroy plain");
-    expect(await thsm(2, "key restore --exchange x3 --as-new --locked plain")).to.include(
-      "not a directory",
-    );
-    await restore("x3", `--as-new --locked ${filesIn("plain")}`);
-    await thsm(0, `${first.replace("ksk", "plain")} --dir g4`);
-    expect((await approve("g4")).statement).to.include({ born: "open" });
-  });
+  step(
+    "lock a key that is restored with --as-new --locked, and the key's guard then records that the key was created unguarded",
+    async () => {
+      await thsm(0, `key generate --label plain --algorithm ed25519 ${custodians} --backup plain`);
+      await thsm(0, "key destroy plain");
+      expect(await thsm(2, "key restore --exchange x3 --as-new --locked plain")).to.include(
+        "not a directory",
+      );
+      await restore("x3", `--as-new --locked ${filesIn("plain")}`);
+      await thsm(0, `${first.replace("ksk", "plain")} --dir g4`);
+      expect((await approve("g4")).statement).to.include({ born: "open" });
+    },
+  );
 });

@@ -86,18 +86,21 @@ needs(...Object.values(releases).map(releasedBuild)).describe(
       await cluster.close();
     });
 
-    step("needs this release on every holder", async () => {
-      await upgrade(nodes.slice(1));
-      await failure(guardKey(cluster, client, key), "ERR_UNSUPPORTED_MECHANISM");
-      expect(await client.statements("dns")).to.deep.equal([]);
-      await upgrade(["n1"]);
-      key = await guardKey(cluster, client, key);
-      valid = await holdCeremony(client, key);
-    });
+    step(
+      "can be set only when every node that holds the key runs the current release",
+      async () => {
+        await upgrade(nodes.slice(1));
+        await failure(guardKey(cluster, client, key), "ERR_UNSUPPORTED_MECHANISM");
+        expect(await client.statements("dns")).to.deep.equal([]);
+        await upgrade(["n1"]);
+        key = await guardKey(cluster, client, key);
+        valid = await holdCeremony(client, key);
+      },
+    );
 
     for (const [release, commit] of Object.entries(releases)) {
       step(
-        `lets three nodes of release ${release} neither sign nor erase, even after a destruction`,
+        `keeps three nodes that are downgraded to release ${release} from signing or erasing their shares, even after the key is destroyed`,
         async () => {
           const downgraded = nodes.slice(0, 3);
           const [shares, control] = [await shareFiles(cluster, nodes, key), await generateOld()];
@@ -139,7 +142,7 @@ needs(...Object.values(releases).map(releasedBuild)).describe(
   },
 );
 
-needs(slow).describe("a guard on a cluster that fails", function () {
+needs(slow).describe("a key's guard, when parts of the cluster fail,", function () {
   this.timeout(600_000);
   const three = nodes.slice(0, 3);
   let cluster: TestCluster;
@@ -180,7 +183,7 @@ needs(slow).describe("a guard on a cluster that fails", function () {
 
   for (const type of steps) {
     for (const victim of three) {
-      it(`becomes complete when ${victim} is killed at ${type}`, async () => {
+      it(`still takes full effect if ${victim} is killed at the event ${type}`, async () => {
         const [key, pid] = [await generate(), await cluster.pidOf(victim)];
         const { connection } = await openMember(join(cluster.dir, "auditor/auditor.toml"));
         let restarted: Promise<void> | undefined;
@@ -211,7 +214,7 @@ needs(slow).describe("a guard on a cluster that fails", function () {
     }
   }
 
-  it("survives a rebuild of THSM_KEY after a rollback and after a loss", async () => {
+  it("stays in force when THSM_KEY is rebuilt after a rollback or a loss of the NATS store", async () => {
     const key = await generate();
     await client.close();
     await intruder.saveStore("older");
@@ -228,7 +231,7 @@ needs(slow).describe("a guard on a cluster that fails", function () {
     }
   });
 
-  it("survives the retirement of its submitter", async () => {
+  it("stays in force after the client that submitted the guard is retired", async () => {
     const { dir } = cluster;
     const change = async (parts: string[], clients: string[], retire: string[]): Promise<void> => {
       await Promise.all([client.close(), intruder.close()]);

@@ -56,7 +56,7 @@ function variantsOf({ statement, bundle, ksk, zsk }: Ceremony): Buffer[] {
   ];
 }
 
-describe("guarded keys, against every client, the NATS server and two of five nodes", function () {
+describe("guarded keys, when an attacker controls every client, the NATS server and two of five nodes,", function () {
   this.timeout(600_000);
   const step = procedure();
   const approving = new AbortController();
@@ -239,7 +239,7 @@ describe("guarded keys, against every client, the NATS server and two of five no
     expect(shares.flat()).to.have.lengthOf(3);
   });
 
-  step("keep a veto on a stream that has lost it", async () => {
+  step("still obey a veto that was removed from the stream", async () => {
     [valid, vetoed] = [await holdCeremony(client, key), await holdCeremony(client, key)];
     await restart(() => intruder.saveStore("guarded"));
     const { text } = vetoed;
@@ -255,7 +255,7 @@ describe("guarded keys, against every client, the NATS server and two of five no
   });
 
   step(
-    "sign with two nodes down, but no added, missing or substituted key, no CDS delete and no other time",
+    "sign approved RRsets with two nodes down, but refuse an added, missing or substituted key, a CDS delete record and another validity period",
     async () => {
       await takeOverNodes();
       for (const [number, one] of keys) {
@@ -272,7 +272,7 @@ describe("guarded keys, against every client, the NATS server and two of five no
     },
   );
 
-  step("sign no digest, whatever the kind of request", async () => {
+  step("refuse to sign a bare digest, in every kind of request", async () => {
     const [record, good] = [await intruder.recordOf(key), requestFor(8, valid.data)];
     for (const { kind } of await intruder.ask(record, honest, good))
       expect(kind).to.not.equal("refusal");
@@ -297,40 +297,52 @@ describe("guarded keys, against every client, the NATS server and two of five no
     await forgeGuards(unapproved);
   });
 
-  step("are not redealt, reshared or refreshed without the guard", async () => {
-    const wishes = [{ keyId: key.keyId, nodes: honest, threshold: 3 }];
-    await failure(
-      client.redealKeys({ wishes, lost: compromised, reason: "theft" }),
-      "ERR_REFUSED_BY_POLICY",
-    );
-    for (const end of await forgeMoves(controls[0]!)) expect(end).to.include("guard");
-  });
+  step(
+    "cannot be redealt, reshared or refreshed by a request that bypasses the guard",
+    async () => {
+      const wishes = [{ keyId: key.keyId, nodes: honest, threshold: 3 }];
+      await failure(
+        client.redealKeys({ wishes, lost: compromised, reason: "theft" }),
+        "ERR_REFUSED_BY_POLICY",
+      );
+      for (const end of await forgeMoves(controls[0]!)) expect(end).to.include("guard");
+    },
+  );
 
-  step("outlast a destruction, although the nodes have no deletion delay", async () => {
-    await destroy();
-    const { hash: proposal, lastDecision: after } = await intruder.recordOf(key);
-    await intruder.publish("c1", key, { type: "revived", proposal, after });
-    await signRrset(client, key, valid.data);
-  });
+  step(
+    "keep their shares when a client destroys them, although the nodes have no deletion delay",
+    async () => {
+      await destroy();
+      const { hash: proposal, lastDecision: after } = await intruder.recordOf(key);
+      await intruder.publish("c1", key, { type: "revived", proposal, after });
+      await signRrset(client, key, valid.data);
+    },
+  );
 
-  step("resist the same attacks on a stream that was rolled back to before the guard", async () => {
-    await restart(() => intruder.replaceStore("unguarded"));
-    await takeOverNodes();
-    const plain = controls[1]!;
-    await refuses(valid, "does not show the guard");
-    await forgeGuards("does not show the guard");
-    // The rules allow this resharing, so only the nodes' disks forbid it.
-    expect((await forgeMoves(plain))[0] ?? "").to.not.include("guard");
-    await client.destroyKey(key.keyId, { waitMs: 0 });
-    await client.destroyKey(plain.keyId, { waitMs: 60_000 });
-    expect((await shareFiles(cluster, honest, plain)).flat()).to.deep.equal([]);
-    expect(await shareFiles(cluster, honest, key)).to.deep.equal(shares);
-  });
+  step(
+    "refuse unapproved requests even on a stream that was rolled back to before the guard was set",
+    async () => {
+      await restart(() => intruder.replaceStore("unguarded"));
+      await takeOverNodes();
+      const plain = controls[1]!;
+      await refuses(valid, "does not show the guard");
+      await forgeGuards("does not show the guard");
+      // The rules allow this resharing, so only the nodes' disks forbid it.
+      expect((await forgeMoves(plain))[0] ?? "").to.not.include("guard");
+      await client.destroyKey(key.keyId, { waitMs: 0 });
+      await client.destroyKey(plain.keyId, { waitMs: 60_000 });
+      expect((await shareFiles(cluster, honest, plain)).flat()).to.deep.equal([]);
+      expect(await shareFiles(cluster, honest, key)).to.deep.equal(shares);
+    },
+  );
 
-  step("sign what was approved when the guard is back, and still keep the veto", async () => {
-    await restart(() => intruder.replaceStore("guarded"));
-    await takeOverNodes();
-    await signRrset(client, key, valid.data);
-    await refuses(vetoed, unapproved);
-  });
+  step(
+    "sign approved RRsets again once the rolled-back stream has the guard again, and still obey the earlier veto",
+    async () => {
+      await restart(() => intruder.replaceStore("guarded"));
+      await takeOverNodes();
+      await signRrset(client, key, valid.data);
+      await refuses(vetoed, unapproved);
+    },
+  );
 });

@@ -39,7 +39,7 @@ import { needs, slow } from "../../support/needs.js";
 const nodes = ["n1", "n2", "n3"];
 const dora = sshSignerOf("dora");
 
-describe("the life of a guard", function () {
+describe("statements, vetoes and moves of a guarded key:", function () {
   this.timeout(600_000);
   const step = procedure();
   const approving = new AbortController();
@@ -125,7 +125,7 @@ describe("the life of a guard", function () {
   );
 
   step(
-    "a client that has not seen the guard learns why its refresh ends, and no daemon moves the key",
+    "a refresh by a client that has not seen the guard fails with that reason, and no daemon moves the key automatically",
     async () => {
       const config = await readClientConfig(cluster.env["THSM_CONFIG"] ?? "");
       const [members, identity] = [
@@ -156,7 +156,7 @@ describe("the life of a guard", function () {
     },
   );
 
-  step("a quorum of vetoes stops a recovery", async () => {
+  step("vetoes by a quorum of approvers stop a recovery that would replace the guard", async () => {
     const guard = await recovery();
     await client.submitStatement(guard, { waitMs: 0 });
     const waiting = failure(
@@ -168,7 +168,7 @@ describe("the life of a guard", function () {
     expect((await waiting).message).to.include("vetoed by ann, ben");
   });
 
-  step("a recovery proceeds despite one veto, after the full delay", async () => {
+  step("a recovery replaces the guard after the full delay, despite a single veto", async () => {
     const [guard, startMs] = [await recovery(), performance.now()];
     await client.submitStatement(guard, { waitMs: 0 });
     await veto(guard, ann);
@@ -179,7 +179,7 @@ describe("the life of a guard", function () {
     vetoed = await holdCeremony(client, key, [dora]);
   });
 
-  step("a veto is incomplete while a node is down", async () => {
+  step("a veto is reported as incomplete while one of the key's nodes is down", async () => {
     await cluster.kill("n3");
     expect((await veto(vetoed, dora, 0)).nodes).to.include("n3");
     await startServing(cluster, "n3");

@@ -41,7 +41,7 @@ needs(slow).describe("a guarded key on three nodes", function () {
     expect((await auditOf(cluster)).codes).to.deep.equal([]);
   }
 
-  it("survives a lost node, although it is an ECDSA key", async () => {
+  it("gets new shares after a node is lost, even as an ECDSA key", async () => {
     const key = await generate("p256");
     await destroyNode(cluster, "n3");
     await addNodes(cluster, ["n4"], ["n3"]);
@@ -50,7 +50,7 @@ needs(slow).describe("a guarded key on three nodes", function () {
     await expectMove(key, { keyId: key.keyId, nodes: ["n1", "n2", "n4"] });
   });
 
-  it("has a lost share repaired", async () => {
+  it("can be repaired after one node has lost its share", async () => {
     const key = await generate("ed25519");
     await cluster.kill("n3");
     const keys = join(cluster.dir, "nodes", "n3", "data", "keys");

@@ -16,7 +16,7 @@ needs(slow, root).describe("the containers of compose/", () => {
     ["cluster", "lose a NATS server, two nodes and the daemon"],
     ["init", "lose the same without a roster"],
   ] as const) {
-    it(`sign a zone, ${what}, sign it again, and leave a clean history`, async function () {
+    it(`sign a zone, ${what}, sign it again, and leave a clean audit log`, async function () {
       this.timeout(1_300_000);
       const run = spawn(script, [file], { stdio: ["ignore", "inherit", "inherit"] });
       const [code] = (await once(run, "close")) as [number | null];

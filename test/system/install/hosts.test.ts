@@ -38,7 +38,7 @@ async function expectSilence(): Promise<void> {
   expect(complaints, complaints.join("\n")).to.have.lengthOf(0);
 }
 
-needs(...machine).describe("the packages under systemd", function () {
+needs(...machine).describe("the Debian packages, on simulated hosts with systemd,", function () {
   const step = onNewHosts(this);
   const slowStep = needs(slow).using(step);
 
@@ -59,21 +59,30 @@ needs(...machine).describe("the packages under systemd", function () {
     expect(await hosts.on("n2", "stat -c %U /etc/thsm/node.toml")).to.equal("thsm-node");
   });
 
-  step("let root write to its own directory, although it does not own /proc", async () => {
-    expect(await hosts.on("aud", "stat -c %U /proc")).to.equal("nobody");
-    await hosts.on("aud", "mkdir /srv/out; thsm audit report --html /srv/out/report.html");
-    expect(await hosts.on("aud", "stat -c %U /srv/out/report.html")).to.equal("root");
-  });
+  step(
+    "let root write to its own directory on a host where /proc belongs to another user",
+    async () => {
+      expect(await hosts.on("aud", "stat -c %U /proc")).to.equal("nobody");
+      await hosts.on("aud", "mkdir /srv/out; thsm audit report --html /srv/out/report.html");
+      expect(await hosts.on("aud", "stat -c %U /srv/out/report.html")).to.equal("root");
+    },
+  );
 
-  step("need no module on a client without an application, such as a ceremony host", async () => {
-    const doctor = (): Promise<string> =>
-      hosts.on("ns", 'thsm doctor && echo "exit code 0" || echo "exit code $?"');
-    await hosts.on("ns", "dpkg --remove threshold-hsm-module");
-    expect(await doctor()).to.match(/^MODULE [^]*exit code 3$/m);
-    await hosts.on("ns", "gpasswd --delete knot thsm");
-    expect(await doctor()).to.match(/^note: the PKCS#11 module is not installed.*\nexit code 0$/);
-    await hosts.on("ns", "adduser knot thsm; dpkg --install /packages/threshold-hsm-module_*.deb");
-  });
+  step(
+    "need no PKCS#11 module on a client without an application, such as a ceremony host",
+    async () => {
+      const doctor = (): Promise<string> =>
+        hosts.on("ns", 'thsm doctor && echo "exit code 0" || echo "exit code $?"');
+      await hosts.on("ns", "dpkg --remove threshold-hsm-module");
+      expect(await doctor()).to.match(/^MODULE [^]*exit code 3$/m);
+      await hosts.on("ns", "gpasswd --delete knot thsm");
+      expect(await doctor()).to.match(/^note: the PKCS#11 module is not installed.*\nexit code 0$/);
+      await hosts.on(
+        "ns",
+        "adduser knot thsm; dpkg --install /packages/threshold-hsm-module_*.deb",
+      );
+    },
+  );
 
   step("let Knot sign, and back up its keys", async () => {
     await hosts.configureKnot();
@@ -93,7 +102,7 @@ needs(...machine).describe("the packages under systemd", function () {
   });
 
   slowStep(
-    "confine each service, and restart it after a crash, beside Debian's Node.js",
+    "sandbox each service and restart it after a crash, even with Debian's Node.js installed",
     async () => {
       await hosts.on("n1", "apt-get install -y nodejs");
       expect(await hosts.on("n1", "node --version")).to.match(/^v18\./);
@@ -144,14 +153,17 @@ needs(...machine).describe("the packages under systemd", function () {
     await expectSilence();
   });
 
-  slowStep("renew certificates from a user's home directory, and store them", async () => {
-    await hosts.on("admin", `systemctl start ${renewalUnit}.service`);
-    const files = Object.entries({ n1: "/etc/thsm/cert.pem", nats: "/etc/nats/tls/server.crt" });
-    for (const [host, file] of files) await hosts.on(host, `cp ${file} before`);
-    await hosts.asAdmin("thsm cluster renew --dir my-cluster");
-    for (const [host, file] of files) await hosts.until(host, `! cmp ${file} before`);
-    await expectSilence();
-  });
+  slowStep(
+    "renew TLS certificates from workstation files in a user's home directory, and store the new certificates",
+    async () => {
+      await hosts.on("admin", `systemctl start ${renewalUnit}.service`);
+      const files = Object.entries({ n1: "/etc/thsm/cert.pem", nats: "/etc/nats/tls/server.crt" });
+      for (const [host, file] of files) await hosts.on(host, `cp ${file} before`);
+      await hosts.asAdmin("thsm cluster renew --dir my-cluster");
+      for (const [host, file] of files) await hosts.until(host, `! cmp ${file} before`);
+      await expectSilence();
+    },
+  );
 
   step("show each host's faults and the zone's keys in the operator's status", async () => {
     await hosts.on("n3", "systemctl stop thsm-node@node");
@@ -180,7 +192,7 @@ needs(...machine).describe("the packages under systemd", function () {
     await hosts.on("aud", "systemctl stop thsm-monitor");
   });
 
-  step("show no fault that thsm join has just corrected", async () => {
+  step("stop reporting a host's fault as soon as thsm join has corrected it", async () => {
     // The timer then waits 20 seconds from its new start.
     await hosts.on("n2", "systemctl stop thsm-report.timer");
     await hosts.on("n2", "thsm join /etc/thsm/cluster.bundle; systemctl stop thsm-report.timer");
@@ -188,7 +200,7 @@ needs(...machine).describe("the packages under systemd", function () {
     await hosts.on("n2", "systemctl start thsm-report.timer");
   });
 
-  step("log no failure when a report is replaced", async () => {
+  step("log no failure when systemd stops a running thsm-report service", async () => {
     // A frozen report cannot end before systemd stops it.
     await hosts.until(
       "n2",
@@ -199,7 +211,7 @@ needs(...machine).describe("the packages under systemd", function () {
   });
 
   slowStep(
-    "show a frozen daemon, an untried unit, a damaged archive and an unsigned zone",
+    "report a frozen daemon, a systemd unit that was changed since its start, a damaged archive and an unsigned zone",
     async () => {
       const warns = (text: string) =>
         hosts.until("admin", `cd ~ada; sudo -u ada thsm status | grep "${text}"`);
@@ -223,9 +235,11 @@ needs(...machine).describe("the packages under systemd", function () {
     },
   );
 
-  step("let root take over with the published keys, from the packages' examples", async () => {
-    // The source and the secondary run beside the signer, whose database is lost.
-    const script = String.raw`knotc -b zone-flush example.com +outdir /var/lib/knot/out
+  step(
+    "let root resume signing with a zone's published keys after Knot's database is lost, using the packaged example configurations",
+    async () => {
+      // The source and the secondary run beside the signer, whose database is lost.
+      const script = String.raw`knotc -b zone-flush example.com +outdir /var/lib/knot/out
       systemctl stop knot; mkdir /srv/{lost,source,secondary}; mv /var/lib/knot/* /srv/lost
       cp /srv/lost/out/*.zone /srv/secondary/example.com.zone
       printf '@ SOA ns1 root 1 1h 15m 1w 1h\n@ NS ns1\nns1 A 192.0.2.1\n' >/srv/source/example.com.zone
@@ -239,13 +253,14 @@ needs(...machine).describe("the packages under systemd", function () {
         systemd-run knotd -c /srv/$name/knot.conf
       done
       example signer >/etc/knot/knot.conf; systemctl start knot`;
-    await hosts.on("ns", script);
-    await hosts.until("ns", "knotc -s /srv/source/knot.sock zone-read example.com @ SOA");
-    await hosts.until("ns", "{ thsm knot status || :; } | grep -E 'shadow +- +[0-9]'");
-    const flags = "--adopt-keys --without secondary2 --without parent1 --wait 120";
-    expect(await hosts.on("ns", `thsm knot takeover ${flags}`)).to.include("has adopted");
-    expect(await hosts.on("ns", "find /var/lib/knot ! -user knot")).to.equal("");
-  });
+      await hosts.on("ns", script);
+      await hosts.until("ns", "knotc -s /srv/source/knot.sock zone-read example.com @ SOA");
+      await hosts.until("ns", "{ thsm knot status || :; } | grep -E 'shadow +- +[0-9]'");
+      const flags = "--adopt-keys --without secondary2 --without parent1 --wait 120";
+      expect(await hosts.on("ns", `thsm knot takeover ${flags}`)).to.include("has adopted");
+      expect(await hosts.on("ns", "find /var/lib/knot ! -user knot")).to.equal("");
+    },
+  );
 
   slowStep("name the cause of a failed signature", async () => {
     await hosts.on("n2", "systemctl stop thsm-node@node");
@@ -277,11 +292,11 @@ needs(...machine).describe("the packages under systemd", function () {
 });
 
 needs(...machine, slow, releasedBuild(previousRelease)).describe(
-  "the packages of the previous release",
+  "the Debian packages of the previous release",
   function () {
     const step = onNewHosts(this);
 
-    step("are upgraded on a cluster that signs", async () => {
+    step("can be upgraded to this release while the cluster signs", async () => {
       await hosts.buildRelease(previousRelease);
       await hosts.install(`/packages/${previousRelease}`);
       await hosts.createCluster();

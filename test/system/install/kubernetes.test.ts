@@ -77,7 +77,7 @@ describe("the Kubernetes example", function () {
     });
   }
 
-  it("holds a node for maintenance, and then starts it", async () => {
+  it("keeps a node from starting during maintenance, and starts the node afterwards", async () => {
     await preparePod("nats");
     const script = await preparePod("node");
     await joinNode();
@@ -101,7 +101,7 @@ describe("the Kubernetes example", function () {
     }
   });
 
-  it("gets no keys in a directory that the node would refuse", async () => {
+  it("creates no identity keys in a world-writable directory, which the node would refuse", async () => {
     await chmod(dir, 0o777);
     const command = ["identity", "create", "--role", "node", "--name", "n1", "--out", dir];
     const { text } = await run(process.execPath, [...programOf("thsm"), ...command]);

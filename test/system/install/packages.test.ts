@@ -30,7 +30,7 @@ function contentsOf({ components = [] }: Component): string[] {
   return components.flatMap((one) => [`${one.name} ${one.version}`, ...contentsOf(one)]);
 }
 
-describe("a package", function () {
+describe("the project's package", function () {
   this.timeout(600_000);
   let dir: string;
   beforeEach(async () => {
@@ -145,7 +145,7 @@ describe("a package", function () {
   }
 
   // Each of these installs all build tools, and builds the project again.
-  needs(slow).it("from a git URL installs globally", async () => {
+  needs(slow).it("can be installed globally from a git URL", async () => {
     await inDir("npm", "install", "--global", "--prefix", dir, ...quick, ...fromGit);
     const installed = join(dir, "lib/node_modules/threshold-hsm");
     expect(existsSync(join(installed, "dist/module/libthsm-pkcs11.so"))).to.equal(true);
@@ -156,7 +156,7 @@ describe("a package", function () {
     expect(text.trim()).to.equal("function");
   });
 
-  needs(slow).it("from a git URL builds itself", async () => {
+  needs(slow).it("is built automatically when npm installs it from a git URL", async () => {
     await inDir("npm", "install", ...quick, ...fromGit);
     const installed = join(dir, "node_modules/threshold-hsm");
     expect(existsSync(join(installed, "dist/module/libthsm-pkcs11.so"))).to.equal(true);

@@ -27,7 +27,7 @@ publish ada@example.org repository old.deb; trust repository/threshold-hsm.asc`;
 
 const tools = ["apt-get", "gpg", "gpg-agent"].map((program) => installed(program));
 
-needs(...tools).describe("an apt repository", function () {
+needs(...tools).describe("the apt repository that packaging/build-repository writes", function () {
   this.timeout(120_000);
   let keys: string, cwd: string;
 
@@ -99,7 +99,7 @@ needs(...tools).describe("an apt repository", function () {
     ],
     ["no packages", "publish ada@ empty", "would be empty"],
   ] as const) {
-    it(`stays as it is after ${what}`, async () => {
+    it(`is left unchanged after ${what}`, async () => {
       const state = async (): Promise<string> =>
         (await succeeds("ls -R repository")) +
         readFileSync(join(cwd, "repository/InRelease"), "utf8");

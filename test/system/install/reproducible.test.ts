@@ -9,7 +9,7 @@ import { run, succeed } from "../../support/run.js";
 
 const clone = need(existsSync(join(packageFolder, ".git")), "a clone");
 
-describe("a build", function () {
+describe("a reproducible build", function () {
   this.timeout(1_800_000);
   let cwd: string;
   beforeEach(() => void (cwd = mkdtempSync(join(tmpdir(), "thsm-reproducible-"))));
@@ -21,18 +21,21 @@ describe("a build", function () {
     return stdout.toString("utf8");
   }
 
-  it("of the module does not depend on its directory", async () => {
+  it("of the PKCS#11 module gives the same file in any build directory", async () => {
     await shell(`for site in one "the other"; do
         cp -R "$0/src/pkcs11-bridge/module" "$site"; make -s -C "$site" BUILD=out out/obj/log.o
       done
       cmp one/out/obj/log.o "the other/out/obj/log.o"`);
   });
 
-  needs(installed("go")).it("of nats-server has no paths, and no C library", async () => {
-    expect(await shell(`go version -m "$("$0/packaging/build-nats-server")"`))
-      .to.include("-trimpath=true")
-      .and.include("CGO_ENABLED=0");
-  });
+  needs(installed("go")).it(
+    "of nats-server contains no build paths, and links no C library",
+    async () => {
+      expect(await shell(`go version -m "$("$0/packaging/build-nats-server")"`))
+        .to.include("-trimpath=true")
+        .and.include("CGO_ENABLED=0");
+    },
+  );
 
   for (const [settings, message] of [
     [{ THSM_NATS_VERSION: "v2.99.0" }, "set THSM_NATS_SUM"],
@@ -40,17 +43,22 @@ describe("a build", function () {
     [{ THSM_NATS_GO: "local" }, "must be a release"],
     [{ THSM_NATS_SUM: "h1:other" }, "check the checksum"],
   ] as const) {
-    needs(installed("go")).it(`of nats-server refuses ${JSON.stringify(settings)}`, async () => {
-      const env = { ...process.env, ...settings };
-      const { code, text } = await run(`${packageFolder}packaging/build-nats-server`, [], { env });
-      expect(text).to.include(message);
-      expect(code).to.equal(1);
-    });
+    needs(installed("go")).it(
+      `of nats-server refuses the build settings ${JSON.stringify(settings)}`,
+      async () => {
+        const env = { ...process.env, ...settings };
+        const { code, text } = await run(`${packageFolder}packaging/build-nats-server`, [], {
+          env,
+        });
+        expect(text).to.include(message);
+        expect(code).to.equal(1);
+      },
+    );
   }
 
   // The sources have no .git, so that the test also covers uncommitted changes. Only the second site builds nats-server.
   needs(slow, clone, ...["go", "dpkg-deb", "faketime"].map((program) => installed(program))).it(
-    "of the packages gives the same files elsewhere and later",
+    "of the Debian packages gives identical files in another directory and on a later day",
     async () => {
       const sums = await shell(`copy() {
           mkdir -p "$1/.tools"; git -C "$0" ls-files -z | tar -c -C "$0" --null -T - | tar -x --no-same-permissions -C "$1"

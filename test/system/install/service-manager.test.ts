@@ -65,7 +65,7 @@ describe("the daemon under systemd", function () {
     expect(existsSync(path)).to.equal(true);
   });
 
-  it("reports the inherited socket on every connection, so that status ignores socketMode", async () => {
+  it("tells each connection that systemd created the socket, so that thsm status ignores the setting socketMode", async () => {
     const path = join(directory, "probed");
     await activate(path, path);
     for (const connection of ["that starts the daemon", "to the running daemon"]) {
@@ -95,7 +95,7 @@ describe("the daemon under systemd", function () {
       .and.include(`ReadWritePaths=-${configured}\n`);
   });
 
-  it("shares no state directory with a node, and can still write to that of release 0.2.0", () => {
+  it("shares no state directory with a node, and can still write to the state directory of release 0.2.0", () => {
     const unit = readFileSync(join(units, "thsm-pkcs11d.service"), "utf8");
     expect(unit.match(/^StateDirectory=.*/gm)).to.deep.equal(["StateDirectory=thsm-pkcs11d"]);
     expect(unit).to.match(/^ReadWritePaths=-\/var\/lib\/thsm$/m);

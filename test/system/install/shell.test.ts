@@ -30,7 +30,7 @@ const shells = {
   zsh: ["zsh -f", `fpath+=(${share}/zsh/vendor-completions); autoload compinit; compinit -uD`],
 };
 
-describe("the files for the shell", () => {
+describe("the shell completions and man pages", () => {
   let dir: string;
 
   before(async () => {
@@ -41,7 +41,7 @@ describe("the files for the shell", () => {
   after(() => rm(dir, { recursive: true, force: true }));
 
   for (const [name, [shell, setup]] of Object.entries(shells)) {
-    it(`complete commands, flags, values and files in ${name}, but nothing superseded`, async () => {
+    it(`complete commands, flags, values and files in ${name}, but no superseded command or flag`, async () => {
       // zsh lends the terminal. Each line waits for the prompt, because the shell edits only what is typed after it.
       const script = `zmodload zsh/zpty; cd $1; zpty shell env TERM=vt100 HISTFILE= $=2
         zpty -w shell "PS1=rea''dy:; thsm() { echo thsm \\"\\$@\\" >>${name}.out; }; $3"; shift 3

@@ -24,7 +24,7 @@ import { procedure } from "../../support/steps.js";
 const backupsIn = async (directory: string): Promise<string[]> =>
   (await readdir(directory)).filter((name) => name.endsWith(".backup")).toSorted();
 
-describe("copies of the backups", function () {
+describe("an auditor's copies of the clients' key backups", function () {
   this.timeout(180_000);
   const step = procedure();
   let scratch: TestCluster, cluster: TestCluster, custodians: string[], old: KeyInfo;
@@ -96,19 +96,22 @@ describe("copies of the backups", function () {
     expect((await status("client")).notes.join()).to.include("cluster change --backup-copies");
   });
 
-  step("include the existing backups, from a locked daemon that was not restarted", async () => {
-    await change("--backup-copies");
-    // The agent and the daemon each follow the roster in their own time.
-    const run = ["audit", "archive", "--auditor", at("auditor", "auditor.toml")];
-    const isCopied = async () => (await cluster.thsm(...run)).text.includes("backups copied to");
-    await eventually("the copy", isCopied, 90_000);
-    expect(await readFile(join(kept, nameOf(old)))).to.deep.equal(
-      await readFile(join(own, nameOf(old))),
-    );
-    expect((await stat(kept)).mode & 0o777).to.equal(0o700);
-    expect(await readKeyState(stateFileOf(kept, old.keyId))).to.include({ state: "active" });
-    expect((await archive()).backups).to.deep.equal({ directory: kept, copied: 0, lacking: 0 });
-  });
+  step(
+    "include backups from before the opt-in, even if the daemon has no PIN login and was not restarted",
+    async () => {
+      await change("--backup-copies");
+      // The agent and the daemon each follow the roster in their own time.
+      const run = ["audit", "archive", "--auditor", at("auditor", "auditor.toml")];
+      const isCopied = async () => (await cluster.thsm(...run)).text.includes("backups copied to");
+      await eventually("the copy", isCopied, 90_000);
+      expect(await readFile(join(kept, nameOf(old)))).to.deep.equal(
+        await readFile(join(own, nameOf(old))),
+      );
+      expect((await stat(kept)).mode & 0o777).to.equal(0o700);
+      expect(await readKeyState(stateFileOf(kept, old.keyId))).to.include({ state: "active" });
+      expect((await archive()).backups).to.deep.equal({ directory: kept, copied: 0, lacking: 0 });
+    },
+  );
 
   step("are counted by status", async () => {
     const { margins, warnings, notes } = await status("auditor");
@@ -117,20 +120,23 @@ describe("copies of the backups", function () {
     expect((await cluster.thsm("status")).text).to.match(/^backup of key old .*: 2 copies, on /m);
   });
 
-  step("include a backup that a command wrote elsewhere, although another is lost", async () => {
-    await rm(join(own, nameOf(await generate("lost"))));
-    const flags = ["--custodians", ...custodians, "--backup", cluster.path("stick")];
-    const words = ["--json", "key", "generate", "--label", "elsewhere", "--algorithm", "ed25519"];
-    const { stdout, text } = await cluster.thsm(...words, ...flags);
-    expect(text).to.include("leave this host");
-    const key = JSON.parse(stdout.toString()) as KeyInfo;
-    expect((await archive()).backups).to.include({ copied: 1, lacking: 1 });
-    expect(await readFile(join(kept, nameOf(key)))).to.deep.equal(
-      await readFile(cluster.path("stick", nameOf(key))),
-    );
-  });
+  step(
+    "include a backup that a command wrote to another directory, even if a different backup file is missing",
+    async () => {
+      await rm(join(own, nameOf(await generate("lost"))));
+      const flags = ["--custodians", ...custodians, "--backup", cluster.path("stick")];
+      const words = ["--json", "key", "generate", "--label", "elsewhere", "--algorithm", "ed25519"];
+      const { stdout, text } = await cluster.thsm(...words, ...flags);
+      expect(text).to.include("leave this host");
+      const key = JSON.parse(stdout.toString()) as KeyInfo;
+      expect((await archive()).backups).to.include({ copied: 1, lacking: 1 });
+      expect(await readFile(join(kept, nameOf(key)))).to.deep.equal(
+        await readFile(cluster.path("stick", nameOf(key))),
+      );
+    },
+  );
 
-  step("replace a damaged copy without overwriting it", async () => {
+  step("are fetched again if a copy is damaged, without overwriting the damaged file", async () => {
     await appendFile(join(kept, nameOf(old)), "damage");
     expect((await archive()).backups).to.include({ copied: 1 });
     expect(await readFile(join(kept, nameOf(old)), "utf8")).to.match(/damage$/);
@@ -139,7 +145,7 @@ describe("copies of the backups", function () {
     );
   });
 
-  step("come only from regular files, and count under any name", async () => {
+  step("are made only from regular files, and are recognised under any file name", async () => {
     const name = nameOf(await generate("linked"));
     await rename(join(own, name), cluster.path(name));
     await symlink(cluster.path(name), join(own, name));
@@ -150,15 +156,18 @@ describe("copies of the backups", function () {
     expect((await archive()).backups).to.include({ copied: 0, lacking: 1 });
   });
 
-  step("outlast their key, whose state file follows it", async () => {
-    const before = await backupsIn(kept);
-    await cluster.thsmJson("key", "destroy", old.keyId);
-    await archive();
-    expect(await readKeyState(stateFileOf(kept, old.keyId))).to.include({ state: "destroyed" });
-    expect(await backupsIn(kept)).to.deep.equal(before);
-  });
+  step(
+    "are kept after their key is destroyed, and the key's state file records the destruction",
+    async () => {
+      const before = await backupsIn(kept);
+      await cluster.thsmJson("key", "destroy", old.keyId);
+      await archive();
+      expect(await readKeyState(stateFileOf(kept, old.keyId))).to.include({ state: "destroyed" });
+      expect(await backupsIn(kept)).to.deep.equal(before);
+    },
+  );
 
-  step("are made although archiving fails", async () => {
+  step("are made even if the archiving of the audit log fails", async () => {
     const key = await generate("unarchived");
     await writeFile(cluster.path("no-directory"), "");
     const flags = [
@@ -171,56 +180,65 @@ describe("copies of the backups", function () {
     expect(await backupsIn(kept)).to.include(nameOf(key));
   });
 
-  step("resume from a snapshot of the keys", async () => {
-    const client = await cluster.client();
-    const { keyId } = await generate("renamed");
-    try {
-      for (let i = 0; i < 256; i++) await client.relabelKey(keyId, { label: `renamed ${i}` });
-      await archive();
-      expect(await readdir(kept)).to.include(".keys.snapshot");
-      await client.relabelKey(keyId, { label: "renamed" });
-    } finally {
-      await client.close();
-    }
-    await rm(join(kept, "by hand.backup"));
-    await generate("later");
-    expect((await archive()).backups).to.include({ copied: 1, lacking: 2 });
-    expect(await readKeyState(stateFileOf(kept, keyId))).to.include({ label: "renamed" });
-  });
+  step(
+    "are still made when the auditor resumes from its cached snapshot of the keys' state",
+    async () => {
+      const client = await cluster.client();
+      const { keyId } = await generate("renamed");
+      try {
+        for (let i = 0; i < 256; i++) await client.relabelKey(keyId, { label: `renamed ${i}` });
+        await archive();
+        expect(await readdir(kept)).to.include(".keys.snapshot");
+        await client.relabelKey(keyId, { label: "renamed" });
+      } finally {
+        await client.close();
+      }
+      await rm(join(kept, "by hand.backup"));
+      await generate("later");
+      expect((await archive()).backups).to.include({ copied: 1, lacking: 2 });
+      expect(await readKeyState(stateFileOf(kept, keyId))).to.include({ label: "renamed" });
+    },
+  );
 
-  step("are the only copies counted once their client is lost and replaced", async () => {
-    await status("client");
-    const { name: client } = await readClientConfig(at("client", "client.toml"));
-    await change("--token", "dns=c2", "--retire", client);
-    await writeSecondConfig(cluster, at("client2"));
-    // A report tells nothing of a backup that is younger than half a minute.
-    const isMissed = ({ code, keys }: StatusFinding) =>
-      code === "backup-missing" && keys?.length === 2;
-    const { findings, backups, margins } = await eventually(
-      "the warning",
-      async () => {
-        const seen = await status("client2", "auditor");
-        return seen.findings.some(isMissed) ? seen : undefined;
-      },
-      90_000,
-    );
-    const labels = (code: string): string[] =>
-      margins.flatMap(({ keyId, label }) =>
-        findings.some((one) => one.code === code && one.keys?.includes(keyId)) ? label : [],
+  step(
+    "are the only copies that thsm status counts after the client that made the backups is lost and replaced",
+    async () => {
+      await status("client");
+      const { name: client } = await readClientConfig(at("client", "client.toml"));
+      await change("--token", "dns=c2", "--retire", client);
+      await writeSecondConfig(cluster, at("client2"));
+      // A report tells nothing of a backup that is younger than half a minute.
+      const isMissed = ({ code, keys }: StatusFinding) =>
+        code === "backup-missing" && keys?.length === 2;
+      const { findings, backups, margins } = await eventually(
+        "the warning",
+        async () => {
+          const seen = await status("client2", "auditor");
+          return seen.findings.some(isMissed) ? seen : undefined;
+        },
+        90_000,
       );
-    expect(labels("backup-missing")).to.have.members(["lost", "linked"]);
-    expect(labels("key-at-risk")).to.have.members(["lost", "linked"]);
-    expect(backups[0]?.keys).to.have.members(["elsewhere", "unarchived", "renamed", "later"]);
-    expect(margins.find(({ label }) => label === "later")?.backupCopies).to.deep.equal([
-      { machine: "auditor" },
-    ]);
-  });
+      const labels = (code: string): string[] =>
+        margins.flatMap(({ keyId, label }) =>
+          findings.some((one) => one.code === code && one.keys?.includes(keyId)) ? label : [],
+        );
+      expect(labels("backup-missing")).to.have.members(["lost", "linked"]);
+      expect(labels("key-at-risk")).to.have.members(["lost", "linked"]);
+      expect(backups[0]?.keys).to.have.members(["elsewhere", "unarchived", "renamed", "later"]);
+      expect(margins.find(({ label }) => label === "later")?.backupCopies).to.deep.equal([
+        { machine: "auditor" },
+      ]);
+    },
+  );
 
-  step("stay out of the archive, and their failure does not stop archiving", async () => {
-    await appendFile(at("auditor", "auditor.toml"), 'backupDirectory = "archive/copies"\n');
-    const { outcome, receipt, backups } = await archive(2, "--now");
-    expect([outcome, receipt === "unanswered"]).to.deep.equal(["archived", false]);
-    expect(backups?.error).to.include("inside the archive");
-    expect(await readdir(at("auditor", "archive"))).to.not.include("copies");
-  });
+  step(
+    "are stored outside the archive, and a failure to copy does not stop archiving",
+    async () => {
+      await appendFile(at("auditor", "auditor.toml"), 'backupDirectory = "archive/copies"\n');
+      const { outcome, receipt, backups } = await archive(2, "--now");
+      expect([outcome, receipt === "unanswered"]).to.deep.equal(["archived", false]);
+      expect(backups?.error).to.include("inside the archive");
+      expect(await readdir(at("auditor", "archive"))).to.not.include("copies");
+    },
+  );
 });

@@ -232,7 +232,7 @@ describe("keys with a custodian backup", function () {
     },
   );
 
-  step("are brought back after their destruction, too, with names and policy", async () => {
+  step("can be restored even after their destruction, with their names and policy", async () => {
     const gone = made.filter(({ label }) => label === "rsa" || label === "imported");
     for (const { label } of gone) {
       const destroyed = await run("key", "destroy", label);
@@ -337,7 +337,7 @@ describe("keys with a custodian backup", function () {
     expect(later.map(({ text }) => text).join()).to.include(`key ${restore?.key} under a new id`);
   });
 
-  step("leave a history without a finding", async () => {
+  step("leave an audit log that passes the audit after all restores", async () => {
     const { findings } = await auditOf(cluster);
     const wrong = findings.filter(({ severity }) => severity === "finding");
     expect(wrong.map(({ text }) => text)).to.deep.equal([]);

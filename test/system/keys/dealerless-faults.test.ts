@@ -10,7 +10,7 @@ import { auditAndClose } from "../../support/final-audit.js";
 import { configOf, startServing } from "../../support/new-nodes.js";
 import { storedBodies } from "../../support/stored-bodies.js";
 
-describe("a generation by the nodes, for Knot", function () {
+describe("a key generation by the nodes, requested by Knot,", function () {
   this.timeout(180_000);
   let cluster: TestCluster;
   let client: HsmClient;

@@ -19,7 +19,7 @@ import { thresholdKeyOf } from "../../../src/keys/threshold-key.js";
 const original = ["n1", "n2", "n3", "n4", "n5"];
 const fresh = ["n6", "n7", "n8", "n9", "n10"];
 
-describe("a zone with Knot's default policy", function () {
+describe("a zone that Knot signs with its default policy, and with keys that the nodes generate,", function () {
   this.timeout(600_000);
   const step = procedure();
   const approving = new AbortController();
@@ -111,7 +111,7 @@ describe("a zone with Knot's default policy", function () {
   step("keeps its keys through a refresh", () => change("key", "refresh", "--all"));
 
   needs(slow).using(step)(
-    "keeps its keys at 5 of 7, and back at 3 of 5 without any original node",
+    "keeps its keys when they are reshared to 5 of 7 nodes, and then to 3 of 5 without any original node",
     async () => {
       await knot.whileSigning(() => addNodes(cluster, fresh));
       void approveAll(cluster, [...original, ...fresh], approving.signal);
@@ -155,10 +155,13 @@ describe("a zone with Knot's default policy", function () {
 
   stepAsRoot("has left no share and no key in the name server's memory", expectCleanMemory);
 
-  step("has started no dealer, unlike an import", async () => {
-    const dealers = () => readFile(cluster.path("dealers"), "utf8");
-    expect(await dealers()).to.equal("");
-    await cluster.thsm("key", "import", "--label", "control", cluster.path("control"));
-    expect(await dealers()).not.to.equal("");
-  });
+  step(
+    "gets its keys without any dealer process, whereas a key import starts a dealer",
+    async () => {
+      const dealers = () => readFile(cluster.path("dealers"), "utf8");
+      expect(await dealers()).to.equal("");
+      await cluster.thsm("key", "import", "--label", "control", cluster.path("control"));
+      expect(await dealers()).not.to.equal("");
+    },
+  );
 });

@@ -69,7 +69,7 @@ describe("a KSK on nodes with a deletion delay of seven days", function () {
     await until("it signs again", signs);
   });
 
-  step("is erased seven days after the next destruction, if nobody revives it", async () => {
+  step("is erased seven days after it is destroyed again, if nobody revives it", async () => {
     const { code, text } = await cluster.thsm("key", "destroy", "--wait", "ksk");
     expect(code, text).to.equal(0);
     expect(text).to.match(

@@ -75,7 +75,7 @@ describe("importing keys", function () {
     return piped;
   });
 
-  it("prints the unchanged DNSKEY, and the copies of the key that it finds", async () => {
+  it("prints the unchanged DNSKEY, and lists the copies of the private key that it finds on disk", async () => {
     const said = await importKsk();
     expect(said.stdout.toString("utf8")).to.match(/^[0-9a-f]{32}\n$/);
     expect(said.text).to.contain(`tag ${tagOf(ksk)} as a KSK of ${zone}. (RSASHA256)`);

@@ -37,7 +37,7 @@ import { clusterStatus } from "../../../src/diagnosis/index.js";
 import { AdminConsole } from "../../support/console.js";
 import { runThsm } from "../../support/commands.js";
 
-describe("backups without a dealer", function () {
+describe("the backup of keys by the nodes, without a dealer,", function () {
   this.timeout(180_000);
   let cluster: TestCluster;
   let nodes: NodeProcess[] = [];
@@ -202,7 +202,7 @@ describe("backups without a dealer", function () {
     );
   }
 
-  it("keeps the requirements of a reshared key in a dealer's backup", async () => {
+  it("keeps a key marked as requiring support for resharing when a dealer later backs the key up", async () => {
     // [keys] does not list these names, so a dealer generates the key.
     const renamed = custodians.map(({ name, key }) => ({ name: `${name}2`, key }));
     const key = await generate("ed25519", { backup: { directory, custodians: renamed } });
@@ -275,7 +275,7 @@ describe("backups without a dealer", function () {
   }
 
   describe("with faults", () => {
-    it("repeats a lost envelope, and ignores one with a wrong signature", async () => {
+    it("resends a lost envelope, and ignores an envelope with a wrong signature", async () => {
       let sent = 0;
       onEnvelope("n2", (packet) =>
         sent++ > 0
@@ -332,7 +332,7 @@ describe("backups without a dealer", function () {
       ]);
     });
 
-    it("reports the custodians of a resharing that failed after the nodes had dealt", async () => {
+    it("reports which custodians got envelopes in a resharing that failed after the nodes had dealt", async () => {
       const key = await generate("ed25519", {});
       onEnvelope("n2", altered);
       const [result] = await redeal(key, { backup: { ...backup(), opening: 3 } });
@@ -341,18 +341,18 @@ describe("backups without a dealer", function () {
       expect(backups.find(({ opening }) => opening === 3)?.keys).to.deep.equal([key.label]);
     });
 
-    it("restores a key despite f faulty envelopes, and reports them", async () => {
+    it("restores a key despite the maximum tolerated number of faulty envelopes, and reports those envelopes", async () => {
       const path = pathOf(await generateForged(2));
       expect((await verify(path)).text).to.match(/^FORGED .*parties 1, 2 are/m);
       expect((await check(path)).text).to.match(/^right .*invalid envelopes of n1$/m);
       succeeded(await restore(path));
     });
 
-    it("refuses a recorded file with too few of the nodes' envelopes", async () => {
+    it("refuses a backup file with too few of the nodes' envelopes, even if the audit log records the file", async () => {
       await failure(restore(pathOf(await generateForged(3))), "ERR_CONFLICT");
     });
 
-    it("restores a destroyed key whose file another key's joint dealing has recorded", async () => {
+    it("restores a destroyed key even if another key's joint dealing has recorded the same backup file", async () => {
       const [key, other] = [await generate("ed25519"), await generate("ed25519")];
       const { hash } = key.backup!;
       const honest = Reflect.get(KeyRecords.prototype, "record");
@@ -379,7 +379,7 @@ describe("backups without a dealer", function () {
       await restoreAsNew(key, pathOf(key));
     });
 
-    it("refuses an edited file", async () => {
+    it("refuses a backup file that was edited", async () => {
       const path = pathOf(await generate("ed25519"));
       await writeFile(
         path,
@@ -390,7 +390,7 @@ describe("backups without a dealer", function () {
       await failure(restore(path), "ERR_CONFLICT");
     });
 
-    it("waits for another custodian if two answers have too few envelopes in common", async () => {
+    it("waits, in a restore, for a further custodian if two custodians' answers have too few envelopes in common", async () => {
       const path = pathOf(await generate("ed25519"));
       const { envelopes } = await read(path);
       const omitted = [envelopes.slice(0, 2), envelopes.slice(3), []];
@@ -417,7 +417,7 @@ describe("backups without a dealer", function () {
     });
   });
 
-  it("is compared with the key's certificate by thsm audit key", async () => {
+  it("is compared by thsm audit key with the certificate that the nodes generated the key", async () => {
     const [key, other] = [await generate("ed25519"), await generate("ed25519")];
     const command = (...words: string[]) => runThsm(words);
     const out = join(directory, "certificate");

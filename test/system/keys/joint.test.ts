@@ -25,7 +25,7 @@ import { needs, slow } from "../../support/needs.js";
 import { AdminConsole } from "../../support/console.js";
 import { runThsm } from "../../support/commands.js";
 
-describe("keys without a dealer", function () {
+describe("joint dealing on real nodes", function () {
   this.timeout(180_000);
   let cluster: TestCluster;
   let nodes: NodeProcess[] = [];
@@ -157,7 +157,7 @@ describe("keys without a dealer", function () {
     expect(await shareCounts(key)).to.deep.equal([1, 1, 1, 1, 1]);
   });
 
-  it("needs the token's other clients for a key's first joint refresh, and no later one", async () => {
+  it("needs the token's other clients to be online for a key's first joint refresh, but not for later refreshes", async () => {
     const open = async (name: string) => connect({ configFile: await cluster.clientConfig(name) });
     const [alice, bob] = await Promise.all([open("alice"), open("bob")]);
     try {
@@ -175,13 +175,13 @@ describe("keys without a dealer", function () {
     }
   });
 
-  it("returns one key to concurrent and repeated calls of one operation", async () => {
+  it("generates only one key for concurrent and repeated calls with the same operation id", async () => {
     const call = () => generate("ed25519", { operationId: Buffer.alloc(16, 7) });
     const keys = [...(await Promise.all([call(), call()])), await call()];
     expect(new Set(keys.map(({ keyId }) => keyId)).size).to.equal(1);
   });
 
-  it("never uses a dealer against the caller's or the key's requirement", async () => {
+  it("never falls back to a dealer if the caller or the key forbids a dealer", async () => {
     const rsa = await generate("rsa", { isDealerless: true }).catch((error: unknown) => error);
     expect(rsa).to.include({ code: "ERR_REFUSED_BY_POLICY" });
     const moved = await redeal(await generate("p256"), nodeNames, { usesDealer: true }).catch(
@@ -190,7 +190,7 @@ describe("keys without a dealer", function () {
     expect(moved).to.contain("never release its shares");
   });
 
-  describe("the certificate of generation", () => {
+  describe("the certificate that a key was generated without a dealer", () => {
     let key: KeyInfo;
     let certificate: KeyCertificate;
     before(async () => {
@@ -200,7 +200,7 @@ describe("keys without a dealer", function () {
     const verifying = (messages: CarriedMessage[]) => () =>
       verifyCertificate(cluster.cluster, { version: 1, type: certificate.type, messages });
 
-    it("fails with any message changed, repeated, left out or taken from another generation", async () => {
+    it("fails verification if any of its messages is changed, repeated, left out or taken from another generation", async () => {
       const { messages } = certificate;
       const other = await certificateOf(await generate("ed25519"));
       expect(messages).to.have.length(24);
@@ -235,7 +235,7 @@ describe("keys without a dealer", function () {
       expect(verifying(forged)).to.throw("do not match the dealers' commitments");
     });
 
-    it("holds while more signers remain than may be compromised", async () => {
+    it("stays valid only while its signers that are not retired outnumber the nodes that may be compromised", async () => {
       expect(verifyCertificate(await retire(cluster, "n1", "n2"), certificate).keyId).to.equal(
         key.keyId,
       );
@@ -263,7 +263,7 @@ describe("keys without a dealer", function () {
       expect(rowsOf(dealt)).to.contain("dealt by eve, which held the whole key");
     });
 
-    it("is exported and compared with a DNSKEY by the commands", async () => {
+    it("can be exported, and compared with a DNSKEY, on the command line", async () => {
       const path = (name: string) => join(cluster.dir, name);
       const exported = await thsm("--config", path("eve.toml"), "key", "certificate", key.keyId);
       // As PowerShell saves a redirection.

@@ -17,7 +17,7 @@ import { clusterStatus } from "../../../src/diagnosis/index.js";
 
 const capacity = 2 << 20;
 
-describe("the reserved space of THSM_KEY", function () {
+describe("the last tenth of THSM_KEY, which is reserved for repairing and destroying keys,", function () {
   this.timeout(120_000);
   let cluster: TestCluster;
   let client: HsmClient;
@@ -67,7 +67,7 @@ describe("the reserved space of THSM_KEY", function () {
     key = await client.generateKey({ ...keyOptions, operationId });
   });
 
-  step("refuses new keys and refreshes, and names the remedy", async () => {
+  step("is not available for new keys and refreshes, whose error names the remedy", async () => {
     // Just below the reserve, where clients leave the stream.
     await fill(0.9 - 16_400 / capacity);
     // The nodes have yet to notice it.

@@ -50,7 +50,7 @@ function mostOpen(steps: readonly string[]): number {
   return Math.max(...steps.map((one) => (open += { proposed: 1, active: -1 }[one] ?? 0)));
 }
 
-describe("operations on all keys", function () {
+describe("commands that process all keys of a token", function () {
   this.timeout(180_000);
   let cluster: TestCluster;
   let client: HsmClient;
@@ -95,22 +95,25 @@ describe("operations on all keys", function () {
     });
   });
 
-  step("continue past a key that was destroyed, and resume without the finished keys", async () => {
-    await client.destroyKey(keyIds[0]!);
-    const since = new Date().toISOString();
-    const results = await client.refreshKeys({ keyIds: keyIds.slice(0, 3) });
-    expect(failuresIn(results)).to.deep.equal(["the key is no longer active"]);
-    const unknown = [keyIds[3]!, "0".repeat(32)];
-    await failure(client.refreshKeys({ keyIds: unknown }), "ERR_UNKNOWN_KEY");
-    const rest = await cluster.thsmJson<{ keyId: string }[]>(
-      "key",
-      "refresh",
-      "--all",
-      "--resume",
-      since,
-    );
-    expect(rest.map(({ keyId }) => keyId)).to.have.members(keyIds.slice(3));
-  });
+  step(
+    "continue past a key that was destroyed meanwhile, and skip the finished keys when they are resumed",
+    async () => {
+      await client.destroyKey(keyIds[0]!);
+      const since = new Date().toISOString();
+      const results = await client.refreshKeys({ keyIds: keyIds.slice(0, 3) });
+      expect(failuresIn(results)).to.deep.equal(["the key is no longer active"]);
+      const unknown = [keyIds[3]!, "0".repeat(32)];
+      await failure(client.refreshKeys({ keyIds: unknown }), "ERR_UNKNOWN_KEY");
+      const rest = await cluster.thsmJson<{ keyId: string }[]>(
+        "key",
+        "refresh",
+        "--all",
+        "--resume",
+        since,
+      );
+      expect(rest.map(({ keyId }) => keyId)).to.have.members(keyIds.slice(3));
+    },
+  );
 
   step("back keys up in batches, each with its own approvals", async () => {
     replace.value(bulkLimits, "keysPerBatch", 3);
@@ -133,7 +136,7 @@ describe("operations on all keys", function () {
     expect([results.length, mostOpen(steps)]).to.deep.equal([5, 2]);
   });
 
-  step("restore all batches from one answer of each custodian", async () => {
+  step("restore all batches of keys from a single answer by each custodian", async () => {
     replace.value(bulkLimits, "keysPerBatch", 3);
     const [exchange, directory] = [cluster.path("exchange"), cluster.path("backups")];
     await mkdir(exchange);
@@ -156,39 +159,43 @@ describe("operations on all keys", function () {
     expect(code, text).to.equal(0);
   });
 
-  step("restore answered keys while others wait, and name the unrecorded exposures", async () => {
-    replace.value(bulkLimits, "keysPerBatch", 1);
-    const [exchange, directory] = [cluster.path("partial"), cluster.path("backups")];
-    const [answers, remarks]: [Promise<void>[], string[]] = [[], []];
-    const stop = new AbortController();
-    let [asked, restored]: [string[], string[]] = [[], []];
-    // Nobody answers for the first key, and only anna for the second.
-    const answer = async (content: Uint8Array, one: CustodianKey, i: number): Promise<void> => {
-      const request = readRequest(content);
-      const restores = request.restores.slice(1 + i);
-      const text = await answerText(one, { ...request, restores }, Date.now());
-      await writeFile(join(exchange, `${one.name}.answer`), text);
-    };
-    const running = client.restoreKeys({
-      backups: (await readdir(directory)).map((name) => join(directory, name)),
-      exchange,
-      reason: "some keys",
-      signal: stop.signal,
-      onRequest: ({ content }) => answers.push(...custodians.map((c, i) => answer(content, c, i))),
-      onRemark: (text) => remarks.push(text),
-      onProgress: ({ step: done, keyId }) => {
-        if (done === "proposed") asked = [...asked, keyId];
-        if (done === "active") restored = [...restored, keyId];
-        if (restored.length === 2) stop.abort();
-      },
-    });
-    await failure(running, "ERR_ABORTED");
-    await Promise.all(answers);
-    expect(restored).to.deep.equal(asked.slice(1));
-    const unpublished = keyIds.slice(1).filter((keyId) => !asked.includes(keyId));
-    const named = remarks.filter((text) => text.includes("exposure"));
-    expect(named.map((text) => /\((\w+)\)/.exec(text)?.[1])).to.deep.equal(unpublished);
-  });
+  step(
+    "restore answered keys without waiting for unanswered ones and, if interrupted, name the keys whose custodian answers are not in the audit log",
+    async () => {
+      replace.value(bulkLimits, "keysPerBatch", 1);
+      const [exchange, directory] = [cluster.path("partial"), cluster.path("backups")];
+      const [answers, remarks]: [Promise<void>[], string[]] = [[], []];
+      const stop = new AbortController();
+      let [asked, restored]: [string[], string[]] = [[], []];
+      // Nobody answers for the first key, and only anna for the second.
+      const answer = async (content: Uint8Array, one: CustodianKey, i: number): Promise<void> => {
+        const request = readRequest(content);
+        const restores = request.restores.slice(1 + i);
+        const text = await answerText(one, { ...request, restores }, Date.now());
+        await writeFile(join(exchange, `${one.name}.answer`), text);
+      };
+      const running = client.restoreKeys({
+        backups: (await readdir(directory)).map((name) => join(directory, name)),
+        exchange,
+        reason: "some keys",
+        signal: stop.signal,
+        onRequest: ({ content }) =>
+          answers.push(...custodians.map((c, i) => answer(content, c, i))),
+        onRemark: (text) => remarks.push(text),
+        onProgress: ({ step: done, keyId }) => {
+          if (done === "proposed") asked = [...asked, keyId];
+          if (done === "active") restored = [...restored, keyId];
+          if (restored.length === 2) stop.abort();
+        },
+      });
+      await failure(running, "ERR_ABORTED");
+      await Promise.all(answers);
+      expect(restored).to.deep.equal(asked.slice(1));
+      const unpublished = keyIds.slice(1).filter((keyId) => !asked.includes(keyId));
+      const named = remarks.filter((text) => text.includes("exposure"));
+      expect(named.map((text) => /\((\w+)\)/.exec(text)?.[1])).to.deep.equal(unpublished);
+    },
+  );
 });
 
 needs(slow).describe("the replacement of a node that holds many keys", function () {
@@ -205,7 +212,7 @@ needs(slow).describe("the replacement of a node that holds many keys", function 
     await cluster.close();
   });
 
-  it("needs one approval for each console, also while keys come and go", async () => {
+  it("needs only one approval on each node's console, even while keys are generated and destroyed", async () => {
     const keyIds: string[] = [];
     while (keyIds.length < 80) keyIds.push(...(await generate(client, 4)));
     const refreshed = await cluster.thsm("key", "refresh", "--all");
@@ -230,13 +237,13 @@ needs(slow).describe("the replacement of a node that holds many keys", function 
   });
 });
 
-needs(slow).describe("a key that was generated while a node's successor did not run", function () {
+needs(slow).describe("a key that was generated while a replacement node was down", function () {
   this.timeout(600_000);
   let cluster: TestCluster;
   before(async () => void (cluster = await TestCluster.start()));
   after(() => cluster.close());
 
-  it("gets the successor's share without another approval", async () => {
+  it("gives the replacement node a share once it runs, without another approval", async () => {
     await cluster.pkcs11Tool("--list-objects");
     await replaceLostNode(cluster, "n2", "n6", ["n1", "n3", "n5"]);
     await cluster.kill("n6");

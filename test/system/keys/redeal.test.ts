@@ -22,7 +22,7 @@ import { until } from "../../support/until.js";
 import { procedure } from "../../support/steps.js";
 import { messageHeaders } from "../../../src/streams/connection/headers.js";
 
-describe("a key that outlives its nodes", function () {
+describe("a key that is redealt to other nodes", function () {
   this.timeout(600_000);
   let cluster: TestCluster;
   let client: HsmClient;
@@ -186,7 +186,7 @@ describe("a key that outlives its nodes", function () {
   };
 
   step(
-    "gives away no share without k approvals on consoles, for another request, or against a veto",
+    "has no share released to the dealer without k approvals on consoles, for a request other than the approved one, or after a rejection",
     async () => {
       const members = await readCluster(`${cluster.dir}/client/cluster.toml`);
       const connection = await connectNats({
@@ -238,34 +238,40 @@ describe("a key that outlives its nodes", function () {
     await expectSigning();
   });
 
-  step("leaves a history without a finding, in which every signature is recombined", async () => {
-    loop.child.kill();
-    await loop.end();
-    expect(loop.wrong).to.deep.equal([]);
-    await client.close();
-    const { findings, summary } = await auditOf(cluster);
-    const wrong = findings.filter(({ severity }) => severity === "finding");
-    // What a client said in a node's name.
-    expect(wrong.map(({ code }) => code)).to.deep.equal(Array(2).fill("AUDIT_UNKNOWN_SENDER"));
-    expect(summary.signaturesRecombined).to.be.at.least(loop.count);
-    expect(summary.keys).to.equal(3);
-  });
+  step(
+    "leaves a clean audit log, in which the audit recombines every signature from its shares",
+    async () => {
+      loop.child.kill();
+      await loop.end();
+      expect(loop.wrong).to.deep.equal([]);
+      await client.close();
+      const { findings, summary } = await auditOf(cluster);
+      const wrong = findings.filter(({ severity }) => severity === "finding");
+      // What a client said in a node's name.
+      expect(wrong.map(({ code }) => code)).to.deep.equal(Array(2).fill("AUDIT_UNKNOWN_SENDER"));
+      expect(summary.signaturesRecombined).to.be.at.least(loop.count);
+      expect(summary.keys).to.equal(3);
+    },
+  );
 
-  step("shows an auditor who requested, approved, refused, dealt and erased", async () => {
-    const untold = new Set([
-      "c1: requests a redeal to 2 of n8,n6,n3",
-      "n7: its administrator APPROVES the redeal",
-      "n5: its administrator REJECTS the redeal",
-      "c1: redeals the key to n8,n6,n3 as epoch 4",
-      "n7: old share erased",
-    ]);
-    const live = await openLive(auditorConfigOf(cluster.dir));
-    const options = { last: 10_000, signal: AbortSignal.timeout(120_000) };
-    for await (const line of tailHistory(live.connection, live.cluster, options)) {
-      untold.delete(`${line.node ?? line.client}: ${line.text.split(":")[0]}`);
-      if (untold.size === 0) break;
-    }
-    await live.connection.close();
-    expect([...untold]).to.deep.equal([]);
-  });
+  step(
+    "has an audit log that shows who requested, approved, refused and dealt each redeal, and which nodes erased shares",
+    async () => {
+      const untold = new Set([
+        "c1: requests a redeal to 2 of n8,n6,n3",
+        "n7: its administrator APPROVES the redeal",
+        "n5: its administrator REJECTS the redeal",
+        "c1: redeals the key to n8,n6,n3 as epoch 4",
+        "n7: old share erased",
+      ]);
+      const live = await openLive(auditorConfigOf(cluster.dir));
+      const options = { last: 10_000, signal: AbortSignal.timeout(120_000) };
+      for await (const line of tailHistory(live.connection, live.cluster, options)) {
+        untold.delete(`${line.node ?? line.client}: ${line.text.split(":")[0]}`);
+        if (untold.size === 0) break;
+      }
+      await live.connection.close();
+      expect([...untold]).to.deep.equal([]);
+    },
+  );
 });

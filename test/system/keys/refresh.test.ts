@@ -101,7 +101,7 @@ describe("a key whose shares are refreshed", function () {
   const step = procedure();
 
   step(
-    "signs throughout, and keeps the old shares, because the new ones have no proofs",
+    "signs throughout, and the nodes keep the old shares because they have published no proofs for the new shares",
     async () => {
       const { code, text } = await cluster.thsm("key", "refresh", "--all");
       expect(code, text).to.equal(0);
@@ -171,24 +171,30 @@ describe("a key whose shares are refreshed", function () {
     },
   );
 
-  step("excludes a dealer whose sub-shares NATS withholds from another node", async () => {
-    await cluster.processes.stop("agent");
-    const conf = join(cluster.dir, "nats/server.conf");
-    const text = await readFile(conf, "utf8");
-    const allowed = nodes
-      .filter((node) => node !== "n3")
-      .map((node) => `"thsm.v1.prep.n2.${node}.>"`);
-    await writeFile(conf, text.replace('"thsm.v1.prep.n2.>"', allowed.join("\n            ")));
-    await reloadNats(cluster);
-    expect((await refresh())?.failure).to.equal(undefined);
-    expect((await said("refreshed-rejected")).at(-1)).to.deep.include({ node: "n3", missing: [2] });
-    await writeFile(conf, text);
-    await reloadNats(cluster);
-    await cluster.up();
-    await expectSigning();
-  });
+  step(
+    "is refreshed without the sub-shares of a node if NATS withholds them from another node",
+    async () => {
+      await cluster.processes.stop("agent");
+      const conf = join(cluster.dir, "nats/server.conf");
+      const text = await readFile(conf, "utf8");
+      const allowed = nodes
+        .filter((node) => node !== "n3")
+        .map((node) => `"thsm.v1.prep.n2.${node}.>"`);
+      await writeFile(conf, text.replace('"thsm.v1.prep.n2.>"', allowed.join("\n            ")));
+      await reloadNats(cluster);
+      expect((await refresh())?.failure).to.equal(undefined);
+      expect((await said("refreshed-rejected")).at(-1)).to.deep.include({
+        node: "n3",
+        missing: [2],
+      });
+      await writeFile(conf, text);
+      await reloadNats(cluster);
+      await cluster.up();
+      await expectSigning();
+    },
+  );
 
-  step("is redealt and refreshed again", async () => {
+  step("can be redealt after a refresh, and then refreshed again", async () => {
     const approving = new AbortController();
     const approvals = approveAll(cluster, ["n1", "n2", "n3"], approving.signal);
     const wishes = [{ keyId: key.keyId, nodes: nodes.slice(1), threshold: 3 }];
@@ -200,17 +206,20 @@ describe("a key whose shares are refreshed", function () {
     await expectSigning();
   });
 
-  step("leaves a history without a finding, in which every signature is recombined", async () => {
-    loop.child.kill();
-    await loop.end();
-    expect(loop.wrong).to.deep.equal([]);
-    const { findings, summary } = await auditOf(cluster);
-    const wrong = findings.filter(({ severity }) => severity === "finding");
-    expect(wrong.map(({ text }) => text)).to.deep.equal([]);
-    expect(summary.signaturesRecombined).to.be.at.least(loop.count);
-  });
+  step(
+    "leaves a clean audit log, in which the audit recombines every signature from its shares",
+    async () => {
+      loop.child.kill();
+      await loop.end();
+      expect(loop.wrong).to.deep.equal([]);
+      const { findings, summary } = await auditOf(cluster);
+      const wrong = findings.filter(({ severity }) => severity === "finding");
+      expect(wrong.map(({ text }) => text)).to.deep.equal([]);
+      expect(summary.signaturesRecombined).to.be.at.least(loop.count);
+    },
+  );
 
-  step("stays unchanged if a clone of a node takes part", async () => {
+  step("stays unchanged if a clone of a node takes part in the refresh", async () => {
     const { epoch } = await now();
     const pid = await cluster.pidOf("n3");
     process.kill(pid, "SIGSTOP");

@@ -15,7 +15,7 @@ import { until } from "../../support/until.js";
 import { configOf, shownAt, startServing } from "../../support/new-nodes.js";
 import { clusterStatus } from "../../../src/diagnosis/index.js";
 
-describe("the commands for keys without a dealer", function () {
+describe("the thsm commands for keys that the nodes generate and reshare", function () {
   this.timeout(300_000);
   let cluster: TestCluster;
   let config: string;
@@ -78,7 +78,7 @@ describe("the commands for keys without a dealer", function () {
     }
   });
 
-  it("warn of a fallback to a dealer, and need --allow-dealer for another one", async () => {
+  it("warn if a generation falls back to a dealer, and need --allow-dealer to approve a redeal through a dealer", async () => {
     const names = ["ann", "ben"];
     for (const name of names)
       await cluster.thsm("custodian", "create", "--name", name, "--out", cluster.path(name));
@@ -172,7 +172,7 @@ describe("the commands for keys without a dealer", function () {
     await cluster.thsmJson("key", "destroy", keyId);
   });
 
-  it("warn of a missing confirmation among many keys, and of a false one of a new key", async () => {
+  it("warn if a node's confirmation of its share is missing for one of many keys, or is invalid for a new key", async () => {
     const { keyId } = await generate("confirmed");
     const record = (await records()).find((one) => one.keyId === keyId) ?? expect.fail("no key");
     const changed = (id: string, fields: object): KeyRecord => ({
@@ -193,7 +193,7 @@ describe("the commands for keys without a dealer", function () {
     expect(exposuresOf(changed(keyId, { protocol: "generation" }))).to.have.lengthOf(1);
   });
 
-  it("list keys beside a proposal that the nodes never filled in", async () => {
+  it("still list the keys while a key generation is unfinished or abandoned", async () => {
     const client = await cluster.client();
     const pid = await cluster.pidOf("n2");
     const cancel = new AbortController();

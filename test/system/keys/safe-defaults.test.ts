@@ -35,7 +35,7 @@ describe("thsm cluster create and thsm join", function () {
   before(() => (machines = new Machines()));
   after(() => machines.root.close());
 
-  it("state what the cluster tolerates, and turn the safe settings on only on new hosts", async () => {
+  it("state which failures the cluster tolerates, and turn the safe default settings on only on new hosts", async () => {
     await mkdir(machines.at());
     await writeFile(machines.at("pin"), "48291673", { mode: 0o600 });
     const lines = await Promise.all([
@@ -122,7 +122,7 @@ describe("a 2-of-3 cluster with custodians", function () {
     expect((await cluster.thsm("doctor", config)).text).to.not.include("backup");
   });
 
-  step("restores only the keys that need it", async () => {
+  step("restores from backups only the keys that have lost too many shares", async () => {
     const damaged = await generate("damaged", "ed25519");
     const exchange = cluster.path("exchange");
     await mkdir(exchange);
@@ -162,7 +162,7 @@ describe("a 2-of-3 cluster with custodians", function () {
   });
 
   step(
-    "also restores healthy keys with --all, in a rehearsal, and with the older command",
+    "also restores healthy keys if --all is given, in a rehearsal, or with the superseded restore command",
     async () => {
       for (const words of ["backup restore --all", "backup restore --rehearse", "key restore"]) {
         const exchange = cluster.path(words.replaceAll(" ", ""));
@@ -183,7 +183,7 @@ describe("a 2-of-3 cluster with custodians", function () {
     },
   );
 
-  step("has only a note for a client that makes no backups", async () => {
+  step("prints a note, not a warning, for a client that makes no backups", async () => {
     await edit(config, /^automaticBackups.*\n/m, "");
     await generate("bare", "p256");
     const { findings, notes } = await statusOf(cluster);
@@ -191,32 +191,38 @@ describe("a 2-of-3 cluster with custodians", function () {
     expect(findings.map(({ code }) => code)).to.not.include("key-at-risk");
   });
 
-  step("warns first about a key without a spare share, until the risk is accepted", async () => {
-    await edit(config, /^threshold.*\n/m, "threshold = 3\n");
-    const flags = ["key", "generate", "--label", "fragile", "--algorithm", "ed25519"];
-    const { code, text, stdout } = await cluster.thsm(...flags);
-    const keyId = stdout.toString().trim();
-    expect(code, text).to.equal(0);
-    expect(text).to.include('key "fragile" is lost if one node loses its disk');
-    const atRisk = async (viewer?: string): Promise<unknown> =>
-      (await statusOf(cluster, viewer)).findings.find((one) => one.code === "key-at-risk")?.keys;
-    expect(await atRisk()).to.deep.equal([keyId]);
-    await appendFile(config, `acceptKeyLoss = ["${keyId.slice(0, 8)}"]\n`);
-    expect(await atRisk()).to.equal(undefined);
+  step(
+    "warns of a key that would be lost with one node's disk, until acceptKeyLoss accepts that risk",
+    async () => {
+      await edit(config, /^threshold.*\n/m, "threshold = 3\n");
+      const flags = ["key", "generate", "--label", "fragile", "--algorithm", "ed25519"];
+      const { code, text, stdout } = await cluster.thsm(...flags);
+      const keyId = stdout.toString().trim();
+      expect(code, text).to.equal(0);
+      expect(text).to.include('key "fragile" is lost if one node loses its disk');
+      const atRisk = async (viewer?: string): Promise<unknown> =>
+        (await statusOf(cluster, viewer)).findings.find((one) => one.code === "key-at-risk")?.keys;
+      expect(await atRisk()).to.deep.equal([keyId]);
+      await appendFile(config, `acceptKeyLoss = ["${keyId.slice(0, 8)}"]\n`);
+      expect(await atRisk()).to.equal(undefined);
 
-    const auditor = cluster.env["THSM_AUDITOR_CONFIG"]!;
-    expect(await atRisk(auditor)).to.deep.equal([keyId]);
-    await appendFile(auditor, 'acceptKeyLoss = ["dns"]\n');
-    expect(await atRisk(auditor)).to.equal(undefined);
-  });
+      const auditor = cluster.env["THSM_AUDITOR_CONFIG"]!;
+      expect(await atRisk(auditor)).to.deep.equal([keyId]);
+      await appendFile(auditor, 'acceptKeyLoss = ["dns"]\n');
+      expect(await atRisk(auditor)).to.equal(undefined);
+    },
+  );
 
-  step("advises a replacement, not a restore, for an ECDSA key whose node is gone", async () => {
-    await cluster.kill("n3");
-    const { findings, margins } = await statusOf(cluster);
-    const { keyId, ...margin } = margins.find(({ label }) => label === "bare")!;
-    expect(margin).to.include({ spare: -1, spareShares: 1, needsRestore: false });
-    expect(findings.find(({ keys }) => keys?.includes(keyId))?.text)
-      .to.include("thsm cluster change --replace")
-      .and.not.match(/restore|is lost/);
-  });
+  step(
+    "advises replacing the node, not restoring the key, if an ECDSA key has lost a node",
+    async () => {
+      await cluster.kill("n3");
+      const { findings, margins } = await statusOf(cluster);
+      const { keyId, ...margin } = margins.find(({ label }) => label === "bare")!;
+      expect(margin).to.include({ spare: -1, spareShares: 1, needsRestore: false });
+      expect(findings.find(({ keys }) => keys?.includes(keyId))?.text)
+        .to.include("thsm cluster change --replace")
+        .and.not.match(/restore|is lost/);
+    },
+  );
 });

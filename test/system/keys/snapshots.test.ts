@@ -13,7 +13,7 @@ describe("a cluster whose key was refreshed twenty times", function () {
   before(async () => void (cluster = await TestCluster.start({ parties: 3, threshold: 2 })));
   after(() => cluster.close());
 
-  it("restarts from snapshots, signs, and passes the audit of a signature by a forgotten dealing", async () => {
+  it("restarts from its snapshot files, signs, and passes the audit of a signature by old shares that the snapshots no longer list", async () => {
     const client = await cluster.client();
     const { keyId } = await client.generateKey({
       token: "dns",

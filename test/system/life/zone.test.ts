@@ -25,7 +25,7 @@ describe("a zone on three NATS servers and five nodes", function () {
     await zone.liveThroughRollovers();
   }
 
-  describe("without two nodes, a NATS server, the auditor and the workstation", () => {
+  describe("while two nodes, a NATS server, the auditor and the workstation are down", () => {
     it("validates while Knot rolls its P-256 keys and restarts", () =>
       survive(loseAllSpares, "Knot", "ecdsap256sha256"));
 
@@ -33,13 +33,13 @@ describe("a zone on three NATS servers and five nodes", function () {
       survive(loseAllSpares, "Knot", "rsasha256"),
     );
 
-    needs(slow).it("validates in real time, with lifetimes of minutes", () =>
+    needs(slow).it("validates on real clocks, with key and signature lifetimes of minutes", () =>
       survive(loseAllSpares, "Knot", "ecdsap256sha256", realTime),
     );
   });
 
   needs(slow, need(isInstalled("BIND"), "bin/setup --with-bind")).describe(
-    "without two nodes",
+    "while two nodes are down",
     () => {
       it("validates while BIND rolls its P-256 keys and restarts", () =>
         survive(loseTwoNodes, "BIND", "ecdsap256sha256"));
@@ -49,10 +49,15 @@ describe("a zone on three NATS servers and five nodes", function () {
     },
   );
 
-  needs(slow).it("expires without three nodes, and the resolver reports it", async () => {
-    const zone = await LivingZone.start(machines.root, "Knot", "ecdsap256sha256", skippingTime);
-    await zone.during(Promise.all([loseTwoNodes(machines), machines.crash("n2")]));
-    const verdict = await zone.liveThroughRollovers().then(() => "valid", String);
-    expect(verdict).to.match(/a bogus or missing answer[^]*validation failure.*signature expired/);
-  });
+  needs(slow).it(
+    "has its signatures expire while three nodes are down, and the resolver reports the failure",
+    async () => {
+      const zone = await LivingZone.start(machines.root, "Knot", "ecdsap256sha256", skippingTime);
+      await zone.during(Promise.all([loseTwoNodes(machines), machines.crash("n2")]));
+      const verdict = await zone.liveThroughRollovers().then(() => "valid", String);
+      expect(verdict).to.match(
+        /a bogus or missing answer[^]*validation failure.*signature expired/,
+      );
+    },
+  );
 });

@@ -38,11 +38,14 @@ describe("a zone behind a secondary and a caching resolver", function () {
 
     it("stays valid through a KSK rollover", () => rollKsk());
 
-    needs(slow).it("becomes bogus if the confirmation does not wait for the DS TTL", async () => {
-      expect((await rejection(rollKsk({ "86400": "3600" }), Error)).message).to.include(
-        "status: SERVFAIL",
-      );
-    });
+    needs(slow).it(
+      "becomes bogus if the new KSK is confirmed to Knot before the DS TTL has passed",
+      async () => {
+        expect((await rejection(rollKsk({ "86400": "3600" }), Error)).message).to.include(
+          "status: SERVFAIL",
+        );
+      },
+    );
 
     it("is signed again after an outage, and keeps its valid signatures", async () => {
       const { active, clock } = zone;
@@ -80,7 +83,7 @@ describe("a zone behind a secondary and a caching resolver", function () {
       await zone.check();
     });
 
-    it("keeps its updates and its serial through a restore", async () => {
+    it("keeps its updates and its SOA serial when Knot is restored from a backup", async () => {
       const { active } = zone;
       await zone.update();
       await active.guide("knot").follow("Back up a single signer");

@@ -41,7 +41,7 @@ const writing = [
 ];
 const mirror = /```json\n(\{.*?\})\n```/s.exec(docs("nats/README.md"))?.[1] ?? "";
 
-needs(installed("nats")).describe("the nats command line", () => {
+needs(installed("nats")).describe("the nats command-line tool", () => {
   let cluster: TestCluster;
 
   before(async function () {
@@ -72,7 +72,7 @@ needs(installed("nats")).describe("the nats command line", () => {
   const call = (env: NodeJS.ProcessEnv, expected: Expected, words: string[]): Promise<Outcome> =>
     run(nats, ["--timeout", timeouts[expected], ...words], { env });
 
-  it("reads all that is documented, as auditor", async () => {
+  it("can run every documented read command with an auditor's login", async () => {
     expect(commands.length).to.be.greaterThan(8);
     const env = environment("auditor");
     await Promise.all(
@@ -90,7 +90,7 @@ needs(installed("nats")).describe("the nats command line", () => {
       .and.include('{"version":1,"kind":"test"');
   }).timeout(240_000);
 
-  it("reads the state, as operator, but no messages", async () => {
+  it("can read the streams' state, but no messages, with an operator's login", async () => {
     const env = environment("operator");
     await Promise.all(
       commands.map(async (words) => {
@@ -105,7 +105,7 @@ needs(installed("nats")).describe("the nats command line", () => {
     expect(beats.text).to.include("activeKeys");
   }).timeout(240_000);
 
-  it("writes nothing, as auditor or operator", async () => {
+  it("cannot write anything with an auditor's or an operator's login", async () => {
     const state = async (): Promise<string> => {
       const words = ["stream", "state", "THSM_REQ", "--json"];
       const { stdout } = await call(environment("auditor"), "permitted", words);
@@ -125,7 +125,7 @@ needs(installed("nats")).describe("the nats command line", () => {
     expect(await state()).to.equal(before);
   }).timeout(300_000);
 
-  it("pages through a mirror in account AUDIT, and not through the stream", async () => {
+  it("can page through a stream's mirror in the NATS account AUDIT, but not through the original stream", async () => {
     writeFileSync(cluster.path("mirror.json"), mirror);
     const archiver = environment("auditor", archive);
     const add = ["stream", "add", "THSM_REQ", "--config", cluster.path("mirror.json")];

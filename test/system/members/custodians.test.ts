@@ -70,7 +70,7 @@ describe("a change of the custodians in the roster", function () {
       .replaceAll(/ \(.*?\)/g, "");
   const asOperator = (): string[] => ["--as", machines.at("admin", "workstation", "operator.toml")];
 
-  step("takes every node's approval, from thsm join --settings or the console", async () => {
+  step("requires every node's approval, from thsm join --settings or the console", async () => {
     expect(await importKey(machines.root, "old")).to.not.match(/^warning/m);
     const { code: exit, text } = await machines.change(
       "--custodian-threshold",
@@ -107,34 +107,40 @@ describe("a change of the custodians in the roster", function () {
     await machines.join("s1", code, "--settings");
   });
 
-  step("reaches a client that was off, before it chooses the backup of a new key", async () => {
-    expect(await custodiansOn("client")).to.equal("a1,a2");
-    expect(await importKey(machines.root, "new")).to.not.match(/^warning/m);
-    expect(await backupOf("new")).to.equal("b1,b2");
-    await machines.ok(
-      "key",
-      "generate",
-      "--label",
-      "joint",
-      "--algorithm",
-      "ed25519",
-      "--dealerless",
-    );
-    expect(await backupOf("joint")).to.equal("b1,b2");
-  });
+  step(
+    "reaches a client that was offline, before that client chooses the custodians for a new key's backup",
+    async () => {
+      expect(await custodiansOn("client")).to.equal("a1,a2");
+      expect(await importKey(machines.root, "new")).to.not.match(/^warning/m);
+      expect(await backupOf("new")).to.equal("b1,b2");
+      await machines.ok(
+        "key",
+        "generate",
+        "--label",
+        "joint",
+        "--algorithm",
+        "ed25519",
+        "--dealerless",
+      );
+      expect(await backupOf("joint")).to.equal("b1,b2");
+    },
+  );
 
-  step("makes status and backup verify warn of the key with the former custodians", async () => {
-    expect(await warningsOf(machines.root, ...asOperator())).to.match(
-      /^key old\b.*FORMER.*key redeal[^\n]*$/,
-    );
-    const verdicts: { state: string; warning?: string }[] = JSON.parse(
-      await machines.ok("--json", "backup", "verify", machines.at("client-state", "backup")),
-    );
-    expect(verdicts.map(({ state }) => state)).to.deep.equal(["good", "good", "good"]);
-    expect(verdicts.flatMap(({ warning }) => warning ?? []).join("\n")).to.match(
-      /^warning: .*"old".*FORMER[^\n]*$/,
-    );
-  });
+  step(
+    "makes thsm status and thsm backup verify warn of a key that is still backed up to the former custodians",
+    async () => {
+      expect(await warningsOf(machines.root, ...asOperator())).to.match(
+        /^key old\b.*FORMER.*key redeal[^\n]*$/,
+      );
+      const verdicts: { state: string; warning?: string }[] = JSON.parse(
+        await machines.ok("--json", "backup", "verify", machines.at("client-state", "backup")),
+      );
+      expect(verdicts.map(({ state }) => state)).to.deep.equal(["good", "good", "good"]);
+      expect(verdicts.flatMap(({ warning }) => warning ?? []).join("\n")).to.match(
+        /^warning: .*"old".*FORMER[^\n]*$/,
+      );
+    },
+  );
 
   step("overrides a client.toml that lists the former custodians", async () => {
     const config = machines.at("client", "client.toml");
@@ -146,33 +152,39 @@ describe("a change of the custodians in the roster", function () {
     await machines.edit("client/client.toml", /^custodians.*\n/m, "");
   });
 
-  step("allows other custodians for a key, and warns until they are accepted", async () => {
-    const flags = ["--backup", machines.at("other"), "--custodians", ...others];
-    expect(await importKey(machines.root, "own", ...flags)).to.match(
-      /^warning: .*other custodians/m,
-    );
-    expect(await warningsOf(machines.root)).to.include("key own");
-    const fingerprints = (await Promise.all(others.map(readCustodian))).map(custodianFingerprint);
-    await appendFile(
-      machines.at("client", "client.toml"),
-      `acceptCustodians = ${JSON.stringify(fingerprints)}\n`,
-    );
-    expect(await warningsOf(machines.root))
-      .to.include("key old")
-      .and.not.include("key own");
-  });
+  step(
+    "still allows a key to have custodians other than the roster's, with a warning until an operator accepts them",
+    async () => {
+      const flags = ["--backup", machines.at("other"), "--custodians", ...others];
+      expect(await importKey(machines.root, "own", ...flags)).to.match(
+        /^warning: .*other custodians/m,
+      );
+      expect(await warningsOf(machines.root)).to.include("key own");
+      const fingerprints = (await Promise.all(others.map(readCustodian))).map(custodianFingerprint);
+      await appendFile(
+        machines.at("client", "client.toml"),
+        `acceptCustodians = ${JSON.stringify(fingerprints)}\n`,
+      );
+      expect(await warningsOf(machines.root))
+        .to.include("key old")
+        .and.not.include("key own");
+    },
+  );
 
-  step("leaves a host its earlier list, by which it recognises former custodians", async () => {
-    const file = machines.at("aud", "cluster.toml");
-    const earlier = await Promise.all(others.map(readCustodian));
-    for (const { name, key } of earlier)
-      await appendFile(file, `\n[[keys.custodians]]\nname = "${name}"\nkey = "${key}"\n`);
-    await machines.change("--destroy-delay", "9");
-    await machines.join("aud", (await machines.codeOn("aud", "--settings"))!, "--settings");
-    const cluster = await readCluster(file);
-    expect(namesIn(cluster.keys)).to.equal("b1,b2");
-    expect(areFormerCustodians(cluster, earlier)).to.equal(true);
-  });
+  step(
+    "lets a host keep its earlier list of custodians, by which it recognises former custodians",
+    async () => {
+      const file = machines.at("aud", "cluster.toml");
+      const earlier = await Promise.all(others.map(readCustodian));
+      for (const { name, key } of earlier)
+        await appendFile(file, `\n[[keys.custodians]]\nname = "${name}"\nkey = "${key}"\n`);
+      await machines.change("--destroy-delay", "9");
+      await machines.join("aud", (await machines.codeOn("aud", "--settings"))!, "--settings");
+      const cluster = await readCluster(file);
+      expect(namesIn(cluster.keys)).to.equal("b1,b2");
+      expect(areFormerCustodians(cluster, earlier)).to.equal(true);
+    },
+  );
 });
 
 describe("a change of custodians in a cluster that release 0.4.0 has created", function () {
@@ -193,22 +205,25 @@ describe("a change of custodians in a cluster that release 0.4.0 has created", f
     cluster.thsmJson("cluster", "change", "--dir", cluster.dir, ...flags);
   const clientFile = (): string => join(cluster.dir, "client", "cluster.toml");
 
-  step("leaves the roster alone, and an outdated host warns of its own backups", async () => {
-    await copyFile(clientFile(), cluster.path("outdated"));
-    expect((await change("--custodians", ...files.slice(2, 4))).roster).to.equal(1);
-    await cluster.down();
-    await cluster.up();
-    await copyFile(cluster.path("outdated"), clientFile());
-    const doubt = /^warning: .*may be for former custodians/m;
-    expect(await importKey(cluster, "stale")).to.match(doubt);
-    const verify = ["backup", "verify", join(cluster.dir, "client", "backup")];
-    expect((await cluster.thsm(...verify)).text).to.match(doubt);
-    const operator = join(cluster.dir, "workstation", "operator.toml");
-    expect(await warningsOf(cluster, "--as", operator)).to.match(/key stale.*other custodians/);
-  });
+  step(
+    "does not change the roster, and a host that missed the change warns that its backups may be for former custodians",
+    async () => {
+      await copyFile(clientFile(), cluster.path("outdated"));
+      expect((await change("--custodians", ...files.slice(2, 4))).roster).to.equal(1);
+      await cluster.down();
+      await cluster.up();
+      await copyFile(cluster.path("outdated"), clientFile());
+      const doubt = /^warning: .*may be for former custodians/m;
+      expect(await importKey(cluster, "stale")).to.match(doubt);
+      const verify = ["backup", "verify", join(cluster.dir, "client", "backup")];
+      expect((await cluster.thsm(...verify)).text).to.match(doubt);
+      const operator = join(cluster.dir, "workstation", "operator.toml");
+      expect(await warningsOf(cluster, "--as", operator)).to.match(/key stale.*other custodians/);
+    },
+  );
 
   step(
-    "moves them into the roster on request, a running client follows, and a guard still holds",
+    "moves the custodians into the roster on request, after which a running client uses them and a key's guard stays in force",
     async () => {
       const client = await cluster.client();
       try {

@@ -43,7 +43,7 @@ function importOn(client: HsmClient): Promise<unknown> {
   });
 }
 
-describe("a cluster with a list of dealers", function () {
+describe("a cluster whose roster lists the clients that may deal keys", function () {
   this.timeout(300_000);
   const step = procedure();
   const earlyOptions = { ...rsa, label: "early", operationId: randomBytes(16) };
@@ -137,54 +137,60 @@ describe("a cluster with a list of dealers", function () {
     await Promise.all([cluster?.close(), scratch?.close()]);
   });
 
-  step("warns the approvers, and ends the search for primes on an unlisted client", async () => {
-    const hasNoDealer = (): boolean => dealersOf(process.pid).length === 0;
-    await eventually("the end of the first dealer", hasNoDealer, waitMs);
-    honest.prepareKey(1024);
-    await eventually("prepared primes", () => !hasNoDealer(), waitMs);
-    expect(await change("--dealers", "c2")).to.match(/DEALERS +only c2.*ROLLOVERS\s+FAIL/s);
-    await eventually("the end of the prepared dealer", hasNoDealer, waitMs);
-    honest.prepareKey(1024);
-    expect(dealersOf(process.pid)).to.deep.equal([]);
-  });
+  step(
+    "warns the administrators who approve the list, and stops the search for RSA primes on an unlisted client",
+    async () => {
+      const hasNoDealer = (): boolean => dealersOf(process.pid).length === 0;
+      await eventually("the end of the first dealer", hasNoDealer, waitMs);
+      honest.prepareKey(1024);
+      await eventually("prepared primes", () => !hasNoDealer(), waitMs);
+      expect(await change("--dealers", "c2")).to.match(/DEALERS +only c2.*ROLLOVERS\s+FAIL/s);
+      await eventually("the end of the prepared dealer", hasNoDealer, waitMs);
+      honest.prepareKey(1024);
+      expect(dealersOf(process.pid)).to.deep.equal([]);
+    },
+  );
 
-  step("refuses in the library, the command and PKCS#11 before any node is asked", async () => {
-    for (const attempt of [
-      () => honest.generateKey(rsa),
-      () => importOn(honest),
-      () => redealOn(honest, true),
-      () => restoreOn(honest, {}),
-      () => restoreOn(honest, { isRehearsal: true }),
-      () => restoreOn(honest, { asNew: true }),
-    ])
-      expect((await failure(attempt, "ERR_REFUSED_BY_POLICY")).message).to.match(unlisted);
-    // The nodes do not generate a key for other custodians, which otherwise selects a dealer.
-    const others = [
-      "--backup",
-      scratch.root,
-      "--custodians",
-      ...(await createCustodians(scratch, ["carl", "dora"])),
-    ];
-    const fallback = await cluster.thsm(
-      "key",
-      "generate",
-      "--label",
-      "x",
-      "--algorithm",
-      "ed25519",
-      ...others,
-    );
-    expect(fallback.text).to.match(unlisted).and.to.include("does not list custodian");
-    const { text } = await cluster.pkcs11Tool("--keypairgen", "--key-type", "rsa:1024");
-    expect(text).to.include("CKR_ATTRIBUTE_VALUE_INVALID");
-    await eventually(
-      "the daemon's reason",
-      async () => unlisted.test(await cluster.log("pkcs11d")),
-      waitMs,
-    );
-    expect(await countInLogs("not listed")).to.deep.equal([0, 0, 0]);
-    expect((await honest.generateKey(earlyOptions)).keyId).to.equal(early.keyId);
-  });
+  step(
+    "refuses an unlisted client's dealing in the library, the command line and PKCS#11, before any node is asked",
+    async () => {
+      for (const attempt of [
+        () => honest.generateKey(rsa),
+        () => importOn(honest),
+        () => redealOn(honest, true),
+        () => restoreOn(honest, {}),
+        () => restoreOn(honest, { isRehearsal: true }),
+        () => restoreOn(honest, { asNew: true }),
+      ])
+        expect((await failure(attempt, "ERR_REFUSED_BY_POLICY")).message).to.match(unlisted);
+      // The nodes do not generate a key for other custodians, which otherwise selects a dealer.
+      const others = [
+        "--backup",
+        scratch.root,
+        "--custodians",
+        ...(await createCustodians(scratch, ["carl", "dora"])),
+      ];
+      const fallback = await cluster.thsm(
+        "key",
+        "generate",
+        "--label",
+        "x",
+        "--algorithm",
+        "ed25519",
+        ...others,
+      );
+      expect(fallback.text).to.match(unlisted).and.to.include("does not list custodian");
+      const { text } = await cluster.pkcs11Tool("--keypairgen", "--key-type", "rsa:1024");
+      expect(text).to.include("CKR_ATTRIBUTE_VALUE_INVALID");
+      await eventually(
+        "the daemon's reason",
+        async () => unlisted.test(await cluster.log("pkcs11d")),
+        waitMs,
+      );
+      expect(await countInLogs("not listed")).to.deep.equal([0, 0, 0]);
+      expect((await honest.generateKey(earlyOptions)).keyId).to.equal(early.keyId);
+    },
+  );
 
   step(
     "has nodes that accept no share from an unlisted client that skips its own check",
@@ -194,19 +200,24 @@ describe("a cluster with a list of dealers", function () {
     },
   );
 
-  step("refuses that client's redeal and restore, and releases shares to the dealer", async () => {
-    for (const [index, attempt] of [
-      (signal: AbortSignal) => redealOn(modified, true, signal),
-      (signal: AbortSignal) => restoreOn(modified, { signal }),
-    ].entries()) {
-      const stop = new AbortController();
-      const refusal = awaitLogs("may not reconstruct keys", index + 1).finally(() => stop.abort());
-      await Promise.all([refusal, failure(attempt(stop.signal), "ERR_ABORTED")]);
-    }
-    expect(await countInLogs("redeal-released")).to.deep.equal([0, 0, 0]);
-    expect((await redealOn(dealer, true)).failure).to.equal(undefined);
-    expect(await countInLogs("redeal-released")).to.include(1);
-  });
+  step(
+    "refuses an unlisted client's redeal and restore, and releases shares to a listed client",
+    async () => {
+      for (const [index, attempt] of [
+        (signal: AbortSignal) => redealOn(modified, true, signal),
+        (signal: AbortSignal) => restoreOn(modified, { signal }),
+      ].entries()) {
+        const stop = new AbortController();
+        const refusal = awaitLogs("may not reconstruct keys", index + 1).finally(() =>
+          stop.abort(),
+        );
+        await Promise.all([refusal, failure(attempt(stop.signal), "ERR_ABORTED")]);
+      }
+      expect(await countInLogs("redeal-released")).to.deep.equal([0, 0, 0]);
+      expect((await redealOn(dealer, true)).failure).to.equal(undefined);
+      expect(await countInLogs("redeal-released")).to.include(1);
+    },
+  );
 
   step("lets every client generate jointly, refresh and reshare", async () => {
     await honest.generateKey({ token: "dns", label: "joint", algorithm: "ed25519" });
@@ -215,14 +226,14 @@ describe("a cluster with a list of dealers", function () {
     await sign("early");
   });
 
-  step("restores a destroyed key as a new key only for the dealer", async () => {
+  step("lets only a listed client restore a destroyed key as a new key", async () => {
     await honest.destroyKey(early.keyId);
     expect((await restoreOn(modified, { revived: [backup] })).failure).to.match(unlisted);
     expect((await restoreOn(dealer, { revived: [backup] })).failure).to.equal(undefined);
   });
 
   step(
-    "allows no dealer after the last one is retired, whose key signs after a restart",
+    "lets no client deal after the last listed client is retired, and a key that this client dealt still signs after a restart",
     async () => {
       await dealer.close();
       expect(await change("--retire", "c2")).to.match(/DEALERS +no client/);
@@ -236,7 +247,7 @@ describe("a cluster with a list of dealers", function () {
     },
   );
 
-  step("removes the list, and leaves a clean audit log", async () => {
+  step("can remove that list again, and leaves a clean audit log", async () => {
     await change("--any-dealer");
     await importOn(honest);
     expect((await cluster.thsm("audit", "verify")).text).to.match(/^0 findings/m);

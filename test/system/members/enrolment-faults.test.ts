@@ -19,7 +19,7 @@ import {
 const dealt = testKey(1024);
 const share = (party: number): Uint8Array => shareOf(dealt, party);
 
-describe("a node that receives a key, with faults", function () {
+describe("a node that receives its share of a new key from a dealer", function () {
   this.timeout(120_000);
   let harness: Harness;
   let alice: FakeClient;
@@ -54,7 +54,7 @@ describe("a node that receives a key, with faults", function () {
       node = await startServing(config);
     });
 
-    it("withdraws when the proposal has expired, then erases its share", async () => {
+    it("withdraws its acceptance once the key's proposal has expired, and then erases its share", async () => {
       await restartAhead("signal");
       const proposed = await alice.propose(dealt, expiring());
       await alice.deal(proposed, await alice.event(proposed.id, "n1", "ready"));
@@ -68,7 +68,7 @@ describe("a node that receives a key, with faults", function () {
       expect((await alice.ask(proposed.id, lasting())).share.code).to.equal("ERR_KEY_NOT_ACTIVE");
     });
 
-    it("withdraws and erases its share also if it was down when the proposal expired", async () => {
+    it("withdraws its acceptance and erases its share even if it was down when the key's proposal expired", async () => {
       const proposed = await alice.propose(dealt, expiring());
       await alice.deal(proposed, await alice.event(proposed.id, "n1", "ready"));
       await alice.event(proposed.id, "n1", "accepted");
@@ -85,7 +85,7 @@ describe("a node that receives a key, with faults", function () {
   });
 
   describe("after a crash", () => {
-    it("between ready and accepted, asks for the share again", async () => {
+    it("between announcing that it is ready and accepting the share, asks for the share again", async () => {
       const proposed = await alice.propose(dealt);
       const first = await alice.event(proposed.id, "n1", "ready");
       await node.kill();
@@ -97,7 +97,7 @@ describe("a node that receives a key, with faults", function () {
       await alice.event(proposed.id, "n1", "accepted");
     });
 
-    it("erases what was destroyed meanwhile before it signs anything", async () => {
+    it("erases its shares of keys that were destroyed meanwhile, before it signs anything", async () => {
       const proposed = await alice.establish(dealt, ["n1"]);
       const abandoned = await alice.propose(dealt);
       await alice.deal(abandoned, await alice.event(abandoned.id, "n1", "ready"));
@@ -136,7 +136,7 @@ describe("a node that receives a key, with faults", function () {
       expect(await typesOf(key)).to.deep.equal(["ready", "accepted"]);
     });
 
-    it("publishes its outstanding events", async () => {
+    it("publishes the key events that it had not yet published", async () => {
       const proposed: ProposedKey = await alice.propose(dealt);
       await alice.deal(proposed, await alice.event(proposed.id, "n1", "ready"));
       await alice.event(proposed.id, "n1", "accepted");
@@ -147,7 +147,7 @@ describe("a node that receives a key, with faults", function () {
     });
   });
 
-  it("takes a share that the work queue does not deliver", async () => {
+  it("fetches its share itself if the NATS consumer does not deliver the share", async () => {
     const proposed = await alice.establish(dealt, ["n1"]);
     expect(await filesOf(proposed.id)).to.have.length(1);
     // What was seen after SIGKILL: the stream starts anew behind its consumer.

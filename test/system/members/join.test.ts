@@ -10,7 +10,7 @@ import { procedure } from "../../support/steps.js";
 import { hosts, Machines, servers } from "../../support/joined-cluster.js";
 import { needs, slow } from "../../support/needs.js";
 
-describe("a cluster whose machines have joined", function () {
+describe("a cluster that is installed with thsm join", function () {
   this.timeout(600_000);
   const step = procedure();
   let machines: Machines, knot: Knot;
@@ -56,14 +56,17 @@ describe("a cluster whose machines have joined", function () {
     },
   );
 
-  step("replaces a dead node from the new host, the workstation and three consoles", async () => {
-    await machines.stop("n2");
-    const { code, text } = await knot.whileSigning(() =>
-      machines.replace("n2", "n6", ["n1", "n3", "n5"]),
-    );
-    expect(code, text).to.equal(0);
-    expect(await holders()).to.deep.equal(["n1,n6,n3,n4,n5", "n1,n6,n3,n4,n5"]);
-  });
+  step(
+    "replaces a dead node with commands on the new host, the workstation and three nodes' consoles",
+    async () => {
+      await machines.stop("n2");
+      const { code, text } = await knot.whileSigning(() =>
+        machines.replace("n2", "n6", ["n1", "n3", "n5"]),
+      );
+      expect(code, text).to.equal(0);
+      expect(await holders()).to.deep.equal(["n1,n6,n3,n4,n5", "n1,n6,n3,n4,n5"]);
+    },
+  );
 
   needs(slow).using(step)("replaces two dead nodes, and leaves a clean audit log", async () => {
     await Promise.all(["n1", "n3"].map((name) => machines.stop(name)));

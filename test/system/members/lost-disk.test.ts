@@ -63,7 +63,7 @@ describe("a 2-of-3 cluster with Knot's default policy and no backup", function (
   }
 
   needs(slow).using(step)(
-    "leaves the damaged file of a first dealing to thsm node erase",
+    "keeps a damaged share file from a key's first dealing until an administrator runs thsm node erase",
     async () => {
       const text = await repair("damaged", (file) => truncate(file, 20));
       expect(text).to.include("n3").and.include("thsm node erase");
@@ -100,7 +100,7 @@ needs(slow, releasedBuild(previous.commit)).describe(
     before(() => void (machines = Object.assign(new Machines(), { build: previousBuild })));
     after(() => machines.root.close());
 
-    it("is replaced, and survivors of both releases reshare the ECDSA keys", async () => {
+    it("is replaced, and the surviving nodes, on both releases, reshare the ECDSA keys", async () => {
       const knot = await install(machines);
       await machines.stop("n2");
       machines.build = packageFolder;

@@ -6,7 +6,7 @@ import { eventually } from "../../support/eventually.js";
 import { Machines } from "../../support/joined-cluster.js";
 import { procedure } from "../../support/steps.js";
 
-describe("a cluster that loses its workstation", function () {
+describe("a cluster whose admin workstation is outdated or lost", function () {
   this.timeout(600_000);
   const step = procedure();
   let machines: Machines;
@@ -26,43 +26,49 @@ describe("a cluster that loses its workstation", function () {
   before(() => void (machines = new Machines()));
   after(() => machines.root.close());
 
-  step("provisions although the workstation has not seen a node's replacement", async () => {
-    await machines.create(true, ["s1", "n1", "n2", "n3"]);
-    await joinAll(["s1", "n1", "n2", "n3", "client", "aud"]);
-    await replace("n3", "n4", ["n1", "n2"]);
-    expect(await admin("provision")).to.match(/^consumers of n1, n2$/m);
-  });
+  step(
+    "can provision streams and consumers from a workstation that has missed a node's replacement",
+    async () => {
+      await machines.create(true, ["s1", "n1", "n2", "n3"]);
+      await joinAll(["s1", "n1", "n2", "n3", "client", "aud"]);
+      await replace("n3", "n4", ["n1", "n2"]);
+      expect(await admin("provision")).to.match(/^consumers of n1, n2$/m);
+    },
+  );
 
-  step("is rebuilt from the files of a host that has never had a later bundle", async () => {
-    await machines.ok("key", "generate", "--algorithm", "ed25519", "--label", "ksk");
-    await admin(
-      "cluster",
-      "change",
-      "--wait",
-      "0",
-      await machines.identity("operator", "op", "--line"),
-    );
-    const code = (await machines.codeOn("op"))!;
-    await Promise.all([machines.join("op", code), machines.approve(code, ["n1", "n2"])]);
-    await machines.status(/nodes: 3 of 3 work/);
-    for (const dir of ["admin", "op"]) await rm(machines.at(dir), { recursive: true });
+  step(
+    "gets a new workstation from the files of a host that has only the first bundle",
+    async () => {
+      await machines.ok("key", "generate", "--algorithm", "ed25519", "--label", "ksk");
+      await admin(
+        "cluster",
+        "change",
+        "--wait",
+        "0",
+        await machines.identity("operator", "op", "--line"),
+      );
+      const code = (await machines.codeOn("op"))!;
+      await Promise.all([machines.join("op", code), machines.approve(code, ["n1", "n2"])]);
+      await machines.status(/nodes: 3 of 3 work/);
+      for (const dir of ["admin", "op"]) await rm(machines.at(dir), { recursive: true });
 
-    const text = await machines.ok(
-      "cluster",
-      "rebuild",
-      "--out",
-      machines.at("admin"),
-      "--cluster",
-      machines.at("aud", "cluster.toml"),
-      machines.at("aud", "cluster.bundle"),
-    );
-    expect(text).to.match(/node n4 gets no certificate.*operator op gets no certificate/s);
-    await admin("cluster", "bundle", machines.at("n4", "n4.public.toml"));
-    await joinAll(["s1", "n1", "n2", "n4", "client", "aud"]);
-    await machines.status(/^SIGNING WORKS; nodes: 3 of 3 work/);
-  });
+      const text = await machines.ok(
+        "cluster",
+        "rebuild",
+        "--out",
+        machines.at("admin"),
+        "--cluster",
+        machines.at("aud", "cluster.toml"),
+        machines.at("aud", "cluster.bundle"),
+      );
+      expect(text).to.match(/node n4 gets no certificate.*operator op gets no certificate/s);
+      await admin("cluster", "bundle", machines.at("n4", "n4.public.toml"));
+      await joinAll(["s1", "n1", "n2", "n4", "client", "aud"]);
+      await machines.status(/^SIGNING WORKS; nodes: 3 of 3 work/);
+    },
+  );
 
-  step("retires the dead host, and replaces a node", async () => {
+  step("can retire a dead host and replace a node from the rebuilt workstation", async () => {
     const text = await admin("cluster", "change", "--retire", "op", "--wait", "0");
     await machines.approve(/^code: (.*)$/m.exec(text)![1]!, ["n1", "n4"]);
     await admin("cluster", "change", "--retire", "op");
@@ -70,25 +76,28 @@ describe("a cluster that loses its workstation", function () {
     await machines.ok("sign", "--key", "ksk", machines.at("pin"));
   });
 
-  step("renews the certificates of all survivors", async () => {
-    const serialOf = async (file: string): Promise<string> =>
-      new X509Certificate(await readFile(machines.at(file))).serialNumber;
-    const files = ["s1/tls/server.crt", "n1/cert.pem", "n4/cert.pem"];
-    const before = await Promise.all(files.map(serialOf));
-    const { published, retired } = JSON.parse(await admin("--json", "cluster", "renew")) as {
-      published: string[];
-      retired: string[];
-    };
-    expect(published).to.have.members(["s1", "n1", "n4", "n5", "client", "aud"]);
-    expect(retired).to.have.members(["n2", "n3", "op", "workstation"]);
-    for (const file of files)
-      await eventually(file, async () => !before.includes(await serialOf(file)), 60_000);
-    // The agent reloads its server about now, which must not disturb a command.
-    const { text } = await machines.thsm(
-      "status",
-      "--as",
-      machines.at("admin", "workstation", "operator.toml"),
-    );
-    expect(text, text).to.match(/nodes: 3 of 3 work/);
-  });
+  step(
+    "can renew the certificates of all surviving hosts from the rebuilt workstation",
+    async () => {
+      const serialOf = async (file: string): Promise<string> =>
+        new X509Certificate(await readFile(machines.at(file))).serialNumber;
+      const files = ["s1/tls/server.crt", "n1/cert.pem", "n4/cert.pem"];
+      const before = await Promise.all(files.map(serialOf));
+      const { published, retired } = JSON.parse(await admin("--json", "cluster", "renew")) as {
+        published: string[];
+        retired: string[];
+      };
+      expect(published).to.have.members(["s1", "n1", "n4", "n5", "client", "aud"]);
+      expect(retired).to.have.members(["n2", "n3", "op", "workstation"]);
+      for (const file of files)
+        await eventually(file, async () => !before.includes(await serialOf(file)), 60_000);
+      // The agent reloads its server about now, which must not disturb a command.
+      const { text } = await machines.thsm(
+        "status",
+        "--as",
+        machines.at("admin", "workstation", "operator.toml"),
+      );
+      expect(text, text).to.match(/nodes: 3 of 3 work/);
+    },
+  );
 });

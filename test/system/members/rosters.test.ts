@@ -159,7 +159,7 @@ describe("a cluster with a roster", function () {
   });
 
   step(
-    "approves nothing without the right code and a confirmation, or with weaker settings",
+    "approves no roster change without the right code and a confirmation, or if the change weakens the settings",
     async () => {
       const weak = await propose({ ...adding("node", "n5", 0), replaces: "n2" });
       const code = await propose({ retire: ["aud"] });
@@ -182,7 +182,7 @@ describe("a cluster with a roster", function () {
   );
 
   step(
-    "moves a key that needs all its nodes once the replaced node's administrator has approved too",
+    "moves an n-of-n key to a replacement node once the replaced node's administrator has also approved",
     async () => {
       const loginUntil = new Date(Date.now() + 86_400_000).toISOString();
       const code = await propose({ ...adding("node", "n4"), replaces: "n2", loginUntil });
@@ -208,7 +208,7 @@ describe("a cluster with a roster", function () {
   );
 
   step(
-    "serves a new client at once, and keeps its keys and decisions after its retirement",
+    "serves a new client at once, and keeps that client's keys and cancelled deletions after the client is retired",
     async () => {
       await adopt(
         await propose({
@@ -240,52 +240,58 @@ describe("a cluster with a roster", function () {
     },
   );
 
-  step("is audited from roster 1 alone, also from an export", async () => {
-    const auditor = ["--auditor", configOf("aud")];
-    await rig.settled();
-    await succeedThsm(["audit", "export", join(rig.dir, "export"), ...auditor]);
-    for (const source of [["--offline", join(rig.dir, "export")], []]) {
-      for (const file of await readdir(rig.dir))
-        if (file.startsWith("aud-cluster.roster")) await rm(join(rig.dir, file));
-      const { code, text } = await thsm(
-        "audit",
-        "verify",
-        "--notes",
-        "--jobs",
-        "2",
-        ...auditor,
-        ...source,
-      );
-      expect(code, text).to.equal(0);
-      expect(text).to.include("GRANTS client bob").and.include("retires client bob");
-    }
-  });
-
-  step("applies a manual change only where it is installed, and reports it", async () => {
-    const change = [
-      ...(await steps()),
-      stepOf((await viewOf("n1")).roster!, {
-        byHand: true,
-        tokens: [{ name: "spare", clients: ["alice"] }],
-      }),
-    ];
-    const audit = async (): Promise<string> =>
-      (await thsm("audit", "verify", "--notes", "--auditor", configOf("aud"))).text;
-    for (const name of ["n1", "op"]) await install(name, change);
-    await start("n1");
-    await eventually("the finding", async () => (await audit()).includes("AUDIT_ROSTER_INVALID"));
-    await eventually("the warning", async () =>
-      (await status()).includes("node n3 is still at roster 4, not 5"),
-    );
-    expect(alice.tokens).to.deep.equal(["zones"]);
-    for (const name of ["n3", "n4", "alice", "aud"]) await install(name, change);
-    await Promise.all(["n3", "n4"].map(start));
-    await eventually("a quorum", async () => (await audit()).includes("AUDIT_ROSTER_BY_HAND"));
-    expect(await audit()).to.not.include("AUDIT_ROSTER_INVALID");
-  });
+  step(
+    "can be audited by an auditor that has only the first roster, also from an export",
+    async () => {
+      const auditor = ["--auditor", configOf("aud")];
+      await rig.settled();
+      await succeedThsm(["audit", "export", join(rig.dir, "export"), ...auditor]);
+      for (const source of [["--offline", join(rig.dir, "export")], []]) {
+        for (const file of await readdir(rig.dir))
+          if (file.startsWith("aud-cluster.roster")) await rm(join(rig.dir, file));
+        const { code, text } = await thsm(
+          "audit",
+          "verify",
+          "--notes",
+          "--jobs",
+          "2",
+          ...auditor,
+          ...source,
+        );
+        expect(code, text).to.equal(0);
+        expect(text).to.include("GRANTS client bob").and.include("retires client bob");
+      }
+    },
+  );
 
   step(
-    "ignores a retired client's backdated destruction, and recovers a lost store with the same verdicts",
+    "applies a manual roster change only on the hosts where it is installed, and reports the change",
+    async () => {
+      const change = [
+        ...(await steps()),
+        stepOf((await viewOf("n1")).roster!, {
+          byHand: true,
+          tokens: [{ name: "spare", clients: ["alice"] }],
+        }),
+      ];
+      const audit = async (): Promise<string> =>
+        (await thsm("audit", "verify", "--notes", "--auditor", configOf("aud"))).text;
+      for (const name of ["n1", "op"]) await install(name, change);
+      await start("n1");
+      await eventually("the finding", async () => (await audit()).includes("AUDIT_ROSTER_INVALID"));
+      await eventually("the warning", async () =>
+        (await status()).includes("node n3 is still at roster 4, not 5"),
+      );
+      expect(alice.tokens).to.deep.equal(["zones"]);
+      for (const name of ["n3", "n4", "alice", "aud"]) await install(name, change);
+      await Promise.all(["n3", "n4"].map(start));
+      await eventually("a quorum", async () => (await audit()).includes("AUDIT_ROSTER_BY_HAND"));
+      expect(await audit()).to.not.include("AUDIT_ROSTER_INVALID");
+    },
+  );
+
+  step(
+    "ignores a retired client's backdated key destruction, and accepts and ignores the same events after a lost NATS store is recovered",
     async () => {
       const subject = keySubject(key.keyId);
       const first = await new StreamReader(await rig.connect("op")).nextEntry("THSM_KEY", subject);

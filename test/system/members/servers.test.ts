@@ -114,7 +114,7 @@ describe("a cluster whose NATS servers change", function () {
     await sign();
   });
 
-  step("keeps signing while two new servers wait for the streams", async () => {
+  step("keeps signing while two new servers wait for the streams to be copied", async () => {
     growth = await Promise.all([enroll("s2", 2), enroll("s3", 3)]);
     const code = await change(...growth);
     const early = await machines.thsm(
@@ -183,7 +183,7 @@ describe("a cluster whose NATS servers change", function () {
   });
 
   needs(slow).using(step)(
-    "keeps both stores after NATS has checked for orphaned streams",
+    "keeps the old single-server store and the new clustered store after NATS has checked for orphaned streams",
     async () => {
       await delay(40_000);
       expect(await filesOfSingleStore()).to.deep.equal(singleStore);
@@ -205,45 +205,51 @@ describe("a cluster whose NATS servers change", function () {
     await machines.ok("audit", "verify");
   });
 
-  step("replaces a machine that was server and node with one change and one join", async () => {
-    await machines.stop("n2");
-    for (const dir of ["s1", "s1-state"]) await rm(machines.at(dir), { recursive: true });
-    const lines = await Promise.all([enroll("s1", 11), machines.identity("node", "n4", "--line")]);
-    await machines.start("client");
-    await machines.root.pkcs11Tool("--list-objects");
-    const changing = machines.change("--replace", "n2", "--lost", ...lines);
-    await eventually(
-      "the bundle",
-      async () => (await readFile(machines.bundle, "utf8")).includes('"n4 member"'),
-      60_000,
-    );
-    const env = {
-      ...machines.root.env,
-      LAYOUTS: JSON.stringify({ server: machines.at("s1"), node: machines.at("n4") }),
-    };
-    const program = [
-      "--import",
-      join(packageFolder, "dist/test/support/other-layouts.js"),
-      join(packageFolder, "dist/src/cli/main.js"),
-    ];
-    const joining = (...flags: string[]) =>
-      run(process.execPath, [...program, "join", machines.bundle, "--no-services", ...flags], {
-        env,
-      });
-    const code = /^code: (.*)$/m.exec((await joining()).text)![1]!;
-    expect(existsSync(machines.at("s1", "agent.toml"))).to.equal(false);
-    const [joined] = await Promise.all([
-      joining("--code", code),
-      machines.approve(code, ["n1", "n3"]),
-    ]);
-    expect(joined.code, joined.text).to.equal(0);
-    await startUntilCurrent("s1");
-    await machines.start("n4");
-    const { text } = await changing;
-    expect(text, text).to.include("roster 2 is in force").and.not.include("WARNING");
-    await machines.status(/nodes: 3 of 3.*servers: 3 of 3/);
-    expect(await machines.ok("--json", "key", "list")).to.include('"n4"');
-  });
+  step(
+    "replaces a machine that was both NATS server and node with one thsm cluster change and one thsm join",
+    async () => {
+      await machines.stop("n2");
+      for (const dir of ["s1", "s1-state"]) await rm(machines.at(dir), { recursive: true });
+      const lines = await Promise.all([
+        enroll("s1", 11),
+        machines.identity("node", "n4", "--line"),
+      ]);
+      await machines.start("client");
+      await machines.root.pkcs11Tool("--list-objects");
+      const changing = machines.change("--replace", "n2", "--lost", ...lines);
+      await eventually(
+        "the bundle",
+        async () => (await readFile(machines.bundle, "utf8")).includes('"n4 member"'),
+        60_000,
+      );
+      const env = {
+        ...machines.root.env,
+        LAYOUTS: JSON.stringify({ server: machines.at("s1"), node: machines.at("n4") }),
+      };
+      const program = [
+        "--import",
+        join(packageFolder, "dist/test/support/other-layouts.js"),
+        join(packageFolder, "dist/src/cli/main.js"),
+      ];
+      const joining = (...flags: string[]) =>
+        run(process.execPath, [...program, "join", machines.bundle, "--no-services", ...flags], {
+          env,
+        });
+      const code = /^code: (.*)$/m.exec((await joining()).text)![1]!;
+      expect(existsSync(machines.at("s1", "agent.toml"))).to.equal(false);
+      const [joined] = await Promise.all([
+        joining("--code", code),
+        machines.approve(code, ["n1", "n3"]),
+      ]);
+      expect(joined.code, joined.text).to.equal(0);
+      await startUntilCurrent("s1");
+      await machines.start("n4");
+      const { text } = await changing;
+      expect(text, text).to.include("roster 2 is in force").and.not.include("WARNING");
+      await machines.status(/nodes: 3 of 3.*servers: 3 of 3/);
+      expect(await machines.ok("--json", "key", "list")).to.include('"n4"');
+    },
+  );
 
   needs(slow).using(step)(
     "moves one of three servers to another address, with its store",

@@ -24,7 +24,7 @@ import { messageHeaders } from "../../../src/streams/connection/headers.js";
 
 const data = createHash("sha256").update("what to sign").digest();
 
-describe("a token of two name servers", function () {
+describe("a token that two name servers share", function () {
   this.timeout(180_000);
   let cluster: TestCluster;
   let standby: HsmClient;
@@ -123,7 +123,7 @@ describe("a token of two name servers", function () {
     }
   });
 
-  it("gives a key of one client to the other, if all holders approve", async () => {
+  it("lets the second name server use a key of the first, if all of the key's nodes approve", async () => {
     const options = ["--label", "of-c1", "--bits", "1024", "--client", "c1"];
     const { keyId } = await cluster.thsmJson<{ keyId: string }>("key", "generate", ...options);
     await until("c2 lists the key", async () =>

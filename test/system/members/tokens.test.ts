@@ -6,7 +6,7 @@ import { eventually } from "../../support/eventually.js";
 import { Machines } from "../../support/joined-cluster.js";
 import { procedure } from "../../support/steps.js";
 
-describe("a new token on a running name server", function () {
+describe("a second token that is added to a running name server", function () {
   this.timeout(300_000);
   const step = procedure();
   const hosts = ["s1", "n1", "n2", "n3", "client"];
@@ -52,35 +52,49 @@ describe("a new token on a running name server", function () {
   });
   after(() => machines.root.close());
 
-  step("gets the next slot from thsm join, and signs while the daemon keeps running", async () => {
-    await change("--token", "web=client");
-    expect(await slots()).to.deep.equal(["dns"]);
-    await join();
-    expect(await slots()).to.deep.equal(["dns", "web"]);
-    await onToken("web", "--keypairgen", "--key-type", "EC:prime256v1", "--label", "site");
-    await sign();
-    expect(await onToken("dns", "--list-objects")).not.to.include("site");
-  });
-
-  step("is mentioned by a command that --token restricts to another token", async () => {
-    for (const name of ["anna", "ben"]) {
-      const paper = ["--passphrase-out", machines.at(`${name}.paper`)];
-      await machines.ok("custodian", "create", "--name", name, "--out", machines.at(), ...paper);
-    }
-    const custodians = ["anna", "ben"].map((name) => machines.at(`${name}.custodian.toml`));
-    for (const token of ["dns", "web"]) {
-      await mkdir(machines.at(`${token}-backups`));
-      const backup = ["--backup", machines.at(`${token}-backups`), "--custodians", ...custodians];
-      await machines.ok("key", "generate", "--token", token, "--label", `${token}-ksk`, ...backup);
-    }
-    const { text } = await machines.thsm("backup", "verify", "--token", "dns", backups());
-    expect(text).to.match(
-      /^left out: key web-ksk .* client client: thsm backup verify --token web/m,
-    );
-  });
+  step(
+    "gets the next PKCS#11 slot from thsm join, and signs while the daemon keeps running",
+    async () => {
+      await change("--token", "web=client");
+      expect(await slots()).to.deep.equal(["dns"]);
+      await join();
+      expect(await slots()).to.deep.equal(["dns", "web"]);
+      await onToken("web", "--keypairgen", "--key-type", "EC:prime256v1", "--label", "site");
+      await sign();
+      expect(await onToken("dns", "--list-objects")).not.to.include("site");
+    },
+  );
 
   step(
-    "stops signing once the token has another client, but keeps the numbers of its slots",
+    "has its keys listed as skipped by a command that --token restricts to the first token",
+    async () => {
+      for (const name of ["anna", "ben"]) {
+        const paper = ["--passphrase-out", machines.at(`${name}.paper`)];
+        await machines.ok("custodian", "create", "--name", name, "--out", machines.at(), ...paper);
+      }
+      const custodians = ["anna", "ben"].map((name) => machines.at(`${name}.custodian.toml`));
+      for (const token of ["dns", "web"]) {
+        await mkdir(machines.at(`${token}-backups`));
+        const backup = ["--backup", machines.at(`${token}-backups`), "--custodians", ...custodians];
+        await machines.ok(
+          "key",
+          "generate",
+          "--token",
+          token,
+          "--label",
+          `${token}-ksk`,
+          ...backup,
+        );
+      }
+      const { text } = await machines.thsm("backup", "verify", "--token", "dns", backups());
+      expect(text).to.match(
+        /^left out: key web-ksk .* client client: thsm backup verify --token web/m,
+      );
+    },
+  );
+
+  step(
+    "stops signing on that name server once it is assigned to another client, and the PKCS#11 slot numbers stay the same",
     async () => {
       const other = await machines.identity(
         "client",
@@ -107,35 +121,40 @@ describe("a new token on a running name server", function () {
     },
   );
 
-  step("is named, with its client and the command, by each task for all keys", async () => {
-    const leftOut = async (code: number, ...words: string[]): Promise<string | undefined> => {
-      const result = await machines.thsm(...words);
-      expect(result.code, result.text).to.equal(code);
-      return /^left out: (.*)$/m.exec(result.text)?.[1]?.replaceAll(/ \(\w+\)|\. .* on/g, "");
-    };
-    const both = "keys site, web-ksk of token web client bob: thsm key";
-    expect(await leftOut(0, "key", "refresh", "--all")).to.equal(
-      `${both} refresh --all --token web`,
-    );
-    expect(await leftOut(0, "key", "refresh", "--all", "--older-than", "1")).to.equal(undefined);
-    expect(await leftOut(0, "key", "refresh", "zsk")).to.equal(undefined);
-    expect(await leftOut(0, "--quiet", "backup", "verify", backups())).to.equal(undefined);
-    const restore = ["backup", "restore", "--exchange", machines.at(), backups()];
-    expect(await leftOut(2, ...restore)).to.equal(undefined);
+  step(
+    "is listed as skipped by each command for all keys once another client has it, with that client and the command to run there",
+    async () => {
+      const leftOut = async (code: number, ...words: string[]): Promise<string | undefined> => {
+        const result = await machines.thsm(...words);
+        expect(result.code, result.text).to.equal(code);
+        return /^left out: (.*)$/m.exec(result.text)?.[1]?.replaceAll(/ \(\w+\)|\. .* on/g, "");
+      };
+      const both = "keys site, web-ksk of token web client bob: thsm key";
+      expect(await leftOut(0, "key", "refresh", "--all")).to.equal(
+        `${both} refresh --all --token web`,
+      );
+      expect(await leftOut(0, "key", "refresh", "--all", "--older-than", "1")).to.equal(undefined);
+      expect(await leftOut(0, "key", "refresh", "zsk")).to.equal(undefined);
+      expect(await leftOut(0, "--quiet", "backup", "verify", backups())).to.equal(undefined);
+      const restore = ["backup", "restore", "--exchange", machines.at(), backups()];
+      expect(await leftOut(2, ...restore)).to.equal(undefined);
 
-    // A client that has nothing to do must name the others too.
-    for (const key of ["zsk", "dns-ksk"]) await machines.ok("key", "destroy", key);
-    expect(await leftOut(2, ...restore, "--lost", "n1", "--lost", "n2")).to.equal(
-      "key web-ksk of token web client bob: thsm backup restore --exchange DIR --lost n1 --lost n2 BACKUPS",
-    );
-    const flags = ["--nodes", "n1,n2", "--lost", "n3"];
-    expect(await leftOut(2, "key", "redeal", "--all", ...flags)).to.equal(
-      `${both} redeal --all --token web ${flags.join(" ")}`,
-    );
-    expect(await leftOut(2, "key", "move", "n3", "n4")).to.equal(`${both} move n3 n4 --token web`);
-  });
+      // A client that has nothing to do must name the others too.
+      for (const key of ["zsk", "dns-ksk"]) await machines.ok("key", "destroy", key);
+      expect(await leftOut(2, ...restore, "--lost", "n1", "--lost", "n2")).to.equal(
+        "key web-ksk of token web client bob: thsm backup restore --exchange DIR --lost n1 --lost n2 BACKUPS",
+      );
+      const flags = ["--nodes", "n1,n2", "--lost", "n3"];
+      expect(await leftOut(2, "key", "redeal", "--all", ...flags)).to.equal(
+        `${both} redeal --all --token web ${flags.join(" ")}`,
+      );
+      expect(await leftOut(2, "key", "move", "n3", "n4")).to.equal(
+        `${both} move n3 n4 --token web`,
+      );
+    },
+  );
 
-  step("finds the token's key again when it returns to the token", async () => {
+  step("signs with its old key again when it is assigned back to the name server", async () => {
     await change("--token", "web=client,bob");
     await join();
     await sign();

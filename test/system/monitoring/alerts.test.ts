@@ -331,7 +331,7 @@ describe("the alerts for Prometheus", function () {
     inFile({ rule_files: [file], tests: [test] }, (path) => promtool("test", "rules", path));
   }
 
-  it("keep paging for a cluster without a monitor, whatever the other clusters do", () => {
+  it("keep paging for a cluster whose monitoring has stopped, whatever the other clusters report", () => {
     const series: Record<string, string> = {};
     for (const [cluster, job, instance] of [
       ["production", "thsm-monitor", "dead"],
@@ -349,7 +349,7 @@ describe("the alerts for Prometheus", function () {
     ]);
   });
 
-  it("keep an outage open between a failed call and a later symptom", () => {
+  it("keep firing between an outage's first failed call and its later symptoms", () => {
     const series = {
       [checked]: "0+60x9",
       'thsm_client_failures_total{code="ERR_DEADLINE"}': "0 1x9",
@@ -360,7 +360,7 @@ describe("the alerts for Prometheus", function () {
     ]);
   });
 
-  it("are never inhibited if they concern the audit, a guard or the history", () => {
+  it("are never inhibited if they concern the audit, a guard or tampering with the streams", () => {
     const config = readFileSync("packaging/monitoring/alertmanager.yml", "utf8");
     const [inhibitions = ""] = /^inhibit_rules:\n( .*\n|\n)*/m.exec(config) ?? [];
     expect(inhibitions.match(/^ +- /gm)).to.have.length(1);

@@ -29,7 +29,7 @@ describe("thsm dashboard", function () {
   });
   after(() => cluster.close());
 
-  step("answers only reads that name the loopback address", async () => {
+  step("answers only HTTP read requests whose Host header names the loopback address", async () => {
     const statusOf = async (host: string, method = "GET"): Promise<number | undefined> => {
       const [reply] = (await once(
         request(url, { method, headers: { host } }).end(),
@@ -44,35 +44,38 @@ describe("thsm dashboard", function () {
       expect(await statusOf(host), host).to.equal(403);
   });
 
-  step("serves the cluster's metrics, and quotes no damaged configuration", async () => {
-    const get = async (path: string): Promise<string> =>
-      await (await fetch(`${url}${path}`)).text();
-    const signs = (value: number): Promise<unknown> =>
-      eventually(
-        `thsm_cluster_signing ${value}`,
-        // A request for the page shortens the pause between checks.
-        async () =>
-          (await get("")) !== "" &&
-          (await get("metrics")).includes(`\nthsm_cluster_signing ${value}\n`),
-        60_000,
+  step(
+    "serves the cluster's metrics, and does not reveal the content of a damaged configuration file",
+    async () => {
+      const get = async (path: string): Promise<string> =>
+        await (await fetch(`${url}${path}`)).text();
+      const signs = (value: number): Promise<unknown> =>
+        eventually(
+          `thsm_cluster_signing ${value}`,
+          // A request for the page shortens the pause between checks.
+          async () =>
+            (await get("")) !== "" &&
+            (await get("metrics")).includes(`\nthsm_cluster_signing ${value}\n`),
+          60_000,
+        );
+      await signs(1);
+      const file = cluster.env["THSM_OPERATOR_CONFIG"]!;
+      const settings = await readFile(file, "utf8");
+      await writeFile(
+        file,
+        `pin48291673 = 1\n${settings}`.replace(/^cluster = .*/m, 'cluster = "48291673"'),
       );
-    await signs(1);
-    const file = cluster.env["THSM_OPERATOR_CONFIG"]!;
-    const settings = await readFile(file, "utf8");
-    await writeFile(
-      file,
-      `pin48291673 = 1\n${settings}`.replace(/^cluster = .*/m, 'cluster = "48291673"'),
-    );
-    try {
-      await signs(0);
-      expect(await get(""))
-        .to.include("the check has failed")
-        .and.not.include("48291673");
-    } finally {
-      await writeFile(file, settings);
-    }
-    await signs(1);
-  });
+      try {
+        await signs(0);
+        expect(await get(""))
+          .to.include("the check has failed")
+          .and.not.include("48291673");
+      } finally {
+        await writeFile(file, settings);
+      }
+      await signs(1);
+    },
+  );
 
   step("writes the page to a file", async () => {
     await cluster.thsm("dashboard", "--out", cluster.path("page.html"));
@@ -82,7 +85,7 @@ describe("thsm dashboard", function () {
   });
 
   needs(need(chromium !== undefined, "Chromium")).using(step)(
-    "changes when a node dies, and reports when it is stale",
+    "updates the page when a node dies, and shows when the page is stale",
     async () => {
       const browser = new Browser();
       const sees = (selector: string, text: string): Promise<unknown> =>

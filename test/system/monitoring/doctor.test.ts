@@ -327,7 +327,7 @@ describe("thsm doctor", function () {
     }
   });
 
-  it("reports an old server", async function () {
+  it("reports an outdated nats-server release", async function () {
     const old = natsServers[0] ?? "";
     skipWithout(
       this,
@@ -402,7 +402,7 @@ describe("thsm doctor", function () {
     await expectFinding("STREAM_FILLS", /^thsm audit rotate /, doctor([at("n2")]));
   });
 
-  it("reports a permission that is missing", async () => {
+  it("reports a missing NATS permission", async () => {
     const site = await healthy();
     const text = await readFile(site.at("nats", "server.conf"), "utf8");
     const reduced = text.replace(/^.*"thsm\.v1\.audit\.operator\.op",?\n/m, "");
@@ -416,7 +416,7 @@ describe("thsm doctor", function () {
     expect(found?.text).to.include("thsm.v1.audit.operator.op");
   });
 
-  it("reports a limit on subscriptions, under which the status is not green", async () => {
+  it("reports a NATS limit on subscriptions that is too low, under which thsm status is not healthy either", async () => {
     const site = await startSite("limited");
     const conf = site.at("nats", "server.conf");
     const text = await readFile(conf, "utf8");
@@ -508,7 +508,7 @@ describe("thsm doctor", function () {
     }
   });
 
-  it("reports what would stop the next login, key or backup, all at once", async () => {
+  it("reports, in one run, all faults that would make the next login, key generation or backup fail", async () => {
     const folder = await copyOf("client");
     const file = join(folder, "client.toml");
     const more = 'custodians = ["a.toml", "b.toml"]\nbackupDirectory = "pin/backups"\n';
@@ -540,7 +540,7 @@ describe("thsm doctor", function () {
     expect(first).to.match(/^BACKUP_DAMAGED \S+key-0\.backup .* → cp -a BACKUP\/key-0\.backup /);
   });
 
-  it("logs in as Knot does, and keeps its PIN file readable", async function () {
+  it("logs in to the token with Knot's PIN, and its advice keeps Knot's PIN file readable", async function () {
     skipWithout(this, need(isRoot, "root"));
     const { at } = await healthy();
     const folder = await copyOf("client");
@@ -607,7 +607,7 @@ describe("thsm doctor", function () {
     );
   });
 
-  it("reports a revoked login, and a permission that was left in", async () => {
+  it("reports a revoked NATS login, and a NATS permission that should have been removed", async () => {
     const site = await healthy();
     const conf = site.at("nats", "server.conf");
     const text = await readFile(conf, "utf8");
@@ -662,7 +662,7 @@ describe("thsm doctor", function () {
     );
   });
 
-  it("gives a lost stream the capacity that fits the others", async () => {
+  it("advises creating a lost stream again with a capacity in proportion to the other streams", async () => {
     const site = await startSite("lost", { requests: 260 * mebibyte, shares: mebibyte });
     const { at } = site;
     const conf = at("nats", "server.conf");

@@ -18,7 +18,7 @@ import { procedure } from "../../support/steps.js";
 
 const zone = "example.com.";
 
-describe("a zone with an offline KSK that Knot has not loaded", () => {
+describe("the monitoring of a zone with an offline KSK that Knot cannot load", () => {
   const step = procedure();
   let dir: string, knotd: ChildProcess;
   let saved = new Map<string, WatchedZone>();
@@ -93,7 +93,7 @@ zone:
     await rm(dir, { recursive: true });
   });
 
-  step("does not count as a signing fault before its first SKR", async () => {
+  step("reports no signing fault before the zone's first SKR", async () => {
     expect((await warnings()).join()).to.match(
       /^knot-setup KNOT_ZONE .* until you import an SKR .*instead$/,
     );
@@ -101,37 +101,44 @@ zone:
     expect((await warnings()).join()).to.match(/^knot-setup KNOT_NO_SKR .*ceremony.md\)$/);
   });
 
-  step("is a warning on every machine again after two weeks, or beside a KSK", async () => {
-    const list = (await keymgr("knot.conf", "list")).toString();
-    const after = (days: number): boolean => isFirstCeremony(list, Date.now() + days * 86_400_000);
-    expect([after(13), after(15)]).to.deep.equal([true, false]);
-    await keymgr("ksk.conf", "generate", "ksk=yes");
-    expect(isFirstCeremony(list + (await keymgr("ksk.conf", "list")).toString())).to.equal(false);
-  });
+  step(
+    "stops excusing the missing first SKR after two weeks, or if Knot's key database has a KSK",
+    async () => {
+      const list = (await keymgr("knot.conf", "list")).toString();
+      const after = (days: number): boolean =>
+        isFirstCeremony(list, Date.now() + days * 86_400_000);
+      expect([after(13), after(15)]).to.deep.equal([true, false]);
+      await keymgr("ksk.conf", "generate", "ksk=yes");
+      expect(isFirstCeremony(list + (await keymgr("ksk.conf", "list")).toString())).to.equal(false);
+    },
+  );
 
-  step("gets a note while the token's keys also have key files", async () => {
-    const notes = async (config: string): Promise<string> => {
-      const doctor = new DoctorRun();
-      await askKnot(doctor, (await knotOf(doctor, at(config), undefined))!, new Map());
-      return doctor.notes.join();
-    };
-    expect(await notes("doctor.conf")).to.include(`private key files of example.com in ${dir}`);
-    const text = await readFile(at("doctor.conf"), "utf8");
-    await writeFile(at("files.conf"), text.replace("keystore: hsm", ""));
-    expect(await notes("files.conf")).to.not.include("key files");
-    await rename(at("keys/keys"), at("moved"));
-    expect(await notes("doctor.conf")).to.not.include("key files");
-    await rename(at("moved"), at("keys/keys"));
-  });
+  step(
+    "adds a note while a zone that uses the token also has private key files on disk",
+    async () => {
+      const notes = async (config: string): Promise<string> => {
+        const doctor = new DoctorRun();
+        await askKnot(doctor, (await knotOf(doctor, at(config), undefined))!, new Map());
+        return doctor.notes.join();
+      };
+      expect(await notes("doctor.conf")).to.include(`private key files of example.com in ${dir}`);
+      const text = await readFile(at("doctor.conf"), "utf8");
+      await writeFile(at("files.conf"), text.replace("keystore: hsm", ""));
+      expect(await notes("files.conf")).to.not.include("key files");
+      await rename(at("keys/keys"), at("moved"));
+      expect(await notes("doctor.conf")).to.not.include("key files");
+      await rename(at("moved"), at("keys/keys"));
+    },
+  );
 
-  step("is a fault if its KSK is online", async () => {
+  step("reports a fault if the zone is configured with an online KSK instead", async () => {
     await pretend("off");
     expect((await warnings()).join()).to.match(
       /^knot-fault KNOT_ZONE the zone example.com answers SERVFAIL/,
     );
   });
 
-  step("is a fault once it has had an SKR", async () => {
+  step("reports a fault once the zone has had an SKR", async () => {
     await pretend("on");
     await writeFile(at("ksr"), await keymgr("knot.conf", "generate-ksr", "+0", "+30d"));
     await writeFile(at("skr"), await keymgr("ksk.conf", "sign-ksr", at("ksr")));
@@ -141,7 +148,7 @@ zone:
     );
   });
 
-  step("is a fault if Knot has signed it, and then lost the key database", async () => {
+  step("reports a fault if Knot has signed the zone, and then lost its key database", async () => {
     await stop();
     await start(/serial: \d/);
     expect(await warnings()).to.deep.equal([]);
@@ -154,7 +161,7 @@ zone:
   });
 
   step(
-    "is still a warning if Knot has lost all its files, and this host has never seen it",
+    "still warns if Knot has lost all its files, and this host has never seen the zone",
     async () => {
       await stop();
       for (const name of ["keys", "journal", "timers"]) await rm(at(name), { recursive: true });

@@ -68,7 +68,7 @@ const outages: readonly Outage[] = [
 ];
 
 needs(installed("prometheus"), installed("prometheus-alertmanager")).describe(
-  "the pager",
+  "paging through Prometheus and Alertmanager",
   function () {
     this.timeout(2 * limitMs);
     const step = procedure();
@@ -148,7 +148,7 @@ needs(installed("prometheus"), installed("prometheus-alertmanager")).describe(
       for (const { cluster } of sites) await cluster.close();
     });
 
-    step("is silent while the zones are valid", async () => {
+    step("sends no notification while the zones are valid", async () => {
       await pager.untilSeries('thsm_cluster_zone_state{state="valid"}', sites.length);
       await pager.untilSeries('ALERTS{severity="page"}', 0);
       await report();
@@ -156,7 +156,7 @@ needs(installed("prometheus"), installed("prometheus-alertmanager")).describe(
     });
 
     step(
-      "gets one notification for each outage within five minutes, and none for later symptoms",
+      "sends one notification for each outage within five minutes, and none for later symptoms",
       async () => {
         await expectAfter("begin", 5, ["firing"]);
         expect(
@@ -171,7 +171,7 @@ needs(installed("prometheus"), installed("prometheus-alertmanager")).describe(
       },
     );
 
-    step("resolves each within five minutes of the repair", async () => {
+    step("resolves each outage's alert within five minutes of the repair", async () => {
       await expectAfter("repair", 4, ["firing", "resolved"]);
       expect(await pager.query('ALERTS{severity="page"}')).to.deep.equal([]);
     });

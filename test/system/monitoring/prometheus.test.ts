@@ -9,7 +9,7 @@ import { installed, needs } from "../../support/needs.js";
 import { reservePort } from "../../support/ports.js";
 import { procedure } from "../../support/steps.js";
 
-needs(installed("prometheus")).describe("Prometheus with our rules", function () {
+needs(installed("prometheus")).describe("Prometheus with the packaged alert rules", function () {
   this.timeout(180_000);
   const step = procedure();
   let cluster: TestCluster, monitor: ChildProcess, page: string, address: string;
@@ -87,7 +87,7 @@ needs(installed("prometheus")).describe("Prometheus with our rules", function ()
     await pages("ThsmStatusFails");
   });
 
-  step("pages when the monitor is silent", async () => {
+  step("pages when thsm dashboard stops serving metrics", async () => {
     monitor.kill("SIGKILL");
     await pages("ThsmStatusStale");
   });

@@ -18,7 +18,7 @@ const viewers = [
   "s1/agent.toml",
 ];
 
-describe("a machine's report", function () {
+describe("the health report that each machine publishes", function () {
   this.timeout(180_000);
   const site = new AgentCluster();
   const step = procedure();
@@ -43,7 +43,7 @@ describe("a machine's report", function () {
   });
   after(() => site.close());
 
-  step("shows a fault of its host to every role", async () => {
+  step("shows a fault of the machine in thsm status, for every role", async () => {
     await chmod(site.at("alice/cert.pem"), 0o666);
     for (const folder of ["alice", "s1"]) {
       const { code, text } = await site.thsm(folder, "doctor", "--report", site.at(folder));
@@ -58,7 +58,7 @@ describe("a machine's report", function () {
     await chmod(site.at("alice/cert.pem"), 0o644);
   });
 
-  step("cannot be made for another member or a server", async () => {
+  step("cannot be forged in the name of another member or a NATS server", async () => {
     await publishAsAlice("n1", "node");
     await publishAsAlice("bob", "client");
     await publishAsAlice("s2", "server");

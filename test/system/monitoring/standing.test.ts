@@ -120,7 +120,7 @@ describe("the first line of thsm status, on the oldest and the newest nats-serve
     step(title, async () => void (await Promise.all(sites.map(take))));
   }
 
-  onEach("is short when all is well, for everybody", async (site) => {
+  onEach("is short for every role when the cluster is healthy", async (site) => {
     const line = `SIGNING WORKS; ${allNodes}; ${allServers}`;
     await comesTo(site, line);
     await Promise.all(["op", "alice"].map((member) => comesTo(site, line, member, printedLine)));
@@ -146,7 +146,7 @@ describe("the first line of thsm status, on the oldest and the newest nats-serve
     },
   );
 
-  onEach("names a NATS server that is dead, and nodes", async (site) => {
+  onEach("names a dead NATS server and dead nodes", async (site) => {
     const { cluster, nodes, sign } = site;
     await cluster.servers[2]?.kill();
     const two = "NATS servers: 2 of 3 work, none may fail, away: test-2";
@@ -188,7 +188,7 @@ describe("the first line of thsm status, with a single NATS server", function ()
   const cleanups: Cleanups = [];
   after(() => cleanUp(cleanups));
 
-  it("reports that its disk is full", async function () {
+  it("reports that the server's disk is full", async function () {
     const binary = oldestAndNewest.at(-1) ?? "";
     skipWithout(this, need(outlastsFullDisk(binary), "nats-server 2.10 or later"));
     const site = await startSite(binary, 1, nodeNames.slice(0, 3), cleanups);

@@ -107,7 +107,7 @@ describe("thsm status", function () {
     expect(await readFile(file, "utf8")).to.match(/^thsm_cluster_signing 1$/m);
   });
 
-  it("counts a key at its present epoch alone", async () => {
+  it("counts only a key's current shares, not shares from earlier epochs", async () => {
     const refreshed = await cluster.thsm("key", "refresh", "--all");
     expect(refreshed.code, refreshed.text).to.equal(0);
     await until("n1 has the new shares", async () => (await metrics()).includes('{epoch="1"}'));
@@ -225,7 +225,7 @@ describe("thsm status", function () {
     await comesTo("works");
   });
 
-  it("finds missing permissions before a signature needs them, and stores nothing", async () => {
+  it("finds missing NATS permissions before a signature needs them, without storing a message", async () => {
     const counts = async (): Promise<unknown> =>
       (await clusterStatus(cluster.env[operator] ?? "", { isQuick: true })).streams
         ?.filter(({ stream }) => /REQ|SHARE/.test(stream))
@@ -272,7 +272,7 @@ describe("thsm status", function () {
     });
   });
 
-  it("names a node with another cluster.toml, and so does a failed key generation", async () => {
+  it("names a node whose cluster.toml differs, and so does a failed key generation", async () => {
     const path = join(cluster.dir, "nodes/n3/cluster.toml");
     const text = await readFile(path, "utf8");
     const restartWith = async (content: string): Promise<void> => {

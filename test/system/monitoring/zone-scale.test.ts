@@ -4,7 +4,7 @@ import { zoneFieldsOf } from "../../../src/diagnosis/host/zones/zone-lines.js";
 import { reservePort } from "../../support/ports.js";
 import { ZoneLab, zoneFile } from "./zone-lab.js";
 
-describe("a name server with many zones", function () {
+describe("the zone check on a name server with many zones", function () {
   this.timeout(3_600_000);
   const zones = Array.from(
     { length: Number(process.env["THSM_TEST_ZONES"] ?? 2000) },
@@ -13,7 +13,7 @@ describe("a name server with many zones", function () {
   let lab: ZoneLab;
   after(() => lab?.close());
 
-  it("checks the signer in each report, and the other servers within six reports", async () => {
+  it("queries the signer for every health report, and covers the other DNS servers within six reports", async () => {
     lab = new ZoneLab();
     const ports = await Promise.all([1, 2, 3, 4].map(() => reservePort()));
     const [signer = "", resolver = "", ...secondaries] = ports.map((port) => `127.0.0.1@${port}`);

@@ -5,7 +5,7 @@ import { reservePort } from "../../support/ports.js";
 import { procedure } from "../../support/steps.js";
 import { ZoneLab, zoneFile } from "./zone-lab.js";
 
-describe("a zone with a signer, a secondary and a parent", function () {
+describe("the health check of a zone with a signer, a secondary and a parent", function () {
   this.timeout(120_000);
   const step = procedure();
   let lab: ZoneLab, port: number, secondary: string, resolver: string;
@@ -54,7 +54,7 @@ describe("a zone with a signer, a secondary and a parent", function () {
   after(() => lab?.close());
 
   step(
-    "is found at the address where it answers, and is unchecked until its secondary answers",
+    "finds the address at which the signer answers, and reports the zone as unchecked until the secondary answers",
     async () => {
       expect(await check()).to.equal("secondary-unchecked");
       expect(lab.saved[0]?.server).to.equal(`127.0.0.3@${port}`);
@@ -70,21 +70,24 @@ describe("a zone with a signer, a secondary and a parent", function () {
     },
   );
 
-  step("is valid while transfers are held, until its secondary stays behind", async () => {
-    await knotc("zone-xfr-freeze");
-    expect(await check()).to.equal("valid");
-    await knotc("zone-sign");
-    expect([await check({ maxLag: "1h" }), await check()]).to.deep.equal([
-      "valid",
-      "secondary-behind",
-    ]);
-    await knotc("zone-xfr-thaw");
-    await transfer();
-    expect(await check()).to.equal("valid");
-  });
+  step(
+    "reports the zone as valid while transfers are paused, until the secondary has lagged for too long",
+    async () => {
+      await knotc("zone-xfr-freeze");
+      expect(await check()).to.equal("valid");
+      await knotc("zone-sign");
+      expect([await check({ maxLag: "1h" }), await check()]).to.deep.equal([
+        "valid",
+        "secondary-behind",
+      ]);
+      await knotc("zone-xfr-thaw");
+      await transfer();
+      expect(await check()).to.equal("valid");
+    },
+  );
 
   step(
-    "has old data after a rejected zone file, until the doctor's command loads a correct one",
+    "reports old data after Knot has rejected a zone file, until the command that thsm doctor advises loads a correct file",
     async () => {
       await lab.put("a.test.zone", zoneFile(1, "broken NS"));
       await knotc("zone-reload a.test || true");
@@ -99,18 +102,21 @@ describe("a zone with a signer, a secondary and a parent", function () {
     },
   );
 
-  step("fails without its DS record, unless that is declared", async () => {
-    await delegate(false);
-    expect([await check(), await check({ insecure: ["a.test"] })]).to.deep.equal([
-      "ds-gone",
-      "valid",
-    ]);
-    await delegate(true);
-    expect(await check()).to.equal("valid");
-  });
+  step(
+    "fails if the parent has no DS record, unless the configuration declares that as intended",
+    async () => {
+      await delegate(false);
+      expect([await check(), await check({ insecure: ["a.test"] })]).to.deep.equal([
+        "ds-gone",
+        "valid",
+      ]);
+      await delegate(true);
+      expect(await check()).to.equal("valid");
+    },
+  );
 
   step(
-    "warns if the parent delegates it to other servers, and fails without a delegation",
+    "warns if the parent delegates the zone to other servers, and fails without a delegation",
     async () => {
       await delegate(true, "a NS other.invalid.");
       expect(await check()).to.equal("delegation-differs");
@@ -121,7 +127,7 @@ describe("a zone with a signer, a secondary and a parent", function () {
     },
   );
 
-  step("ignores a stray NOTIFY, but not a failure to sign", async () => {
+  step("ignores a stray NOTIFY, but reports a failure to sign", async () => {
     await lab.shell(`kdig +tcp +time=20 @127.0.0.3 -p ${port} a.test NOTIFY`);
     await keymgr("set $(cat zsk) retire=+0");
     await knotc("zone-keys-load a.test || true");
@@ -132,20 +138,23 @@ describe("a zone with a signer, a secondary and a parent", function () {
     expect(await check()).to.equal("valid");
   });
 
-  step("fails if its ZSK is replaced at once, and recovers when both keys sign", async () => {
-    await keymgr("generate");
-    await keymgr("set $(cat zsk) retire=+0 remove=+0");
-    await knotc("zone-keys-load");
-    expect(await check()).to.equal("keys-differ");
-    await transfer();
-    expect(await check()).to.equal("too-fast");
-    await keymgr("set $(cat zsk) retire=0 remove=0");
-    await knotc("zone-keys-load");
-    await transfer();
-    expect(await check()).to.equal("recovering");
-  });
+  step(
+    "fails if the ZSK is replaced without a rollover, and recovers when both the old and the new ZSK sign",
+    async () => {
+      await keymgr("generate");
+      await keymgr("set $(cat zsk) retire=+0 remove=+0");
+      await knotc("zone-keys-load");
+      expect(await check()).to.equal("keys-differ");
+      await transfer();
+      expect(await check()).to.equal("too-fast");
+      await keymgr("set $(cat zsk) retire=0 remove=0");
+      await knotc("zone-keys-load");
+      await transfer();
+      expect(await check()).to.equal("recovering");
+    },
+  );
 
-  step("fails when its secondary stops, and when its signer stops", async () => {
+  step("fails when the secondary stops, and when the signer stops", async () => {
     await lab.stop("secondary");
     expect(await check()).to.equal("unpublished");
     await lab.stop("signer");

@@ -72,7 +72,7 @@ const rows: Record<string, Row> = {
   },
 };
 
-describe("the zone check and delv", function () {
+describe("thsm's zone check and BIND's delv both", function () {
   this.timeout(300_000);
   const zones = Object.keys(rows).map((_, i) => `z${i}.test`);
   let lab: ZoneLab, port: number, causes: Record<string, string>;

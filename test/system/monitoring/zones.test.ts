@@ -20,7 +20,7 @@ const catalog = "  - domain: cat\n    catalog-role: interpret\n    catalog-templ
 const members = (serial: number, ...zones: string[]): string =>
   `@ 0 SOA . . ${serial} 9 9 9 0\n@ NS invalid.\nversion TXT "2"\n${zones.map((zone, i) => `m${i}.zones PTR ${zone}.\n`).join("")}`;
 
-describe("the zones of a name server", function () {
+describe("in thsm status, the zones of a name server", function () {
   this.timeout(120_000);
   let cluster: TestCluster, status: ClusterStatus;
   const client = (name = ""): string => `${cluster.dir}/client/${name}`;
@@ -87,7 +87,7 @@ describe("the zones of a name server", function () {
     });
     after(() => knot.stop());
 
-    step("are valid, and give the keys their names", async () => {
+    step("are shown as valid, and their keys are named after the zones", async () => {
       expect(await report()).to.deep.equal(healthy);
       expect([status.standing.signing, status.findings.filter(({ zones }) => zones)]).to.deep.equal(
         ["works", []],
@@ -99,15 +99,18 @@ describe("the zones of a name server", function () {
       expect(Date.parse(expires!) - Date.parse(renewBefore!)).to.equal(0.85 * 7 * 86_400_000);
     });
 
-    step("are not being renewed while they are frozen", async () => {
-      await knot.knotc("-b", "zone-freeze", "m.test");
-      expect(await report()).to.deep.equal({ ...healthy, "m.test": "stalled" });
-      expect(status.standing.summary).to.match(/^ZONE m.test IS NOT BEING RENEWED;/);
-      await knot.knotc("-b", "zone-thaw", "m.test");
-    });
+    step(
+      "are reported as not having their signatures renewed while Knot has them frozen",
+      async () => {
+        await knot.knotc("-b", "zone-freeze", "m.test");
+        expect(await report()).to.deep.equal({ ...healthy, "m.test": "stalled" });
+        expect(status.standing.summary).to.match(/^ZONE m.test IS NOT BEING RENEWED;/);
+        await knot.knotc("-b", "zone-thaw", "m.test");
+      },
+    );
 
     step(
-      "fail if an access list newly restricts queries to the host itself, but not if it always did",
+      "are reported as failing if an access list newly restricts queries to the host itself, but not if it always did",
       async () => {
         const acl = "    module: mod-queryacl/own\n";
         const part = await readFile(knot.at("part"), "utf8");
@@ -120,7 +123,7 @@ describe("the zones of a name server", function () {
       },
     );
 
-    step("fail if they no longer answer over UDP", async () => {
+    step("are reported as failing if they no longer answer over UDP", async () => {
       const [hidden, conf] = [await reservePort(), knot.at("knot.conf")];
       await knot.stop();
       await knot.put(
@@ -139,7 +142,7 @@ describe("the zones of a name server", function () {
       }
     });
 
-    step("fail if Knot has moved to another port", async () => {
+    step("are reported as failing if Knot has moved to another port", async () => {
       for (const listen of [await reservePort(), port]) {
         await knot.stop();
         await knot.configureKnot(listen, both, policy);
@@ -151,29 +154,35 @@ describe("the zones of a name server", function () {
       expect(await report()).to.deep.equal(healthy);
     });
 
-    step("are unchecked while the name server's saved zone state is damaged", async () => {
-      const [file, aside] = [client("watched-zones.json"), cluster.path("aside")];
-      await rename(file, aside);
-      await writeFile(file, '[{"keys":[]}]');
-      await report();
-      expect(status.findings.map(({ code }) => code)).to.include("zone-check-fails");
-      expect(status.warnings.join()).to.include("because watched-zones.json is");
-      await rename(aside, file);
-    });
-
-    step("fail while Knot is stopped, and the doctor still reads its configuration", async () => {
-      await knot.stop();
-      expect(await report()).to.deep.equal({ "a.test": "no-answer", "m.test": "no-answer" });
-      expect(status.standing).to.include({ signing: "fails" });
-      expect(status.standing.summary).to.match(/^2 OF 2 ZONES FAIL;/);
-      await knot.configureKnot(port, both, "algorithm: ed448");
-      const { code, text } = await cluster.thsm("doctor", knot.at("knot.conf"));
-      expect([code, text]).to.match(/^3,SETTING_WRONG .* ed448/);
-      await knot.configureKnot(port, both, policy);
-    });
+    step(
+      "are reported as unchecked while the name server's saved zone state is damaged",
+      async () => {
+        const [file, aside] = [client("watched-zones.json"), cluster.path("aside")];
+        await rename(file, aside);
+        await writeFile(file, '[{"keys":[]}]');
+        await report();
+        expect(status.findings.map(({ code }) => code)).to.include("zone-check-fails");
+        expect(status.warnings.join()).to.include("because watched-zones.json is");
+        await rename(aside, file);
+      },
+    );
 
     step(
-      "fail if Knot has lost its keys and generated others, until an operator accepts them",
+      "are reported as failing while Knot is stopped, and thsm doctor still reads Knot's configuration",
+      async () => {
+        await knot.stop();
+        expect(await report()).to.deep.equal({ "a.test": "no-answer", "m.test": "no-answer" });
+        expect(status.standing).to.include({ signing: "fails" });
+        expect(status.standing.summary).to.match(/^2 OF 2 ZONES FAIL;/);
+        await knot.configureKnot(port, both, "algorithm: ed448");
+        const { code, text } = await cluster.thsm("doctor", knot.at("knot.conf"));
+        expect([code, text]).to.match(/^3,SETTING_WRONG .* ed448/);
+        await knot.configureKnot(port, both, policy);
+      },
+    );
+
+    step(
+      "are reported as failing if Knot has lost its keys and generated new keys, until an operator accepts the new keys",
       async () => {
         for (const name of ["keys", "journal"]) await rm(knot.at(name), { recursive: true });
         start();
@@ -189,23 +198,26 @@ describe("the zones of a name server", function () {
       },
     );
 
-    step("stay watched after Knot drops them, until their keys are destroyed", async () => {
-      await knot.put("cat.zone", members(2));
-      await knot.knotc("-b", "zone-reload", "cat");
-      await until(
-        "the member is gone",
-        async () => !(await knot.knotc("zone-status")).text.includes("m.test"),
-      );
-      expect(await report()).to.deep.equal({ ...healthy, "m.test": "refused" });
-      // The dropped zone must not hide the loss of another zone's key.
-      const [key] = status.zones!.find(({ zone }) => zone === "a.test")!.keys;
-      const { keyId } = status.margins.find(({ name }) => name === `a.test ${key}`)!;
-      await cluster.thsmJson("key", "destroy", keyId, "--wait");
-      expect(await report()).to.include({ "a.test": "key-lost" });
-      await cluster.thsmJson("key", "keep", keyId);
-      await destroyKeys("m.test");
-      expect(await report()).to.deep.equal({ "a.test": "valid" });
-    });
+    step(
+      "are still monitored after their removal from Knot, until their keys are destroyed",
+      async () => {
+        await knot.put("cat.zone", members(2));
+        await knot.knotc("-b", "zone-reload", "cat");
+        await until(
+          "the member is gone",
+          async () => !(await knot.knotc("zone-status")).text.includes("m.test"),
+        );
+        expect(await report()).to.deep.equal({ ...healthy, "m.test": "refused" });
+        // The dropped zone must not hide the loss of another zone's key.
+        const [key] = status.zones!.find(({ zone }) => zone === "a.test")!.keys;
+        const { keyId } = status.margins.find(({ name }) => name === `a.test ${key}`)!;
+        await cluster.thsmJson("key", "destroy", keyId, "--wait");
+        expect(await report()).to.include({ "a.test": "key-lost" });
+        await cluster.thsmJson("key", "keep", keyId);
+        await destroyKeys("m.test");
+        expect(await report()).to.deep.equal({ "a.test": "valid" });
+      },
+    );
 
     step("are reported if Knot signs them without the token", async () => {
       await knot.configureKnot(port, `${signed("a.test")}    dnssec-policy: disk\n`, policy);
@@ -216,7 +228,7 @@ describe("the zones of a name server", function () {
     });
   });
 
-  describe("in Knot's configuration database, without an address", () => {
+  describe("in Knot's configuration database, with no address configured,", () => {
     const step = procedure();
     let knot: SignerProcess;
     const start = (): void => knot.start("knotd", "-C", knot.at("confdb"));
@@ -252,26 +264,29 @@ describe("the zones of a name server", function () {
       );
     });
 
-    step("are not being renewed without their keys, and fail after a restart", async () => {
-      await destroyKeys("b.test");
-      expect(await report()).to.deep.equal({ "b.test": "key-lost" });
-      await knot.stop();
-      start();
-      await loaded(
-        knot,
-        1,
-        /failed to load private keys[^]*control, binding|control, binding[^]*failed to load private keys/g,
-      );
-      expect(await report()).to.deep.equal({ "b.test": "servfail" });
-      const { code, text } = await run(process.execPath, [
-        thsmProgram,
-        "doctor",
-        knot.at("confdb"),
-      ]);
-      expect([code, text]).to.match(/^3,KNOT_ZONE +the zone b.test answers SERVFAIL/m);
-      await rm(client("zones.toml"));
-      await doctor("--forget-zone", "b.test");
-    });
+    step(
+      "are reported as not having their signatures renewed once their keys are gone, and as failing after Knot restarts",
+      async () => {
+        await destroyKeys("b.test");
+        expect(await report()).to.deep.equal({ "b.test": "key-lost" });
+        await knot.stop();
+        start();
+        await loaded(
+          knot,
+          1,
+          /failed to load private keys[^]*control, binding|control, binding[^]*failed to load private keys/g,
+        );
+        expect(await report()).to.deep.equal({ "b.test": "servfail" });
+        const { code, text } = await run(process.execPath, [
+          thsmProgram,
+          "doctor",
+          knot.at("confdb"),
+        ]);
+        expect([code, text]).to.match(/^3,KNOT_ZONE +the zone b.test answers SERVFAIL/m);
+        await rm(client("zones.toml"));
+        await doctor("--forget-zone", "b.test");
+      },
+    );
   });
 
   needs(need(existsSync(bindFiles), "bin/setup --with-bind")).describe("in BIND", () => {
@@ -304,26 +319,32 @@ zone "disk.test" { type primary; file "d.zone"; dnssec-policy default; };\n`;
     });
     after(() => bind.stop());
 
-    step("are those that our keys sign, and give those keys their names", async () => {
-      expect(await report(path)).to.deep.equal({ "c.test": "valid" });
-      expect(status.margins.map(({ name }) => name).join()).to.match(/c\.test CSK \d/);
-    });
+    step(
+      "are listed only if the cluster's keys sign them, and those keys are named after the zones",
+      async () => {
+        expect(await report(path)).to.deep.equal({ "c.test": "valid" });
+        expect(status.margins.map(({ name }) => name).join()).to.match(/c\.test CSK \d/);
+      },
+    );
 
-    step("are checked for foreign keys and against the parent if zones.toml says so", async () => {
-      const server = `"127.0.0.1@${port}"`;
-      await configure(`zones = ["disk.test", "absent.test"]\nserver = ${server}\n`);
-      expect(await report()).to.deep.equal({
-        "c.test": "valid",
-        "disk.test": "foreign",
-        "absent.test": "unchecked",
-      });
-      expect(status.findings.map(({ code }) => code)).to.include("zone-foreign");
-      await configure(`resolver = "127.0.0.1@${await reservePort()}"\n`);
-      expect(await report()).to.include({ "c.test": "ds-unchecked" });
-      await configure(`server = ${server}\n`);
-    });
+    step(
+      "are checked for keys from outside the cluster, and against the parent zone, if zones.toml asks for that",
+      async () => {
+        const server = `"127.0.0.1@${port}"`;
+        await configure(`zones = ["disk.test", "absent.test"]\nserver = ${server}\n`);
+        expect(await report()).to.deep.equal({
+          "c.test": "valid",
+          "disk.test": "foreign",
+          "absent.test": "unchecked",
+        });
+        expect(status.findings.map(({ code }) => code)).to.include("zone-foreign");
+        await configure(`resolver = "127.0.0.1@${await reservePort()}"\n`);
+        expect(await report()).to.include({ "c.test": "ds-unchecked" });
+        await configure(`server = ${server}\n`);
+      },
+    );
 
-    step("are not being renewed without their key", async () => {
+    step("are reported as not having their signatures renewed once their key is gone", async () => {
       await destroyKeys("c.test");
       expect(await report()).to.include({ "c.test": "key-lost" });
     });

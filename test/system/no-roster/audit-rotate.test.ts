@@ -41,7 +41,7 @@ const steps = [
   "let-go THSM_AUDIT",
 ];
 
-describe("thsm audit rotate", function () {
+describe("thsm audit rotate, which exports old entries and removes them from the streams,", function () {
   this.timeout(240_000);
   let cluster: TestCluster;
   let client: HsmClient;

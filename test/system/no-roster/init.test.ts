@@ -77,7 +77,7 @@ describe("thsm init and thsm cluster provision", function () {
     return provisionCluster({ configFile, waitMs: 90_000, ...options });
   };
 
-  it("makes a cluster that can be changed when its folders have gone to their machines", async () => {
+  it("creates a cluster whose members can still be changed after their folders were moved to their machines", async () => {
     await init({ parties: 3 });
     await rm(at("n1"), { recursive: true });
     const own = ["--role", "node", "--name", "n4", "--out", join(dir, "n4")];
@@ -196,14 +196,14 @@ describe("thsm init and thsm cluster provision", function () {
       .and.include("  sync_interval: always");
   });
 
-  it("says nothing with --quiet when all is well", async () => {
+  it("prints nothing with --quiet if it succeeds", async () => {
     const own = ["init", "--host", "10.0.0.5", "--dir"];
     expect((await thsm(...own, at("loud"))).stdout).to.contain("wrote auditor");
     const quiet = await thsm("--quiet", ...own, at("quiet"));
     expect(quiet).to.deep.include({ code: 0, stdout: "", stderr: "" });
   });
 
-  it("has NATS listen where it is told to, also after a change of members", async () => {
+  it("configures NATS to listen on the specified address, also after a change of members", async () => {
     await init({ host: ["10.0.0.5"], listen: "host" });
     const conf = (): Promise<string> => readFile(at("nats", "server.conf"), "utf8");
     expect(await conf()).to.include('listen: "10.0.0.5:4222"');
@@ -290,7 +290,7 @@ describe("thsm init and thsm cluster provision", function () {
     expect(streams[0]).to.deep.equal({ ...requests, done: "unchanged" });
   });
 
-  it("reports what to do when the streams do not fit", async () => {
+  it("prints advice if the streams do not fit into the NATS server's storage", async () => {
     await init({ storage: 64 * 2 ** 20 });
     await startServers("nats");
     expect(await failure(provision())).to.match(
@@ -298,7 +298,7 @@ describe("thsm init and thsm cluster provision", function () {
     );
   });
 
-  it("grows a stream only with a permission given for it, and never shrinks one", async () => {
+  it("enlarges a stream only if NATS permits stream updates, and never shrinks a stream", async () => {
     await init({});
     await startServers("nats");
     await provision();
@@ -384,7 +384,7 @@ describe("thsm init and thsm cluster provision", function () {
     expect(stderr).to.match(/waiting for NATS[\s\S]*connection refused.*ERR_BROKER_UNREACHABLE/);
   });
 
-  it("makes three servers that keep three copies", async () => {
+  it("sets up three NATS servers that keep three replicas of the streams", async () => {
     await init({ host: ["127.0.0.1", "127.0.0.2", "127.0.0.3"] });
     expect(await filesBelow(at("nats-2"))).to.include.members([
       "tls/route.key",

@@ -49,7 +49,7 @@ describe("a cluster whose private keys never leave their hosts", function () {
     await root.close();
   });
 
-  step("begins with keys that each host makes for itself", async () => {
+  step("has each host generate its own identity keys", async () => {
     await mkdir(host(), { recursive: true });
     await mkdir(shared());
     await writeFile(root.path("pin"), "482916\n", { mode: 0o600 });
@@ -267,7 +267,7 @@ describe("a cluster whose private keys never leave their hosts", function () {
     },
   );
 
-  step("gets a node in place of a dead one, and a second client", async () => {
+  step("can replace a dead node, and add a second client", async () => {
     await processes.stop("n3");
     const made = (role: string, name: string, ...own: string[]): Promise<string> =>
       ok("identity", "create", "--role", role, "--name", name, "--out", host(name), ...own);

@@ -6,10 +6,10 @@ import { run, succeed } from "../../support/run.js";
 
 const program = fileURLToPath(new URL("../../../tools/faults/main.js", import.meta.url));
 
-describe("a fault of one NATS server", function () {
+describe("a cluster with one faulty NATS server", function () {
   this.timeout(300_000);
 
-  it("does not interrupt signing, and leaves a clean history", async function () {
+  it("signs without interruption, and leaves a clean audit log", async function () {
     const newest = natsServers.at(-1) ?? "";
     const version = await succeed(newest, ["--version"]);
     // A leader of 2.9 that was away forgets what others have stored meanwhile.

@@ -28,7 +28,7 @@ async function findingsOf(machines: Machines): Promise<string[]> {
   return findings.map(({ code }) => code);
 }
 
-describe("four nodes with P-256 and custodians", function () {
+describe("four nodes with P-256 keys and custodian backups", function () {
   this.timeout(300_000);
   const step = procedure();
   let machines: Machines, knot: Knot;
@@ -78,18 +78,21 @@ describe("four nodes with P-256 and custodians", function () {
     await signWith(key!);
   });
 
-  step("give that node its share in a redeal, after which another may fail", async () => {
-    await machines.start("n4");
-    expect(await findingsOf(machines)).to.include("key-lacks-shares");
-    const [key] = await incomplete();
-    await Promise.all([
-      machines.ok("key", "redeal", key!.keyId, "--reason", "n4 is back"),
-      ...["n1", "n2", "n3"].map((node) => sayAt(machines.at(node, "node.toml"), "n4 is back")),
-    ]);
-    expect(await incomplete()).to.deep.equal([]);
-    await machines.crash("n2");
-    await signWith(key!);
-  });
+  step(
+    "give a node that missed a key generation its share in a redeal, after which another node may fail",
+    async () => {
+      await machines.start("n4");
+      expect(await findingsOf(machines)).to.include("key-lacks-shares");
+      const [key] = await incomplete();
+      await Promise.all([
+        machines.ok("key", "redeal", key!.keyId, "--reason", "n4 is back"),
+        ...["n1", "n2", "n3"].map((node) => sayAt(machines.at(node, "node.toml"), "n4 is back")),
+      ]);
+      expect(await incomplete()).to.deep.equal([]);
+      await machines.crash("n2");
+      await signWith(key!);
+    },
+  );
 
   step("replace a lost node, also for a key that was generated without it", async () => {
     for (const dir of ["n2", "n2-state"]) await rm(machines.at(dir), { recursive: true });

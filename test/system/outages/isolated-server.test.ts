@@ -13,7 +13,7 @@ import { succeed } from "../../support/run.js";
 import { until } from "../../support/until.js";
 import { clusterStatus } from "../../../src/diagnosis/index.js";
 
-describe("with an isolated NATS server", function () {
+describe("when one NATS server has lost its routes to the other two", function () {
   this.timeout(240_000);
   const names = ["n1", "n2"];
   let cluster: TestCluster;

@@ -73,7 +73,7 @@ describe("a node that crashes", function () {
     return sent.length;
   }
 
-  it("answers every request once and continues its chain, wherever kill -9 meets it", async () => {
+  it("answers every request once and continues its journal's hash chain, at whatever point kill -9 stops it", async () => {
     const earlier = answersIn(await harness.chainOf("n1")).length;
     let sent = 0;
     for (let i = 0; i < bursts; i++) sent += await killUnderLoad();
@@ -150,7 +150,7 @@ describe("a node that crashes", function () {
     node = await startServing(config);
   });
 
-  it("does not run twice", async () => {
+  it("refuses to start while another instance of the node is running", async () => {
     const two = await harness.configure("n2");
     const holder = await startServing(two);
     const second = spawnNode(two);

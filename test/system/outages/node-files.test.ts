@@ -34,28 +34,34 @@ describe("a cluster with damaged files", function () {
     expect(code, text).to.equal(0);
   }
 
-  step("signs after most nodes have lost their marker and their oldest journal file", async () => {
-    for (const node of ["n1", "n2", "n3"]) {
-      await cluster.kill(node);
-      const journal = file(node, "journal");
-      const [, ...later] = (await readFile(segmentPath(journal, 1), "utf8")).split("\n");
-      await writeFile(segmentPath(journal, 2), later.join("\n"), { mode: 0o600 });
-      await rm(segmentPath(journal, 1));
-      await writeFile(file(node, "published"), "");
-      await cluster.startNode(node);
-      await waitForNode(cluster.dir, node);
-      expect(await cluster.log(node)).to.include("marker-lost");
-    }
-    await expectSigning();
-  });
+  step(
+    "signs after most nodes have lost the marker file of their data directory and their oldest journal file",
+    async () => {
+      for (const node of ["n1", "n2", "n3"]) {
+        await cluster.kill(node);
+        const journal = file(node, "journal");
+        const [, ...later] = (await readFile(segmentPath(journal, 1), "utf8")).split("\n");
+        await writeFile(segmentPath(journal, 2), later.join("\n"), { mode: 0o600 });
+        await rm(segmentPath(journal, 1));
+        await writeFile(file(node, "published"), "");
+        await cluster.startNode(node);
+        await waitForNode(cluster.dir, node);
+        expect(await cluster.log(node)).to.include("marker-lost");
+      }
+      await expectSigning();
+    },
+  );
 
-  step("is not told by the doctor to replace such a node while it is stopped", async () => {
-    await cluster.processes.stop("n1");
-    const { text } = await cluster.thsm("doctor", join(cluster.dir, "nodes/n1"));
-    expect(text).to.include("node n1 is not running").and.not.include("NODE_DATA");
-    await cluster.startNode("n1");
-    await waitForNode(cluster.dir, "n1");
-  });
+  step(
+    "gets no advice from thsm doctor to replace a stopped node that has lost only its marker file and oldest journal file",
+    async () => {
+      await cluster.processes.stop("n1");
+      const { text } = await cluster.thsm("doctor", join(cluster.dir, "nodes/n1"));
+      expect(text).to.include("node n1 is not running").and.not.include("NODE_DATA");
+      await cluster.startNode("n1");
+      await waitForNode(cluster.dir, "n1");
+    },
+  );
 
   step("generates keys without a node that has lost its secret", async () => {
     await rm(file("n5", "secret"));

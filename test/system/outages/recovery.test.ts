@@ -222,7 +222,7 @@ describe("keys without custodians, when the NATS store fails", function () {
   );
 
   step(
-    "are reported as unusable on that older store, and sign again after a recovery",
+    "are reported as unusable after the store is rolled back to an older copy, and sign again after thsm cluster recover",
     async () => {
       await cluster.down();
       await rm(store(), { recursive: true });
@@ -239,7 +239,7 @@ describe("keys without custodians, when the NATS store fails", function () {
     },
   );
 
-  step("sign again after the store was deleted", async () => {
+  step("sign again after the store was deleted and recovered", async () => {
     await cluster.down();
     await rm(store(), { recursive: true });
     // The export restores the key. An operator may not publish the client's object.

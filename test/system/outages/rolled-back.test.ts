@@ -14,7 +14,7 @@ import { checkpointEverySecond } from "../../support/prepare.js";
 import { scenarios } from "../../support/scenarios.js";
 import { until } from "../../support/until.js";
 
-describe("a rolled-back or altered history", function () {
+describe("a rolled-back or altered audit log", function () {
   this.timeout(300_000);
   const { scenario } = scenarios();
   let cluster: TestCluster;
@@ -95,30 +95,33 @@ describe("a rolled-back or altered history", function () {
     return new Set(text.match(/(?<=^FINDING )AUDIT_[A-Z_]+/gm));
   }
 
-  scenario("on another server is refused by a checkpoint of the first one", async () => {
-    const audit = (...words: string[]) =>
-      cluster.thsmAtOnce("audit", ...words, "--auditor", join(dir, "auditor/auditor.toml"));
-    // The same client is led to ask for more there than here: there are no nodes, but its requests are recorded.
-    const client = await connect({ configFile: join(dir, "client/client.toml") });
-    (await client.unlock(cluster.pin)).fill(0);
-    const { size } = parseCheckpoint((await readKept("late")).text);
-    const { THSM_REQ } = await withHistory({ dir }, ({ source }) => source.bounds());
-    const ends = await signAll(client, size - THSM_REQ.last + 2, "elsewhere", 5000);
-    for (const end of ends) expect(end).to.be.oneOf(["ERR_QUORUM_NOT_REACHED", "ERR_DEADLINE"]);
+  scenario(
+    "on a second NATS server fails the audit against a checkpoint from the original server",
+    async () => {
+      const audit = (...words: string[]) =>
+        cluster.thsmAtOnce("audit", ...words, "--auditor", join(dir, "auditor/auditor.toml"));
+      // The same client is led to ask for more there than here: there are no nodes, but its requests are recorded.
+      const client = await connect({ configFile: join(dir, "client/client.toml") });
+      (await client.unlock(cluster.pin)).fill(0);
+      const { size } = parseCheckpoint((await readKept("late")).text);
+      const { THSM_REQ } = await withHistory({ dir }, ({ source }) => source.bounds());
+      const ends = await signAll(client, size - THSM_REQ.last + 2, "elsewhere", 5000);
+      for (const end of ends) expect(end).to.be.oneOf(["ERR_QUORUM_NOT_REACHED", "ERR_DEADLINE"]);
 
-    // By itself it is a history like any other.
-    for (const checkpoints of [[], [await readKept("early")]]) {
-      expect((await auditOf({ dir }, { checkpoints })).codes).to.deep.equal([]);
-    }
-    const split = await audit("verify", "--checkpoint", kept("late"));
-    expect(split.code, split.text).to.equal(3);
-    const codes = ["AUDIT_CHECKPOINT_NOT_RECORDED", "AUDIT_CHECKPOINT_WRONG_ROOT"];
-    expect(codesOf(split)).to.deep.equal(new Set(codes));
-    const proof = await audit("prove", "consistency", kept("early"), kept("late"));
-    expect(proof.code, proof.text).to.equal(3);
-    // The first server's history has both.
-    expect(original).to.deep.equal([]);
-  });
+      // By itself it is a history like any other.
+      for (const checkpoints of [[], [await readKept("early")]]) {
+        expect((await auditOf({ dir }, { checkpoints })).codes).to.deep.equal([]);
+      }
+      const split = await audit("verify", "--checkpoint", kept("late"));
+      expect(split.code, split.text).to.equal(3);
+      const codes = ["AUDIT_CHECKPOINT_NOT_RECORDED", "AUDIT_CHECKPOINT_WRONG_ROOT"];
+      expect(codesOf(split)).to.deep.equal(new Set(codes));
+      const proof = await audit("prove", "consistency", kept("early"), kept("late"));
+      expect(proof.code, proof.text).to.equal(3);
+      // The first server's history has both.
+      expect(original).to.deep.equal([]);
+    },
+  );
 
   scenario(
     "after a store rollback is detected by bookmark and checkpoint, and no node signs on it",

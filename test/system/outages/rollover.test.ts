@@ -15,7 +15,7 @@ import { procedure } from "../../support/steps.js";
 import { storedBodies } from "../../support/stored-bodies.js";
 import { until } from "../../support/until.js";
 
-describe("three of five nodes, in a cluster with custodians", function () {
+describe("the three running nodes of a five-node cluster with custodians", function () {
   this.timeout(300_000);
   const absent = ["n2", "n4"];
   const present = ["n1", "n3", "n5"];
@@ -49,27 +49,30 @@ describe("three of five nodes, in a cluster with custodians", function () {
   const incomplete = async (): Promise<string[]> =>
     (await client.keys("dns")).flatMap(({ keyId, lacking }) => (lacking.length > 0 ? keyId : []));
 
-  step("generate a P-256 key, and take an RSA key, each with a backup", async () => {
-    await Promise.all([
-      client.generateKey({ token: "dns", label: "p256", algorithm: "p256" }),
-      client.generateKey({ token: "dns", label: "rsa", modulusBits: 1024 }),
-    ]);
-    const keys = (await client.keys("dns")).filter(({ lacking }) => lacking.length > 0);
-    expect(keys.map(({ algorithm }) => algorithm)).to.have.members(["p256", "rsa"]);
-    for (const key of keys) {
-      expect(key).to.deep.include({ threshold: 3, lacking: absent });
-      if (key.algorithm === "p256") expect(key.exposures).to.deep.equal([]);
-      expect(await readdir(join(config, "../backup"))).to.include(
-        `${key.keyId}-${key.epoch}.backup`,
-      );
-    }
-    expect(await keysWith("key-lacks-shares")).to.have.members(await incomplete());
-    for (const viewer of [config, cluster.env["THSM_AUDITOR_CONFIG"]])
-      expect(await keysWith("rollover-blocked", viewer)).to.deep.equal([]);
-  });
+  step(
+    "generate a P-256 key, and accept an RSA key from a dealer, each with a backup",
+    async () => {
+      await Promise.all([
+        client.generateKey({ token: "dns", label: "p256", algorithm: "p256" }),
+        client.generateKey({ token: "dns", label: "rsa", modulusBits: 1024 }),
+      ]);
+      const keys = (await client.keys("dns")).filter(({ lacking }) => lacking.length > 0);
+      expect(keys.map(({ algorithm }) => algorithm)).to.have.members(["p256", "rsa"]);
+      for (const key of keys) {
+        expect(key).to.deep.include({ threshold: 3, lacking: absent });
+        if (key.algorithm === "p256") expect(key.exposures).to.deep.equal([]);
+        expect(await readdir(join(config, "../backup"))).to.include(
+          `${key.keyId}-${key.epoch}.backup`,
+        );
+      }
+      expect(await keysWith("key-lacks-shares")).to.have.members(await incomplete());
+      for (const viewer of [config, cluster.env["THSM_AUDITOR_CONFIG"]])
+        expect(await keysWith("rollover-blocked", viewer)).to.deep.equal([]);
+    },
+  );
 
   step(
-    "generate no key that is locked, imported, without a backup, or configured to need more nodes",
+    "refuse a new key that is locked, is imported, has no backup, or is configured to need more nodes",
     async () => {
       const text = await readFile(config, "utf8");
       const [bare, strict] = [join(config, "../bare.toml"), join(config, "../strict.toml")];
@@ -91,84 +94,96 @@ describe("three of five nodes, in a cluster with custodians", function () {
     },
   );
 
-  step("give the others their shares in an approved redeal, and not before", async () => {
-    await Promise.all(absent.map((node) => startServing(cluster, node)));
-    const keyIds = await keysWith("key-lacks-shares");
-    expect(keyIds).to.have.lengthOf(2);
-    for (const keyId of keyIds) {
-      const [{ code, text }] = await Promise.all([
-        cluster.thsm("key", "redeal", keyId, "--reason", keyId),
-        ...present.map((node) => sayAt(configOf(cluster, node), keyId)),
-      ]);
-      expect(code, text).to.equal(0);
-    }
-    expect([await incomplete(), await keysWith("key-lacks-shares")]).to.deep.equal([[], []]);
-  });
+  step(
+    "give the two returning nodes their shares in an approved redeal, and not before",
+    async () => {
+      await Promise.all(absent.map((node) => startServing(cluster, node)));
+      const keyIds = await keysWith("key-lacks-shares");
+      expect(keyIds).to.have.lengthOf(2);
+      for (const keyId of keyIds) {
+        const [{ code, text }] = await Promise.all([
+          cluster.thsm("key", "redeal", keyId, "--reason", keyId),
+          ...present.map((node) => sayAt(configOf(cluster, node), keyId)),
+        ]);
+        expect(code, text).to.equal(0);
+      }
+      expect([await incomplete(), await keysWith("key-lacks-shares")]).to.deep.equal([[], []]);
+    },
+  );
 
-  needs(slow).using(step)("try again with a node that restarts during the generation", async () => {
-    const attempts = async () => await storedBodies(cluster, "THSM_KEY", "joint-proposed");
-    const before = (await attempts()).length;
-    for (const node of absent) await cluster.kill(node);
-    // The first attempt waits for the absent nodes, so n1 restarts within it.
-    let restart: Promise<void> | undefined;
-    const key = await client.generateKey({
-      token: "dns",
-      label: "again",
-      algorithm: "ed25519",
-      onProgress: (progress) => {
-        if (progress.step === "ready" && progress.done === 3)
-          restart ??= cluster.kill("n1").then(() => startServing(cluster, "n1"));
-      },
-    });
-    await restart;
-    expect(key.lacking).to.deep.equal(absent);
-    expect((await attempts()).length).to.be.above(before + 1);
-  });
-
-  needs(slow).using(step)("are told to replace an Ed25519 key's first backup", async () => {
-    await Promise.all(absent.map((node) => startServing(cluster, node)));
-    const [keyId = ""] = await keysWith("key-lacks-shares");
-    const custodians = ["anna", "bert"].map((name) => scratch.path(`${name}.custodian.toml`));
-    for (const [flags, approvers, warned] of [
-      [[], present, [keyId]],
-      [
-        ["--custodians", ...custodians, "--backup", join(config, "../backup")],
-        [...present, ...absent],
-        [],
-      ],
-    ] as const) {
-      const reason = `redeal with ${flags.length} flags`;
-      const [{ code, text }] = await Promise.all([
-        cluster.thsm("key", "redeal", keyId, "--reason", reason, ...flags),
-        ...approvers.map((node) => sayAt(configOf(cluster, node), reason)),
-      ]);
-      expect(code, text).to.equal(0);
-      // From then on, status reads the whole record only if the key's summary demands it.
-      await until("the erasure of the old shares", async () => {
-        const erasures = await storedBodies(cluster, "THSM_KEY", "joint-erased");
-        const count = erasures.filter((one) => Reflect.get(one, "key") === keyId).length;
-        return count >= (flags.length === 0 ? 3 : 8);
+  needs(slow).using(step)(
+    "retry a key generation to include a node that restarts during it",
+    async () => {
+      const attempts = async () => await storedBodies(cluster, "THSM_KEY", "joint-proposed");
+      const before = (await attempts()).length;
+      for (const node of absent) await cluster.kill(node);
+      // The first attempt waits for the absent nodes, so n1 restarts within it.
+      let restart: Promise<void> | undefined;
+      const key = await client.generateKey({
+        token: "dns",
+        label: "again",
+        algorithm: "ed25519",
+        onProgress: (progress) => {
+          if (progress.step === "ready" && progress.done === 3)
+            restart ??= cluster.kill("n1").then(() => startServing(cluster, "n1"));
+        },
       });
-      expect(await keysWith("key-lacks-shares")).to.deep.equal(warned);
-    }
-    for (const node of absent) await cluster.kill(node);
-  });
+      await restart;
+      expect(key.lacking).to.deep.equal(absent);
+      expect((await attempts()).length).to.be.above(before + 1);
+    },
+  );
 
-  needs(slow).using(step)("leave out no working node because of a false complaint", async () => {
-    const preload = new URL("../../keys/wrong-sub-shares.js?complain", import.meta.url);
-    const node = spawnNodeWith(preload, configOf(cluster, "n4"));
-    try {
-      await node.logged('"serving"');
-      expect((await generate(config, "p256")).text).to.match(
-        /no key was created: .*n4: received an invalid sub-share/,
-      );
-      const attempts = await storedBodies(cluster, "THSM_KEY", "joint-proposed");
-      const sets = attempts.flatMap((one) => (one["redeal"] ? [] : [one["dealers"] as number[]]));
-      expect(sets).to.deep.include([1, 3, 4, 5]);
-      expect(sets.filter((one) => one.includes(4) && one.length < 4)).to.deep.equal([]);
-      expect(await keysWith("rollover-blocked")).to.not.deep.equal([]);
-    } finally {
-      await node.stop();
-    }
-  });
+  needs(slow).using(step)(
+    "generate an Ed25519 key with a warning that its first backup should be replaced",
+    async () => {
+      await Promise.all(absent.map((node) => startServing(cluster, node)));
+      const [keyId = ""] = await keysWith("key-lacks-shares");
+      const custodians = ["anna", "bert"].map((name) => scratch.path(`${name}.custodian.toml`));
+      for (const [flags, approvers, warned] of [
+        [[], present, [keyId]],
+        [
+          ["--custodians", ...custodians, "--backup", join(config, "../backup")],
+          [...present, ...absent],
+          [],
+        ],
+      ] as const) {
+        const reason = `redeal with ${flags.length} flags`;
+        const [{ code, text }] = await Promise.all([
+          cluster.thsm("key", "redeal", keyId, "--reason", reason, ...flags),
+          ...approvers.map((node) => sayAt(configOf(cluster, node), reason)),
+        ]);
+        expect(code, text).to.equal(0);
+        // From then on, status reads the whole record only if the key's summary demands it.
+        await until("the erasure of the old shares", async () => {
+          const erasures = await storedBodies(cluster, "THSM_KEY", "joint-erased");
+          const count = erasures.filter((one) => Reflect.get(one, "key") === keyId).length;
+          return count >= (flags.length === 0 ? 3 : 8);
+        });
+        expect(await keysWith("key-lacks-shares")).to.deep.equal(warned);
+      }
+      for (const node of absent) await cluster.kill(node);
+    },
+  );
+
+  needs(slow).using(step)(
+    "exclude no working node from a key generation because of another node's false complaint",
+    async () => {
+      const preload = new URL("../../keys/wrong-sub-shares.js?complain", import.meta.url);
+      const node = spawnNodeWith(preload, configOf(cluster, "n4"));
+      try {
+        await node.logged('"serving"');
+        expect((await generate(config, "p256")).text).to.match(
+          /no key was created: .*n4: received an invalid sub-share/,
+        );
+        const attempts = await storedBodies(cluster, "THSM_KEY", "joint-proposed");
+        const sets = attempts.flatMap((one) => (one["redeal"] ? [] : [one["dealers"] as number[]]));
+        expect(sets).to.deep.include([1, 3, 4, 5]);
+        expect(sets.filter((one) => one.includes(4) && one.length < 4)).to.deep.equal([]);
+        expect(await keysWith("rollover-blocked")).to.not.deep.equal([]);
+      } finally {
+        await node.stop();
+      }
+    },
+  );
 });

@@ -22,7 +22,7 @@ import { keepsUp } from "../../../src/streams/layout/replicas.js";
 const keys = isSlow ? 10 : 3;
 
 for (const release of ["oldest", "newest"] as const) {
-  describe(`on three NATS servers of the ${release} release`, function () {
+  describe(`a cluster on three NATS servers of the ${release} release`, function () {
     this.timeout(240_000);
     let cluster: TestCluster;
     let nodes: NodeProcess[] = [];
@@ -45,7 +45,7 @@ for (const release of ["oldest", "newest"] as const) {
     }
 
     if (release === "oldest")
-      it("every key is made, signs at once, and is erased by all nodes", async () => {
+      it("generates every key, signs with it at once, and erases it on all nodes", async () => {
         for (let i = 0; i < keys; i++) {
           const { keyId } = await client.generateKey({
             token: "zones",

@@ -85,7 +85,7 @@ function randomHex(bytes: number): string {
   return randomBytes(bytes).toString("hex");
 }
 
-describe("a replay of Cascade's HSM bridge", function () {
+describe("a replay of the PKCS#11 calls of the DNSSEC signer Cascade", function () {
   this.timeout(300_000);
   let cluster: TestCluster, bridge: Bridge;
   const thsm = async (...parameters: string[]): Promise<string> => {

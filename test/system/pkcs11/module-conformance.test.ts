@@ -20,7 +20,7 @@ const valgrind = [
   "--show-leak-kinds=definite,indirect",
 ];
 
-describe("the PKCS#11 module's conformance", function () {
+describe("the PKCS#11 module, in its conformance suite,", function () {
   this.timeout(isSlow ? 900_000 : 180_000);
   let bench: Bench;
 
@@ -51,13 +51,13 @@ describe("the PKCS#11 module's conformance", function () {
   ];
 
   for (const { name, scenario } of scenarios) {
-    it(`${name} (sanitizers)`, async () => {
+    it(`passes the checks of ${name} under the sanitizers`, async () => {
       const [program, module] = conformancePaths("asan");
       const { code, stderr } = await bench.run(program, [module, ...scenario]);
       expect(code, stderr).to.equal(0);
     });
 
-    needs(slow).it(`${name} (valgrind)`, async () => {
+    needs(slow).it(`passes the checks of ${name} under valgrind`, async () => {
       const [program, module] = conformancePaths("plain");
       const rounds = scenario.length > 1 && !isSlow ? ["2"] : scenario.slice(1);
       const parameters = [...valgrind, program, module, scenario[0] ?? "", ...rounds];

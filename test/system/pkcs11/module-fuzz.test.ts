@@ -43,7 +43,7 @@ describe("the PKCS#11 module, fuzzed", function () {
     before(() => make("replay"));
 
     for (const target of targets) {
-      it(`survives ${target} of any kind`, async () => {
+      it(`does not crash on arbitrary ${target}`, async () => {
         const corpus = join(sources, "corpus", target);
         const files = readdirSync(corpus).map((name) => join(corpus, name));
         const mutations = isSlow ? 100_000 : 1000;
@@ -69,7 +69,7 @@ describe("the PKCS#11 module, fuzzed", function () {
     after(() => rmSync(directory, { recursive: true }));
 
     for (const target of targets) {
-      it(`survives ${target} of any kind`, async () => {
+      it(`does not crash on generated ${target}`, async () => {
         const corpus = join(directory, target);
         cpSync(join(sources, "corpus", target), corpus, { recursive: true });
         const limit = isSlow ? ["-max_total_time=300"] : ["-runs=5000"];

@@ -36,7 +36,7 @@ describe("the PKCS#11 module without its daemon", function () {
     expect(stderr).to.contain("the daemon answers again");
   });
 
-  it("waits out an outage once, not with every call, and signs as soon as it is over", async () => {
+  it("waits for the daemon only once per outage, not in every call, and signs as soon as the outage is over", async () => {
     bench.environment["THSM_PKCS11_TIMEOUT"] = "5";
     await bench.startDaemon();
     const outages = isSlow ? 5 : 1;
@@ -61,7 +61,7 @@ describe("the PKCS#11 module without its daemon", function () {
     );
   });
 
-  it("finds the keys that it made, though the daemon has restarted and lacks its cluster", async () => {
+  it("finds the keys that it generated, although the daemon has restarted and cannot reach the cluster", async () => {
     await bench.startDaemon();
     const child = bench.spawnScenario("new-keys");
     const outcome = finished(child);

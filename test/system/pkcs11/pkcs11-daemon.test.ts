@@ -52,7 +52,7 @@ describe("an application of the PKCS#11 module", function () {
     return loop;
   }
 
-  it("survives five deaths of the daemon during 200 signatures", async () => {
+  it("gets all of 200 signatures although the daemon is killed five times", async () => {
     const loop = startWatched("signatures");
     // It cannot pass the next death before that is prepared.
     loop.goOn(10);
@@ -139,7 +139,7 @@ describe("an application of the PKCS#11 module", function () {
   const locks = async (): Promise<number> =>
     (await cluster.log("pkcs11d")).split("identity locked").length - 1;
 
-  it("may log out without disturbing another; the last one to go locks the client", async () => {
+  it("can log out without disturbing another application, and the last logout locks the client's identity", async () => {
     const one = new SignLoop(cluster, program, key, 5, "one", { logsOut: true });
     await until("one is ready", () => one.said.includes("ready"));
     // Not sooner: the last program of the test before may still have been on its way out.
@@ -173,7 +173,7 @@ describe("an application of the PKCS#11 module", function () {
     expect([await one.end(), await other.end()]).to.deep.equal([0, 0]);
   });
 
-  it("that dies without a logout leaves the client locked too", async () => {
+  it("that dies without logging out still causes the client's identity to be locked", async () => {
     const loop = new SignLoop(cluster, program, key, 1_000_000, "dying");
     await until("it signs", () => loop.count > 3);
     const before = await locks();

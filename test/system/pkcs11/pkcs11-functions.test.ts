@@ -8,7 +8,7 @@ import { auditAndClose } from "../../support/final-audit.js";
 import { succeed } from "../../support/run.js";
 import { leaksIn } from "../../support/needles.js";
 
-describe("PKCS#11 functions on a cluster", function () {
+describe("the PKCS#11 module on a real cluster", function () {
   this.timeout(300_000);
   let cluster: TestCluster;
   const message = randomBytes(20);
@@ -83,7 +83,7 @@ describe("PKCS#11 functions on a cluster", function () {
     expect(text).to.contain("No errors");
   });
 
-  it("keeps certificates, data and new names over a restart of everything", async () => {
+  it("keeps certificates, data objects and changed labels across a restart of the whole cluster", async () => {
     const certificate = cluster.path("cert.der");
     const writing = ["--write-object", certificate, "--type", "cert", "--id", "05"];
     const written = await cluster.pkcs11Tool(...writing, "--label", "certificate");

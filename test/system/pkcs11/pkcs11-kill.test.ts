@@ -80,7 +80,7 @@ describe("applications that use the PKCS#11 module", function () {
   }
 
   needs(installed("ods-hsmspeed")).it(
-    "lose no signature when the daemon is killed under eight threads and a Knot",
+    "lose no signature when the daemon is killed while eight threads and Knot are signing",
     async () => {
       const kills = isSlow ? 20 : 3;
       const each = isSlow ? 200 : 80;

@@ -57,7 +57,7 @@ needs(slow, ...tools).describe("the C code on arm64", function () {
 
   for (const [program, all] of Object.entries(scenarios)) {
     for (const scenario of all) {
-      it(`passes ${program} ${scenario}`, async () => {
+      it(`passes the test program ${program} ${scenario}`, async () => {
         if (!["initialize", "local"].includes(scenario)) await bench.startDaemon();
         for (const more of program === "conformance" ? [[], ["--usage-decrypt"]] : []) {
           const made = await bench.pkcs11Tool("--keypairgen", "--key-type", "rsa:2048", ...more);
@@ -68,7 +68,7 @@ needs(slow, ...tools).describe("the C code on arm64", function () {
     }
   }
 
-  it("passes refusal-paths", () => expectSuccess("refusal-paths"));
+  it("passes the test of the PKCS#11 module's error paths", () => expectSuccess("refusal-paths"));
 
   it("passes the tests of the addons in Node.js for arm64", async () => {
     for (const name of ["dist/src", "dist/test", "package.json"])

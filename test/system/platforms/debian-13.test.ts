@@ -37,18 +37,21 @@ needs(bootableHosts()).describe("the source on Debian 13", function () {
     expect(Math.max(...minors)).to.be.within(17, 36);
   });
 
-  step("runs the quickstart for an ordinary user in an awkward path", async () => {
-    // The host cannot download npm packages, so the JavaScript comes from this machine's build.
-    await run(`install -D -t dist/module /root/built/*.so; cp /root/built/*.node dist/programs
+  step(
+    "runs the quickstart for an ordinary user in a directory whose path has unusual characters",
+    async () => {
+      // The host cannot download npm packages, so the JavaScript comes from this machine's build.
+      await run(`install -D -t dist/module /root/built/*.so; cp /root/built/*.node dist/programs
       echo '#!/bin/sh' >bin/setup; chown -R ada: /home/ada`);
-    // A small zone saves minutes.
-    await run(
-      `printf '%s\\n' "echo '@ SOA ns1 root 1 1h 15m 1w 1h" '@ NS ns1' "ns1 A 192.0.2.1'" >examples/zone.sh`,
-    );
-    expect(await run("sudo -u ada sh -c 'umask 002; bin/quickstart'"))
-      .to.match(/^restarting only n5.* \d+ signatures, valid$/m)
-      .and.match(/daemon +nodes n2, n4, n5 are down or unreachable; signing needs 3 of 5 nodes/)
-      .and.match(/clean: \d+ signatures are valid/);
-    expect(await run("find . /var/tmp -maxdepth 1 -name '*quickstart*'")).to.equal("");
-  });
+      // A small zone saves minutes.
+      await run(
+        `printf '%s\\n' "echo '@ SOA ns1 root 1 1h 15m 1w 1h" '@ NS ns1' "ns1 A 192.0.2.1'" >examples/zone.sh`,
+      );
+      expect(await run("sudo -u ada sh -c 'umask 002; bin/quickstart'"))
+        .to.match(/^restarting only n5.* \d+ signatures, valid$/m)
+        .and.match(/daemon +nodes n2, n4, n5 are down or unreachable; signing needs 3 of 5 nodes/)
+        .and.match(/clean: \d+ signatures are valid/);
+      expect(await run("find . /var/tmp -maxdepth 1 -name '*quickstart*'")).to.equal("");
+    },
+  );
 });

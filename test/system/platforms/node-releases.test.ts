@@ -20,12 +20,12 @@ const files = [
   "identity/process-lock",
 ].map((name) => `dist/test/${name}.test.js`);
 
-describe("other releases of Node.js", function () {
+describe("other supported releases of Node.js", function () {
   this.timeout(600_000);
   needs(need(releases.length > 1, "bin/setup --with-node")).note("include all supported ones");
 
   for (const release of releases) {
-    it(`compute the agent's checksum with the optimising compiler of ${release}`, async () => {
+    it(`compute the agent's checksum correctly under the optimising compiler of ${release}`, async () => {
       // The bundler hides a fault of that compiler, so this loads the module itself.
       const program = `import { checksumOf } from "./dist/src/agent/replica/checksum.js";
         const [key, record] = [Buffer.alloc(32, "key"), Buffer.alloc(750, "record")];
@@ -39,25 +39,28 @@ describe("other releases of Node.js", function () {
       );
     });
 
-    needs(release !== packaged && slow).it(`include ${release}`, async () => {
-      // Programs that tests start by name, as `node`, are of the same release.
-      const env = {
-        ...process.env,
-        SLOW: "",
-        THSM_TEST_TIER: runsAll ? "gate" : "quick",
-        PATH: `${join(folder, release)}:${process.env["PATH"]}`,
-      };
-      // Only RSA's arithmetic goes through Node's own OpenSSL.
-      const selection = ["--invert", "--grep", "behind Knot with (ed25519|p256)", ...files];
-      const { text } = await succeed(
-        join(folder, release, "node"),
-        ["node_modules/mocha/bin/mocha.js", ...selection],
-        { env, timeoutMs: this.timeout() },
-      );
-      expect(text).to.not.include("Cannot find any files");
-      expect(text)
-        .to.include("with rsa")
-        .and.match(/^[1-9]\d+ passed, 0 failed/m);
-    });
+    needs(release !== packaged && slow).it(
+      `pass the tests that depend most on Node.js, on ${release}`,
+      async () => {
+        // Programs that tests start by name, as `node`, are of the same release.
+        const env = {
+          ...process.env,
+          SLOW: "",
+          THSM_TEST_TIER: runsAll ? "gate" : "quick",
+          PATH: `${join(folder, release)}:${process.env["PATH"]}`,
+        };
+        // Only RSA's arithmetic goes through Node's own OpenSSL.
+        const selection = ["--invert", "--grep", "behind Knot with (ed25519|p256)", ...files];
+        const { text } = await succeed(
+          join(folder, release, "node"),
+          ["node_modules/mocha/bin/mocha.js", ...selection],
+          { env, timeoutMs: this.timeout() },
+        );
+        expect(text).to.not.include("Cannot find any files");
+        expect(text)
+          .to.include("with rsa")
+          .and.match(/^[1-9]\d+ passed, 0 failed/m);
+      },
+    );
   }
 });

@@ -54,18 +54,18 @@ needs(installed("apt-get"), installed("script")).describe("bin/setup without roo
   }
   const greet = "quickstart greet greet greet-rpm";
 
-  it("unpacks a program with its libraries, once", async () => {
+  it("unpacks a missing program's Debian package with its libraries, and does not unpack it again", async () => {
     expect((await provide(greet)).text).to.match(/^hello\n.*unpacking greet /);
     expect((await provide(greet)).text).to.equal("hello\n");
   });
 
-  it("prefers a program that is installed later", async () => {
+  it("prefers a program that is later installed on the system to the copy that it has unpacked", async () => {
     await provide(greet);
     writeFileSync(join(dir, "stubs/greet"), "#!/bin/sh\necho installed", { mode: 0o755 });
     expect((await provide(greet)).text).to.equal("installed\n");
   });
 
-  it("only unpacks during an installation by npm", async () => {
+  it("only unpacks system packages, and installs none, when npm runs it during an installation", async () => {
     const { text } = await provide(greet, { before: "only_unpacks=1", answer: "y\n" });
     expect(text).to.include("hello").and.not.include("sudo");
   });
@@ -89,7 +89,7 @@ needs(installed("apt-get"), installed("script")).describe("bin/setup without roo
     expect(await provide(line)).to.include({ code: 0, text: "" });
   });
 
-  it("asks again for an optional package after an outage", async () => {
+  it("tries again to get an optional package after an outage of the package repository", async () => {
     const line = "opendnssec greet greet -";
     const during = await provide(line, { before: "mv ../repository ../away" });
     expect(during.text).to.include("cannot read all its sources");
@@ -112,8 +112,8 @@ needs(installed("apt-get"), installed("script")).describe("bin/setup without roo
   }
 });
 
-describe("the README's commands on another operating system", () => {
-  it("stop with one line", async () => {
+describe("the README's commands on an unsupported operating system", () => {
+  it("stop with a one-line error message", async () => {
     const pretend =
       'data:text/javascript,Object.defineProperty(process,"platform",{value:"darwin"})';
     const check = join(packageFolder, "bin/check-system.js");

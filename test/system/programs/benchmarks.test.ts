@@ -35,7 +35,7 @@ describe("npm run bench", function () {
   });
 
   needs(slow).it(
-    "measures a cluster with synthetic keys that an earlier run has kept",
+    "can reuse a cluster with synthetic keys that an earlier benchmark run has kept",
     async () => {
       const root = await mkdtemp(join(tmpdir(), "thsm-bench-"));
       try {
@@ -60,9 +60,12 @@ describe("npm run bench", function () {
     },
   );
 
-  needs(slow, installed("softhsm2-util")).it("rolls ZSKs while it replaces a node", async () => {
-    expect(await bench("zones", "--zones", "2")).to.match(/the audit is clean[^]*times as long/);
-  });
+  needs(slow, installed("softhsm2-util")).it(
+    "completes the benchmark that rolls ZSKs while a node is replaced",
+    async () => {
+      expect(await bench("zones", "--zones", "2")).to.match(/the audit is clean[^]*times as long/);
+    },
+  );
 
   needs(slow, installed("softhsm2-util")).it("compares two builds through PKCS#11", async () => {
     const times = ["--seconds", "1", "--rounds", "1", "--warm-up", "0", "--idle", "1"];
@@ -71,8 +74,19 @@ describe("npm run bench", function () {
     expect(text.match(/^\| P-256 \| (1|64) \| ratio \| \d/gm), text).to.have.length(4);
   });
 
-  needs(slow).it("signs a zone with the guide's policy", async () => {
-    const text = await bench("zone", "--keys", "p256", "--denial", "nsec3", "--delegations", "20");
-    expect(text).to.match(/^\| \. \| 20 \| p256 \| nsec3 \| 32 \| \d+ \| [\d.]+ \|/m);
-  });
+  needs(slow).it(
+    "completes the benchmark that signs a zone with the Knot guide's policy",
+    async () => {
+      const text = await bench(
+        "zone",
+        "--keys",
+        "p256",
+        "--denial",
+        "nsec3",
+        "--delegations",
+        "20",
+      );
+      expect(text).to.match(/^\| \. \| 20 \| p256 \| nsec3 \| 32 \| \d+ \| [\d.]+ \|/m);
+    },
+  );
 });

@@ -11,7 +11,7 @@ import { until } from "../../support/until.js";
 import { auditAndClose } from "../../support/final-audit.js";
 import { smallZone } from "../../support/small-zone.js";
 
-describe("Knot and its algorithms", function () {
+describe("Knot, with its keys in the cluster,", function () {
   this.timeout(300_000);
   let cluster: TestCluster;
 

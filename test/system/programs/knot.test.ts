@@ -60,7 +60,7 @@ describe("Knot with the module", function () {
     if (pids.includes(undefined)) await cluster.up();
   }
 
-  it("loads and signs when the daemon comes after knotd", async () => {
+  it("loads and signs its zone if the daemon starts after knotd", async () => {
     expect(await firstLoad()).to.be.greaterThan(delegations);
     const keys = await cluster.thsmJson<{ modulusBits: number }[]>("key", "list");
     expect(keys.map(({ modulusBits }) => modulusBits)).to.have.members([1024, 2048]);
@@ -106,7 +106,7 @@ describe("Knot with the module", function () {
 
     it("nats-server", () => sign(["nats"], () => cluster.up()));
 
-    it("one node and another", () => sign(["n2", "n4"]));
+    it("two nodes, one after the other", () => sign(["n2", "n4"]));
   });
 
   describe("with three of five nodes dead", () => {

@@ -15,7 +15,7 @@ import { installed, need, needs, slow } from "../../support/needs.js";
 
 const bindFiles = fileURLToPath(new URL("../../../../.tools/bind", import.meta.url));
 
-describe("name servers of Debian", function () {
+describe("Debian's name servers, set up with the cluster as the guides describe:", function () {
   // In test:all, a key of 4096 bits is made: minutes, on a busy machine many.
   this.timeout(runsAll ? 1_800_000 : 300_000);
   let site: Installation;
@@ -72,13 +72,13 @@ describe("name servers of Debian", function () {
     });
     after(() => server?.stop());
 
-    step("Knot DNS", knot, "ZSK and KSK rolled by themselves", async () => {
+    step("Knot DNS", knot, "rolls the ZSK and the KSK automatically", async () => {
       // On a busy machine the next one is on its way already.
       expect(first.length).to.be.at.least(2);
       await gone(first);
       await checkZone();
     });
-    step("Knot DNS", knot, "zone-key-rollover, zone-ksk-submitted", async () => {
+    step("Knot DNS", knot, "rolls keys with zone-key-rollover and zone-ksk-submitted", async () => {
       const told = guide("knot", { ...fast, ": 1h": ": 1s" });
       await told.follow("Configure");
       await machine.succeed("knotc", ["-b", "reload"]);
@@ -102,7 +102,7 @@ describe("name servers of Debian", function () {
       await checkZone();
     });
 
-    step("Knot DNS", knot, "rolled from RSASHA256 to ED25519", async () => {
+    step("Knot DNS", knot, "rolls a zone from RSASHA256 to ED25519", async () => {
       await guide("knot").follow("Change the algorithm");
       await until("all keys are of Ed25519", async () => {
         await quiet();
@@ -167,11 +167,11 @@ describe("name servers of Debian", function () {
       expect(Number(days)).to.be.at.most(7);
     }
 
-    it("joins a Knot that renews its signatures a week before they expire", () =>
+    it("can be added to a Knot that renews its signatures a week before they expire", () =>
       expectTimeToRepair("example.com"));
 
     for (const algorithm of ["rsasha256", "ecdsap256sha256"]) {
-      it(`stays with the Knot that has signed it with ${algorithm} key files`, async () => {
+      it(`can stay on the same Knot that has signed it with ${algorithm} key files`, async () => {
         const zone = `${algorithm}.example`;
         const sh = async (script: string): Promise<string> =>
           (await machine.succeed("sh", ["-euc", script])).text;
@@ -282,15 +282,18 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
       await move.follow("Destroy the copies");
     }
 
-    row("Knot DNS", knot, "a zone from BIND's key files", () => moveAndRoll(8, "example.org"));
+    row("Knot DNS", knot, "signs a zone with keys imported from BIND's key files", () =>
+      moveAndRoll(8, "example.org"),
+    );
     for (const algorithm of [5, 7, 10, 13, 15]) {
       needs(algorithm !== 13 && slow).it(
         `keeps the KSK of algorithm ${algorithm} through the first rollover`,
         () => moveAndRoll(algorithm, `a${algorithm}.example`),
       );
     }
-    needs(slow).it("keeps a zone's only key until the parent has its successor", () =>
-      moveAndRoll(13, "csk.example", true),
+    needs(slow).it(
+      "keeps its single combined signing key until the parent has the successor's DS record",
+      () => moveAndRoll(13, "csk.example", true),
     );
   });
 
@@ -336,7 +339,7 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
     }
 
     for (const algorithm of ["rsasha256 2048", "ecdsap256sha256"]) {
-      row("BIND", bind, `a zone signed with ${algorithm}`, () =>
+      row("BIND", bind, `signs a zone with ${algorithm}`, () =>
         serve(algorithm, async (own) => {
           const isSigned = async (): Promise<boolean> =>
             (await own.attempt("Verify the signed zone")).text.includes("Zone fully signed");
@@ -348,7 +351,7 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
       );
     }
 
-    row("BIND", bind, "a zone signed by P-256 keys with signing limits", () =>
+    row("BIND", bind, "signs a zone with P-256 keys that have signing limits", () =>
       serve(
         "ecdsap256sha256",
         async (own) => {
@@ -371,9 +374,13 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
   needs(slow).describe("PowerDNS", () => {
     const step = rowsOf(procedure());
     for (const [what, title, algorithm] of [
-      ["a zone signed by the server", "Generate and assign a key", "RSASHA256"],
-      ["the same with ECDSAP256SHA256", "Sign with ECDSA P-256", "ECDSAP256SHA256"],
-      ["the same with signing limits", "Use a key with signing limits", "RSASHA256"],
+      ["signs a zone with RSASHA256", "Generate and assign a key", "RSASHA256"],
+      ["signs a zone with ECDSAP256SHA256", "Sign with ECDSA P-256", "ECDSAP256SHA256"],
+      [
+        "signs a zone with a key that has signing limits",
+        "Use a key with signing limits",
+        "RSASHA256",
+      ],
     ] as const) {
       step("PowerDNS", packaged("pdns-server"), what, async () => {
         const port = String(await reservePort());
@@ -430,17 +437,22 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
     // The first of the zone's steps leaves the daemons running.
     after(killDaemons);
 
-    row("OpenDNSSEC", opendnssec, "ods-hsmutil info, list", async () => {
+    row("OpenDNSSEC", opendnssec, "ods-hsmutil shows the token and lists its keys", async () => {
       expect(await follow("Inspect the token")).to.match(/Token Label: +dns/);
     });
-    row("OpenDNSSEC", opendnssec, "ods-hsmutil generate, dnskey, remove", async () => {
-      const text = await follow("Generate and remove a key");
-      expect(text)
-        .to.match(/IN\s+DNSKEY\s+256 3 8/)
-        .and.to.match(/IN\s+DNSKEY\s+256 3 13/)
-        .and.to.contain("Key remove successful");
-    });
-    row("OpenDNSSEC", opendnssec, "ods-hsmspeed, 8 threads", async () => {
+    row(
+      "OpenDNSSEC",
+      opendnssec,
+      "ods-hsmutil generates a key, prints its DNSKEY and removes the key",
+      async () => {
+        const text = await follow("Generate and remove a key");
+        expect(text)
+          .to.match(/IN\s+DNSKEY\s+256 3 8/)
+          .and.to.match(/IN\s+DNSKEY\s+256 3 13/)
+          .and.to.contain("Key remove successful");
+      },
+    );
+    row("OpenDNSSEC", opendnssec, "ods-hsmspeed signs with 8 threads", async () => {
       expect(await follow("Measure the speed")).to.match(/[1-9][\d.]* sig\/s/);
     });
     /** Follows a section that has a zone signed, and the one that looks at the zone. */
@@ -454,10 +466,10 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
       );
       return await guide("opendnssec", { "example.com": zone }).follow("Verify the signed zone");
     }
-    step("OpenDNSSEC", opendnssec, "a zone signed by enforcer and signer", async () => {
+    step("OpenDNSSEC", opendnssec, "signs a zone with its enforcer and signer", async () => {
       expect(await signZone("Sign a zone", "example.com")).to.contain("Zone fully signed");
     });
-    step("OpenDNSSEC", opendnssec, "the same with ECDSAP256SHA256", async () => {
+    step("OpenDNSSEC", opendnssec, "signs a zone with ECDSAP256SHA256 keys", async () => {
       try {
         const text = await signZone("Sign with ECDSA P-256", "example.net");
         expect(text).to.match(/Zone fully signed:\s+Algorithm: ECDSAP256SHA256/);
@@ -473,7 +485,7 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
     });
     // A signature that waits in vain takes its half minute, a key of 4096 bits minutes.
     needs(slow).using(zoneStep)(
-      "gives a zone up soon while the cluster is gone, and ends its signer on a SIGTERM",
+      "soon stops trying to sign a zone while the cluster is down, and its signer exits on SIGTERM",
       async () => {
         const pidFile = "/run/opendnssec/signerd.pid";
         const lives = async (): Promise<boolean> =>
@@ -524,7 +536,7 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
     rowsOf((title, body) => void needs(slow).it(title, body))(
       "OpenDNSSEC",
       opendnssec,
-      "ods-hsmutil test",
+      "ods-hsmutil test gives the documented results",
       async () => {
         const { text } = await guide("opendnssec").attempt("Run the HSM test");
         for (const bits of [1024, 2048, 4096]) {
@@ -537,7 +549,7 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
           .and.to.match(/ED25519.* OK/);
       },
     );
-    row("OpenDNSSEC", opendnssec, "ods-hsmutil purge", async () => {
+    row("OpenDNSSEC", opendnssec, "ods-hsmutil purge removes the token's keys", async () => {
       await cluster.makeKey("to purge", 1024);
       expect(await follow("Empty the token")).to.contain("Purge done");
       expect(await cluster.thsmJson("key", "list")).to.deep.equal([]);

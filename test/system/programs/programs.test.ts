@@ -16,7 +16,7 @@ import { packaged, row, rowsOf, version } from "./table.js";
 import { installed, need, needs, skipWithout, slow } from "../../support/needs.js";
 import { findProgram } from "../../../src/process/find-program.js";
 
-describe("programs of Debian", function () {
+describe("Debian's programs, set up with the cluster as the guides describe:", function () {
   this.timeout(300_000);
   let site: Installation;
   let cluster: Installation["cluster"];
@@ -29,7 +29,7 @@ describe("programs of Debian", function () {
   });
   after(() => site?.close());
 
-  describe("The packages", () => {
+  describe("Threshold HSM's Debian packages", () => {
     const hasGo = spawnSync("go", ["version"]).status === 0;
     const names = [
       "threshold-hsm",
@@ -37,7 +37,7 @@ describe("programs of Debian", function () {
       ...(hasGo ? ["threshold-hsm-nats"] : []),
     ];
 
-    it("are built, and install without enabling anything", async () => {
+    it("are built, and install without enabling any service", async () => {
       expect(site.packages).to.have.length(names.length);
       const { text } = await machine.succeed("thsm-pkcs11d", ["--check"]);
       expect(text).not.to.contain("BAD");
@@ -79,7 +79,7 @@ describe("programs of Debian", function () {
     const opensc = packaged("opensc");
     const gnutls = version(/p11tool ([\d.]+)/, "p11tool", "--version");
 
-    row("pkcs11-tool", opensc, "--test", async () => {
+    row("pkcs11-tool", opensc, "passes its own checks with --test", async () => {
       // It tries every key that there is.
       await site.emptyToken();
       expect(await guide("other").follow("Run the self-test")).to.contain("No errors");
@@ -88,21 +88,26 @@ describe("programs of Debian", function () {
       const text = await guide("other").follow("Inspect the token");
       expect(text).to.contain("Label: dns").and.to.contain("SHA256-RSA-PKCS");
     });
-    row("pkcs11-tool", opensc, "--keypairgen --sign --verify --delete-object", async () => {
-      const text = await guide("other").follow("Generate a key and sign");
-      expect(text).to.contain("Signature is valid").and.to.contain("Verified OK");
-    });
-    row("pkcs11-tool", opensc, "--write-object cert, --read-object, --delete-object", async () => {
+    row(
+      "pkcs11-tool",
+      opensc,
+      "generates a key pair, signs, verifies and deletes the key",
+      async () => {
+        const text = await guide("other").follow("Generate a key and sign");
+        expect(text).to.contain("Signature is valid").and.to.contain("Verified OK");
+      },
+    );
+    row("pkcs11-tool", opensc, "writes, reads and deletes a certificate", async () => {
       await guide("other").follow("Store a certificate");
     });
-    row("pkcs11-tool", opensc, "--decrypt, OAEP and PKCS #1 v1.5", async () => {
+    row("pkcs11-tool", opensc, "decrypts with OAEP and PKCS #1 v1.5", async () => {
       await guide("other").follow("Decrypt");
     });
-    row("pkcs11-tool", opensc, "keys on P-256 and Ed25519", async () => {
+    row("pkcs11-tool", opensc, "works with P-256 and Ed25519 keys", async () => {
       const text = await guide("other").follow("Use P-256 and Ed25519 keys");
       expect(text).to.contain("Verified OK").and.to.contain("Signature Verified Successfully");
     });
-    row("p11tool", gnutls, "--generate-privkey --test-sign --delete, all kinds", async () => {
+    row("p11tool", gnutls, "generates, tests and deletes keys of all kinds", async () => {
       const text = await guide("other").follow("Generate a key with p11tool");
       expect(text.match(/Verifying against public key in the token... ok/g)).to.have.length(3);
     });
@@ -128,35 +133,50 @@ describe("programs of Debian", function () {
     row(
       "OpenSSL with its engine",
       openssl,
-      "dgst -sign and -verify, PKCS #1 v1.5 and PSS",
+      "dgst signs and verifies with PKCS #1 v1.5 and PSS",
       async () => {
         expect(await follow("Sign a file and verify")).to.contain("Verified OK");
       },
     );
-    row("OpenSSL with its engine", openssl, "ECDSA: dgst and req -x509", async () => {
-      const text = await follow("Use an ECDSA key");
-      expect(text).to.contain("Verified OK").and.to.contain("www-ecdsa.pem: OK");
-      expect(text).to.contain("www-p384.pem: OK");
-    });
-    row("OpenSSL with its engine", openssl, "req -x509", async () => {
-      expect(await certificate()).to.contain("www.pem: OK");
-    });
-    row("OpenSSL with its engine", openssl, "req -new", async () => {
+    row(
+      "OpenSSL with its engine",
+      openssl,
+      "signs a file and a certificate with ECDSA",
+      async () => {
+        const text = await follow("Use an ECDSA key");
+        expect(text).to.contain("Verified OK").and.to.contain("www-ecdsa.pem: OK");
+        expect(text).to.contain("www-p384.pem: OK");
+      },
+    );
+    row(
+      "OpenSSL with its engine",
+      openssl,
+      "req -x509 makes a self-signed certificate",
+      async () => {
+        expect(await certificate()).to.contain("www.pem: OK");
+      },
+    );
+    row("OpenSSL with its engine", openssl, "req -new makes a certificate request", async () => {
       expect(await follow("Create a certificate request")).to.contain("verify OK");
     });
-    row("OpenSSL with its engine", openssl, "s_server, TLS 1.2 and 1.3", async () => {
-      await serve(
-        "Run a TLS server with OpenSSL",
-        "Connect with OpenSSL",
-        /ACCEPT/,
-        /Verification: OK/,
-      );
-    });
-    row("GnuTLS", gnutls, "gnutls-serv", async () => {
+    row(
+      "OpenSSL with its engine",
+      openssl,
+      "s_server serves TLS 1.2 and 1.3 with a key in the token",
+      async () => {
+        await serve(
+          "Run a TLS server with OpenSSL",
+          "Connect with OpenSSL",
+          /ACCEPT/,
+          /Verification: OK/,
+        );
+      },
+    );
+    row("GnuTLS", gnutls, "gnutls-serv serves TLS with a key in the token", async () => {
       const end = "Connect with GnuTLS";
       await serve("Run a TLS server with GnuTLS", end, /IPv4 .*done/, /Handshake was completed/);
     });
-    row("nginx with OpenSSL's engine", nginx, "HTTPS", async () => {
+    row("nginx with OpenSSL's engine", nginx, "serves HTTPS with a key in the token", async () => {
       await serve("Run nginx", "Connect to nginx", undefined, /signed by three of five/);
     });
 
@@ -193,19 +213,24 @@ describe("programs of Debian", function () {
       await site.emptyToken();
     });
 
-    step("OpenSSH", ssh, "ssh-keygen -D", async () => {
+    step("OpenSSH", ssh, "ssh-keygen -D exports the public half of an RSA key", async () => {
       await guide("other").follow("Authorize an RSA key");
       expect(readFileSync(guide("other").path("authorized_keys"), "utf8")).to.match(
         /^ssh-rsa .* ssh$/m,
       );
     });
-    step("OpenSSH", ssh, "ssh-keygen -D, P-256", async () => {
-      await guide("other").follow("Authorize ECDSA keys");
-      expect(readFileSync(guide("other").path("authorized_keys"), "utf8"))
-        .to.match(/^ecdsa-sha2-nistp256 .* ssh-ecdsa$/m)
-        .and.to.match(/^ecdsa-sha2-nistp384 .* ssh-p384$/m);
-    });
-    step("OpenSSH", ssh, "ssh login", async () => {
+    step(
+      "OpenSSH",
+      ssh,
+      "ssh-keygen -D exports the public halves of P-256 and P-384 keys",
+      async () => {
+        await guide("other").follow("Authorize ECDSA keys");
+        expect(readFileSync(guide("other").path("authorized_keys"), "utf8"))
+          .to.match(/^ecdsa-sha2-nistp256 .* ssh-ecdsa$/m)
+          .and.to.match(/^ecdsa-sha2-nistp384 .* ssh-p384$/m);
+      },
+    );
+    step("OpenSSH", ssh, "ssh logs in with a key in the token", async () => {
       const keys = guide("other");
       await succeed("ssh-keygen", ["-q", "-t", "ed25519", "-N", "", "-f", keys.path("host")]);
       const config = `Port ${port}
@@ -235,7 +260,7 @@ UsePAM no
   });
 
   describe("BIND", () => {
-    it("of Debian 12 fails as its guide says", async function () {
+    it("of Debian 12 fails to use the token, in the way that the BIND guide describes", async function () {
       const release = await machine.run("dnssec-keyfromlabel", ["-V"]);
       skipWithout(this, need(release.text.includes(" 9.18."), "BIND 9.18"));
       const key = ["-a", "RSASHA256", "-l", "pkcs11:token=dns;object=www", "example.com"];
@@ -267,13 +292,13 @@ UsePAM no
     const java = version(/version "([\w.]+)"/, "java", "-version");
     const step = rowsOf(procedure());
 
-    step("Java SunPKCS11", java, "make a key, sign, verify; RSA and P-256", async () => {
+    step("Java SunPKCS11", java, "generates RSA and P-256 keys, signs and verifies", async () => {
       const text = await guide("other").follow("Generate a key, sign and verify");
       expect(text).to.contain("SHA256withRSA true").and.to.contain("SHA512withRSA true");
       expect(text).to.contain("SHA256withECDSA true").and.to.contain("SHA512withECDSA true");
       expect(text).to.contain("SHA384withECDSA true");
     });
-    step("Java SunPKCS11", java, "key store with a certificate", async () => {
+    step("Java SunPKCS11", java, "uses the token as a key store with a certificate", async () => {
       const text = await guide("other").follow("Use a key from the key store");
       expect(text).to.contain("java, PrivateKeyEntry").and.to.contain("java-ec, PrivateKeyEntry");
     });

@@ -33,7 +33,7 @@ function daysUntil(timer: string, list: string): string {
     .join();
 }
 
-describe("RSA keys that are dealt in advance", function () {
+describe("the dealing of a name server's RSA keys in advance, with thsm key pregenerate,", function () {
   this.timeout(300_000);
   let scratch: TestCluster, cluster: TestCluster, client: HsmClient;
   let host: Machine, knotGuide: Guide, knot: Running | undefined;
@@ -76,7 +76,7 @@ describe("RSA keys that are dealt in advance", function () {
     await Promise.all([cluster?.close(), scratch?.close()]);
   });
 
-  it("continues a killed run, and leaves destroyed keys out of the script", async () => {
+  it("resumes a run that was killed, and leaves destroyed keys out of the import script for Knot", async () => {
     const words = pregenerate("a.test --batch killed");
     const ofBatch = async () =>
       (await client.keys("dns")).filter(({ label }) => label.includes("killed"));
@@ -101,12 +101,12 @@ describe("RSA keys that are dealt in advance", function () {
     expect((await cluster.thsm(...words, "--bits", "2048")).text).to.include("ERR_CONFLICT");
   });
 
-  it("refreshes such a key, and an older one, while the ceremony host is off", async () => {
+  it("lets a pregenerated key, and an older key, be refreshed while the ceremony host is off", async () => {
     await cluster.thsmJson(...pregenerate("a.test --batch off --zsks 0"));
     await cluster.thsmJson("key", "refresh", "a.test:off:ksk1", "a.test:held:zsk2");
   });
 
-  it("prints no script for a key that the name server has held, or for wrong flags", async () => {
+  it("prints no import script for Knot if the name server has held the whole key, or if the flags are invalid", async () => {
     for (const [flags, reason] of Object.entries({
       "--batch held": "client c1 has held it",
       "--batch x --overlap 1d": "need --manual",
@@ -139,7 +139,7 @@ describe("RSA keys that are dealt in advance", function () {
     expect(daysUntil("retire", await listKeys())).to.equal("123");
   });
 
-  describe("with a manual policy", () => {
+  describe("with a manual key policy in Knot", () => {
     const step = procedure();
     const fast = { "--lifetime 30d --overlap 3d": "--lifetime 1s --overlap 1s --zsks 1" };
     before(() => setUpHost("manual", "manual: on"));
@@ -157,29 +157,38 @@ describe("RSA keys that are dealt in advance", function () {
       await awaitRollover(first);
     });
 
-    step("warns until Knot has the next batch, whose script can be repeated", async () => {
-      expect(await supplyWarning()).to.match(/example\.com on .* stays in use/);
-      await supply("Schedule the rollovers", "third", { "--manual": "--manual --ksks 0" });
-      const list = await listKeys();
-      await page().follow("Import the keys");
-      expect(await listKeys()).to.equal(list);
-      expect(await supplyWarning()).to.equal(undefined);
-      const days = ["publish", "active", "retire", "remove"].map((name) => daysUntil(name, list));
-      expect(days).to.deep.equal(["30,63", "33,66", "33,66", "36,69"]);
-    });
+    step(
+      "causes a warning until Knot has imported the next batch of keys, whose import script can safely run twice",
+      async () => {
+        expect(await supplyWarning()).to.match(/example\.com on .* stays in use/);
+        await supply("Schedule the rollovers", "third", { "--manual": "--manual --ksks 0" });
+        const list = await listKeys();
+        await page().follow("Import the keys");
+        expect(await listKeys()).to.equal(list);
+        expect(await supplyWarning()).to.equal(undefined);
+        const days = ["publish", "active", "retire", "remove"].map((name) => daysUntil(name, list));
+        expect(days).to.deep.equal(["30,63", "33,66", "33,66", "36,69"]);
+      },
+    );
 
-    step("repairs the schedule after the unused keys were deleted", async () => {
-      for (const line of (await listKeys()).split("\n"))
-        if (daysUntil("publish", line) !== "")
-          await onHost(`keymgr example.com delete ${line.split(" ")[0]}`);
-      await supply("Schedule the rollovers", "fourth", {
-        "--lifetime 30d": "--lifetime 90d --ksks 0 --zsks 1",
-      });
-      const list = await listKeys();
-      expect(["active", "retire"].map((name) => daysUntil(name, list))).to.deep.equal(["93", "93"]);
-    });
+    step(
+      "repairs the rollover schedule after the unused pregenerated keys were deleted",
+      async () => {
+        for (const line of (await listKeys()).split("\n"))
+          if (daysUntil("publish", line) !== "")
+            await onHost(`keymgr example.com delete ${line.split(" ")[0]}`);
+        await supply("Schedule the rollovers", "fourth", {
+          "--lifetime 30d": "--lifetime 90d --ksks 0 --zsks 1",
+        });
+        const list = await listKeys();
+        expect(["active", "retire"].map((name) => daysUntil(name, list))).to.deep.equal([
+          "93",
+          "93",
+        ]);
+      },
+    );
 
-    step("rolls the KSK by hand, and deletes the old keys", async () => {
+    step("supports a manual KSK rollover, and the deletion of the old keys", async () => {
       const list = await listKeys();
       const [, OLD = ""] = /^(\w+) .* KSK .* active=/m.exec(list) ?? [];
       const [, NEW = "", tag] = /^(\w+) +(\d+) KSK \S+$/m.exec(list) ?? [];
@@ -201,33 +210,39 @@ describe("RSA keys that are dealt in advance", function () {
     });
   });
 
-  needs(forLater).describe("with Knot's for-later keys", () => {
+  needs(forLater).describe("with keys that Knot imports as for-later", () => {
     const step = procedure();
     const roll = "knotc zone-key-rollover example.com zsk";
     before(() => setUpHost("automatic", "manual: off"));
     after(() => knot?.stop());
 
-    step("lets Knot take its first keys and the next ZSK", async () => {
-      await supply("Deal the keys", "one");
-      await startKnot();
-      const first = await validatedSigners("SOA");
-      await page().follow("Import the keys");
-      expect((await listKeys()).match(/for-later/g)).to.have.length(1);
-      await onHost(roll);
-      await awaitRollover(first);
-    });
+    step(
+      "lets Knot take a zone's first keys and the next ZSK from the pregenerated keys",
+      async () => {
+        await supply("Deal the keys", "one");
+        await startKnot();
+        const first = await validatedSigners("SOA");
+        await page().follow("Import the keys");
+        expect((await listKeys()).match(/for-later/g)).to.have.length(1);
+        await onHost(roll);
+        await awaitRollover(first);
+      },
+    );
 
-    step("warns, fails without a key, and recovers with the next batch", async () => {
-      const last = await validatedSigners("SOA");
-      expect(await supplyWarning()).to.include("stops signing");
-      await onHost(roll);
-      await until("the failure", () => /zone event .* failed/.test(knot!.said));
-      await supply("Deal the keys", "two");
-      await onHost("knotc -b zone-sign");
-      expect(await supplyWarning()).to.equal(undefined);
-      await onHost(roll);
-      await awaitRollover(last);
-    });
+    step(
+      "warns when the keys run out, after which Knot's rollover fails until the next batch is imported",
+      async () => {
+        const last = await validatedSigners("SOA");
+        expect(await supplyWarning()).to.include("stops signing");
+        await onHost(roll);
+        await until("the failure", () => /zone event .* failed/.test(knot!.said));
+        await supply("Deal the keys", "two");
+        await onHost("knotc -b zone-sign");
+        expect(await supplyWarning()).to.equal(undefined);
+        await onHost(roll);
+        await awaitRollover(last);
+      },
+    );
   });
 
   async function setUpHost(name: string, setting: string): Promise<void> {

@@ -97,7 +97,7 @@ function replay(calls: readonly Call[], program: string, ...parameters: string[]
   return { status, stderr, lines: stdout.trim().split("\n") };
 }
 
-describe("addon/elliptic", function () {
+describe("the native addon for elliptic-curve arithmetic", function () {
   this.timeout(600_000);
   let directory: string;
   let calls: Call[];

@@ -73,7 +73,7 @@ function arithmeticWith(setting: string | undefined): string[] {
   return [...new Set(printed.trim().split(" "))];
 }
 
-describe("addon/montgomery", () => {
+describe("the native addon for Montgomery exponentiation", () => {
   let directory: string;
   before(() => {
     directory = mkdtempSync(join(tmpdir(), "thsm-montgomery-"));
@@ -94,7 +94,7 @@ describe("addon/montgomery", () => {
     });
 
     for (const [name, tasks] of Object.entries(vectors)) {
-      it(`is right for ${name}`, () => expectPrinted(tasks(), program));
+      it(`computes correct results for ${name}`, () => expectPrinted(tasks(), program));
     }
   });
 
@@ -114,7 +114,7 @@ describe("addon/montgomery", () => {
       ["branch", "Conditional jump or move depends on uninitialised value"],
       ["address", "Use of uninitialised value"],
     ] as const) {
-      it(`the check detects a deliberate leak: one ${leak}`, () => {
+      it(`fails the constant-time check if a leak is planted: one ${leak}`, () => {
         const { status, stderr } = feed([randomTask(20, 9)], "valgrind", ...options, program, leak);
         expect(status).to.equal(99);
         expect(stderr).to.contain(report);
@@ -124,13 +124,13 @@ describe("addon/montgomery", () => {
 
   needs(ifma).describe("with AVX-512 IFMA", () => {
     for (const [name, tasks] of Object.entries(vectors)) {
-      it(`is right for ${name}`, () => {
+      it(`computes the correct powers for ${name}`, () => {
         const all = tasks();
         expectPowers(all, all.map(byAddon));
       });
     }
 
-    it("is right for exponents as long as those of shares", () => {
+    it("computes correct results for exponents as long as RSA key shares", () => {
       const tasks = [128, 256, 384, 512].map((length) => randomTask(length, length + 8));
       expectPowers(tasks, tasks.map(byAddon));
     });
@@ -146,7 +146,7 @@ describe("addon/montgomery", () => {
       expect(memory).to.deep.equal(expected);
     });
 
-    it("may overwrite its exponent", () => {
+    it("can write its result into the exponent's buffer", () => {
       const task = randomTask(20, 20);
       const [modulus, rSquared, , number] = argumentsOf(task);
       const expected = powerOf({ ...task, exponent: number });
@@ -171,7 +171,7 @@ describe("addon/montgomery", () => {
     });
   });
 
-  needs(ifma).describe("as machine code, step by step", () => {
+  needs(ifma).describe("when its machine code is traced instruction by instruction", () => {
     // A step takes some 15 µs: the shortest modulus for each piece of code, and wide windows with the first.
     const shapes: [length: number, exponentLength: number][] = [
       [7, 9],
@@ -210,7 +210,7 @@ describe("addon/montgomery", () => {
     });
   });
 
-  describe("as JavaScript sees it", () => {
+  describe("when it is called from JavaScript", () => {
     it("supports lengths up to 519 bytes, and only on a suitable processor", () => {
       const { montgomeryBits } = loadAddon();
       for (let length = 1; length <= longest; length++) {
@@ -277,7 +277,7 @@ describe("addon/montgomery", () => {
       expect([...new Set(found.map(({ within }) => within))]).to.have.members(["multiply", "pick"]);
     });
 
-    it("reads its table without masked loads, which a trace would not show", () => {
+    it("reads its table of powers without masked loads, whose leaks an instruction trace would not show", () => {
       const pick = instructionsOf(builtAddon).filter(({ within }) => within === "pick");
       expect(pick).not.to.have.length(0);
       expect(pick.filter(({ text }) => text.includes("{%k"))).to.deep.equal([]);

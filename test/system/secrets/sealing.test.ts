@@ -27,7 +27,7 @@ import { procedure } from "../../support/steps.js";
 import { Needles } from "../../support/needles.js";
 
 needs(...["swtpm", "tpm2_clear", "systemd-creds"].map(installed)).describe(
-  "a node that is sealed to its TPM",
+  "a node whose secret is sealed to its TPM with thsm node seal",
   function () {
     this.timeout(180_000);
     const step = procedure();
@@ -77,7 +77,7 @@ needs(...["swtpm", "tpm2_clear", "systemd-creds"].map(installed)).describe(
     }
 
     step(
-      "is not converted while that could lose its shares, or leave the code on its disk",
+      "is not sealed if sealing could lose its shares, or leave the recovery passphrase on its disk",
       async () => {
         const secret = readFileSync(join(data, "secret"));
         const out = (name: string): string[] => ["--recovery-out", join(paper, name)];
@@ -104,7 +104,7 @@ needs(...["swtpm", "tpm2_clear", "systemd-creds"].map(installed)).describe(
       },
     );
 
-    step("is unchanged if the administrator mistypes the code", async () => {
+    step("stays unsealed if the administrator mistypes the recovery passphrase", async () => {
       const line = `"${process.execPath}" "${thsmProgram}" node seal --config ${config} --command '${command}'`;
       const { text } = await run("script", ["-qec", line, "/dev/null"], {
         env: cluster.env,
@@ -116,7 +116,7 @@ needs(...["swtpm", "tpm2_clear", "systemd-creds"].map(installed)).describe(
       expect(readFileSync(join(data, "secret"))).to.have.length(32);
     });
 
-    step("converts with one command, signs, and refreshes its keys", async () => {
+    step("is sealed with one command, and then signs and refreshes its keys", async () => {
       const { code, text } = await seal(
         "--command",
         command,
@@ -184,7 +184,7 @@ needs(...["swtpm", "tpm2_clear", "systemd-creds"].map(installed)).describe(
       await restartAndSign();
     });
 
-    step("returns with its recovery passphrase after the TPM was cleared", async () => {
+    step("can be recovered with its recovery passphrase after the TPM was cleared", async () => {
       const unit = readFileSync(
         join(packageFolder, "packaging/systemd/thsm-seal-check@.service"),
         "utf8",
@@ -225,24 +225,27 @@ needs(...["swtpm", "tpm2_clear", "systemd-creds"].map(installed)).describe(
       await restartAndSign();
     });
 
-    step("takes its key from a credential, and goes back to a plain secret", async () => {
-      await cluster.processes.stop("n1");
-      writeFileSync(join(paper, "thsm-seal"), await decryptCredential(credential));
-      for (const env of [cluster.env, process.env]) env["CREDENTIALS_DIRECTORY"] = paper;
-      try {
-        expect((await seal("--tpm", "--recovery-out", join(paper, "third"))).text).to.include(
-          "sealed by its credential",
-        );
+    step(
+      "can take its sealing key from a systemd credential instead, and can go back to an unsealed secret",
+      async () => {
+        await cluster.processes.stop("n1");
+        writeFileSync(join(paper, "thsm-seal"), await decryptCredential(credential));
+        for (const env of [cluster.env, process.env]) env["CREDENTIALS_DIRECTORY"] = paper;
+        try {
+          expect((await seal("--tpm", "--recovery-out", join(paper, "third"))).text).to.include(
+            "sealed by its credential",
+          );
+          await restartAndSign();
+        } finally {
+          for (const env of [cluster.env, process.env]) delete env["CREDENTIALS_DIRECTORY"];
+        }
+        expect((await check()).text).to.include("0 key shares verified, 2 sealed");
+        await cluster.processes.stop("n1");
+        expect((await seal("--off", "--recovery-source", join(paper, "third"))).code).to.equal(0);
+        expect(existsSync(join(data, "secret.next"))).to.equal(false);
         await restartAndSign();
-      } finally {
-        for (const env of [cluster.env, process.env]) delete env["CREDENTIALS_DIRECTORY"];
-      }
-      expect((await check()).text).to.include("0 key shares verified, 2 sealed");
-      await cluster.processes.stop("n1");
-      expect((await seal("--off", "--recovery-source", join(paper, "third"))).code).to.equal(0);
-      expect(existsSync(join(data, "secret.next"))).to.equal(false);
-      await restartAndSign();
-      expect((await cluster.thsm("audit", "verify")).code).to.equal(0);
-    });
+        expect((await cluster.thsm("audit", "verify")).code).to.equal(0);
+      },
+    );
   },
 );

@@ -48,12 +48,12 @@ async function readUnlessGone(file: string): Promise<Buffer> {
   }
 }
 
-describe("secrets", function () {
+describe("a cluster's secrets, such as shares, private keys and PINs,", function () {
   this.timeout(300_000);
   scenario(true);
 });
 
-needs(slow).describe("secrets of a cluster without [keys]", function () {
+needs(slow).describe("the secrets of a cluster whose keys all come from a dealer", function () {
   this.timeout(300_000);
   scenario(false);
 });
@@ -367,7 +367,7 @@ function scenario(dealerless: boolean): void {
     return entries.filter((one) => one.isFile()).map((one) => join(one.parentPath, one.name));
   }
 
-  it("would be detected by this search, whole or in fragments, in every encoding", () => {
+  it("would be detected by the tests' search for leaks, whole or in fragments, in every encoding", () => {
     for (const { name, bytes, isText } of secrets) {
       const piece =
         isText === true
@@ -481,7 +481,7 @@ function scenario(dealerless: boolean): void {
   const login = (pin: string) => request(opNumber("login"), pin);
 
   needs(root).it(
-    "would be found in the daemon's memory while their frame is incomplete",
+    "are found in the daemon's memory while their request is only partly received (positive control)",
     async () => {
       const pin = randomBytes(16).toString("hex");
       const module = await RawModule.open(join(cluster.dir, "pkcs11d.sock"));

@@ -6,7 +6,7 @@ import { until } from "../../support/until.js";
 import { hour, newerKnot, Reference, rolloverStep, startCluster } from "./reference.js";
 import type { Server } from "./server.js";
 
-needs(newerKnot).describe("two signers", function () {
+needs(newerKnot).describe("an active and a standby Knot signer", function () {
   this.timeout(600_000);
   let cluster: TestCluster;
   let dns: Reference;
@@ -19,7 +19,7 @@ needs(newerKnot).describe("two signers", function () {
   afterEach(() => dns?.close());
   after(() => cluster?.close());
 
-  it("take over without an unreachable server only if the operator names it", async () => {
+  it("allow a takeover while a DNS server is unreachable only if the operator names that server", async () => {
     const { source, secondary2 } = dns.servers;
     await Promise.all([dns.active, source, secondary2].map((server) => server.kill()));
     expect(await refusal(""))
@@ -34,7 +34,7 @@ needs(newerKnot).describe("two signers", function () {
     await dns.update();
   });
 
-  it("refuse a takeover by a signer that would start as the active one, or ignores its source", async () => {
+  it("refuse a takeover by a signer that is configured to boot as active, or that ignores updates from the unsigned zone's source", async () => {
     await dns.standby.shell("sed -i 's/manual: on/manual: off/' /etc/knot/knot.conf");
     expect(await refusal("")).to.include("needs manual: on");
     await dns.standby.shell(
@@ -48,7 +48,7 @@ needs(newerKnot).describe("two signers", function () {
     expect((await dns.reportOf(dns.standby)).zones[0]).to.include({ role: "standby" });
   });
 
-  it("keep a former signer passive if it boots while the active one is down", async () => {
+  it("keep the formerly active signer passive if it boots while the newly active signer is down", async () => {
     await dns.active.kill();
     await dns.takeOver();
     await dns.active.kill();
@@ -84,7 +84,7 @@ needs(newerKnot).describe("two signers", function () {
       expect(await dns.tags("ZSK", signer)).to.deep.equal(tags);
   });
 
-  it("continue from the secondaries and the token after the loss of both disks", async () => {
+  it("resume signing from the secondaries' zone data and the token's keys after both signers lose their disks", async () => {
     await dns.follow("knot", "Roll the KSK");
     for (const signer of [dns.active, dns.standby]) {
       await signer.kill();
@@ -96,7 +96,7 @@ needs(newerKnot).describe("two signers", function () {
     await dns.inStep();
   });
 
-  it("destroy no key and sign nothing again when the standby follows", async () => {
+  it("destroy no key and repeat no signature when the standby copies the active signer's state", async () => {
     const { active, standby } = dns;
     const spare = "keymgr example.com generate publish=0 active=0";
     const [soa, own, shared] = [
@@ -136,7 +136,7 @@ needs(newerKnot).describe("two signers", function () {
     expect(await dns.tags("ZSK")).to.have.length(1);
   });
 
-  it("take a new zone, and abort the transaction of a killed takeover", async () => {
+  it("accept a new zone, and abort the Knot transaction that a killed takeover has left open", async () => {
     await dns.servers.source.shell(
       "cd /var/lib/knot; sed s/example/other/g example.com.zone >other.com.zone",
     );
@@ -156,7 +156,7 @@ needs(newerKnot).describe("two signers", function () {
     ]);
   });
 
-  it("take over at each step of an algorithm rollover", async () => {
+  it("allow a takeover at each step of an algorithm rollover", async () => {
     const [old] = await dns.tags("KSK");
     for (const signer of [dns.active, dns.standby])
       await signer.guide("knot", { ed25519: "ecdsap384sha384" }).follow("Change the algorithm");
@@ -172,7 +172,7 @@ needs(newerKnot).describe("two signers", function () {
       .and.not.include(old);
   });
 
-  it("publish an unrelated ZSK only with --force, and validate again after the TTL", async () => {
+  it("allow a takeover that publishes an unrelated ZSK only with --force, and the zone validates again after the TTL", async () => {
     await dns.active.kill();
     await dns.standby
       .shell(`keymgr example.com set ${(await dns.tags("ZSK")).join()} retire=+0 remove=+0
@@ -183,7 +183,7 @@ needs(newerKnot).describe("two signers", function () {
     await dns.wait(rolloverStep);
   });
 
-  it("take over although the last list names a key that the token has lost", async () => {
+  it("allow a takeover although the active signer's last list of keys names a key that was destroyed in the token", async () => {
     const { active, standby } = dns;
     await standby.stopWatch();
     const id = await active.shell("keymgr example.com generate publish=0 active=0");
@@ -200,7 +200,7 @@ needs(newerKnot).describe("two signers", function () {
     await dns.takeOver();
   });
 
-  it("take over while the source changes all the time, without signing the zone again", async () => {
+  it("allow a takeover while the unsigned zone changes constantly, without signing the whole zone again", async () => {
     const signers = [dns.active, dns.standby];
     const work = { isDone: false };
     const updates = async (): Promise<void> => {

@@ -38,7 +38,7 @@ describe("elliptic keys on a cluster", function () {
       ["ECDSAP256SHA256", "p256", ["dgst", "-sha256", "-verify", "PEM", "-signature"]],
       ["14", "p384", ["dgst", "-sha384", "-verify", "PEM", "-signature"]],
     ] as const) {
-      it(`makes a key called ${called}, and OpenSSL verifies what it signs`, async () => {
+      it(`generates a key with the algorithm name ${called}, and OpenSSL verifies the key's signatures`, async () => {
         const data = cluster.path("data");
         const [pem, signature] = [`${data}.pem`, `${data}.sig`];
         const made = ["--algorithm", called, "--label", algorithm];
@@ -90,7 +90,7 @@ describe("elliptic keys on a cluster", function () {
       expect([refused.code, refused.text.includes(why)], refused.text).to.deep.equal([2, true]);
     });
 
-    it("Knot signs with an Ed25519 key that has limits", async () => {
+    it("Knot signs with an Ed25519 key that has signing limits", async () => {
       const limits = ["--zone", zone, "--except-types", "cds,TYPE60", "--max-validity", "15d"];
       const made = await cluster.thsmJson<Listed>(
         "key",
@@ -117,7 +117,7 @@ describe("elliptic keys on a cluster", function () {
       await knot.stop();
     });
 
-    it("imports a key with limits, for which the module passes on the data and refuses digests", async () => {
+    it("imports a key with signing limits, for which the PKCS#11 module forwards the whole data and refuses bare digests", async () => {
       const made = await cluster.run(
         "dnssec-keygen",
         "-q",
@@ -218,7 +218,7 @@ describe("elliptic keys on a cluster", function () {
       );
     });
 
-    it("imports keys from Knot's keymgr, and has each public key once", async () => {
+    it("imports keys from Knot's keymgr, without duplicating their public keys", async () => {
       await allowImport();
       await Knot.create(cluster, smallZone(1));
       const before = (await succeed("--list-objects", "--type", "pubkey")).split("Object").length;
@@ -274,7 +274,7 @@ describe("elliptic keys on a cluster", function () {
       expect(verify("sha256", readFileSync(data), options, readFileSync(signature))).to.equal(true);
     });
 
-    it("signs the empty and the longest message among others, with a former session key", async () => {
+    it("signs an empty message, a message of the maximum length and others, with a session key that was made permanent", async () => {
       const client = await cluster.client();
       try {
         const bond = { owner: `${"a".repeat(32)}.1`, ends: new Date(Date.now() + 3_600_000) };

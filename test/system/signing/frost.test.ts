@@ -43,7 +43,7 @@ function areRight(
   );
 }
 
-describe("an Ed25519 key", function () {
+describe("an Ed25519 key on real nodes", function () {
   this.timeout(180_000);
   const step = procedure();
   let harness: Harness;
@@ -64,10 +64,13 @@ describe("an Ed25519 key", function () {
     await harness.stop();
   });
 
-  step("is dealt, and makes its test signature", async () => {
-    record = await client.makeKey(["eddsa"], ["sha512"]);
-    expect(record.dealing.holders).to.deep.equal([1, 2, 3]);
-  });
+  step(
+    "is dealt to the nodes, and makes the test signature that precedes its activation",
+    async () => {
+      record = await client.makeKey(["eddsa"], ["sha512"]);
+      expect(record.dealing.holders).to.deep.equal([1, 2, 3]);
+    },
+  );
 
   step("signs whole messages, short and long", async () => {
     const messages = [1, 20, 300, 5000, 65_536].flatMap((length) => [
@@ -139,53 +142,59 @@ describe("an Ed25519 key", function () {
     },
   );
 
-  step("gets no share or proof from a node that started after the request was stored", async () => {
-    const { ask, answerOf } = await openAsker(record.keyId);
-    await nodes.get("n1")?.stop();
-    const request = await ask();
-    nodes.set("n1", await startServing(await harness.configure("n1")));
-    const refusal = { kind: "refusal", code: "ERR_ROUND_FAILED" };
-    expect(await answerOf("n1", request)).to.include(refusal);
-    expect(await answerOf("n3", request))
-      .to.include(refusal)
-      .and.deep.include({ missing: [1] });
-    const explain = await ask({ kind: "explain" });
-    const refused = await answerOf("n1", explain);
-    expect(refused).to.include({ kind: "refusal", code: "ERR_UNSUPPORTED_MECHANISM" });
-  });
+  step(
+    "gets no signature share or proof from a node that started after the signing request was stored",
+    async () => {
+      const { ask, answerOf } = await openAsker(record.keyId);
+      await nodes.get("n1")?.stop();
+      const request = await ask();
+      nodes.set("n1", await startServing(await harness.configure("n1")));
+      const refusal = { kind: "refusal", code: "ERR_ROUND_FAILED" };
+      expect(await answerOf("n1", request)).to.include(refusal);
+      expect(await answerOf("n3", request))
+        .to.include(refusal)
+        .and.deep.include({ missing: [1] });
+      const explain = await ask({ kind: "explain" });
+      const refused = await answerOf("n1", explain);
+      expect(refused).to.include({ kind: "refusal", code: "ERR_UNSUPPORTED_MECHANISM" });
+    },
+  );
 
-  step("has 64 inputs in a request to three nodes, whose evidence fits into a report", async () => {
-    const ofThree = await client.makeKey(["eddsa"], ["sha512"], { threshold: 3, minimum: 3 });
-    // The longest that still fill a request.
-    await client.sign(
-      ofThree,
-      how,
-      Array.from({ length: 256 }, () => randomBytes(192)),
-    );
-    const reader = new StreamReader(await harness.connect("aud"));
-    const seq = await reader.lastSeq(streamNames.requests, allRequests);
-    const entry = await reader.at(streamNames.requests, seq);
-    if (entry === undefined || !("message" in entry)) throw new Error("no request is stored");
-    expect(readRequest(entry.message).inputs).to.have.length(64);
-    const attempt = [entry.message];
-    for (const node of nodeNames) {
-      await eventually(`the answer of ${node}`, async () => {
-        const answer = await reader.last(
-          streamNames.shares,
-          answerSubject(entry.message.subject, node),
-        );
-        if (answer === undefined || readShare(answer).reqSeq !== seq) return false;
-        attempt.push(answer);
-        return true;
-      });
-    }
-    const evidence = [
-      ...(await client.bus.keys.proposalAndAcceptance(ofThree.dealing, 1)),
-      ...attempt,
-    ];
-    // Leaves room for the longest names, and for the larger record of a joint dealing.
-    expect(JSON.stringify(evidence.map(carry)).length).to.be.below(maxCarriedBytes - 3000);
-  });
+  step(
+    "signs 64 messages per request on three nodes, and the request with its answers still fits into a report of misbehaviour",
+    async () => {
+      const ofThree = await client.makeKey(["eddsa"], ["sha512"], { threshold: 3, minimum: 3 });
+      // The longest that still fill a request.
+      await client.sign(
+        ofThree,
+        how,
+        Array.from({ length: 256 }, () => randomBytes(192)),
+      );
+      const reader = new StreamReader(await harness.connect("aud"));
+      const seq = await reader.lastSeq(streamNames.requests, allRequests);
+      const entry = await reader.at(streamNames.requests, seq);
+      if (entry === undefined || !("message" in entry)) throw new Error("no request is stored");
+      expect(readRequest(entry.message).inputs).to.have.length(64);
+      const attempt = [entry.message];
+      for (const node of nodeNames) {
+        await eventually(`the answer of ${node}`, async () => {
+          const answer = await reader.last(
+            streamNames.shares,
+            answerSubject(entry.message.subject, node),
+          );
+          if (answer === undefined || readShare(answer).reqSeq !== seq) return false;
+          attempt.push(answer);
+          return true;
+        });
+      }
+      const evidence = [
+        ...(await client.bus.keys.proposalAndAcceptance(ofThree.dealing, 1)),
+        ...attempt,
+      ];
+      // Leaves room for the longest names, and for the larger record of a joint dealing.
+      expect(JSON.stringify(evidence.map(carry)).length).to.be.below(maxCarriedBytes - 3000);
+    },
+  );
 
   describe("with a node that misbehaves", () => {
     let running: FrostLiar | undefined;
@@ -240,7 +249,7 @@ describe("an Ed25519 key", function () {
     ];
     for (const [what, lies, guilt] of cases) {
       step(
-        `${what}: the signature is right${guilt === undefined ? "" : ", and it is proven guilty"}`,
+        `makes a valid signature despite the node's fault (${what})${guilt === undefined ? "" : ", and the misbehaviour is proven"}`,
         async () => {
           await signWithLiar(lies, guilt !== undefined);
           const { findings } = await auditedSource(

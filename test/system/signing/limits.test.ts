@@ -103,7 +103,7 @@ describe("signing limits on a cluster", function () {
         }),
       );
 
-      it("every node refuses a digest, a wrong preimage, zone or type, and a late or wrapped expiration", async () => {
+      it("every node refuses a bare digest, a wrong preimage, zone or record type, and an expiration that is too late or wraps around", async () => {
         const key = await limitedKey();
         expect(key.policy).to.deep.include({ ...policy, dnssecAlgorithm: number });
         await expectRefusals(key, number);
@@ -113,7 +113,7 @@ describe("signing limits on a cluster", function () {
         await expectRefusals(key, number);
       });
 
-      it("concurrent calls succeed beside the largest RRsets and a forbidden one", async () => {
+      it("permitted signing calls succeed concurrently with calls for the largest RRsets and for a forbidden RRset", async () => {
         const key = await limitedKey();
         const room = 65_536 - rrset(number, { records: [Buffer.of()] }).length;
         const sign = (bytes: number): Promise<void> =>
@@ -127,12 +127,12 @@ describe("signing limits on a cluster", function () {
     });
   }
 
-  it("sends no preimage for a key without limits", async () => {
+  it("the client sends no preimage for a key without signing limits", async () => {
     await signs(await client.generateKey({ ...names, modulusBits: 1024 }), 8, rrset(8));
     expect(await lastRequest()).to.include({ kind: "sign", preimages: undefined });
   });
 
-  it("requires and sends the preimage for a locked key, which signs nothing", async () => {
+  it("the client requires and sends the preimage for a locked key, which signs nothing", async () => {
     const key = await client.generateKey({ ...names, algorithm: "p256", locked: true });
     expect(key).to.include({ needsPreimage: true, isUndestroyable: true });
     const data = rrset(13);

@@ -25,7 +25,7 @@ const inputs = {
   rsa: { encoding: "pkcs1v15", hash: "sha256" },
 } as const;
 
-describe("requests for several keys", function () {
+describe("signing requests that combine calls for several keys", function () {
   this.timeout(180_000);
   const step = procedure();
   const replace = replacements();
@@ -84,7 +84,7 @@ describe("requests for several keys", function () {
     await cluster.close();
   });
 
-  step("exist for every scheme, and have one answer from each node", async () => {
+  step("work with every signature scheme, and get one answer from each node", async () => {
     await until("the client knows that all nodes take parts", async () => {
       expect(await signAll()).to.deep.equal(allSigned());
       const requests = (await withParts("THSM_REQ")).map((one) => readRequests(one));
@@ -119,7 +119,7 @@ describe("requests for several keys", function () {
     });
   });
 
-  step("are repeated for each key alone if their answer is overdue", async () => {
+  step("are resent as separate requests for each key if their answer is overdue", async () => {
     let dropped = 0;
     intercept((answer) => (answer.body.node === "n2" && ++dropped ? undefined : answer));
     await until("an answer is lost", async () => {
@@ -161,71 +161,82 @@ describe("requests for several keys", function () {
     });
   });
 
-  step("count once when they are stored twice, and are missed when they are removed", async () => {
-    await cluster.settled();
-    const history = await readHistory(cluster);
-    const [request] = await withParts("THSM_REQ");
-    const codesWith = async (change: (requests: StoredMessage[]) => StoredMessage[]) => {
-      const streams = Object.fromEntries(
-        ["THSM_KEY", "THSM_REQ", "THSM_SHARE", "THSM_AUDIT"].map((stream) => {
-          const messages = history.filter((one) => one.stream === stream);
-          return [stream, stream === "THSM_REQ" ? change(messages) : messages];
-        }),
-      ) as unknown as Streams;
-      return await withHistory(cluster, ({ cluster: members }) =>
-        audited({ streams, cluster: members }),
+  step(
+    "are counted once by the audit if they are stored twice, and are reported as missing if they are removed",
+    async () => {
+      await cluster.settled();
+      const history = await readHistory(cluster);
+      const [request] = await withParts("THSM_REQ");
+      const codesWith = async (change: (requests: StoredMessage[]) => StoredMessage[]) => {
+        const streams = Object.fromEntries(
+          ["THSM_KEY", "THSM_REQ", "THSM_SHARE", "THSM_AUDIT"].map((stream) => {
+            const messages = history.filter((one) => one.stream === stream);
+            return [stream, stream === "THSM_REQ" ? change(messages) : messages];
+          }),
+        ) as unknown as Streams;
+        return await withHistory(cluster, ({ cluster: members }) =>
+          audited({ streams, cluster: members }),
+        );
+      };
+      const twice = await codesWith((all) => [...all, { ...request!, seq: all.length + 1 }]);
+      expect([twice.codes, twice.summary.repeats]).to.deep.equal([[], 1]);
+      const without = await codesWith((all) => all.filter(({ seq }) => seq !== request!.seq));
+      const orphans = without.findings.filter(
+        ({ code }) => code === "AUDIT_RESULT_WITHOUT_REQUEST",
       );
-    };
-    const twice = await codesWith((all) => [...all, { ...request!, seq: all.length + 1 }]);
-    expect([twice.codes, twice.summary.repeats]).to.deep.equal([[], 1]);
-    const without = await codesWith((all) => all.filter(({ seq }) => seq !== request!.seq));
-    const orphans = without.findings.filter(({ code }) => code === "AUDIT_RESULT_WITHOUT_REQUEST");
-    expect(orphans.map(({ rid }) => rid)).to.have.members(
-      readRequests(request!).map(({ body }) => body.rid),
-    );
-  });
+      expect(orphans.map(({ rid }) => rid)).to.have.members(
+        readRequests(request!).map(({ body }) => body.rid),
+      );
+    },
+  );
 
-  step("are verified again after the bookmark of a release that could not read them", async () => {
-    let bookmark: Mark | undefined;
-    await auditOf(cluster, { onMark: (mark) => (bookmark = mark) });
-    const [known, unknown] = [
-      await auditOf(cluster, { bookmark: bookmark! }),
-      await auditOf(cluster, { bookmark: { ...bookmark!, knowsParts: false } }),
-    ];
-    expect(unknown.summary.verifiedBefore).to.be.below(known.summary.verifiedBefore);
-  });
+  step(
+    "are audited again if the auditor's bookmark comes from a release that could not read such requests",
+    async () => {
+      let bookmark: Mark | undefined;
+      await auditOf(cluster, { onMark: (mark) => (bookmark = mark) });
+      const [known, unknown] = [
+        await auditOf(cluster, { bookmark: bookmark! }),
+        await auditOf(cluster, { bookmark: { ...bookmark!, knowsParts: false } }),
+      ];
+      expect(unknown.summary.verifiedBefore).to.be.below(known.summary.verifiedBefore);
+    },
+  );
 
-  step("prove a wrong share in one part, and sign with the other keys", async () => {
-    const { keyId } = keys.find(({ algorithm }) => algorithm === "ed25519")!;
-    const file = await readIdentityFile(join(cluster.dir, "nodes/n2/identity.json"));
-    intercept((answer) => {
-      const { node, key, shares: [share = ""] = [] } = answer.body;
-      if (node !== "n2" || key !== keyId) return answer;
-      const wrong = toBase64url(
-        Buffer.from(share, "base64url").map((b, i) => b ^ Number(i === 40)),
+  step(
+    "yield proof of a wrong signature share for one key, and still get the signatures of the other keys",
+    async () => {
+      const { keyId } = keys.find(({ algorithm }) => algorithm === "ed25519")!;
+      const file = await readIdentityFile(join(cluster.dir, "nodes/n2/identity.json"));
+      intercept((answer) => {
+        const { node, key, shares: [share = ""] = [] } = answer.body;
+        if (node !== "n2" || key !== keyId) return answer;
+        const wrong = toBase64url(
+          Buffer.from(share, "base64url").map((b, i) => b ^ Number(i === 40)),
+        );
+        const payload = JSON.parse(
+          Buffer.from(answer.message.payload).toString().replace(share, wrong),
+        );
+        const { stream, subject } = answer.message;
+        const message = signMessage(file.openUnprotected(), stream, subject, payload);
+        const body = readShares(message).find((part) => part.key === keyId)!;
+        return { body, message, hash: message.hash };
+      });
+      session = await client.openSession("dns", "many keys");
+      let outcomes: string[] = [];
+      await until("the key's call is part of a request", async () => {
+        outcomes = await signAll();
+        return outcomes.some((one) => one !== "signed");
+      });
+      expect(
+        keys.filter((_, at) => outcomes[at] !== "signed").map((one) => one.keyId),
+      ).to.deep.equal([keyId]);
+      await until("the auditor accepts the evidence", async () =>
+        (await auditOf(cluster)).findings.some(
+          ({ code, node, text }) =>
+            code === "AUDIT_NODE_CULPRIT" && node === "n2" && text.includes("(wrong-share: "),
+        ),
       );
-      const payload = JSON.parse(
-        Buffer.from(answer.message.payload).toString().replace(share, wrong),
-      );
-      const { stream, subject } = answer.message;
-      const message = signMessage(file.openUnprotected(), stream, subject, payload);
-      const body = readShares(message).find((part) => part.key === keyId)!;
-      return { body, message, hash: message.hash };
-    });
-    session = await client.openSession("dns", "many keys");
-    let outcomes: string[] = [];
-    await until("the key's call is part of a request", async () => {
-      outcomes = await signAll();
-      return outcomes.some((one) => one !== "signed");
-    });
-    expect(keys.filter((_, at) => outcomes[at] !== "signed").map((one) => one.keyId)).to.deep.equal(
-      [keyId],
-    );
-    await until("the auditor accepts the evidence", async () =>
-      (await auditOf(cluster)).findings.some(
-        ({ code, node, text }) =>
-          code === "AUDIT_NODE_CULPRIT" && node === "n2" && text.includes("(wrong-share: "),
-      ),
-    );
-  });
+    },
+  );
 });

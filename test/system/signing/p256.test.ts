@@ -25,7 +25,7 @@ import { procedure } from "../../support/steps.js";
 
 const names = ["n1", "n2", "n3", "n4", "n5"];
 
-describe("a P-256 key", function () {
+describe("a P-256 key on five real nodes", function () {
   this.timeout(180_000);
   const nodes = new Map<string, NodeProcess>();
   const step = procedure();
@@ -68,7 +68,7 @@ describe("a P-256 key", function () {
     await harness.stop();
   });
 
-  step("is dealt by a process of its own, and signs", async () => {
+  step("is dealt by a separate dealer process, and signs", async () => {
     const dealer = new Dealer(0, prss);
     const terms = { threshold: 3, minimum: 5 };
     record = await client.makeKey(["ecdsa"], ["sha256"], terms, dealer).finally(() => dealer.end());

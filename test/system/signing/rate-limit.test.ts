@@ -10,7 +10,7 @@ import { eventually } from "../../support/eventually.js";
 import { replacements } from "../../support/replace.js";
 import { procedure } from "../../support/steps.js";
 
-describe("a key's rate limit", function () {
+describe("the nodes' limit on a key's signing rate", function () {
   this.timeout(180_000);
   const replace = replacements();
   let harness: Harness;
@@ -40,7 +40,7 @@ describe("a key's rate limit", function () {
 
   const step = procedure();
 
-  step("is not refilled by a destruction during a refresh", async () => {
+  step("is not reset if the key is destroyed during a refresh", async () => {
     const policy = { rate: { signatures: 1, perSeconds: 30 * 86_400 } };
     const terms = { token: "other", label: "k", algorithm: "ed25519" } as const;
     const key = await client.generateKey({ ...terms, policy });
@@ -76,7 +76,7 @@ describe("a key's rate limit", function () {
     expect(await sign()).to.include("rate limit");
   });
 
-  step("is removed with the key's last share", async () => {
+  step("is forgotten when a node erases its last share of the key", async () => {
     await client.destroyKey(keyId);
     const erase = ["--config", configs[0] ?? "", "node", "erase", keyId, "--yes"];
     await eventually("the erasure", async () => {

@@ -40,7 +40,7 @@ async function close(): Promise<void> {
   await cluster.close();
 }
 
-describe("round tags in a new cluster", function () {
+describe("round tags, which authenticate ECDSA round messages, in a new cluster", function () {
   this.timeout(180_000);
   after(close);
 
@@ -52,7 +52,7 @@ describe("round tags in a new cluster", function () {
   });
 });
 
-describe("round tags in a cluster that began without them", function () {
+describe("round tags, which authenticate ECDSA round messages, in a cluster that was created without them", function () {
   this.timeout(180_000);
   const step = procedure();
   let keys: KeyInfo[], ksk: KeyInfo, other: KeyInfo;
@@ -77,13 +77,16 @@ describe("round tags in a cluster that began without them", function () {
   });
   after(close);
 
-  step("are missing, also after a plain refresh, and status names the keys", async () => {
-    await cluster.thsmJson("key", "refresh", "p256");
-    expect(await lacking()).to.have.members([...keys, ksk].map(({ keyId }) => keyId));
-    expect(await attack(keys)).to.deep.equal(["shares", "shares", "shares"]);
-  });
+  step(
+    "stay off after an ordinary refresh, and thsm status names the keys that lack them",
+    async () => {
+      await cluster.thsmJson("key", "refresh", "p256");
+      expect(await lacking()).to.have.members([...keys, ksk].map(({ keyId }) => keyId));
+      expect(await attack(keys)).to.deep.equal(["shares", "shares", "shares"]);
+    },
+  );
 
-  step("stay off while a node is down", async () => {
+  step("cannot be turned on while a node is down", async () => {
     await cluster.startNode("n1");
     const { code, text } = await cluster.thsm("key", "refresh", "--require-tags");
     expect(code, text).to.equal(2);
@@ -91,24 +94,30 @@ describe("round tags in a cluster that began without them", function () {
     await cluster.startNode("n2");
   });
 
-  step("are turned on for new keys by a command that names the keys that it left out", async () => {
-    const { code, text } = await cluster.thsm("key", "refresh", "--require-tags", "p384");
-    expect(code, text).to.equal(3);
-    expect(text).to.match(/left out: keys p256 .*, old .*, ksk .*token dns.*--require-tags/);
-    keys.push(await generate("p256", "next"));
-    expect(keys.at(-1)).to.include({ requiresRoundTags: true });
-  });
+  step(
+    "are turned on for future keys by thsm key refresh --require-tags for one key, which lists the existing keys that still lack tags",
+    async () => {
+      const { code, text } = await cluster.thsm("key", "refresh", "--require-tags", "p384");
+      expect(code, text).to.equal(3);
+      expect(text).to.match(/left out: keys p256 .*, old .*, ksk .*token dns.*--require-tags/);
+      keys.push(await generate("p256", "next"));
+      expect(keys.at(-1)).to.include({ requiresRoundTags: true });
+    },
+  );
 
-  step("reach every ECDSA key, also a guarded one, and no other key", async () => {
-    expect(await cluster.thsmJson("key", "refresh", "--require-tags")).to.have.lengthOf(3);
-    expect(await cluster.thsmJson("key", "refresh", "--require-tags")).to.deep.equal([]);
-    await eventually("no warning", async () => (await lacking()).length === 0, 60_000);
-    const guarded = await currentKey(client, ksk);
-    expect(guarded).to.deep.include({ requiresRoundTags: true, guard: ksk.guard });
-    expect(await currentKey(client, other)).to.include({ epoch: 0 });
-  });
+  step(
+    "are turned on by --require-tags for every ECDSA key, including a guarded key, and for no other key",
+    async () => {
+      expect(await cluster.thsmJson("key", "refresh", "--require-tags")).to.have.lengthOf(3);
+      expect(await cluster.thsmJson("key", "refresh", "--require-tags")).to.deep.equal([]);
+      await eventually("no warning", async () => (await lacking()).length === 0, 60_000);
+      const guarded = await currentKey(client, ksk);
+      expect(guarded).to.deep.include({ requiresRoundTags: true, guard: ksk.guard });
+      expect(await currentKey(client, other)).to.include({ epoch: 0 });
+    },
+  );
 
-  step("hold after a further refresh and a restart", async () => {
+  step("stay required after a further refresh and a restart", async () => {
     await cluster.thsmJson("key", "refresh", "p256");
     await cluster.kill("n3");
     await cluster.startNode("n3");

@@ -20,7 +20,7 @@ interface KeyJson {
   readonly state: string;
 }
 
-describe("thsm and PKCS#11 tools on a development cluster", function () {
+describe("command-line signing on a development cluster", function () {
   this.timeout(600_000);
   let cluster: TestCluster;
   let document: string;
@@ -112,7 +112,7 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
     expect((await openssl("dgst", "-sha512", ...other)).code).to.equal(1);
   });
 
-  it("signs every hash that its policy allows, and no SHA-1", async () => {
+  it("signs with every hash that the key's policy allows, and refuses SHA-1", async () => {
     const client = await cluster.client();
     try {
       const session = await client.openSession("dns", "test");
@@ -136,7 +136,7 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
     }
   });
 
-  it("signs standard input, to standard output and as JSON: the same signature", async () => {
+  it("signs standard input, and prints the same signature in raw form and as JSON", async () => {
     const input = readFileSync(document);
     const sign = [thsmProgram, "sign", "--key", "demo", "-"];
     const raw = await succeed(process.execPath, sign, { env: cluster.env, input });
@@ -150,7 +150,7 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
   describe("by PKCS#11", () => {
     const files = (): string[] => ["--input-file", document, "--output-file", signature];
 
-    it("pkcs11-tool makes the very signature that thsm makes, and PSS", async () => {
+    it("pkcs11-tool makes the same signature as thsm, and also signs with PSS", async () => {
       const sign = ["--sign", "--id", "d1", "--mechanism"];
       const plain = await cluster.pkcs11Tool(...sign, "SHA256-RSA-PKCS", ...files());
       expect(plain.code, plain.text).to.equal(0);
@@ -167,7 +167,7 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
       await expectVerified("sha384", ...pss);
     });
 
-    it("p11tool tests the key", async () => {
+    it("the key passes p11tool's signing test", async () => {
       const uri = "pkcs11:token=dns;object=demo;type=private";
       const { code, text } = await cluster.p11tool("--test-sign", uri);
       expect(code, text).to.equal(0);
@@ -189,7 +189,7 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
     });
   });
 
-  describe("reports what is wrong, in one line and with exit code 2:", () => {
+  describe("when a thsm command fails, prints a one-line error with exit code 2 for", () => {
     const table: [what: string, parameters: string[], env: NodeJS.ProcessEnv, text: RegExp][] = [
       [
         "a wrong PIN",
@@ -240,13 +240,13 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
       expect(outcome.text).to.match(/^thsm: cannot read .*absent.*\(ERR_INVALID_ARGUMENT\)\n$/);
     });
 
-    it("with --debug, also the location in the source", async () => {
+    it("an error under --debug, and adds the location in the source", async () => {
       const absent = cluster.path("absent");
       const { text } = await cluster.thsm("--debug", "sign", "--key", "demo", absent);
       expect(text).to.match(/^ +at .*\/src\/cli\/sign\.ts:\d+:\d+\)$/m);
     });
 
-    it("wrong usage, with exit code 1", async () => {
+    it("wrong usage, except that the exit code is 1", async () => {
       for (const wrong of [
         ["sign"],
         ["sign", document],
@@ -314,7 +314,7 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
     expect((await cluster.log("n5")).split("secret is missing").at(-1)).to.contain('"serving"');
   });
 
-  describe("in the end", () => {
+  describe("when a key is destroyed and the cluster is stopped", () => {
     const step = procedure();
     const signWithDoomed = (): Promise<Outcome> =>
       cluster.pkcs11Tool("--sign", "--id", "d2", "-m", "SHA256-RSA-PKCS", "--input-file", document);
@@ -322,7 +322,7 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
       if ((await cluster.processes.find("nats")) === undefined) await cluster.up();
     });
 
-    step("destroys a key: nothing signs with it any more, no node keeps its share", async () => {
+    step("no longer signs with the destroyed key, and no node keeps a share of it", async () => {
       // Whoever knows the key from before cannot use it either.
       const client = await cluster.client();
       const wish = { token: "dns", label: "doomed", id: Uint8Array.of(0xd2), modulusBits: 1024 };
@@ -390,7 +390,7 @@ describe("thsm and PKCS#11 tools on a development cluster", function () {
       expect(again.text).to.equal("no processes are running\n");
     });
 
-    step("keeps the other keys over a restart of everything", async () => {
+    step("keeps the remaining keys across a restart of the whole cluster", async () => {
       const away = await cluster.thsm("key", "list");
       expect(away).to.include({ code: 2 });
       expect(away.text).to.match(/NATS does not answer at .*ERR_BROKER_UNREACHABLE/);

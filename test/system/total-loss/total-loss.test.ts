@@ -35,7 +35,7 @@ const rolling = [
   "ksk-submission: parent",
 ];
 
-describe("after the loss of every machine", function () {
+describe("the recovery from backups after every machine is lost:", function () {
   this.timeout(600_000);
   /** What survives. */
   const kept = new TestCluster();
@@ -115,7 +115,7 @@ describe("after the loss of every machine", function () {
 
   const step = procedure();
 
-  step("Knot had rolled the keys of an RSA and a P-256 zone", async () => {
+  step("before the loss, Knot rolls the keys of an RSA zone and a P-256 zone", async () => {
     const [anna, bert, carla, dora] = await createCustodians(kept, [
       "anna",
       "bert",
@@ -153,28 +153,31 @@ describe("after the loss of every machine", function () {
     for (const zone of zones) await expectValid(knot, zone);
   });
 
-  step("other keys had protections, and a custodian had been replaced", async () => {
-    await appendFile(old.at("client/client.toml"), "\nthreshold = 3\n");
-    const generate = ["key", "generate", "--label"];
-    await old.ok(...generate, "vault", "--bits", "1024", "--undestroyable");
-    await old.ok(...generate, "offline", "--algorithm", "ed25519", "--locked");
-    const proposed = await old.change("--wait", "0", "--custodians", ...custodians);
-    const [, code] = /^code: (.+)$/m.exec(proposed.text) ?? expect.fail(proposed.text);
-    await old.approve(code!, nodes);
-    const keyIds = (await keysOn(old)).filter((one) => !one.isLocked).map(({ keyId }) => keyId);
-    const approving = new AbortController();
-    const configs = nodes.map((node) => old.at(node, "node.toml"));
-    const backup = ["--custodians", ...custodians, "--backup", old.at("client-state/backup")];
-    await eventually("the new roster", async () =>
-      (await old.thsm("status")).text.includes("dora"),
-    );
-    await Promise.all([
-      old.ok("key", "redeal", ...keyIds, ...backup).finally(() => approving.abort()),
-      approveAllAt(configs, approving.signal),
-    ]);
-  });
+  step(
+    "before the loss, further keys are created with restrictions on their use, and a custodian is replaced",
+    async () => {
+      await appendFile(old.at("client/client.toml"), "\nthreshold = 3\n");
+      const generate = ["key", "generate", "--label"];
+      await old.ok(...generate, "vault", "--bits", "1024", "--undestroyable");
+      await old.ok(...generate, "offline", "--algorithm", "ed25519", "--locked");
+      const proposed = await old.change("--wait", "0", "--custodians", ...custodians);
+      const [, code] = /^code: (.+)$/m.exec(proposed.text) ?? expect.fail(proposed.text);
+      await old.approve(code!, nodes);
+      const keyIds = (await keysOn(old)).filter((one) => !one.isLocked).map(({ keyId }) => keyId);
+      const approving = new AbortController();
+      const configs = nodes.map((node) => old.at(node, "node.toml"));
+      const backup = ["--custodians", ...custodians, "--backup", old.at("client-state/backup")];
+      await eventually("the new roster", async () =>
+        (await old.thsm("status")).text.includes("dora"),
+      );
+      await Promise.all([
+        old.ok("key", "redeal", ...keyIds, ...backup).finally(() => approving.abort()),
+        approveAllAt(configs, approving.signal),
+      ]);
+    },
+  );
 
-  step("the auditor had a copy of every backup", async () => {
+  step("before the loss, the auditor gets a copy of every backup", async () => {
     await old.ok("audit", "archive");
     await cp(old.at("aud-state-backup"), kept.path("thsm-backup"), { recursive: true });
     const names = await readdir(kept.path("thsm-backup"));
@@ -202,30 +205,33 @@ describe("after the loss of every machine", function () {
   });
 
   for (const zone of zones) {
-    step(`${zone} validates under its DS record from key files`, async () => {
-      const server = await NameServer.create(kept, zone.replace(".", "-"));
-      await server.useOwnUser();
-      await recoveryDirectory(server, [zone]);
-      const text = page
-        .replaceAll("example.com", zone)
-        .replace("ecdsap256sha256", algorithms[zone]);
-      const exported = await answered(
-        (onScreen) => server.shell(commandsOf("Export the keys", text), onScreen),
-        survivors,
-      );
-      expect(exported.code, exported.text).to.equal(0);
-      expect(exported.text.toLowerCase()).to.include(ds[zone]!.present.toLowerCase());
-      await server.ok(`cp -a keys ${survivor.dir}`);
-      await server.ok(commandsOf("Sign with Knot", text));
-      await server.start(zone);
-      await expectValid(server, zone);
-      await server.stop();
-      await server.ok(commandsOf("Sign with BIND", text));
-      await server.ok(`dnssec-verify -o ${zone} ${zone}.zone.signed`);
-    });
+    step(
+      `${zone} validates under its old DS record when it is signed with the exported key files`,
+      async () => {
+        const server = await NameServer.create(kept, zone.replace(".", "-"));
+        await server.useOwnUser();
+        await recoveryDirectory(server, [zone]);
+        const text = page
+          .replaceAll("example.com", zone)
+          .replace("ecdsap256sha256", algorithms[zone]);
+        const exported = await answered(
+          (onScreen) => server.shell(commandsOf("Export the keys", text), onScreen),
+          survivors,
+        );
+        expect(exported.code, exported.text).to.equal(0);
+        expect(exported.text.toLowerCase()).to.include(ds[zone]!.present.toLowerCase());
+        await server.ok(`cp -a keys ${survivor.dir}`);
+        await server.ok(commandsOf("Sign with Knot", text));
+        await server.start(zone);
+        await expectValid(server, zone);
+        await server.stop();
+        await server.ok(commandsOf("Sign with BIND", text));
+        await server.ok(`dnssec-verify -o ${zone} ${zone}.zone.signed`);
+      },
+    );
   }
 
-  step("a Knot that has survived signs from key files", async () => {
+  step("a Knot that has survived signs with the exported key files", async () => {
     await survivor.useOwnUser();
     const importOf = (zone: string): string =>
       commandsOf("Sign with a Knot that has survived").replaceAll("example.com", zone);
@@ -246,48 +252,54 @@ describe("after the loss of every machine", function () {
     await survivor.stop();
   });
 
-  step("both zones validate under their DS records on a new cluster", async () => {
-    await install(fresh, custodians);
-    knot = await knotOn(fresh, ["manual: on"]);
-    await recoveryDirectory(knot, zones);
-    const { code, text } = await answered(
-      (onScreen) => knot.shell(commandsOf("Restore the keys"), onScreen),
-      survivors,
-    );
-    expect(code, text).to.equal(0);
-    expect(await keysOn(fresh)).to.have.lengthOf(4);
-    const commands = text.match(/^ +keymgr .*/gm)!;
-    const repeated = await knot.shell(commandsOf("Restore the keys"));
-    expect(repeated.text.match(/^ +keymgr .*/gm), repeated.text).to.deep.equal(commands);
-    await knot.ok(commands.join("\n"));
-    await knot.start(...zones);
-    for (const zone of zones) await expectValid(knot, zone);
-  });
+  step(
+    "the RSA zone and the P-256 zone validate under their old DS records on a new cluster",
+    async () => {
+      await install(fresh, custodians);
+      knot = await knotOn(fresh, ["manual: on"]);
+      await recoveryDirectory(knot, zones);
+      const { code, text } = await answered(
+        (onScreen) => knot.shell(commandsOf("Restore the keys"), onScreen),
+        survivors,
+      );
+      expect(code, text).to.equal(0);
+      expect(await keysOn(fresh)).to.have.lengthOf(4);
+      const commands = text.match(/^ +keymgr .*/gm)!;
+      const repeated = await knot.shell(commandsOf("Restore the keys"));
+      expect(repeated.text.match(/^ +keymgr .*/gm), repeated.text).to.deep.equal(commands);
+      await knot.ok(commands.join("\n"));
+      await knot.start(...zones);
+      for (const zone of zones) await expectValid(knot, zone);
+    },
+  );
 
-  step("the whole directory gives the other keys back, with their protections", async () => {
-    const restore = "thsm backup restore --as-new --exchange exchange thsm-backup";
-    let screen = "";
-    const asked = await asking((show) =>
-      knot.shell(restore, (text) => (show(text), (screen += text))),
-    );
-    expect(screen.match(/skipped, because its key is destroyed/g)).to.have.lengthOf(4);
-    expect(screen.match(/skipped, because its key is active/g)).to.have.lengthOf(4);
-    expect(screen.match(/skipped: a newer backup exists/g)).to.have.lengthOf(5);
-    for (const custodian of survivors)
-      expect(await approve(asked, custodian)).to.match(/^WARNING .*obtains the private keys/m);
-    // Only the former custodians can open the backup of the locked key.
-    await eventually(
-      "the other key",
-      () => /still waiting for .*carla.* offline/.test(screen),
-      60_000,
-    );
-    await approve(asked, keyFlagsOf(kept, "anna"));
-    const { code, text } = await asked.outcome;
-    expect(code, text).to.equal(0);
-    const keys = new Map((await keysOn(fresh)).map((one) => [one.label, one]));
-    expect(keys.get("vault")).to.include({ threshold: 3, isUndestroyable: true });
-    expect(keys.get("offline")).to.include({ threshold: 3, isLocked: true });
-  });
+  step(
+    "restoring the whole backup directory brings back the remaining keys, with their restrictions",
+    async () => {
+      const restore = "thsm backup restore --as-new --exchange exchange thsm-backup";
+      let screen = "";
+      const asked = await asking((show) =>
+        knot.shell(restore, (text) => (show(text), (screen += text))),
+      );
+      expect(screen.match(/skipped, because its key is destroyed/g)).to.have.lengthOf(4);
+      expect(screen.match(/skipped, because its key is active/g)).to.have.lengthOf(4);
+      expect(screen.match(/skipped: a newer backup exists/g)).to.have.lengthOf(5);
+      for (const custodian of survivors)
+        expect(await approve(asked, custodian)).to.match(/^WARNING .*obtains the private keys/m);
+      // Only the former custodians can open the backup of the locked key.
+      await eventually(
+        "the other key",
+        () => /still waiting for .*carla.* offline/.test(screen),
+        60_000,
+      );
+      await approve(asked, keyFlagsOf(kept, "anna"));
+      const { code, text } = await asked.outcome;
+      expect(code, text).to.equal(0);
+      const keys = new Map((await keysOn(fresh)).map((one) => [one.label, one]));
+      expect(keys.get("vault")).to.include({ threshold: 3, isUndestroyable: true });
+      expect(keys.get("offline")).to.include({ threshold: 3, isLocked: true });
+    },
+  );
 
   step("a Knot that has survived signs on the new cluster with its old database", async () => {
     await knot.stop();
@@ -301,7 +313,7 @@ describe("after the loss of every machine", function () {
   });
 
   for (const archive of [...archivesWithBackups, ...archivesWithStateFiles]) {
-    step(`the new cluster takes the backups of ${archive}`, async () => {
+    step(`the new cluster restores keys from the backups in ${archive}`, async () => {
       const released = await unpackBackups(archive, kept.root);
       const restore = ["--json", "backup", "restore", "--as-new", "--exchange", knot.at(archive)];
       const { code, text, stdout } = await answered(

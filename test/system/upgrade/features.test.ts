@@ -7,7 +7,7 @@ import { eventually } from "../../support/eventually.js";
 import { expectSigning, nodes, startStored } from "./stored-cluster.js";
 
 for (const release of releasesWithRoster) {
-  describe(`thsm cluster upgrade on the cluster that ${release} stored`, function () {
+  describe(`thsm cluster upgrade on a cluster that release ${release} created`, function () {
     this.timeout(300_000);
     let machines: Machines;
     const upgrade = (host: string, ...flags: string[]) =>
@@ -26,7 +26,7 @@ for (const release of releasesWithRoster) {
         expect(text).to.include("features are off: requireConstantTime");
       });
 
-      it("changes nothing unconfirmed, and does not evict for --yes", async () => {
+      it("changes nothing without confirmation, and --yes alone does not turn eviction on", async () => {
         const before = await read("s1/agent.toml");
         for (const flags of [[], ["--yes", "--dry-run"], ["--yes", "--skip", "syncAlways"]]) {
           const { code, text } = await upgrade("s1", ...flags);

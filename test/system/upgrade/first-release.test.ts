@@ -34,24 +34,27 @@ describe("the upgrade of a stopped 0.1.0 cluster", function () {
   });
   after(() => cluster.close());
 
-  step("grows its streams", async () => {
+  step("can enlarge the cluster's streams", async () => {
     await provisionAsToldTo(cluster);
     await expectSameSignature();
   });
 
-  step("reshares a key without a dealer, once it has opted in", async () => {
-    await succeeds("cluster", "change", "--dir", cluster.dir, "--dealerless");
-    await cluster.down();
-    await cluster.up();
-    const approving = new AbortController();
-    await Promise.all([
-      approveAll(cluster, ["n1", "n2", "n3"], approving.signal),
-      succeeds("key", "redeal", "zsk").finally(() => approving.abort()),
-    ]);
-    await expectSameSignature();
-    expect(await storedBodies(cluster, "THSM_KEY", "redeal-released")).to.deep.equal([]);
-    await succeeds("audit", "verify");
-  });
+  step(
+    "allows a key to be reshared without a dealer, once the cluster has turned joint dealings on",
+    async () => {
+      await succeeds("cluster", "change", "--dir", cluster.dir, "--dealerless");
+      await cluster.down();
+      await cluster.up();
+      const approving = new AbortController();
+      await Promise.all([
+        approveAll(cluster, ["n1", "n2", "n3"], approving.signal),
+        succeeds("key", "redeal", "zsk").finally(() => approving.abort()),
+      ]);
+      await expectSameSignature();
+      expect(await storedBodies(cluster, "THSM_KEY", "redeal-released")).to.deep.equal([]);
+      await succeeds("audit", "verify");
+    },
+  );
 });
 
 /** As an administrator does who reads what `thsm provision` says, and nothing else. */

@@ -46,7 +46,7 @@ function suite(this: Mocha.Suite): void {
   });
   after(() => machines.root.close());
 
-  step("fails no signature", async () => {
+  step("causes no signature to fail", async () => {
     machines.build = packageFolder;
     await knot.whileSigning(async () => {
       const { text } = await machines.change("--roster", "--archiving", "aud");
@@ -59,31 +59,35 @@ function suite(this: Mocha.Suite): void {
     });
   });
 
-  step("stops republishing, and then evicts, without a failed signature", () =>
-    knot.whileSigning(() => convert(machines)),
+  step(
+    "lets the streams turn NATS republishing off and then eviction on, without a failed signature",
+    () => knot.whileSigning(() => convert(machines)),
   );
 
-  step("can then change its roster, and run the released commands", async () => {
-    const change = ["--token", "other=client"];
-    const { text } = await machines.change(...change, "--wait", "0");
-    await knot.whileSigning(() =>
-      machines.approve(/^code: (.*)$/m.exec(text)![1]!, nodes.slice(0, 3)),
-    );
-    const admin = ["--dir", machines.at("admin")];
-    const key = ["--token", "other", "new"];
-    for (const command of [
-      ["cluster", "change", ...admin, ...change],
-      ["cluster", "renew", ...admin],
-      ["provision", ...admin],
-      ["key", "generate", "--token", "other", "--label", "new", "--algorithm", "ed25519"],
-      ["key", "refresh", ...key],
-      ["sign", "--token", "other", "--key", "new", machines.bundle],
-      ["key", "destroy", ...key],
-      ["audit", "export", machines.at("export")],
-      ["audit", "archive", "--now"],
-      ["audit", "verify"],
-    ]) {
-      await machines.ok(...command);
-    }
-  });
+  step(
+    "leaves a cluster that can change its roster, and still runs the earlier release's commands",
+    async () => {
+      const change = ["--token", "other=client"];
+      const { text } = await machines.change(...change, "--wait", "0");
+      await knot.whileSigning(() =>
+        machines.approve(/^code: (.*)$/m.exec(text)![1]!, nodes.slice(0, 3)),
+      );
+      const admin = ["--dir", machines.at("admin")];
+      const key = ["--token", "other", "new"];
+      for (const command of [
+        ["cluster", "change", ...admin, ...change],
+        ["cluster", "renew", ...admin],
+        ["provision", ...admin],
+        ["key", "generate", "--token", "other", "--label", "new", "--algorithm", "ed25519"],
+        ["key", "refresh", ...key],
+        ["sign", "--token", "other", "--key", "new", machines.bundle],
+        ["key", "destroy", ...key],
+        ["audit", "export", machines.at("export")],
+        ["audit", "archive", "--now"],
+        ["audit", "verify"],
+      ]) {
+        await machines.ok(...command);
+      }
+    },
+  );
 }

@@ -15,7 +15,7 @@ import { until } from "../../support/until.js";
 const oldProgram = (name: string): string => join(beforeTagsBuild, "dist/programs", `${name}.js`);
 
 needs(releasedBuild(beforeTags.commit)).describe(
-  "concurrent calls for different keys",
+  "concurrent signing calls for different keys",
   function () {
     this.timeout(180_000);
     const step = procedure();
@@ -58,7 +58,7 @@ needs(releasedBuild(beforeTags.commit)).describe(
       await cluster.close();
     });
 
-    step("share a request by default", async () => {
+    step("are combined into one request by default", async () => {
       expect(await readFile(configOf(cluster, "n3"), "utf8")).not.to.include("multiKeyRequests");
       await until("a shared request", signsTogether);
     });
@@ -72,14 +72,14 @@ needs(releasedBuild(beforeTags.commit)).describe(
       await expectSeparateRequests();
     });
 
-    step("share a request again after that node's upgrade", async () => {
+    step("are combined into one request again after the last older node is upgraded", async () => {
       await cluster.processes.stop("n3");
       await startServing(cluster, "n3");
       await until("a shared request", signsTogether);
     });
 
     step(
-      "are signed separately after a node turns the setting off, including calls in flight",
+      "are signed separately after a node turns multiKeyRequests off, including calls in flight",
       async () => {
         await appendFile(configOf(cluster, "n3"), "multiKeyRequests = false\n");
         await cluster.processes.stop("n3");
@@ -88,7 +88,7 @@ needs(releasedBuild(beforeTags.commit)).describe(
       },
     );
 
-    step("leave a log that both releases find clean", async () => {
+    step("leave an audit log that both the older and the current release find clean", async () => {
       await session.close();
       expect((await auditOf(cluster)).codes).to.deep.equal([]);
       const { text } = await cluster.run(process.execPath, oldProgram("thsm"), "audit", "verify");

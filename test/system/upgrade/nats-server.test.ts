@@ -16,7 +16,7 @@ const [debians = "", packaged = ""] = ["2.9.", "2.15."].map((series) =>
 );
 
 needs(need(debians !== "" && packaged !== "", "nats-server 2.9 and 2.15")).describe(
-  "a single NATS server that began on 2.9",
+  "a single NATS server that is upgraded from nats-server 2.9",
   function () {
     this.timeout(240_000);
     const site = new AgentCluster({ binary: debians });
@@ -44,7 +44,7 @@ needs(need(debians !== "" && packaged !== "", "nats-server 2.9 and 2.15")).descr
       await site.start();
     }
 
-    step("keeps its keys and its audit log on 2.15", async () => {
+    step("keeps the cluster's keys and audit log on nats-server 2.15", async () => {
       await site.install();
       await site.start();
       site.startNodes();
@@ -72,7 +72,7 @@ needs(need(debians !== "" && packaged !== "", "nats-server 2.9 and 2.15")).descr
       );
     });
 
-    step("is reported by the doctor until it syncs", async () => {
+    step("is reported by thsm doctor until it is configured to sync writes to disk", async () => {
       expect(await doctor()).to.match(
         /^SERVER_UNSYNCED .* syncAlways = true .*\n.*EDITOR.*agent\.toml/m,
       );

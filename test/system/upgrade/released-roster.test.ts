@@ -17,7 +17,7 @@ import { expectSigning, nodes, startStored } from "./stored-cluster.js";
 
 for (const release of releasesWithRoster) {
   needs(!releasesInGate.includes(release) && slow).describe(
-    `the cluster with a roster that ${release} stored`,
+    `a cluster with a roster, created by release ${release} and run by the current release,`,
     function () {
       opens(this, release);
     },
@@ -41,7 +41,7 @@ function opens(suite: Mocha.Suite, release: string): void {
     await expectSigning(machines, "p256", "sha256");
   });
 
-  it("refuses arbitrary data for its guarded, locked and limited keys", async () => {
+  it("refuses to sign arbitrary data with guarded keys, locked keys and keys with signing limits", async () => {
     for (const key of ["ksk", "locked", "limited"]) {
       const { text } = await machines.thsm("sign", "--key", key, kept("message"));
       expect(text, key).to.include("ERR_REFUSED_BY_POLICY");
@@ -63,14 +63,14 @@ function opens(suite: Mocha.Suite, release: string): void {
     expect(await readFile(skr, "utf8")).to.match(/RRSIG\s+DNSKEY 15/);
   }
 
-  it("holds a ceremony under its guard", () => holdCeremony("next"));
+  it("can hold a key ceremony with its guarded KSK", () => holdCeremony("next"));
 
-  it("has a valid certificate of generation", async () => {
+  it("still has a valid certificate that its key was generated without a dealer", async () => {
     const trusted = ["--dnskey", kept("p256.dnskey"), "--cluster", machines.at("ns/cluster.toml")];
     await machines.ok("audit", "key", kept("p256.certificate"), ...trusted);
   });
 
-  it("adopts a third roster", async () => {
+  it("can adopt a further roster", async () => {
     const { text } = await machines.change("--token", "third=ns", "--wait", "0");
     await machines.approve(/^code: (.*)$/m.exec(text)?.[1] ?? expect.fail(text), ["n1", "n2"]);
     await eventually("the agent's copy", () => existsSync(machines.at("s1/cluster.roster-3.json")));
@@ -83,7 +83,7 @@ function opens(suite: Mocha.Suite, release: string): void {
   });
 
   if (release === "0.3.0") {
-    it("stops republishing, republishes on request, and can evict", async () => {
+    it("turns NATS republishing off for its streams, turns it on again on request, and can turn eviction on", async () => {
       await convert(machines, ["s1"]);
       await machines.ok("agent", "set", "--republish", "--config", machines.at("s1/agent.toml"));
       await withWorkstation(machines, (connection) =>

@@ -35,7 +35,7 @@ for (const release of releases) {
   describe(`compatibility with ${release}`, function () {
     this.timeout(300_000);
 
-    it("keeps all released names", async () => {
+    it("keeps every public interface name of that release", async () => {
       const has = await present();
       const then = (await readFile(join(releasedFolder, `${release}.txt`), "utf8"))
         .trim()
@@ -46,7 +46,7 @@ for (const release of releases) {
   });
 
   needs(!releasesInGate.includes(release) && slow).describe(
-    `the cluster that ${release} stored`,
+    `a cluster that release ${release} created, run by the current release,`,
     function () {
       this.timeout(300_000);
       let dir: string;
@@ -90,7 +90,7 @@ for (const release of releases) {
         expect(await read("opened")).to.deep.equal(await read("plain"));
       });
 
-      it("has its certificate", async () => {
+      it("still has the X.509 certificate that was stored on its token", async () => {
         const wanted = ["--read-object", "--type", "cert", "--label", "kept-cert"];
         await tool(...wanted, "-o", kept("read.der"));
         expect(await read("read.der")).to.deep.equal(await read("cert.der"));
@@ -103,7 +103,7 @@ for (const release of releases) {
         await use("audit", "import", kept("export-packed"), kept("unpacked"));
       });
 
-      it("has keys that later versions redeal, under the same public key", async () => {
+      it("can redeal its old keys, which keep their public keys", async () => {
         // In the later archives, the key has changed its shares once before.
         const epoch = release === "0.1.0" ? 1 : 2;
         const redealt = use("key", "redeal", "zsk");
@@ -130,7 +130,7 @@ for (const release of releases) {
         await use("audit", "verify");
       });
 
-      it("takes new keys beside the old ones", async () => {
+      it("can generate new keys beside the old keys", async () => {
         await use("key", "generate", "--label", "new", "--bits", "1024");
       });
 
@@ -158,7 +158,7 @@ for (const release of releases) {
         expect(text).to.include("example.com");
       });
 
-      it("has keys that later versions refresh", async () => {
+      it("can refresh its old keys", async () => {
         await use("key", "refresh", "ed");
         await expectSigning("ed");
       });

@@ -9,7 +9,7 @@ import * as all from "../../support/joined-cluster.js";
 import { needs, releasedBuild, slow } from "../../support/needs.js";
 import { procedure } from "../../support/steps.js";
 
-const title = `a return to release ${previous.version}`;
+const title = `a cluster's downgrade to release ${previous.version}`;
 const build = releasedBuild(previous.commit);
 
 needs(build).describe(`${title} with one server`, function () {
@@ -62,27 +62,30 @@ function returns(suite: Mocha.Suite, servers: readonly string[], nodes: readonly
   });
   after(() => machines.root.close());
 
-  step("downgrades some of the machines", async () => {
+  step("works when only some of the machines are downgraded", async () => {
     await install(packageFolder, ["n1", "n2", "s1"]);
     await generate("mixed", "--algorithm", "ed25519");
     await install(previousBuild, ["n1", "n2", "s1"]);
     await sign(["mixed"]);
   });
 
-  step("lets the new release change keys and the archive on all machines", async () => {
-    await install(packageFolder, hosts);
-    await generate("rsa", "--bits", "1024");
-    await machines.ok("key", "refresh", "ec");
-    await machines.ok("key", "destroy", "mixed", "--wait");
-    await machines.change("--quorum", `${nodes.length}`, "--wait", "0");
-    const config = ["--config", machines.at("n1/node.toml")];
-    const [hash = ""] = await eventually("the proposal", async () => {
-      const { stdout } = await machines.thsm("node", "approve", ...config);
-      return /(?<=thsm node reject )\w+/.exec(stdout.toString()) ?? undefined;
-    });
-    await machines.ok("node", "reject", hash, ...config);
-    await machines.ok("audit", "archive", "--now");
-  });
+  step(
+    "is possible after the new release has run on all machines, and has changed keys and the archive",
+    async () => {
+      await install(packageFolder, hosts);
+      await generate("rsa", "--bits", "1024");
+      await machines.ok("key", "refresh", "ec");
+      await machines.ok("key", "destroy", "mixed", "--wait");
+      await machines.change("--quorum", `${nodes.length}`, "--wait", "0");
+      const config = ["--config", machines.at("n1/node.toml")];
+      const [hash = ""] = await eventually("the proposal", async () => {
+        const { stdout } = await machines.thsm("node", "approve", ...config);
+        return /(?<=thsm node reject )\w+/.exec(stdout.toString()) ?? undefined;
+      });
+      await machines.ok("node", "reject", hash, ...config);
+      await machines.ok("audit", "archive", "--now");
+    },
+  );
 
   step("downgrades all machines, with every share and without a warning", async () => {
     const held = await shares();
@@ -97,7 +100,7 @@ function returns(suite: Mocha.Suite, servers: readonly string[], nodes: readonly
     await expectHealth();
   });
 
-  step("is upgraded again, and no node misses a file", async () => {
+  step("allows a second upgrade, after which no node lacks a file", async () => {
     await install(packageFolder, hosts);
     await machines.ok("key", "refresh", "ec");
     await sign(["ec", "mixed"]);

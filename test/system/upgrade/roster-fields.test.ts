@@ -42,7 +42,7 @@ needs(releasedBuild(beforeTags.commit)).describe(
       expect(existsSync(saved) ? await readFile(saved, "utf8") : "").to.not.include("backupCopies");
     });
 
-    it("takes the running server's settings for its replacement, except one that the node cannot read", async () => {
+    it("gives a replacement NATS server the running server's settings, except for a setting that the old node cannot read", async () => {
       const flags = ["--when-full", "refuse", "--retention", "365d"];
       await machines.ok("agent", "set", ...flags, "--config", machines.at("s1/agent.toml"));
       const { text } = await machines.change(machines.at("s1/s1.public.toml"));

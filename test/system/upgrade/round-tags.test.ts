@@ -15,7 +15,7 @@ import { procedure } from "../../support/steps.js";
 const nodes = ["n1", "n2", "n3"];
 const hosts = ["s1", ...nodes, "client", "aud"];
 
-const title = `a cluster that release ${beforeTags.version} has created`;
+const title = `a cluster that is upgraded from release ${beforeTags.version}`;
 needs(releasedBuild(beforeTags.commit)).describe(title, function () {
   this.timeout(600_000);
   const step = procedure();
@@ -50,11 +50,14 @@ needs(releasedBuild(beforeTags.commit)).describe(title, function () {
   });
   after(() => machines.root.close());
 
-  step("refuses a list of dealers, which the older members could not follow", async () => {
-    await start("n1");
-    const { text } = await machines.change("--dealers", "client", "--wait", "0");
-    expect(text).to.include("ERR_CONFLICT").and.to.include("restart s1, n2, n3");
-  });
+  step(
+    "refuses a list of permitted dealers while older members cannot read such a list",
+    async () => {
+      await start("n1");
+      const { text } = await machines.change("--dealers", "client", "--wait", "0");
+      expect(text).to.include("ERR_CONFLICT").and.to.include("restart s1, n2, n3");
+    },
+  );
 
   step("signs with nodes of both releases, and after the upgrade of all", async () => {
     for (const names of [["s1"], ["n2", "n3", "client"]]) {
@@ -70,12 +73,15 @@ needs(releasedBuild(beforeTags.commit)).describe(title, function () {
       code === "key-lacks-tags" ? keys : [],
     );
 
-  step("turns round tags on for Knot's keys while Knot signs", async () => {
-    keyIds = await untagged();
-    expect(keyIds).to.have.lengthOf(2);
-    await knot.whileSigning(() => machines.ok("key", "refresh", "--require-tags"));
-    await eventually("no warning", async () => (await untagged()).length === 0, 60_000);
-  });
+  step(
+    "turns on round tags, which authenticate ECDSA round messages, for Knot's keys while Knot signs",
+    async () => {
+      keyIds = await untagged();
+      expect(keyIds).to.have.lengthOf(2);
+      await knot.whileSigning(() => machines.ok("key", "refresh", "--require-tags"));
+      await eventually("no warning", async () => (await untagged()).length === 0, 60_000);
+    },
+  );
 
   step("still serves a client and an auditor that were not upgraded", async () => {
     await old("key", "refresh", keyIds[0]!);

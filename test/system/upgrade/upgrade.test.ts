@@ -59,7 +59,7 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
   });
   after(() => machines.root.close());
 
-  step("shows members of both releases in the status of both", async () => {
+  step("shows the members of both releases in thsm status of either release", async () => {
     // The server is upgraded early, so that agents of both releases run during the next step.
     await upgrade("n1", "n2", "s1");
     const [now, before] = [softwareVersion, (await old("--version")).trim()];
@@ -82,17 +82,20 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
     await machines.ok("sign", "--key", "rsa", machines.bundle);
   });
 
-  step("fails no signature while the other members restart", async () => {
-    await Promise.all(["n4", "n5"].map((name) => machines.start(name)));
-    await upgrade("client", "s2", "s3", "n3");
-    await machines.status(/nodes: 5 of 5 work/);
-    const { nodes: heard, agents = [] } = await status();
-    expect([...heard, ...agents].map(({ software }) => software)).to.deep.equal(
-      [...nodes, ...servers].map(() => softwareVersion),
-    );
-  });
+  step(
+    "causes no signature to fail while the remaining members restart on the new release",
+    async () => {
+      await Promise.all(["n4", "n5"].map((name) => machines.start(name)));
+      await upgrade("client", "s2", "s3", "n3");
+      await machines.status(/nodes: 5 of 5 work/);
+      const { nodes: heard, agents = [] } = await status();
+      expect([...heard, ...agents].map(({ software }) => software)).to.deep.equal(
+        [...nodes, ...servers].map(() => softwareVersion),
+      );
+    },
+  );
 
-  step("has agents that relay reports without another restart", () =>
+  step("lets the agents relay the machines' health reports without another restart", () =>
     withWorkstation(machines, async (connection, name) => {
       const relaying = new Set();
       connection.subscribe(reportSubjects(name).relay, {
@@ -105,15 +108,18 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
     }),
   );
 
-  step("has streams that still evict and do not republish, and refreshes a key", async () => {
-    await withWorkstation(machines, async (connection) => {
-      expect(await streamsThat(connection, evicts)).to.have.lengthOf(3);
-      expect(await streamsThat(connection, (one) => one.republish)).to.deep.equal([]);
-    });
-    await machines.ok("key", "refresh", "ed");
-  });
+  step(
+    "keeps eviction on and NATS republishing off for the streams, and can refresh a key",
+    async () => {
+      await withWorkstation(machines, async (connection) => {
+        expect(await streamsThat(connection, evicts)).to.have.lengthOf(3);
+        expect(await streamsThat(connection, (one) => one.republish)).to.deep.equal([]);
+      });
+      await machines.ok("key", "refresh", "ed");
+    },
+  );
 
-  step("continues the archive, and leaves a log that both releases find clean", async () => {
+  step("continues the archive, and leaves an audit log that both releases find clean", async () => {
     await machines.ok("audit", "archive", "--now");
     expect(await machines.ok("audit", "verify")).to.match(/^0 findings/m);
     expect(await old("audit", "verify")).to.match(/^0 findings/m);
