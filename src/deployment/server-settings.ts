@@ -63,10 +63,13 @@ export function agreedSettings(running: readonly CommonSettings[], count: number
 
 /** Heartbeats are unsigned, so they may strengthen the audit log's protection, but only a flag weakens it. */
 export function stricter(saved: CommonSettings, running: CommonSettings): CommonSettings {
-  const isLonger = Number(meaning(running, "retention")) > Number(meaning(saved, "retention"));
+  const larger = (name: Name): CommonSettings =>
+    Number(meaning(saved, name)) > Number(meaning(running, name)) ? saved : running;
   return {
     whenFull: running.whenFull === "evict" ? saved.whenFull : running.whenFull,
-    retention: running.retention && (isLonger ? running : saved).retention,
+    retention: larger("retention").retention,
+    storage: larger("storage").storage,
+    keyStorage: larger("keyStorage").keyStorage,
   };
 }
 

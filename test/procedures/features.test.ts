@@ -152,14 +152,14 @@ describe("the management of a cluster's optional features and NATS server settin
 
   it("adopts the running servers' eviction and retention settings only if they protect the audit log better", () => {
     const [weak, strong] = [
-      { whenFull: "evict", retention: "1s" },
-      { whenFull: "refuse", retention: "365d" },
+      { whenFull: "evict", retention: "1s", storage: 1, keyStorage: 0 },
+      { whenFull: "refuse", retention: "365d", storage: 2, keyStorage: 1 },
     ] as const;
     expect([stricter(weak, strong), stricter(strong, weak)]).to.deep.equal([strong, strong]);
   });
 
-  it("does not let thsm cluster upgrade replace a pending change of members", async () => {
-    await proposalOf(await openWorkstation(at("admin")), [], flags({ dealers: [] }));
+  it("does not let thsm cluster upgrade replace a pending proposal", async () => {
+    await proposalOf(await openWorkstation(at("admin")), [], flags({ quorum: 2 }));
     const [host] = await findHosts(at("admin/workstation"));
     await failure(takeSteps(host!, serverSettingsFeature.steps, 0), "ERR_CONFLICT");
   });

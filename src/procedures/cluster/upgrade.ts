@@ -15,7 +15,7 @@ import { layouts } from "../../deployment/layouts.js";
 import { openWorkstation, operatorFile } from "../../deployment/workstation.js";
 import { statusOnHost } from "../../diagnosis/host-status.js";
 import { codeOf, HsmError } from "../../errors.js";
-import { parseProposal } from "../../identity/roster-change.js";
+import { codeOfHash, proposalHash } from "../../identity/roster-change.js";
 import { printMessage } from "../../process/terminal.js";
 import { arithmeticOf } from "../../scheme/ecdsa/native.js";
 import { asHost, findHosts, type Host } from "../join/host.js";
@@ -118,16 +118,13 @@ export async function takeSteps(
     );
 }
 
-/** An open change of members, such as a retirement, must not be displaced either. */
+/** An open proposal, such as a retirement, must not be displaced either. */
 async function requireNoProposal(dir: string): Promise<void> {
   const proposal = await asHost(dir, async () => pendingProposal(await openWorkstation(dir)));
   if (proposal === undefined) return;
-  const { add, retire, reinstate, tokens, dealers, archiving } = parseProposal(proposal);
-  if ([add, retire, reinstate, tokens].every((list) => !list?.length) && !dealers && !archiving)
-    return;
   throw new HsmError(
     "ERR_CONFLICT",
-    "a change of the members awaits the nodes' approval: repeat its thsm cluster change until it has ended, and then this command",
+    `a change of the roster awaits the nodes' approval, with the code ${codeOfHash(proposalHash(proposal))}: repeat this command once it is in force. If it was rejected or has expired, remove ${join(dir, "proposal.json")}`,
   );
 }
 

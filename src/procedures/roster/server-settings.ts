@@ -51,13 +51,13 @@ export async function planWithServerSettings(
   // Nor may a member of an earlier release prevent that, or get a bundle that it cannot read.
   const isMixed = status && machinesBefore(release, status, exempt).older.length > 0;
   const first = commonSettings(Object.assign({}, running, isMixed && { retention: undefined }));
-  const taken = flags.serverSettings ? running : undefined;
   const known = commonSettings(
-    first,
     plan.serverSettings,
-    taken,
-    stricter(serverSettingsOf(plan), taken ?? first),
+    stricter(serverSettingsOf(plan), flags.serverSettings ? running : first),
   );
+  const before = settingFlags(serverSettingsOf(plan));
+  if (settingFlags(serverSettingsOf({ ...plan, serverSettings: known })) !== before)
+    printWarning(`the running servers report higher settings, which replace ${before}`);
   const { storage: old = 0, keyStorage: part = 0 } = serverSettingsOf({
     ...plan,
     serverSettings: known,
