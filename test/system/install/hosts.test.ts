@@ -182,6 +182,19 @@ needs(...machine).describe("the Debian packages, on simulated hosts with systemd
     expect(await hosts.on("ns", "thsm key list")).to.match(/\(example.com KSK \d+\)/);
   });
 
+  step("report a zone file that Knot has rejected, which only its journal shows", async () => {
+    const file = "/var/lib/knot/example.com.zone";
+    const statusAfter = async (edit: string): Promise<string> => {
+      await hosts.on("ns", `${edit}; knotc -b zone-reload example.com || :; journalctl --sync`);
+      await hosts.report(["ns"]);
+      return await hosts.asAdmin("thsm status || :");
+    };
+    expect(await statusAfter(`echo 'broken NS' >>${file}`)).to.include("example.com has old data");
+    expect(await statusAfter(`sed -i '$d; s/hostmaster 1 /hostmaster 100 /' ${file}`)).to.match(
+      /^zone example.com on ns: valid/m,
+    );
+  });
+
   step("serve the cluster's metrics from the auditor", async () => {
     await hosts.on("aud", "systemctl start thsm-monitor");
     await hosts.until(
@@ -259,6 +272,11 @@ needs(...machine).describe("the Debian packages, on simulated hosts with systemd
       const flags = "--adopt-keys --without secondary2 --without parent1 --wait 120";
       expect(await hosts.on("ns", `thsm knot takeover ${flags}`)).to.include("has adopted");
       expect(await hosts.on("ns", "find /var/lib/knot ! -user knot")).to.equal("");
+      // The report's sandbox must let it find Knot's sockets.
+      await hosts.report(["ns"]);
+      expect(
+        await hosts.on("ns", "find /var/lib -name watched-zones.json -exec cat {} +"),
+      ).to.include('"server":"127.0.0.1@53011"');
     },
   );
 

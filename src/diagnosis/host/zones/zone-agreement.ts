@@ -83,7 +83,8 @@ export function judgeTogether(
     misfit,
     states.includes("bogus") && "secondary-bogus",
     isUnserved && (secondaries.includes("down") ? "unpublished" : "secondary-unchecked"),
-    hasParent && answering.every(({ delegation }) => delegation === "broken") && "unresolved",
+    // A resolver among them is the only one to notice wrong glue.
+    answering.some(({ delegation }) => delegation === "broken") && "unresolved",
     hadDs && hasParent && ds.length === 0 && !isInsecure && "ds-gone",
     secondaries.includes("behind") && "secondary-behind",
     (parents.length > 0 || (isInsecure && own.cause === "unsigned")) &&
