@@ -212,7 +212,7 @@ describe("the agent's limits on each NATS login", () => {
       expect(server.read(list).read(list).standing.untilMs).to.equal(61_000);
     });
 
-    it("ends as soon as suspending is no longer allowed, while the excess is still reported", () => {
+    it("ends at once if the agent may no longer suspend the login, but the login's excess connections are still reported", () => {
       server.read(tooMany()).maySuspend = false;
       expect(server.read(tooMany())).to.include({ isSuspended: false, reported: "connections" });
       server.maySuspend = true;

@@ -34,7 +34,7 @@ function counts(report: { roster?: string }): Promise<boolean> {
 }
 
 describe("the agent's decision to turn off the republishing of stored messages by NATS", () => {
-  it("waits while any node has no roster", async () => {
+  it("counts a node as ready only if the node reports that it has a roster", async () => {
     const reports = [{}, { roster: `1 ${hash}${hash}` }];
     expect(await Promise.all(reports.map(counts))).to.deep.equal([false, true]);
   });

@@ -118,7 +118,7 @@ describe("an unresolved misbehaviour report in a stream that evicts old entries"
     expect(await open()).to.deep.equal([192]);
   });
 
-  it("stays withdrawn if junk surrounds the withdrawal", async () => {
+  it("is not stored again after its withdrawal, even if junk messages come before and after the withdrawal", async () => {
     const junk = () => connection.request("thsm.v1.audit.blame.alice.n1", "", { timeout: 30_000 });
     for (let i = 0; i < 40; i++) await junk();
     await report("withdrawn");

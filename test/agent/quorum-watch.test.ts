@@ -51,14 +51,14 @@ describe("the agent's check that a quorum remains if a flooding node is suspende
     expect(canSign(keyId)).to.equal(false);
   });
 
-  it("counts as available for 30 s while it cannot publish, because the flood causes that", async () => {
+  it("still counts as available for the first 30 s in which it cannot publish, because the flood may be the cause", async () => {
     const fault = { code: "cannot-publish", stops: "signing" } as const;
     expect(await counts(25, { lacks: "streams" }, fault)).to.equal(true);
     expect(await counts(10, { lacks: "streams" }, fault)).to.equal(false);
     expect(await counts(5)).to.equal(true);
   });
 
-  it("counts as available despite a fault that all nodes share, but not despite its own", async () => {
+  it("counts as available if a stream is full for all nodes, but not if NATS denies that node a permission", async () => {
     expect(await counts(1, {}, { code: "stream-full", stops: "signing" })).to.equal(true);
     expect(await counts(1, {}, { code: "permission-denied", stops: "signing" })).to.equal(false);
   });

@@ -78,7 +78,7 @@ describe("an agent that finds the right server.conf, which the server has not lo
 });
 
 describe("an agent whose server hangs for a moment", () => {
-  it("does not signal the server merely because the connection is lost during the probe", async () => {
+  it("sends the server no reload signal if the connection is lost while the agent checks which configuration is loaded", async () => {
     const dir = await mkdtemp(join(tmpdir(), "thsm-reload-"));
     const [file, pidFile] = [join(dir, "server.conf"), join(dir, "pid")];
     const conf = { text: "", agent: { probe: "probe", pidFile } } as ServerConf;
@@ -105,7 +105,7 @@ describe("an agent whose server hangs for a moment", () => {
 });
 
 describe("an agent whose settings change while it tests a new server.conf", () => {
-  it("keeps the file that thsm join has written", async () => {
+  it("does not overwrite the server.conf that thsm join has written meanwhile", async () => {
     const dir = await mkdtemp(join(tmpdir(), "thsm-reload-"));
     const file = join(dir, "server.conf");
     const joins = (): Promise<boolean> => writeFile(file, "port: 2").then(() => true);

@@ -193,7 +193,7 @@ describe("the agent's check of the files in which NATS stores THSM_KEY", functio
       expect(await obstacle(asked, ...answers)).to.include("have yet to confirm");
     });
 
-    it("are set aside only if the other servers hold the entries after the damage, and agree on the rest", async () => {
+    it("are not set aside if another server lacks some of their entries, or the other servers' copies differ", async () => {
       const short = block.subarray(0, endOf(39));
       const [long, cut] = [await asking(changedAt(200)), await asking(block.subarray(0, 500))];
       expect(await obstacle(long, from("s1", long), from("s2", long, short))).to.equal(

@@ -58,7 +58,7 @@ describe("the agent's damage assessment of its NATS server's replica of THSM_KEY
     }
   });
 
-  it("isolates neither of two servers that find their damage at the same moment", () => {
+  it("reports the damage, but does not isolate the server, if a second server finds its own replica damaged at the same time", () => {
     // A peer with an unconfirmed fault reports nothing.
     const unaware = gap(intact, ofRelease);
     const confirmed = judge(judge(sound, unaware, 1), unaware, 60_000);

@@ -94,7 +94,7 @@ describe("the agent's management of the nodes' NATS consumers of THSM_REQ", () =
     expect(await run(15)).to.deep.equal(["create nodes"]);
   });
 
-  it("creates or removes a node's own consumer as the node's release requires, and keeps the consumer of a silent node", async () => {
+  it("removes a node's own consumer after the node's upgrade, recreates it after a downgrade, and keeps a silent node's consumer", async () => {
     for (const node of nodes) present.add(`node-${node}`);
     running = { n1: [current], n2: [previous] };
     expect(await run(5)).to.deep.equal(["remove node-n1"]);

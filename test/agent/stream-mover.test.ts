@@ -84,7 +84,7 @@ describe("the agent's copying of a single NATS server's streams into a NATS clus
     expect(deleted).to.deep.equal(["THSM_KEY"]);
   });
 
-  it("reports an error if no server receives the restore", async () => {
+  it("reports an error if no server of the cluster receives the copy of THSM_KEY", async () => {
     expect(await attempt()).to.equal("no server receives THSM_KEY");
   });
 
@@ -98,7 +98,7 @@ describe("the agent's copying of a single NATS server's streams into a NATS clus
     expect(deleted).to.deep.equal([]);
   });
 
-  it("copies the streams again after the operator has emptied the file awaitStreams", async () => {
+  it("deletes the earlier copies and starts again after the operator has emptied the marker file awaitStreams", async () => {
     await loseLastReply();
     await writeFile(join(dir, "awaitStreams"), "");
     await loseLastReply();

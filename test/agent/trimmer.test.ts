@@ -278,7 +278,7 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
     expect(await trim()).to.deep.equal([1, 0, 1]);
   });
 
-  it("does not accept a claimed eviction as the reason for a gap in the middle of an export", async () => {
+  it("does not keep the audit from reporting an entry that is missing in the middle of an export's archived range", async () => {
     for (const auditor of ["aud", "aud2"]) await receipt(auditor, 1, 200);
     const live = liveHistory(connection);
     const source: HistorySource = {
@@ -309,7 +309,7 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
     expect(await audit()).to.match(/^AUDIT_SEQUENCE_GAP.* end at entry 120$/);
   });
 
-  it("causes no node to be blamed for a checkpoint in an archive receipt from a lost NATS store", async () => {
+  it("does not make the audit report a correct checkpoint that conflicts with an archive receipt from a lost NATS store", async () => {
     requests.reverse();
     await receipt("aud", 1, 5000, { hash: "1".repeat(64) });
     requests.reverse();
@@ -356,7 +356,7 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
     );
   });
 
-  it("makes a reader fail if its unread entries are trimmed, instead of reporting a deletion", async () => {
+  it("makes a running audit fail with ERR_CONFLICT, not report a deletion, if entries are trimmed before it reads them", async () => {
     const live = liveHistory(connection, true);
     await live.bounds();
     await cut("THSM_SHARE", 100);

@@ -31,7 +31,7 @@ describe("a roster proposal", () => {
       now,
     );
 
-  it("is neither prolonged nor ended by another operator's false time", () => {
+  it("counts as expired if dated far in the past or future, unless another operator has proposed it with a current time", () => {
     expect([isOver(0), isOver(2 * now), isOver(now, 0), isOver(now, 2 * now)]).to.deep.equal([
       true,
       true,

@@ -60,7 +60,7 @@ describe("the acknowledgement of an audit finding", () => {
     expect((await audit(history, known)).codes).to.include("AUDIT_SEQUENCE_GAP");
   });
 
-  it("does not cover another invalid message in the same place", async () => {
+  it("no longer applies if the message with the invalid signature is altered again", async () => {
     const history = honestHistory();
     const last = history.streams.THSM_AUDIT.at(-1)!;
     last.payload = Buffer.concat([last.payload, Buffer.from(" ")]);
@@ -70,7 +70,7 @@ describe("the acknowledgement of an audit finding", () => {
     expect((await audit(history, known)).codes).to.deep.equal(["AUDIT_BAD_SIGNATURE"]);
   });
 
-  it("does not cover a repetition of its finding", async () => {
+  it("does not apply to a second occurrence of the same finding", async () => {
     const history = honestHistory();
     const { THSM_REQ: requests } = history.streams;
     requests.push(requests.at(-1)!);
@@ -81,7 +81,7 @@ describe("the acknowledgement of an audit finding", () => {
       .and.have.length(1);
   });
 
-  it("about a gap from a stream rotation makes the audit resume its skipped checks, so that later faults are found", async () => {
+  it("about entries that an operator removed from a stream does not hide a later signature share without a request", async () => {
     const history = honestHistory();
     cut(history, 1);
     rotated(history, 1);
@@ -101,7 +101,7 @@ describe("the acknowledgement of an audit finding", () => {
     expect(await open(history, known)).to.deep.equal([]);
   });
 
-  it("stays visible in the audit of a key's statements", async () => {
+  it("is listed as AUDIT_ACKNOWLEDGED, not as an open finding, in the audit of a key's statements", async () => {
     const history = honestHistory();
     answerWithoutRequest(history);
     const source = sourceOf(history, await open(history));

@@ -45,7 +45,7 @@ describe("the list of backup files that an auditor asks a client to send", () =>
     expect(wantedIn(want, rosterCluster())).to.deep.equal([]);
   });
 
-  it("is accessible, like the answers, only to clients and to auditors that keep backups", () => {
+  it("and the files sent in reply use NATS subjects that only clients and backup-keeping auditors may access", () => {
     const agent = { backupKeepers: ["aud"], nodes: [] } as unknown as AgentInput;
     const granted = (role: Role, name: string): string[] => {
       const { publish, subscribe } = withAgent(agent, role, name, permissionsByRole[role](name));

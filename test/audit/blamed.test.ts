@@ -129,7 +129,7 @@ const cases: readonly [string, readonly FindingCode[], (stage: Stage) => void][]
 
 describe("a node that a client blames in a signing result", () => {
   for (const [what, codes, say] of cases) {
-    it(`is judged by the audit log when it is blamed for ${what}`, async () => {
+    it(`gets the audit findings that the log's evidence supports when it is blamed for ${what}`, async () => {
       const stage = begin();
       say(stage);
       expect((await audited(stage.history)).codes).to.deep.equal([...codes]);

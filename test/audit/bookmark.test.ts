@@ -65,7 +65,7 @@ describe("an audit that continues from a bookmark", () => {
     expect(after.mark.again).to.deep.equal(before.mark.again);
   });
 
-  it("does not treat an entry that was inserted before the bookmark as verified", async () => {
+  it("reports a forged entry that was appended with a sequence number from before the bookmark", async () => {
     const history = honestHistory();
     const { mark } = await marked(history);
     const { THSM_AUDIT } = history.streams;

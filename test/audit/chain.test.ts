@@ -94,7 +94,7 @@ describe("the audit of a hash chain", () => {
     );
   });
 
-  it("detects each gap once, and each link that does not fit", () => {
+  it("reports a missing message as one gap, and a wrong previous hash as one broken link", () => {
     fc.assert(
       fc.property(shuffled, fc.nat(), (links, pick) => {
         const broken = pick % links.length;

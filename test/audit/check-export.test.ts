@@ -111,7 +111,7 @@ needs(cryptography).describe("examples/check-export.py", function () {
     expect(outcome.text).to.include(`Verified: ${messages} messages`);
   });
 
-  it("passes redeals and refreshes, also beside refused dealings", async () => {
+  it("passes an export with redeals and refreshes, even if refused dealings claim the same epochs", async () => {
     await store(historyWithClaimedEpochs());
     expectOutcome(await check(), 0, / 2 rsa signatures/);
   });
@@ -140,7 +140,7 @@ needs(cryptography).describe("examples/check-export.py", function () {
     expectOutcome(await check(), 1, /^FINDING: THSM_REQ: it differs from manifest/m);
   });
 
-  it("finds removed last requests only with a kept checkpoint", async () => {
+  it("detects that the last request was removed only if it is given a checkpoint that covers that request", async () => {
     const history = honestHistory();
     const { seq } = history.request(history.openSession());
     write("old", formatNote(noteOf(history, "ada", seq - 1)));
@@ -151,7 +151,7 @@ needs(cryptography).describe("examples/check-export.py", function () {
     expectOutcome(await check(join(dir, "new")), 1, /new: requests that it covers are missing/);
   });
 
-  it("takes later members from roster files and from cluster.toml", async () => {
+  it("accepts a later member's messages only if a roster file or cluster.toml adds that member", async () => {
     const history = honestHistory();
     await store(history);
     const { client, ...file } = history.clusterFile();
@@ -165,7 +165,7 @@ needs(cryptography).describe("examples/check-export.py", function () {
     expectOutcome(await check(), 0, /6 rsa signatures/);
   });
 
-  it("allows missing references only after `settled`, and counts those entries", async () => {
+  it("lets only the newest entries, after the export's `settled` position, refer to missing messages, and counts them", async () => {
     const history = honestHistory();
     const settled = history.streams.THSM_AUDIT.length;
     claim(history, []);

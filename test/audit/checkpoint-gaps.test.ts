@@ -87,7 +87,7 @@ describe("checkpoint verification after a gap in THSM_REQ:", () => {
     );
   });
 
-  it("the audit reports that it cannot continue from a Merkle tree that only one node has signed", async () => {
+  it("the audit reports a bad checkpoint, and no Merkle proof is made, if only one node has signed the tree that covers the gap", async () => {
     const { reports, publish, tree, source, cluster } = withGap([2]);
     const note = publish(["bob"], tree);
     expect(await reports()).to.deep.equal(["AUDIT_CHECKPOINT_BAD"]);
@@ -121,7 +121,7 @@ describe("checkpoint verification after a gap in THSM_REQ:", () => {
     expect(await checkpointFor(source, cluster, 1, [])).to.equal(undefined);
   });
 
-  it("a checkpoint is refused unless the first entry that it names is between 2 and the tree's size plus 1", async () => {
+  it("a restarted tree's checkpoint is refused unless its starting sequence number is between 2 and the tree's size plus 1", async () => {
     const { cluster, notes } = withGap([7], 7);
     const named = (first: string): Note => ({
       text: notes.get(7)!.text.replace("REQ/8", `REQ/${first}`),

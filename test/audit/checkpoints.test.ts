@@ -45,7 +45,7 @@ describe("the audit of the nodes' checkpoints", () => {
     expect(named.map(({ node }) => node)).to.have.members(["bob", "cyd"]);
   });
 
-  it("compares each checkpoint on arrival, also with another node's checkpoint of the same or a smaller size", async () => {
+  it("reports each checkpoint with a wrong Merkle root, even if larger checkpoints were published before it", async () => {
     const history = new HistoryBuilder();
     const session = history.openSession();
     history.makeKey(session);

@@ -148,7 +148,7 @@ describe("the audit of ECDSA and Ed25519 signatures", () => {
     });
   }
 
-  it("names the nodes of a spoiled P-256 attempt although the next one succeeded", async () => {
+  it("suspects the nodes of a P-256 attempt with an invalid share, although the next attempt succeeded", async () => {
     const parties = await Parties.deal(prss);
     const [first, second] = [
       spoil(parties.answer([2, 4, 5]), [2], 95),
@@ -161,7 +161,7 @@ describe("the audit of ECDSA and Ed25519 signatures", () => {
     );
   });
 
-  it("treats two conflicting round messages as proof only if one process signed both", async () => {
+  it("treats a node's two conflicting round messages as proof of misbehaviour, but only as a suspicion if it restarted between them", async () => {
     const parties = await Parties.deal(frost);
     const named = (boot: string): string[] =>
       codesOf(parties.audit(parties.answer([1, 2, 3], anyHash(), boot.repeat(22)))).slice(1);
@@ -278,7 +278,7 @@ describe("two nodes of five that give the same wrong P-256 answer", () => {
     }
   });
 
-  it("cause the third signer to be avoided only for keys that tolerate one hostile node", async () => {
+  it("make a client treat the honest third signer as a culprit for keys that tolerate one hostile node, but not for keys that tolerate two", async () => {
     const messages = await frame();
     let seq = 0;
     const book = new BlameBook({

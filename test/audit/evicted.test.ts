@@ -177,7 +177,7 @@ describe("entries that a full stream has evicted", function () {
     expect((await audit(source)).codes).to.deep.equal([]);
   });
 
-  it("do not stop a reader whose unread entries are evicted", async () => {
+  it("do not abort an export that has not read them yet, and are reported as a gap in that export", async () => {
     const server = await startNatsServer({ dir });
     const connection = await connect({ servers: server.url });
     try {
@@ -217,7 +217,7 @@ describe("entries that a full stream has evicted", function () {
     }
   });
 
-  it("are counted in a node's journal, without forged or repeated lines", async () => {
+  it("can be summarised from a node's journal, whose forged, repeated or missing lines are reported and not counted", async () => {
     const lines = history.streams.THSM_SHARE.filter(({ subject }) => subject.includes(".ada."))
       .slice(-4)
       .map((one) => formatLine({ ...one, stream: "THSM_SHARE", hash: "" }));

@@ -111,7 +111,7 @@ describe("the audit's explanation of a signature", () => {
     expect(story === undefined ? "" : formatStory(story)).to.match(/its share is INVALID/);
   });
 
-  it("covers a failed request, and one without a result", async () => {
+  it("shows a failed request with the node's reason for refusing, and a request without a result as open", async () => {
     const history = honestHistory();
     const refused = history.streams.THSM_REQ.map(
       ({ payload }) =>
@@ -138,7 +138,7 @@ describe("the audit's explanation of a signature", () => {
     expect((await explained(history, { signature })).stories).to.deep.equal([]);
   });
 
-  it("does not hide a signature that nobody asked for beside one that is recorded", async () => {
+  it("lists a forged signature as unknown when it is looked up together with a recorded signature", async () => {
     const { history, slow } = escalated();
     const recorded = { signature: history.signatures(slow.body, [1, 3])[0] ?? "" };
     const forged = { signature: Buffer.alloc(128, 7).toString("base64url") };

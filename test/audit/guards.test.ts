@@ -70,7 +70,7 @@ describe("the audit of guarded keys", () => {
     await verify();
   });
 
-  it("holds each node to a key's first guard only after that node's receipt for the guard", async () => {
+  it("reports a node's unapproved signing only after that node has signed its receipt for the key's first guard", async () => {
     history = new GuardedHistory("open");
     sign({});
     const guard = history.guard(["bob"]);
@@ -80,7 +80,7 @@ describe("the audit of guarded keys", () => {
     await verify();
   });
 
-  it("holds each node to a veto only after that node's first receipt for the veto", async () => {
+  it("reports a node that signs a vetoed statement only after that node's first receipt for the veto", async () => {
     history.guard();
     const text = history.submit(history.signText());
     history.veto(text);
@@ -91,7 +91,7 @@ describe("the audit of guarded keys", () => {
     expect(await verify()).to.include("had stored the veto");
   });
 
-  it("lets a node sign statements of both the old and the new guard until its receipt for the new guard", async () => {
+  it("reports a node that signs under the old guard only after that node's receipt for the new guard", async () => {
     const first = history.guard();
     const old = cdsInputOf(history.submit(history.signText()));
     sign(old);

@@ -48,7 +48,7 @@ describe("the audit of a key's life cycle: a key", () => {
     expect(codes).to.deep.equal(["AUDIT_KEY_EVENT_ILLEGAL", "AUDIT_KEY_UNTESTED"]);
   });
 
-  it("must have a public record that an honest dealer could have produced", async () => {
+  it("causes a finding if it is proposed with an invalid RSA modulus", async () => {
     const { codes } = await keyed(({ history }) => history.propose({ modulus: "AAAA" }));
     expect(codes).to.deep.equal(["AUDIT_KEY_EVENT_ILLEGAL"]);
   });
@@ -99,7 +99,7 @@ describe("the audit of a key's life cycle: a key", () => {
     expect(findings[0]?.text).to.match(/do not match the dealers' commitments$/);
   });
 
-  it("may not be reconstructed without its holders' approvals, or sign with inactive shares", async () => {
+  it("causes a finding if it is redealt without its holders' approvals, or signs with new shares before their activation", async () => {
     for (const [left, wrong] of [
       ["redeal-approved", "AUDIT_KEY_EVENT_ILLEGAL"],
       ["redealt-activated", "AUDIT_SIGNED_WITH_INACTIVE_KEY"],

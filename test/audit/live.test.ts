@@ -136,7 +136,7 @@ describe("an audit of a nats-server", () => {
       expect(codes).to.include.members(["AUDIT_SEQUENCE_GAP", "AUDIT_CHAIN_GAP"]);
     });
 
-    it("is found when it changes what it answers", async () => {
+    it("is detected by an invalid signature when it alters an entry's payload", async () => {
       const { codes } = await lied((one) => {
         if (!isShare(one, 4)) return one;
         return { ...one, payload: Buffer.concat([one.payload, Buffer.from(" ")]) };
@@ -161,7 +161,7 @@ describe("an audit of a nats-server", () => {
       expect(codes).to.include("AUDIT_RESULT_WITHOUT_QUORUM");
     });
 
-    it("gains nothing by replaying a request at the end of the stream", async () => {
+    it("has a request that it replays at the end of the stream counted as a duplicate", async () => {
       const next = history.streams.THSM_REQ.length + 1;
       let asked: Packet | undefined;
       const { summary } = await lied((one) => {

@@ -120,7 +120,7 @@ www\t\t\tIN 300 A\t192.0.2.1
     }
   });
 
-  it("may have an escaped line feed in quotes, and names that only look alike", async () => {
+  it("is parsed correctly with an escaped line feed in quotes, and with escaped characters in owner names", async () => {
     const records = await parsed(
       'a TXT "one\\\ntwo" ; end\na\\.b A 1\na.b A 1\n\\A. A 1\n\\200 A 1',
     );

@@ -346,7 +346,7 @@ describe("in the audit, a misbehaving member", () => {
     expect((await audited(history)).codes).to.deep.equal([]);
   });
 
-  it("is identified in the finding", async () => {
+  it("is named in the finding for its invalid share, together with the requesting client", async () => {
     const { history, session } = begin();
     const asked = history.request(session, { parties: [1, 2, 3] });
     history.answer(1, asked, { shares: ["AAAA"] });
@@ -390,7 +390,7 @@ describe("the audit gives a note, not a finding,", () => {
     expect(summary).to.include({ findings: 0, notes: 3, signaturesValid: 2 });
   });
 
-  it("for a key with a later version's scheme, whatever it signs", async () => {
+  it("for a key whose signature scheme this release does not know, and counts its signatures as unverified", async () => {
     const history = new HistoryBuilder();
     const session = history.openSession();
     const scheme = { algorithm: "p256", scheme: "prss-1" };

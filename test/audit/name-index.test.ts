@@ -32,7 +32,7 @@ describe("the node names that the audit shows for a signing request", () => {
     expect(quorums).to.deep.equal(["ada,bob", "ada,bob"]);
   });
 
-  it("come from the accepted dealing in the statistics, as do the key's nodes", async () => {
+  it("come from the accepted dealing in the node and key statistics, although a refused dealing claimed the same epoch", async () => {
     const { streams, cluster, nodes, key } = historyWithClaimedEpochs();
     const statistics = new Statistics(nodes);
     const options = { events: true, signings: true };

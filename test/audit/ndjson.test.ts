@@ -52,7 +52,7 @@ describe("an audit log exported as NDJSON", () => {
     expect(codes).to.deep.equal(["AUDIT_SEQUENCE_GAP"]);
   });
 
-  it("reveals damage to unsigned data: the server's timestamps and sequence numbers", async () => {
+  it("is reported as damaged if a server timestamp, which no member signs, is changed in its files", async () => {
     for (const [damaged, whole] of [
       ['"time":"2027-', '"time":"2026-'],
       ['"time":"202x-', '"time":"2026-'],

@@ -66,7 +66,7 @@ describe("an audit limited to a key, session or period", () => {
     }
   }).timeout(60_000);
 
-  it("verifies the entries within the scope", async () => {
+  it("verifies only the signatures within the scope, and the key's test signature", async () => {
     const session = history.streams.THSM_REQ.at(-1)?.subject.split(".")[4] ?? "";
     const { codes, summary } = await audited(history, { scope: { session } });
     expect(codes).to.include("AUDIT_WRONG_SHARE");

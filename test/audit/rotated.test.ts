@@ -53,7 +53,7 @@ describe("audit log entries that an operator has exported and removed from the s
     expect(await gapOf(history)).to.contain(manifest);
   });
 
-  it("cause one finding per stream and a count of unchecked entries, and no member is blamed", async () => {
+  it("cause only sequence gap findings and a count of unchecked entries if the audit lacks their export", async () => {
     const history = honestHistory();
     const cutAll = (upTo: number): void => {
       for (const stream of ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT"] as const) {
@@ -107,7 +107,7 @@ describe("audit log entries that an operator has exported and removed from the s
     expect((await audited(history, { bookmark })).codes).to.include("AUDIT_ROLLED_BACK");
   });
 
-  it("are needed to verify checkpoints, so no checkpoint is called wrong without them", async () => {
+  it("cause no checkpoint to be reported as wrong if the audit lacks them and cannot verify the checkpoint", async () => {
     const history = honestHistory();
     const size = history.streams.THSM_REQ.length;
     for (const node of [...history.nodes, ...history.nodes]) {
@@ -122,7 +122,7 @@ describe("audit log entries that an operator has exported and removed from the s
     expect((await audited(history)).codes).to.deep.equal(["AUDIT_SEQUENCE_GAP"]);
   });
 
-  it("do not excuse missing entries that were not exported, or are in another stream", async () => {
+  it("do not keep the audit from reporting missing entries beyond the exported range, or in another stream", async () => {
     const more = honestHistory();
     cut(more, 4);
     rotated(more, ["THSM_REQ 3 3"]);
@@ -172,7 +172,7 @@ describe("audit log entries that an operator has exported and removed from the s
     }
   });
 
-  it("include no request after any node's last checkpoint, in a cluster with a roster", async () => {
+  it("include only requests that every node has checkpointed, except nodes named with --without, in a cluster with a roster", async () => {
     const history = honestHistory();
     for (const [node, size] of [
       ["ada", 5],

@@ -94,7 +94,7 @@ describe("the audit of a tampered audit log", () => {
     );
   }).timeout(120_000);
 
-  it("detects every message that is missing, by its number", async () => {
+  it("reports a message that was removed from any stream as a gap, with its sequence number", async () => {
     for (const stream of keptStreams) {
       const streams = copy();
       streams[stream].splice(1, 1);
@@ -149,7 +149,7 @@ describe("the audit of a tampered audit log", () => {
     expect(found).to.deep.include({ stream: "THSM_AUDIT", seq: [other + 1], client: "knot" });
   });
 
-  it("detects an entry out of order", async () => {
+  it("reports a sequence gap if a stream's entries are in reverse order", async () => {
     const streams = copy();
     streams.THSM_AUDIT.reverse();
     expect((await audit(streams)).codes).to.deep.equal(["AUDIT_SEQUENCE_GAP"]);
@@ -205,7 +205,7 @@ describe("the audit of a tampered audit log", () => {
     expect(await cut("THSM_AUDIT")).to.deep.equal([]);
   });
 
-  it("detects dropped messages although the server presents them as still in transit", async () => {
+  it("detects that ten-minute-old messages were removed, although the server claims that all entries are too new to check", async () => {
     const other = honestHistory();
     other.pause(600_000);
     other.signed(other.openSession());
@@ -221,7 +221,7 @@ describe("the audit of a tampered audit log", () => {
     expect(summary.inFlight).to.equal(0);
   });
 
-  it("detects messages dropped from the last two minutes once that time has passed, even without later signatures", async () => {
+  it("detects a removed last request in a live log that has been idle for over two minutes", async () => {
     const other = honestHistory();
     other.signed(other.openSession());
     // The last request: its answers and its result are left.

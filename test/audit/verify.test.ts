@@ -69,7 +69,7 @@ describe("an audit of an untampered log of honest members", () => {
     );
   }).timeout(120_000);
 
-  it("can skip recombining signature shares, except where only the shares show what was signed", async () => {
+  it("with recombining turned off, still recombines the signatures that only the shares record", async () => {
     const { findings, summary } = await audited(history, { recombine: false });
     expect(findings).to.deep.equal([]);
     expect(summary).to.include({ signaturesValid: 8, signaturesRecombined: 2 });
@@ -97,7 +97,7 @@ describe("an audit of an untampered log of honest members", () => {
 });
 
 describe("an audit that has finished a signing and dropped it from memory", () => {
-  it("recognises duplicates, and reports messages that arrive implausibly late", async () => {
+  it("still counts a repeated result as a duplicate, and reports new answers, results and retries for that signing", async () => {
     const history = honestHistory();
     const session = history.openSession();
     const asked = history.signed(session);
@@ -153,7 +153,7 @@ describe("an audit of a signing request that NATS has stored twice", () => {
     });
   }
 
-  it("checks the nodes that answer the duplicate", async () => {
+  it("accepts a valid share in answer to the duplicate, and reports a wrong share that poses as a refusal of the duplicate", async () => {
     const history = honestHistory();
     const session = history.openSession();
     const asked = history.request(session);
@@ -297,7 +297,7 @@ describe("an audit with more open requests than fit in memory", () => {
     ]);
   });
 
-  it("drops answers without a request, oldest first, and reports all of them", async () => {
+  it("reports the same answers without a request as an audit with enough memory does", async () => {
     const history = new HistoryBuilder();
     const session = history.openSession();
     history.makeKey(session);

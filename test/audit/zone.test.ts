@@ -46,7 +46,7 @@ describe("the comparison of a signed zone with the audit log", () => {
     return await auditZone(file, memoryHistory(history.streams), history.cluster);
   }
 
-  it("matches every signature, and counts the old ones by key and time", async () => {
+  it("matches the zone's RRSIGs to recorded signatures, and counts each key's recorded signatures that are not in the zone", async () => {
     const { history, asked } = zoneHistory();
     const [one = "", two = ""] = asked.map(({ body }) => history.signatures(body, [1, 2])[0]);
     const text = `${dnskey(history)}${rrsig("a.z.", one)}${rrsig("b.z.", two, 10)}${rrsig("c.z.", "AAAA", 16)}`;

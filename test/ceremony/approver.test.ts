@@ -153,7 +153,7 @@ describe("thsm approver", function () {
     expect(code).not.to.equal(0);
   });
 
-  it("prints a guard's id, remembers its KSK, and notices the wrong SSH key", async () => {
+  it("prints an approved guard's id, recognises its KSK in later statements, and warns of an SSH key that the guard does not list", async () => {
     const approvers = await Promise.all(
       ["alice", "bob"].map(async (name) => ({ name, key: await keygen(name) })),
     );
@@ -174,7 +174,7 @@ describe("thsm approver", function () {
       .and.include("is not that of alice, bob");
   });
 
-  it("vetoes one statement, and forgets that it was approved", async () => {
+  it("vetoes only the statement that --statement selects, and removes it from the approver's record of approved statements", async () => {
     await keygen("alice");
     await writeStatement(join(cwd, "q"), formatStatement({ ...quarter, nonce: "4".repeat(32) }));
     await thsm("approve q --key alice --yes");

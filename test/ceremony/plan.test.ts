@@ -205,7 +205,7 @@ describe("the planning of a KSK signing ceremony from a KSR", () => {
     expect(await switchedOn(10)).to.equal(undefined);
   });
 
-  it("continues an SKR of another signer that has asked the parent for both DS records", async () => {
+  it("lets a new KSK take over signing if the previous SKR has published CDS records for both KSKs", async () => {
     const previous = await examplePlan({ cds: [role(ksk), role(next)] });
     const cds = [role(ksk, 0, 91), role(next)];
     const plan = await examplePlan({ sign: [role(next)], cds, previous }, fromDay90);

@@ -93,7 +93,7 @@ describe("a statement for approvers", () => {
     [guardText, "look-ahead 200", "look-ahead 99", "look-ahead"],
     [guardText, "lost n3", "lost n2", "twice"],
   ] as const) {
-    it(`is refused with ${to.slice(0, 11).trim()}: ${reason}`, () => {
+    it(`is refused if its text is edited to contain ${to.slice(0, 11).trim()}: ${reason}`, () => {
       expect(() => parseStatement(text.replace(from, to))).to.throw(HsmError, reason);
     });
   }
@@ -141,7 +141,7 @@ describe("a statement for approvers", () => {
     ]).not.to.include(true);
   });
 
-  it("covers the deletion of the DS records only if it says so", () => {
+  it("allows signing the CDS and CDNSKEY records that delete the DS only if it states that deletion", () => {
     for (const [type, data] of deletionData) {
       expect([
         covers(type, [data]),

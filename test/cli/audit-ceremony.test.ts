@@ -139,7 +139,7 @@ describe("thsm ceremony audit", function () {
     );
   });
 
-  it("exits with 3 for a difference, and with 2 for an unknown statement", async () => {
+  it("exits with 3 if the SKR lacks a key set of the statement, and with 2 for an unknown statement", async () => {
     expect(
       await thsm(3, transcript.id, "cut", { ...skr, blocks: skr.blocks.slice(0, -1) }),
     ).to.include("missing from the SKR");
@@ -178,7 +178,7 @@ describe("thsm ceremony audit", function () {
     expect(compareSkr({ ...transcript, state: "vetoed" }, skr).differences).to.have.length(1);
   });
 
-  it("finds no difference in an SKR from a later run that has fewer key sets", () => {
+  it("reports no difference if the SKR holds only the statement's last key set", () => {
     expect(
       compareSkr(transcript, { ...skr, blocks: skr.blocks.slice(-1) }).differences,
     ).to.deep.equal([]);

@@ -59,7 +59,7 @@ describe("thsm audit", function () {
     expect((await honest.thsm("list", "--node", name, "--failures")).text).not.to.include("has no");
   });
 
-  it("report names what is missing, and leaves no partial page", async () => {
+  it("report exits with 2 and gives the reason if --html is missing or its file cannot be written", async () => {
     const nowhere = await honest.thsm("report");
     expect(nowhere.code).to.equal(2);
     expect(nowhere.text).to.contain("--html report.html");

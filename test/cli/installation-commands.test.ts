@@ -71,7 +71,7 @@ describe("the thsm commands that install a cluster", function () {
     await expectFailure(`${cluster} --storage 100G`, "other lines or flags");
   });
 
-  it("show the confirmation code without joining, and report whether a join has changed anything", async () => {
+  it("show the confirmation code with join --dry-run, and report no change when join or agent set is repeated", async () => {
     for (const host of ["n1", "c1", "s1"]) {
       const line = `join cluster/cluster.bundle --dir ${host} --no-services --state ${host}-state`;
       expect((await json(`${line} --dry-run`)).code.replaceAll(" ", "")).to.equal(code);
@@ -96,7 +96,7 @@ describe("the thsm commands that install a cluster", function () {
     expect(readFileSync(at("anna/anna.custodian.key"), "utf8")).to.equal(before);
   });
 
-  it("refuse a value with which no host can work", async () => {
+  it("refuse too little storage, a reserved port, and a malformed URL, address or host name", async () => {
     await expectFailure(`${cluster} --out x --storage 100`, "storage must not be less");
     await expectFailure(`${cluster} --out x --port 8222`, "choose another --port");
     await expectFailure(`${cluster} --out x --server tls://a:b`, "is not a URL");
@@ -133,7 +133,7 @@ describe("the thsm commands that install a cluster", function () {
     expect((await thsm("--config none sign --key k -o mail pin")).text).not.to.include("mail");
   });
 
-  it("do not mistake a number of seconds for the key to destroy", async () => {
+  it("report a missing key argument for key destroy --wait 10, instead of taking 10 as the key", async () => {
     const { code: exitCode, text } = await thsm("--config none key destroy --wait 10");
     expect([exitCode, text]).to.match(/^1,.*missing required argument 'key'/);
   });

@@ -9,7 +9,7 @@ describe("the messages of the key commands", () => {
     expect(restoreOptionsOf({} as never).reason).to.include("nodes are lost");
   });
 
-  it("announce no list of copies after an import from standard input", () => {
+  it("do not list remaining copies of the key file after an import from standard input", () => {
     expect(notesOn({ dnskeys: [], copies: [] }).join()).not.to.include("copies:");
   });
 });

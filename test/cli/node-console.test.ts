@@ -94,7 +94,7 @@ describe("thsm node approve", () => {
     });
   }
 
-  it("accepts the fingerprint of requests that the node has approved by itself", async () => {
+  it("accepts --fingerprint even if this node has already approved the requests automatically", async () => {
     await show(honest.map((one) => Object.assign({}, one, { approved: ["n1"] })));
     await approve("--fingerprint", fingerprint);
     expect(await approved()).to.have.length(2);
@@ -171,7 +171,7 @@ describe("thsm node approve", () => {
       .and.include.members([id, `roster-${roster}`]);
   }).timeout(60_000);
 
-  it("stores no approval of a second request for a key, which would take effect when the first ends", async () => {
+  it("refuses to approve a second request for a key while an approved request for that key is open", async () => {
     await show([Object.assign(request("a", "1"), { approved: ["n1"] }), request("c", "1")]);
     await approve("--yes", "a".repeat(64));
     await failure(() => approve("--yes", "c".repeat(64)), "ERR_INVALID_ARGUMENT");

@@ -105,7 +105,7 @@ describe("the parser of typed and pasted command-line input", function () {
       expect((await failure(() => timeOf(text), code)).message).to.include("not a valid time");
   });
 
-  it("accepts the name servers' duration units, except the unit that they interpret differently", () => {
+  it("accepts durations such as 1y, 6mo and 1440mi, but refuses 30M, 30, 1.5d, 1d12h and -1d", () => {
     expect(["1y", "6mo", "21 d", "1440mi"].map((one) => parseDuration(one) / day)).to.deep.equal([
       365, 180, 21, 1,
     ]);
@@ -145,7 +145,7 @@ describe("the parser of typed and pasted command-line input", function () {
       expect(() => parseBytes(text), text).to.throw(InvalidArgumentError);
   });
 
-  it("counts a relative --until from when BIND ran, in any time zone", async () => {
+  it("counts a relative --until from the time at which BIND generated the KSR, in any time zone", async () => {
     const { bind } = JSON.parse(await readFile("test/vectors/ksr.json", "utf8")) as {
       bind: string;
     };

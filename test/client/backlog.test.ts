@@ -82,7 +82,7 @@ describe("a client's flow control for several sessions that sign with one key", 
     expect(await serve(5, 2000)).to.equal("aabbb");
   });
 
-  it("serves a session while it closes, and fails the calls that are still queued afterwards", async () => {
+  it("keeps signing a closing session's queued calls, and fails those that are left when the close times out", async () => {
     session("a");
     await session("b").close(20);
     expect(failed).to.equal(100);

@@ -65,7 +65,7 @@ describe("the client's batching of signing calls into requests", () => {
     ["ERR_BROKER_UNREACHABLE", 5000, "ERR_BROKER_UNREACHABLE"],
     ["ERR_REFUSED_BY_POLICY", 5, "ERR_REFUSED_BY_POLICY"],
   ] as const) {
-    it(`reports a call's error ${own} as ${reported} if the call had ${leftMs} ms left after an earlier request found no quorum`, async () => {
+    it(`fails a call with ${reported} if its own request fails with ${own}, ${leftMs} ms after an earlier request found no quorum`, async () => {
       const errors = [new QuorumError({}, "two nodes are silent"), new HsmError(own, "its own")];
       const batcher = new Batcher({
         batchBytes: 1000,
@@ -122,7 +122,7 @@ describe("the client's batching of signing calls into requests", () => {
     expect(sent).to.have.length(8);
   });
 
-  it("does not keep sending small requests when three groups of callers share two concurrent requests", async () => {
+  it("grows its requests from 20 to 30 calls when 60 callers share two concurrent requests", async () => {
     const batcher = batcherOf(2, 64, 10);
     for (let n = 1; n <= 60; n++) {
       batcher.add(item(n));
@@ -136,7 +136,7 @@ describe("the client's batching of signing calls into requests", () => {
     expect(sent[2]).to.have.length(30);
   });
 
-  it("has a third request in flight only when each carries four signatures", async () => {
+  it("sends eight calls as two requests of four, and starts a third request only for a ninth call", async () => {
     const batcher = batcherOf(4, 16);
     for (let n = 1; n <= 9; n++) {
       batcher.add(item(n));
@@ -146,7 +146,7 @@ describe("the client's batching of signing calls into requests", () => {
     await soon("the ninth caller's", () => sent.length === 3);
   });
 
-  it("delays a request until the request carries its even share of the concurrent calls", async () => {
+  it("holds a call back until a second call arrives, if four callers share two concurrent requests", async () => {
     const batcher = batcherOf(2, 8, 60_000);
     for (const n of [1, 2, 3, 4]) batcher.add(item(n));
     await soon("all", () => sent.length === 2);
@@ -219,7 +219,7 @@ describe("the client's batching of signing calls into requests", () => {
     }
   });
 
-  it("completes as many calls in time as capacity allows under overload", async () => {
+  it("still uses over 70 % of its capacity for calls that meet their deadlines under tenfold overload", async () => {
     const [servedMs, allowedMs, inRequest] = [20, 200, 4];
     const batcher = new Batcher({
       batchBytes: 1000,

@@ -49,7 +49,7 @@ describe("one of a hundred clients that share misbehaviour reports", () => {
     expect(read).to.deep.equal(["thsm.v1.audit.blame.client7.node2"]);
   });
 
-  it("polls the reports of every other client in turn", async () => {
+  it("reads only some of the other clients' reports in each poll, and all of them over several polls", async () => {
     open(1000);
     const all = ledgerSubjects(cluster);
     await clock.advance(1500);

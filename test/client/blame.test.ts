@@ -266,7 +266,7 @@ describe("a misbehaving node among five", function () {
   });
 
   // Grace, charge and withdrawal take their seconds.
-  it("is a suspect no more when its missing shares turn up", async function () {
+  it("is no longer a suspect, and is asked again, once it stores the signature shares that it withheld from the audit log", async function () {
     this.timeout(240_000);
     const three = nodeOf(3);
     const client = await open();
@@ -398,7 +398,7 @@ describe("a misbehaving node among five", function () {
     expect(verdict()).to.equal("culprit 8");
   });
 
-  it("is not trusted again because of an old message that the NATS server stores again", async () => {
+  it("stays a culprit if NATS replays an older message that cleared the node or withdrew a report", async () => {
     const { body } = await charged(lie);
     const at = (ms: number): string => new Date(Date.parse(body.time) + ms).toISOString();
     const cleared = (ms: number): SignedMessage => {
@@ -449,7 +449,7 @@ describe("a misbehaving node among five", function () {
       for (const node of nodes) node.proves = true;
     });
 
-    it("does not prevent signing if all share proofs are valid", async () => {
+    it("is not reported while it sends valid shares and proofs, and signing succeeds", async () => {
       const client = await open();
       await sign(client, 3, proven);
       await client.close();
@@ -471,7 +471,7 @@ describe("a misbehaving node among five", function () {
     });
   });
 
-  it("is not blamed because of an audit event on the wrong kind of subject", () => {
+  it("cannot be blamed by a misbehaviour report on a node's own subject, or on the subject for reports about another node", () => {
     const event = { version: 1, type: "misbehaviour", client: "alice", node: "n3", code: "silent" };
     const time = new Date().toISOString();
     const body = { ...event, verdict: "suspect", text: "", time };

@@ -173,7 +173,7 @@ describe("a client's bulk operation on many keys", () => {
     expect(read).to.deep.equal(idsOf(1200));
   });
 
-  it("reaches every key, although the first ones keep failing", async () => {
+  it("goes on to redeal later batches of keys although the first batches keep failing", async () => {
     const ids = idsOf(140);
     const calls: string[][] = [];
     const redealKeys = ({ wishes: requests }: { wishes: { keyId: string }[] }) => {
@@ -195,7 +195,7 @@ describe("a client's bulk operation on many keys", () => {
     expect(calls[3]).to.include.members(ids.slice(128, 130));
   });
 
-  it("includes, when it resumes a redeal, the keys that were refreshed but not redealt meanwhile", () => {
+  it("skips a key in a resumed redeal only if the key was dealt since the start and has all the requested settings", () => {
     const [resume, dealtAt] = [Date.parse("2030-01-01"), "2030-01-02"];
     const terms = { nodes: ["n1", "n2", "n3"] };
     const key = { dealtAt, parties: terms.nodes, threshold: 2, policy: {}, exposures: [] };

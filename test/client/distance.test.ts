@@ -30,11 +30,11 @@ describe("a client on a high-latency link", () => {
     return health;
   }
 
-  it("does not consider a node late while the request is being stored", () => {
+  it("adds the time that NATS needs to store a request to its timeout for a node's answer", () => {
     expect(healthAfter([400]).responseTimeoutMs).to.equal(400 + 250);
   });
 
-  it("keeps asking the near node while its requests are in transit", () => {
+  it("ranks a near node above a far node although requests to the near node are still in transit", () => {
     expect(healthAfter([100]).rank([far, near])).to.deep.equal([near, far]);
   });
 

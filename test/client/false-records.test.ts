@@ -170,12 +170,12 @@ describe("a false key record that another client has published", () => {
     return (await failure(restore, "ERR_INVALID_ARGUMENT")).message;
   }
 
-  it("cannot get a guarded key restored unlocked by listing that key's backup", async () => {
+  it("does not let a guarded key be restored without its lock, although the record lists that key's backup", async () => {
     expect(await restoreUnderOtherId({ requires: ["guard"] })).to.include("would not lock it");
     expect(await restoreUnderOtherId({}, {})).to.include("would not lock it");
   });
 
-  it("cannot get a key restored unlocked by omitting a guard that the backup's state file shows", async () => {
+  it("does not let a key be restored without its lock if the backup's state file shows the key as locked", async () => {
     expect(await restoreUnderOtherId({}, undefined, { locked: true })).to.include(
       "would not lock it",
     );

@@ -63,7 +63,7 @@ describe("the client's merging of signing requests for different keys", () => {
     return requests.splice(0).toSorted().join(" ");
   }
 
-  it("sends the first two keys separately, and combines the others into one request to the same nodes", async () => {
+  it("sends the first two keys' requests separately, and merges the others into requests of up to 16 keys", async () => {
     expect(await requestsFor("abcdefg".split(""))).to.equal("a b cdefg");
     expect(await requestsFor("abcdefghijklmnopqrst".split(""))).to.equal("a b cdefghijklmnopqr st");
   });

@@ -54,7 +54,7 @@ describe("the client's adaptive choice whether to batch concurrent signing calls
     expect(partTogether(50_000, hanging)).to.be.above(0.9);
   });
 
-  it("is against batching for two callers that are faster separately and finish back to back", () => {
+  it("is mostly against batching if two callers finish in 6 ms separately and in 7 ms as a batch", () => {
     let together = 0;
     for (let turn = 0; turn < 2000; turn++) {
       const { isTogether } = grouping;

@@ -207,7 +207,7 @@ describe("hostile nodes among five", function () {
     });
   }
 
-  it("are blamed for failed rounds, and NATS is blamed only if it had time to acknowledge a request and did not", async () => {
+  it("cause ERR_QUORUM_NOT_REACHED by stalling every round, unless NATS also stops acknowledging requests", async () => {
     const failure = async (timeoutMs: number, acknowledged: number): Promise<unknown> => {
       await start("Ed25519");
       for (const node of nodeNames)
@@ -234,7 +234,7 @@ describe("hostile nodes among five", function () {
     expect(nodes.health.responseTimeoutMs).to.equal(250);
   });
 
-  it("are penalised for an accusation as much as the accused, and cannot accuse a node that was not asked", async () => {
+  it("are ranked last together with a node that they accuse, and their accusations of nodes outside the attempt are ignored", async () => {
     await start("Ed25519");
     nodes.hostile.set("n1", () => ({ answers: (honest) => [refusal(honest, [2, 4, 5])] }));
     prefer(["n1", "n2", "n3"]);
@@ -271,7 +271,7 @@ describe("hostile nodes among five", function () {
     expect(nodes.health.disputes.recent.map(String)).to.have.members(["n2,n1", "n3,n1"]);
   });
 
-  it("are reported when they speak to their peers and never answer the client", async () => {
+  it("are reported as silent if they send round messages but never answer the client", async () => {
     await start("Ed25519");
     nodes.hostile.set("n1", () => ({ answers: () => [] }));
     await signUntilReported(1, ["n1"]);
@@ -298,7 +298,7 @@ describe("hostile nodes among five", function () {
     expect(reported()).to.deep.equal(["n1 silent"]);
   });
 
-  it("are reported when they spoil only those P-256 attempts that ask three nodes", async () => {
+  it("are reported if they send invalid P-256 shares only when exactly three nodes are asked", async () => {
     await start("P-256");
     nodes.hostile.set("n2", (_, { parties }) =>
       parties.length === 3 ? { answers: (honest) => [spoiled(honest)] } : {},

@@ -232,7 +232,7 @@ describe("a client that generates or destroys a key", () => {
     expect(steps).to.not.include("test");
   });
 
-  it("treats a node that ignores a newer kind of key as absent, and names it if it is needed", async () => {
+  it("abandons an imported RSA key that one node ignores and names that node, unless the other nodes reach the minimum", async () => {
     dealWith(4, "silent");
     const whole = privateKeyBytes({ ...ordinaryPrimes(1024), publicExponent: 65537n });
     const foreign = shoupIntegers.deal(whole, 5, 3);

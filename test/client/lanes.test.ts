@@ -55,7 +55,7 @@ describe("the client's per-key signing queues", () => {
       );
     });
 
-  it("all send their requests before the first write, and a stuck or refused key does not affect the other keys", async () => {
+  it("all submit their requests before the first write to NATS, and a stuck or refused key does not block the other keys", async () => {
     void sign("stuck");
     const names = ["a", "refused", "b"];
     expect(await Promise.all(names.map(sign))).to.deep.equal(names);

@@ -20,7 +20,7 @@ function activeKey(): KeyRecord {
 }
 
 describe("the client's metrics of 1,000 keys", () => {
-  it("follow each change, and read only a sample of the keys", () => {
+  it("reflect changed and destroyed keys at the next scrape, which reads only about 100 key records", () => {
     const model = activeKey();
     const table = new KeyTable();
     const change = (keyId: string, changes: Partial<KeyRecord>): void =>

@@ -80,7 +80,7 @@ describe("in a client's view, a node that does not answer signing requests", () 
     expect(toldAfter(20, waitedMs)).to.equal(7);
   });
 
-  it("is not considered down as soon as another node's heartbeat arrives first, but only a little later", async () => {
+  it("counts as down if it has sent no heartbeat 2 s after another node's first heartbeat, but not at once", async () => {
     const [, other = ""] = cluster.parties.map(({ name }) => name);
     beat("A");
     expect(health.isAlive(other)).to.equal(true);
@@ -180,7 +180,7 @@ describe("a client's tracking of the nodes' health", () => {
     expect(health.isAlive("n1")).to.equal(true);
   });
 
-  it("treats a time as past only if its own clock and k nodes agree", async () => {
+  it("treats a deadline as passed only if both the client's clock and k nodes' heartbeats have reached it", async () => {
     const ends = new Date(Date.now() + 1000).toISOString();
     const beat = (node: MemberName): void => {
       const body = { ...examples["beat"]?.body, node, time: ends };
@@ -231,7 +231,7 @@ describe("a client's tracking of the nodes' health", () => {
     expect([health.isAlive("n1"), health.haveAll("seats")]).to.deep.equal([true, true]);
   });
 
-  it("treats a capability as available if the required number of nodes have it, once all nodes have had time to announce it", async () => {
+  it("treats a capability that enough nodes but not all have as available only after waiting 6 s for the other nodes", async () => {
     const names = ["n1", "n2", "n3"] as const;
     const say = (what: "beat" | "skills", node: MemberName, more: object): void => {
       const { subject: on = "", body: usual } = examples[what] ?? {};
@@ -272,7 +272,7 @@ describe("a client's tracking of the nodes' health", () => {
     });
   });
 
-  it("retries a node that timed out once, after a back-off", async () => {
+  it("gives a node that timed out a single trial request after a back-off", async () => {
     for (let i = 0; i < 8; i++) {
       health.asked("n3", 1);
       health.answered("n3", 1, 20);

@@ -151,7 +151,7 @@ describe("a client's outbox", () => {
     });
   });
 
-  it("closes a session from the stream's state if the outbox file is outdated", async () => {
+  it("closes a crashed process's session with the request count from the stream if the outbox file is outdated", async () => {
     isSilent = true;
     const asked = history.openSession();
     const { client, id: session } = asked;

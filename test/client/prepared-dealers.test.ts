@@ -86,7 +86,7 @@ describe("dealer processes that prepare the next RSA key in advance", () => {
     expect(searching()).to.deep.equal([overdue]);
   });
 
-  it("keep the primes that they have found", async () => {
+  it("are reused, not started again, when a key of the same size is prepared again and then requested", async () => {
     dealers.prepare(1024);
     await until(1);
     const [found] = searching();
@@ -121,7 +121,7 @@ describe("dealer processes that prepare the next RSA key in advance", () => {
     expect(taken.isAlive).to.equal(true);
   });
 
-  it("serve a caller that needs a key while signing continues", async () => {
+  it("keep searching for primes during signing once a caller waits for the key", async () => {
     neverFind();
     dealers.signing();
     dealers.prepare(4096);

@@ -37,7 +37,7 @@ function recordAfter(...messages: readonly StoredMessage[]): KeyRecord {
 }
 
 describe("a client's coordination of a key refresh", () => {
-  it("gives way to a pending redeal that k holders have seen, but not to a redeal that no holder has seen", () => {
+  it("refuses to start once k holders have seen a pending redeal, but not while fewer have", () => {
     const identities = nodes.map((node) => keyOf(node).publicKey.text);
     const terms = { parties: nodes, identities, lost: undefined, expires: timeFromNow(60_000) };
     const request = say("alice", { ...bodyOf("redeal-proposed"), ...terms, proposal });

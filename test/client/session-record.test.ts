@@ -32,7 +32,7 @@ describe("a client's recording of a session in the audit log", () => {
   after(() => rmSync(directory, { recursive: true }));
 
   for (let round = 0; round < 12; round++) {
-    it(`is consistent after an outage, whichever messages were stored: ${round}`, async () => {
+    it(`passes the audit although requests are randomly refused, lost or unacknowledged: ${round}`, async () => {
       const history = new HistoryBuilder();
       history.makeKey(history.openSession());
       const [key, otherKey] = [history.key, "f".repeat(32)];

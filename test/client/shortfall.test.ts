@@ -49,7 +49,7 @@ describe("the error message when too few nodes sign", () => {
     ]);
   });
 
-  it("counts the nodes without a share, and does not call a node down that has signed", () => {
+  it("states how many nodes have a share, and does not list a node as down if that node has signed", () => {
     const { message } = errorOf({ holders: 3, down: ["n1", "n2"], silent: ["n2"] });
     expect(message).to.match(/^node n2 is down or unreachable; only 3 nodes have a share; /);
   });

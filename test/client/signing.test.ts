@@ -350,7 +350,7 @@ describe("a client that signs with a 3-of-5 key", () => {
     await failure(patient, "ERR_ABORTED");
   });
 
-  it("fails each expired call with its own deadline, and does not request it afterwards", async () => {
+  it("fails a queued call that times out with an error that names its own timeout, and never sends it to the nodes", async () => {
     const release = holdAnswers(nodes);
     const narrow = await connect({ configFile: await cluster.clientConfig("bob", "window = 1") });
     const one = await narrow.openSession("zones", "test");

@@ -189,7 +189,7 @@ describe("the client's check that the signature shares it used are in the audit 
     expect(said).to.deep.equal(["n3 suspect not-stored"]);
   });
 
-  it("detects a missing share although an older answer is stored on the same NATS subject, and does not reuse the subject until then", async () => {
+  it("frees a NATS subject for reuse only once its share is found, and does not mistake that older share for a later missing one", async () => {
     const seats = new Slots();
     const take = (): Slot => {
       const seat = seats.take();
@@ -251,7 +251,7 @@ describe("the client's check that the signature shares it used are in the audit 
     });
   }
 
-  it("does not permanently suspect a node for an unchecked share whose NATS subject was reused", async () => {
+  it("withdraws a suspicion once the missing share is stored, although an earlier unchecked share's NATS subject was reused", async () => {
     const seats = new Slots();
     const useNext = (afterMs: number): StoredMessage => {
       const seat = seats.take();
@@ -300,7 +300,7 @@ describe("the client's check that the signature shares it used are in the audit 
     };
 
     for (const node of ["n3", "n1"] as const) {
-      it(`does not take a share of ${node} that was stored earlier, but used later, as a sign of withholding`, async () => {
+      it(`does not suspect the node if the client later uses a share of ${node} that was stored before the delayed share`, async () => {
         const body = bodyOf(node);
         const message = signMessage(keys[node], "THSM_SHARE", `thsm.v1.share.${node}.a.b.0`, body);
         store([{ ...message, seq: count, time: body.time }]);
@@ -310,7 +310,7 @@ describe("the client's check that the signature shares it used are in the audit 
         await expectFound(delayed);
       });
 
-      it(`does not count outages between newer shares of ${node} towards the delayed share's time limit`, async () => {
+      it(`does not suspect the node if newer shares of ${node} are stored only in short breaks between outages`, async () => {
         const delayed = use("n3", 1);
         for (const seconds of [6, 30, 30, 12]) {
           await serve(node, 1);
@@ -320,7 +320,7 @@ describe("the client's check that the signature shares it used are in the audit 
       });
     }
 
-    it("counts many newer shares that are stored at once as only one second of the delayed share's time limit", async () => {
+    it("does not suspect the node if 20 of its newer shares are stored at once just before an outage", async () => {
       const delayed = use("n3", 1);
       const backlog = Array.from({ length: 20 }, () => use("n3", 1)).flat();
       store(backlog.map((one) => Object.assign(one, { time: timeOf(nowMs) })));
@@ -328,7 +328,7 @@ describe("the client's check that the signature shares it used are in the audit 
       await expectFound(delayed);
     });
 
-    it("allows for the node's longer pause between tries after an outage", async () => {
+    it("does not suspect the node if the share is still missing 12 s after a 19 s outage", async () => {
       const delayed = use("n3", 1);
       await serve("n3", 1);
       await outage(19);
@@ -346,7 +346,7 @@ describe("the client's check that the signature shares it used are in the audit 
     });
 
     for (const aheadMs of [0, 8000]) {
-      it(`does not blame the node while an earlier answer was stored late, with the node's clock ${aheadMs} ms ahead`, async () => {
+      it(`does not suspect the node if its retry of an earlier answer hides the share on the same subject, with its clock ${aheadMs} ms ahead`, async () => {
         const earlier = answer("n3", 1, nowMs + aheadMs);
         nowMs += secondMs;
         const used = answer("n3", 2, nowMs + aheadMs);
@@ -367,7 +367,7 @@ describe("the client's check that the signature shares it used are in the audit 
     }
   });
 
-  it("does not mistake a server that lags for a node that sends nothing", async () => {
+  it("does not suspect the node if a lagging NATS server repeatedly reports a stored share as missing", async () => {
     const [older] = use("n3", 1);
     const [newer] = use("n3", 1);
     if (older === undefined || newer === undefined) throw new Error("none");

@@ -68,7 +68,7 @@ describe("a restore request to the custodians", () => {
   };
   const read = (text: string): RestoreRequest => readRequest(Buffer.from(text));
 
-  it("may cover several keys, however long it took to create, but only for the same nodes", async () => {
+  it("may cover several keys only if all are restored to the same nodes", async () => {
     expect(read(await textOf()).restores).to.have.length(2);
     const others = textOf({}, { identities: ["D", "E", "F"].map((one) => one.repeat(43)) });
     await failure(async () => read(await others), "ERR_INVALID_ARGUMENT");

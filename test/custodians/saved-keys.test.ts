@@ -103,7 +103,7 @@ describe("the choice of what to restore from a directory of backups and key stat
     expect(remarks.filter((one) => one.includes(": skipped: "))).to.have.lengthOf(4);
   });
 
-  it("includes the names and protections that the key got after its backup", async () => {
+  it("takes the label, id, clients, threshold and protections from the state file if they changed after the backup", async () => {
     const hash = await writeBackup("only");
     const { dealing, proposal } = recordWith([]);
     const later = {
@@ -193,7 +193,7 @@ describe("the choice of what to restore from a directory of backups and key stat
     expect(protections).to.include({ locked: false, conflict: undefined });
   });
 
-  it("does not mistake the client list that a key had under an earlier key id for a later change", async () => {
+  it("uses the newer client list, and reports no conflict, if the key was restored under a new id for other clients", async () => {
     const first = await writeBackup("a0", { clients: ["alice"] });
     const second = await writeBackup("b1", { key: laterId, epoch: 1, clients: ["bob"] });
     await saveKeyState(dir, recordWith([first], withTerms({ clients: ["alice"] })));
@@ -202,7 +202,7 @@ describe("the choice of what to restore from a directory of backups and key stat
     expect((await choose()).protections).to.deep.include({ clients: ["bob"], conflict: undefined });
   });
 
-  it("notices a restriction of a key that was restored from an earlier backup", async () => {
+  it("reports a conflict with the newest backup if an older backup was restored for fewer clients", async () => {
     const [first, second] = [await writeBackup("a0"), await writeBackup("a1", { epoch: 1 })];
     await saveKeyState(dir, recordWith([first, second]));
     const terms = { keyId: laterId, ...withTerms({ clients: ["bob"] }) };
@@ -235,7 +235,7 @@ describe("the choice of what to restore from a directory of backups and key stat
     expect((await choose()).protections.locked).to.equal(true);
   });
 
-  it("relies on state files that lose nothing after a rollback of THSM_KEY, and are not rewritten needlessly", async () => {
+  it("uses state files that keep a key's lock and backup list after a rollback of THSM_KEY, and are rewritten only on a change", async () => {
     const [first, second] = ["aa".repeat(32), "bb".repeat(32)];
     await saveKeyState(dir, recordWith([first, second], { wasGuarded: true }));
     const path = stateFileOf(dir, file.key);

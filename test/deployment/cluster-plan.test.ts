@@ -15,7 +15,7 @@ describe("a cluster's directory without plan.toml", function () {
   before(() => (dir = mkdtempSync(join(tmpdir(), "thsm-plan-"))));
   after(() => rm(dir, { recursive: true, force: true }));
 
-  it("causes recovery advice, after which all certificates come from the existing CA, with a warning if they outlive the CA", async () => {
+  it("makes cluster renew fail with recovery steps, after which renewal uses the existing CA and warns if that CA expires first", async () => {
     const at = (...names: string[]): string => join(dir, ...names);
     const parts: string[] = [];
     await writeFile(at("pin"), "12345678", { mode: 0o600 });

@@ -36,13 +36,13 @@ describe("a renewed certificate", () => {
     return forge.pem.encode({ type: "CERTIFICATE", body: bytesOf(whole).toString("binary") });
   }
 
-  it("may have another serial number and other dates, also after 2049", () => {
+  it("is accepted with a new serial number and new validity dates, even dates after 2049", () => {
     expect(
       [issue(), issue({ validDays: 20_000 }), altered(() => 0)].map((pem) => isTaken(pem)),
     ).to.deep.equal([true, true, true]);
   });
 
-  it("must be valid now, also for a clock that is behind", () => {
+  it("is refused if it has expired, or would not yet be valid on a clock that is slightly behind", () => {
     expect(isTaken(issue(), Date.now() + 826 * dayMs)).to.equal(false);
     expect(isTaken(issue(), Date.now() - 59 * 60_000)).to.equal(false);
   });

@@ -66,7 +66,7 @@ for (const release of ["0.1.0", "0.2.0"]) {
       expect(existsSync(join(dir, "agent.create-streams"))).to.equal(false);
     });
 
-    it("keeps a storage limit that was raised as the manual said", async () => {
+    it("copies a manually raised max_file limit into agent.toml", async () => {
       await install(original.replaceAll(/max_file: \d+/g, "max_file: 7GB"));
       expect((await readAgentConfig(join(dir, "agent.toml"))).storage).to.equal(7 * 2 ** 30);
     });

@@ -88,7 +88,7 @@ describe("in thsm status, a key's backup", () => {
       expect(whereabouts(reports, setting).copies.size, JSON.stringify(reports)).to.equal(0);
   });
 
-  it("can be reported missing from the file names that release 0.4.0 reports, but such names do not count as copies", () => {
+  it("is reported missing if a machine of release 0.4.0 lists no file name for it, but a listed name does not count as a copy", () => {
     const named = { backups: keyId.slice(0, 8) };
     expect(codesOf({ alice: { backups: "" } })).to.equal("backup-missing");
     expect(whereabouts({ alice: named }).copies.size).to.equal(0);

@@ -25,7 +25,7 @@ import { changeCluster, stepsAfterCreation } from "../../src/procedures/no-roste
 import { identityFingerprint } from "../../src/identity/approvals.js";
 
 describe("the diagnostic output of the thsm commands", () => {
-  it("reports NATS as unreachable only if it is", () => {
+  it("says that NATS does not answer after a refused connection or a timeout, but not after a DNS, certificate or login error", () => {
     const errors: [code: string, message: string, kind: string, isSilent: boolean][] = [
       ["", "connection refused", "refused", true],
       ["", "timeout", "silent", true],
@@ -161,7 +161,7 @@ describe("the diagnostic output of the thsm commands", () => {
     );
   });
 
-  it("generates a cluster's files for its members' locations, and none for retired members", async () => {
+  it("matches a new cluster's files in fingerprints and paths, and reports a missing CA key but not a retired node's missing certificate", async () => {
     const dir = await mkdtemp(join(tmpdir(), "thsm-desk-"));
     try {
       const pinSource = join(dir, "pin");

@@ -120,7 +120,7 @@ describe("thsm doctor's check of a NATS server's storage directory", () => {
 });
 
 describe("thsm doctor's advice for another machine", () => {
-  it("does not use a NATS server's name as a host name", () => {
+  it("says to run the command on the host of a NATS server, instead of using the server's name as a host name", () => {
     const round = new DoctorRun();
     reportWarnings(round, { findings: [{ code: "machine-fault", text: "", machine: "nats-n3" }] });
     expect(round.findings[0]?.command).to.include("# on the host of nats-n3");

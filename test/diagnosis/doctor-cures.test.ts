@@ -133,7 +133,7 @@ describe("the repair commands that thsm doctor suggests", () => {
     );
   });
 
-  it("do not mistake part of a path for a comment", () => {
+  it("keep a quoted path that contains # intact when commands are chained", () => {
     expect(chain(shellQuote("a    # b"), "c")).to.equal("'a    ''# b' && c");
   });
 
@@ -143,7 +143,7 @@ describe("the repair commands that thsm doctor suggests", () => {
     );
   });
 
-  it("correct the socket's mode where it is configured", () => {
+  it("fix the daemon's socket mode in pkcs11d.toml, or in the systemd socket unit if systemd creates the socket", () => {
     const [configFile, unit] = ["/absent/pkcs11d.toml", "thsm-pkcs11d"];
     const cure = (socketMode: string, isActivated: boolean): string =>
       commandOf(

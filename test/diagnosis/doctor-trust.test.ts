@@ -23,7 +23,7 @@ import { userFor } from "../../src/process/service-user.js";
 const [nobody, other] = [65_534, 54_321];
 
 describe("thsm doctor's advice", () => {
-  it("does not suggest approving a redeal that nobody may have ordered", () => {
+  it("for an unfinished redeal mentions thsm node reject, and never an approval", () => {
     const name = faults["redeal-unfinished"].remedy ?? "status";
     expect(remedy(name, true)).to.include("thsm node reject").and.not.include("approve");
   });
@@ -129,7 +129,7 @@ describe("thsm doctor, run on a host with untrusted users,", function () {
     expect(roots).to.include(`MODULE applications cannot load ${ours}`);
   });
 
-  it("does not run Knot's tools as root because a user's file, included by knot.conf, says so", async function () {
+  it("runs Knot's tools as knotd's user, even if that user's file, included by knot.conf, sets the user to root", async function () {
     const knot = userNamed("knot");
     skipWithout(this, need(knot !== undefined, "the user knot"));
     const { uid, gid } = knot!;
@@ -218,7 +218,7 @@ describe("thsm doctor, run on a host with untrusted users,", function () {
     expect(text).not.to.match(/chown root|is not running/);
   });
 
-  it("suggests no change to a file that a user names or links to", async () => {
+  it("suggests no chown, chmod or copy for another owner's file that a user's configuration names or links to", async () => {
     const [secret, others] = [put("etc/secret", "", 0, 0o600), put("etc/key", "", other, 0o600)];
     fs.symlinkSync(secret, at("theirs/link"));
     fs.linkSync(secret, at("theirs/hard"));
@@ -245,7 +245,7 @@ describe("thsm doctor, run on a host with untrusted users,", function () {
     expect(await report([conf])).to.match(/→ runuser -u nobody -- chmod 600 \S+login\.nk$/m);
   });
 
-  it("does not check one user's configuration on behalf of another", async () => {
+  it("does not check the files in one user's configuration if another user's pkcs11d.toml points to that configuration", async () => {
     const client = putNode("node", other);
     const conf = put(
       "theirs/pkcs11d.toml",

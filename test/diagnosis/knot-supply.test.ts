@@ -84,7 +84,7 @@ describe("the forecast of how long Knot's pregenerated RSA keys will last", () =
     expect(run.facts.deadlines.map(({ subject }) => subject)).to.deep.equal(["z2", "z1", "z0"]);
   });
 
-  it("does not let spare keys displace the keys in use from a machine's health report", () => {
+  it("lists the keys in use before scheduled and spare keys, so that a truncated health report keeps them", () => {
     const keys = privateKeysOf([spare, scheduled, zsk, ksk].join("\n"));
     expect(keys.map(({ id }) => id)).to.deep.equal(["bb", "aa", "dd", "cc"]);
   });

@@ -103,7 +103,7 @@ describe("a machine's health report", () => {
     ]);
   });
 
-  it("is listed as awaited until it is overdue", () => {
+  it("that is outdated is shown as awaited in the first minute after the nodes start, and then as missing", () => {
     const old = reports({ name: "s1", role: "server", time: ago(600), jobs: [] });
     const stateAt = (beat: number) => {
       const findings = findingsOfMachines(old, [], [{ node: "n1", alive: true, beat }]);
@@ -119,7 +119,7 @@ describe("a machine's health report", () => {
     expect(findings.map(({ code }) => code)).to.deep.equal(["report-missing"]);
   });
 
-  it("is not trusted about an unreachable NATS server if that server has since started or loaded a roster", () => {
+  it("causes no finding about an unreachable NATS server on other hosts if that server has since started or loaded a roster", () => {
     const findings = [
       "server-away SERVER_REFUSES ns cannot connect to the NATS server a:4222: it refuses the login",
       "server-away SERVER_AWAY the NATS server b:4222 is unreachable: no answer",
@@ -178,7 +178,7 @@ describe("a machine's health report", () => {
     expect(areNotes(["ns"])).to.deep.equal([false, false]);
   });
 
-  it("does not prevent a finding within seconds if the machine's daemon falls silent", () => {
+  it("that is current does not suppress daemon-away after 6 s of the daemon's silence, unless the host may be offline", () => {
     const found = (ms: number, fields = {}) =>
       findingsOfPulses(reports(fields), new Map([["ns", ms]]));
     expect(found(2000)).to.deep.equal([]);
@@ -186,7 +186,7 @@ describe("a machine's health report", () => {
     expect(found(6000)[0]).to.include({ code: "daemon-away", machine: "ns" });
   });
 
-  it("cannot raise a warning about the cluster", () => {
+  it("that contains a cluster-wide warning code causes only a machine-fault finding", () => {
     expect(codesOf({ findings: ["key-needs-restore X restore it"] })).to.deep.equal([
       "machine-fault",
     ]);
@@ -202,14 +202,14 @@ describe("a machine's health report", () => {
     expect(validated(MachineReport, made, "ERR_INVALID_MESSAGE").findings).to.have.lengthOf(32);
   });
 
-  it("is not displaced by a replay, or kept permanently because of a wrong clock", () => {
+  it("is replaced only by a newer report, unless its own timestamp is in the future", () => {
     const held = new Map<string, OpenedReport>();
     const kept = [20, 10, 20, 10].map((seconds) => keepNewest(held, opened(seconds), nowMs));
     expect(kept).to.deep.equal([true, true, false, false]);
     expect(keepNewest(new Map([["ns", opened(-86_400)]]), opened(0), nowMs)).to.equal(true);
   });
 
-  it("shows a destroyed key that a zone needs, but not one that Knot has deleted since", () => {
+  it("causes a finding if its zone uses a key that was destroyed before the report was made, but not after", () => {
     const found = (overview: KeyOverview): string =>
       findingsOfZoneKeys(reports({ zones }), overview)
         .map(({ text }) => text)

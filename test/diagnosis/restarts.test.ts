@@ -66,7 +66,7 @@ describe("thsm doctor's check of running services", () => {
     ["cat", ["thsm-monitor.service"]],
     ["libthsm-pkcs11.so", ["thsm-monitor.service", "knot.service"]],
   ] as const) {
-    it(`asks ${units.join(" and ")} to restart once the mapped file ${file} is replaced`, async () => {
+    it(`advises restarting ${units.join(" and ")} once the loaded file ${file} is replaced on disk`, async () => {
       copyFileSync("/bin/cat", join(root, file));
       const pid = await start(join(root, file));
       expect(await unitsNeedingRestart(pid)).to.deep.equal([]);
@@ -92,7 +92,7 @@ describe("thsm doctor's check of running services", () => {
     expect(await after(Date.now() - 60_000, new DoctorRun("failure"))).to.deep.equal([]);
   });
 
-  it("names a removed module once, and advises no restart", async () => {
+  it("gives one warning, which says not to restart, if the PKCS#11 module that Knot has loaded was deleted", async () => {
     const file = join(root, "libthsm-pkcs11.so");
     copyFileSync("/bin/cat", file);
     const pid = await start(file);
@@ -104,7 +104,7 @@ describe("thsm doctor's check of running services", () => {
     expect(run.findings[0]?.text).to.include("do not restart");
   });
 
-  it("does not advise a restart if another fault makes it unsafe, but does despite a mere risk", () => {
+  it("withdraws its advice to restart Knot if the PIN is locked, but not if a setting is merely risky", () => {
     const [run, restart] = [new DoctorRun(), "systemctl restart knot"];
     run.reportAs("restart-needed", "RESTART_NEEDED", "replaced", restart);
     run.report("KNOT_ZONE", "late", restart);
@@ -180,7 +180,7 @@ describe("thsm doctor's check of running services", () => {
     expect(verdict(timer), "no credential").to.equal(fails);
   });
 
-  it("blames a program that crashes, but not one that is killed", async () => {
+  it("reports a fault if nats-server crashes while checking server.conf, but only a skipped check if it is killed", async () => {
     const after = async (signal: string): Promise<string[]> => {
       process.env["THSM_NATS_SERVER"] = put(signal, `#!/bin/sh\nulimit -c 0\nkill -${signal} $$`);
       const run = new DoctorRun();

@@ -84,7 +84,7 @@ describe("thsm status on a name server", function () {
   });
   after(() => rm(root, { recursive: true }));
 
-  it("reports that the host's checks have failed, unless the user can read no configuration", async () => {
+  it("reports the host as unchecked if its checks fail to run, but not if the user can read no configuration", async () => {
     const after = async (failure: Error): Promise<string[]> => {
       const own = await checkOwnHost(at("client/client.toml"), true, () => Promise.reject(failure));
       return own.flatMap(findingsIn).map(({ code }) => code);
@@ -169,7 +169,7 @@ describe("thsm status on a name server", function () {
     }
   });
 
-  it("warns of a socket whose mode differs from what the daemon admits", async () => {
+  it("warns if the daemon's socket has another mode than the configured one", async () => {
     await setSocketMode("0600");
     expect(await codes()).to.deep.equal(["socket-closed"]);
   });

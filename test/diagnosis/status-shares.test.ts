@@ -117,7 +117,7 @@ describe("thsm status, when it evaluates the nodes' reports on their shares,", (
     expect(advice(["eve"], cluster)).to.match(/Add eve.* thsm cluster change --token/);
   });
 
-  it("counts a key without a record in THSM_KEY as unable to sign, but not one node's leftover share beside working keys", () => {
+  it("counts a key that THSM_KEY lacks as unable to sign, unless only one node has a share of it and other keys work", () => {
     const unrecorded = [other];
     const [verdict, warnings] = look([], ["n1"], { unrecorded });
     expect(verdict).to.equal("NO SIGNING");
@@ -129,7 +129,7 @@ describe("thsm status, when it evaluates the nodes' reports on their shares,", (
     expect(look(recordsAfter(), ["n1"], { unrecorded })[0]).to.equal("SIGNING WORKS");
   });
 
-  it("does not advise to start a node that keeps an older share on purpose", () => {
+  it("advises thsm node erase for a node that keeps an old share on purpose, and a start for an absent node with an old share", () => {
     const older = {
       keyId,
       label: "ksk",
@@ -249,7 +249,7 @@ describe("the check of each key's redundancy in thsm status", () => {
       }),
     });
 
-    it("names the nodes that keep old shares from before round messages were authenticated by tags, until those shares are erased", () => {
+    it("names the nodes that have not yet erased old shares which sign without authenticated round messages", () => {
       const record = records[0]!;
       const textWith = (state: "retired" | "proposed", erased: number[]) => {
         const earlier = { ...record.dealing, state, requires: [], erased: new Set(erased) };
@@ -279,7 +279,7 @@ describe("the check of each key's redundancy in thsm status", () => {
     });
   });
 
-  it("advises one resharing for a lost share if a quorum is left", () => {
+  it("advises --repair for a guarded key's damaged share if enough other holders are left", () => {
     const records = recordsAfter().map((one) => Object.assign({}, one, { wasGuarded: true }));
     expect(judge(viewOf(["n1"], lacks("damaged")), records)[2]).to.include("KEY --repair n1\n");
   });

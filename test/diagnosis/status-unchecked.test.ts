@@ -32,7 +32,7 @@ describe("thsm status, when NATS does not answer some queries,", function () {
     expect(views.map(({ isMissing }) => isMissing)).to.deep.equal([true, true, true, true]);
   });
 
-  it("reports neither a missing leader nor healthy consumers if it only lacks the permission to ask", async () => {
+  it("reports the streams and consumers as unchecked if its login lacks the permission to query them", async () => {
     const asker = await start("operator");
     const seen = await lookAtStreams(asker, true);
     expect(seen.views).to.deep.equal([]);

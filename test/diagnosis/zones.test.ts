@@ -102,7 +102,7 @@ describe("a name server's health check of a signed zone", () => {
   const judge = (days: number, answers: Partial<Answers> = {}, more: Partial<WatchedZone> = {}) =>
     judgeZone({ ...watched, ...more }, { apex, ...answers }, day(days));
 
-  it("reports overdue re-signing while more than half of the RRSIG refresh margin is still left", () => {
+  it("reports an RRSIG as premature before its inception, late soon after its renewal was due, and expired after its end", () => {
     expect([-1, 1, 7.1, 7.3, 14.1].map((days) => judge(days).cause)).to.deep.equal([
       "premature",
       undefined,
@@ -285,7 +285,7 @@ describe("a name server's health check of a signed zone", () => {
     expect([24, 23].map(roll)).to.deep.equal(["ok ok ok ok", "ok ok ok too-fast"]);
   });
 
-  it("stops failing after a repair, and warns until the caches have expired", () => {
+  it("reports the zone as recovering after a wrong DS record or a rushed rollover is corrected, until the TTL has passed", () => {
     expect(
       causesOf(
         ["parent"],
@@ -348,7 +348,7 @@ describe("a name server's health check of a signed zone", () => {
     ).to.equal("ok ds-unchecked ds-unchecked ds-unchecked ok ds-gone");
   });
 
-  it("reports a delegation through which the resolver gets no answer, or an old copy", () => {
+  it("reports that the resolver gets no answer for the zone, or keeps getting an outdated version of it", () => {
     const ns = reply(signed("NS", [wireOf("ns.")], [zsk]));
     const own = {
       ...version([zsk], [zsk], [ksk], 1),
@@ -364,7 +364,7 @@ describe("a name server's health check of a signed zone", () => {
     );
   });
 
-  it("permits a declared exit from DNSSEC, but only after the TTL of the DS record", () => {
+  it("accepts a zone that is meant to become unsigned only once its removed DS record's TTL has passed", () => {
     const [unsigned, none] = [version([], [], []), denialBy("test.")];
     expect(causesOf([], [[0, unsigned]], {}, true)).to.equal("ds-unchecked");
     expect(
@@ -441,7 +441,7 @@ describe("a name server's health check of a signed zone", () => {
     expect(zoneFieldsOf(zones, new Set(["dns"])).zones).to.deep.equal(["a.test. dns", "a.test. -"]);
   });
 
-  it("tolerates a missing zone only if it was never served", () => {
+  it("excuses SERVFAIL while loading, or REFUSED, only for a zone that the server has never served", () => {
     const zones = [watched, { ...watched, keys: judge(1).keys! }];
     expect(zones.map((one) => excused("servfail", one, "loading"))).to.deep.equal([
       "loading",
@@ -505,7 +505,7 @@ describe("the parser of a DNSSEC signer's log", () => {
     ]);
   });
 
-  it("treats a new serial as the end of a failure only if the log cannot show successes", () => {
+  it("treats a signing failure as over when the SOA serial changes, but only if the signer does not log successes", () => {
     const failure = failureAfter(undefined, loads.get("a."), 1, true, 0);
     expect(
       [true, false].map((logs) => failureAfter(failure, loads.get("a."), 2, logs, 1)?.isOver),
@@ -583,7 +583,7 @@ describe("the zone check results in thsm status", () => {
     );
   });
 
-  it("are compared between name servers", () => {
+  it("report name servers with different keys, an outdated standby, and two active signers or none", () => {
     const causes = (...views: ZoneView[]): string =>
       zonesAt(day(1), ...views.map((view, i) => reportOf(`ns${i}`, ["ok"], formatViews([view]))))
         .flatMap(({ machine, cause }) => (cause ? `${machine} ${cause}` : []))
@@ -617,7 +617,7 @@ describe("the zone check results in thsm status", () => {
     expect(parseViews(formatViews(views))).to.deep.equal(views);
   });
 
-  it("do not rely on the name server's clock", () => {
+  it("show signatures as late or expired by this host's clock, although the name server reported the zone as healthy", () => {
     const causes = [9, 15].map(
       (days) =>
         zonesOf({ all: [reportOf("ns", ["ok"])], own: ["ns"], nowMs: day(days) }, [])[0]?.cause,

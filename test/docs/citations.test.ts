@@ -13,8 +13,12 @@ const read = (file: string): string => readFileSync(file, "utf8");
 
 /** The broker's tests compose their titles at run time. */
 const composed = Object.keys(aims).flatMap((aim) => [
-  ...Object.keys(harmless).map((lie) => `${aim}: each ${lie}, and signing goes on`),
-  ...Object.keys(harmful).map((lie) => `${aim}: each ${lie}, and nothing wrong comes of it`),
+  ...Object.keys(harmless).map(
+    (lie) => `does not stop signing by tampering with ${aim}: each ${lie}`,
+  ),
+  ...Object.keys(harmful).map(
+    (lie) => `causes no wrong signature or unexpected error by tampering with ${aim}: each ${lie}`,
+  ),
 ]);
 
 function exists({ file, text }: Citation): boolean {

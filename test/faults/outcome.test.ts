@@ -44,7 +44,7 @@ describe("the effect of an injected fault on signing", () => {
     expect(judge(unseen, [call(0, 1)]).isKept).to.equal(false);
   });
 
-  it("is measured from the end of an outage, in which no call with a long enough timeout may fail", () => {
+  it("is measured from the end of an outage, and fails the run if a call fails although it had time to outlast the outage", () => {
     expect(judge(course(outage, 20), [call(0, 29)])).to.include({ isKept: true, longestS: 9 });
     expect(judge(course(outage, 20), [call(0, 31)]).isKept).to.equal(false);
     expect(judge(course(outage, 20), [call(0, 19, "0x6")]).isKept).to.equal(false);

@@ -85,7 +85,7 @@ describe("the output file for a newly generated passphrase", function () {
     expect([(await thsm(`${enroll} paper`)).code, paper()]).to.deep.equal([0, first]);
   });
 
-  it("does not keep a failed command from being repeated", async () => {
+  it("does not block a second run after the first run has failed to create the custodian", async () => {
     mkdirSync(at("new/anna.custodian.toml"), { recursive: true });
     expect((await thsm(`${custodian} paper`)).code).to.not.equal(0);
     rmSync(at("new"), { recursive: true });

@@ -98,7 +98,7 @@ describe("the custodians in a roster", () => {
     expect(await openingWith(5)).to.deep.equal([4, 1]);
   });
 
-  it("leave a host that has its own list of custodians with a threshold that suits that list", async () => {
+  it("replace a host's list of former custodians, and raise the threshold of a host that lists current custodians", async () => {
     const dir = await mkdtemp(join(tmpdir(), "thsm-custodians-"));
     try {
       const files = people("abc").map(({ name }) => join(dir, `${name}.custodian.toml`));

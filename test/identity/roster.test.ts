@@ -68,7 +68,7 @@ describe("a new roster", () => {
     expect(first.successor(stepOf(first, change), "untrusted").quorum).to.equal(2);
   });
 
-  it("that was edited by hand is accepted only from the member's own file, even if nodes approve it", async () => {
+  it("that was edited by hand is accepted from the member's own cluster.toml, but not from NATS, even with the nodes' approvals", async () => {
     const step = stepOf(first, { ...admitEve, byHand: true, version: 9 });
     await refused(first, step);
     const approvals = ["n1", "n2", "n3"].map((node) =>
@@ -197,7 +197,7 @@ describe("the rosters on a member's disk", () => {
     }
   });
 
-  it("yield to a manual change with a higher version, which an old file cannot undo", async () => {
+  it("are superseded by a hand-edited roster with a higher version, after which the old cluster.toml is refused", async () => {
     await install(withSteps(stepOf(first, { byHand: true, version: 4 })));
     const cluster = await readCluster(file);
     expect(cluster.rosters.map(({ version }) => version)).to.deep.equal([1, 4]);

@@ -127,7 +127,7 @@ describe("the rules for a key's custodians and backups", () => {
     expect(cancelledAfter("n1", "n2")).to.deep.equal(["dealt alice", "redealt alice?"]);
   });
 
-  it("keep a backup usable after a failed restore, and if another token's key lists the backup's hash", () => {
+  it("match a backup to its original or restored key, not to a failed restore or to another token's key that lists it", () => {
     const active = after(first, backedUp(), ...accepted, activated);
     const destroyed: KeyRecord = { ...active, state: "destroyed" };
     const failed: KeyRecord = { ...after(first, backedUp()), keyId: "failed", state: "abandoned" };
@@ -174,7 +174,7 @@ describe("the rules for a key's custodians and backups", () => {
     await refused("ERR_CONFLICT", quiet, backedUp({}, next.hash));
   });
 
-  it("do not let a client set custodians alone: an unapproved backup neither restores the key nor retires shares", async () => {
+  it("refuse to record a backup for an unapproved redeal, and to restore from the backup of a cancelled redeal", async () => {
     const made = [first, ...accepted, activated];
     const redealRequest = wishFor(first.hash, guard);
     const ended = byClient("redeal-ended", redealRequest.hash);
@@ -282,7 +282,7 @@ describe("the rules for a key's custodians and backups", () => {
     expect(record.dealing).to.deep.include({ hash: first.hash, state: "active", lost: [] });
   });
 
-  it("prefer a restore to a rolled-back redeal in a key log only if the restore's backup was recorded earlier", () => {
+  it("make a recovery choose a restore over a rolled-back redeal only if the backup was recorded before that redeal", () => {
     const completed = (request: StoredMessage, consent: StoredMessage[]): StoredMessage[] => {
       const dealt = dealtFor(request);
       const shares = ["n1", "n3", "n4"].map((node, i) =>

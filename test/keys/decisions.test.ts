@@ -79,7 +79,7 @@ describe("the limit on a node's announcements of its settings in THSM_KEY", () =
     expect(isTaken(settings("n3", 1, ["zones/alice"]))).to.equal(true);
   });
 
-  it("does not count the unchanged members of a large cluster against the limit", () => {
+  it("accepts 50 announcements of about 2,000 token members if each changes only one member", () => {
     const lives = new KeyTracker(cluster);
     const members = Array.from({ length: 2000 }, (_, i) => `zones/c${i}`);
     for (let n = 0; n < 50; n++) lives.judge(settings("n1", n, members.slice(n)), "");
@@ -139,7 +139,7 @@ describe("a client's decision to destroy, keep or revive a key:", () => {
     );
   });
 
-  it("a decision from before an upgrade is authorised by the token members that the nodes first announce", () => {
+  it("a decision from before the nodes announced token members counts only if their first announcement lists the client", () => {
     const old = [...active, byClient("relabelled", "eve", { label: "new" })];
     expect(after(...old).label).to.not.equal("new");
     const upgraded = [...old, ...announce(all, 1, "bob", "eve"), ...announce(all, 2, "bob")];
@@ -159,7 +159,7 @@ describe("a client's decision to destroy, keep or revive a key:", () => {
     expect([record.state, record.dealing.holders]).to.deep.equal(["active", [2, 3]]);
   });
 
-  it("a client gains or loses the right to decide only once k of the key's nodes announce that", () => {
+  it("a client gains or loses the right to destroy a key only once k of the key's nodes announce the token's new members", () => {
     const history = [...announce(all, 1, "alice"), ...active];
     const by = (client: string, ...changes: StoredMessage[]): string =>
       after(...history, ...changes, byClient("destroyed", client)).state;
@@ -193,7 +193,7 @@ describe("a client's decision to destroy, keep or revive a key:", () => {
     expect(after(...active, destroyed, outsider).state).to.equal("destroyed");
   });
 
-  it("a revival counts only the shares that are not erased, even if an erasure receipt arrives late", () => {
+  it("a revived key loses the holders that have erased their shares, even if a receipt comes late, and stays destroyed if too few remain", () => {
     const [first, second] = [byNode("erased", 1), byNode("erased", 2)];
     expect(after(...active, destroyed, first, revived).dealing.holders).to.deep.equal([2, 3]);
     expect(after(...active, destroyed, revived, first).dealing.holders).to.deep.equal([2, 3]);

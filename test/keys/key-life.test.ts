@@ -107,7 +107,7 @@ describe("the state machine of a key", () => {
     expect(lives.get(keyId)).to.include({ state: "proposed", isAuthorised: false });
   });
 
-  it("lets a party withdraw permanently before the activation, and then erase its share", async () => {
+  it("lets a node revoke its acceptance for good and erase its share before the key's activation, but not after", async () => {
     const lives = after([proposed, ...accepted, byParty("rejected", 1)]);
     expect([...(lives.get(keyId)?.dealing.accepted ?? [])]).to.deep.equal([2, 3]);
     await failure(() => lives.apply(byClient("activated")), "ERR_CONFLICT");

@@ -118,7 +118,7 @@ describe("signing limits", () => {
     expect(mismatch({}, { exceptTypes: [48] })).to.contain("DNSKEY");
   });
 
-  it("treat malformed preimages as release 0.2.0 does", () => {
+  it("make a request with malformed preimages invalid for RSA, but ignore those preimages for P-256, as release 0.2.0 does", () => {
     const longest = "00".repeat(65_536);
     expect(parsed({ preimages: [longest] }).preimages).to.deep.equal([longest]);
     for (const preimages of [null, [], ["0"], [10], [longest, "00"]]) {

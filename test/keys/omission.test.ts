@@ -79,7 +79,7 @@ describe("a recovery of THSM_KEY that leaves out one client's flood of events", 
     expect(key).to.include(`the later messages of eve on key ${a}`);
   });
 
-  it("keeps the entry that marks the start of a different version of the stream in a key log", () => {
+  it("keeps a flood event whose repeated sequence number marks a rollback in a key log", () => {
     const [lost, one, two] = [stored("alice", a, 9), stored("eve", b, 11), stored("eve", b, 11)];
     expect(omitted(lost, { ...one, seq: lost.seq }, two)).to.deep.equal([false, false, true]);
   });

@@ -42,7 +42,7 @@ describe("the pruning of old dealings from a key's record after many refreshes",
     expect(erasure).to.deep.equal({ when: "now" });
   });
 
-  it("does not change how a request that names a pruned dealing is treated", () => {
+  it("still lets a refresh request for a pruned dealing end the client's previous request, and then fail as outdated", () => {
     const [forgotten, present] = [1, 25].map(
       (epoch) => recordAfter(refreshedKey(epoch, 2)).dealing.hash,
     );
@@ -69,7 +69,7 @@ describe("the pruning of old dealings from a key's record after many refreshes",
     expect(client?.others).to.deep.equal(node?.others);
   });
 
-  it("does not make a recovery prefer a later copy of the stream that ends at a pruned dealing", () => {
+  it("does not make a recovery fall back to a pruned epoch if the key log ends with a rolled-back copy of the stream", () => {
     const restoredStore = refreshedKey(4, 2);
     const chosen = oneHistory(cluster, [...messages, ...restoredStore]);
     expect(recordAfter(chosen).dealing.epoch).to.equal(25);

@@ -67,7 +67,7 @@ describe("the recovery of THSM_KEY from the nodes' key logs", () => {
     }
   });
 
-  it("follows the majority if one log moves an ineffective destruction or rejection of a key to an earlier position", () => {
+  it("keeps a key active if one log reorders events to destroy or reject it and two logs disagree, and refuses to run on a tie", () => {
     const whole = [...active, letGo, kept, due];
     const early = [...active, letGo, due, kept];
     const rejecting = [...active.slice(0, -1), byNode("rejected", 3), ...whole.slice(4)];
@@ -90,7 +90,7 @@ describe("the recovery of THSM_KEY from the nodes' key logs", () => {
     }
   });
 
-  it("detects a log that makes a key's revival ineffective and hides that behind a second destruction", () => {
+  it("refuses to run if one log moves a key's revival before its destruction, even if that log adds a second destruction", () => {
     const hostile = [...active, revived, destroyed, byClient("destroyed", "alice"), ...accepted];
     expect(() => plan([hostile, active, [...active, destroyed, revived]])).to.throw(/disagree/);
   });
@@ -141,7 +141,7 @@ describe("the recovery of THSM_KEY from the nodes' key logs", () => {
     expect(warnings.join()).to.match(/^log1: 3 of its messages are not signed/);
   });
 
-  it("publishes again the events that nodes published too early, and a later recovery keeps these second copies", () => {
+  it("republishes the nodes' acceptances that were stored before the key's proposal, and the key also survives a second recovery", () => {
     const first = plan(honest, accepted);
     expect(isInUse(first)).to.equal(true);
     // The log of a node that joins afterwards.
@@ -156,7 +156,7 @@ describe("the recovery of THSM_KEY from the nodes' key logs", () => {
     expect(isInUse(plan([log, log, log]))).to.equal(true);
   });
 
-  it("does not bring a key's deletion forward because of a single log, and warns if only the stream shows a destruction", () => {
+  it("refuses to run if only one log has an earlier deletion date for a key, and warns if only the stream shows a destruction", () => {
     const later = [...active, byClient("let-go", "alice", { ends: "2099-01-01T00:00:00.000Z" })];
     expect(() => plan([[...later, letGo], later, later])).to.throw(/only by log1/);
     const { warnings } = plan([active, active, active], [...active, destroyed]);
@@ -182,7 +182,7 @@ describe("the recovery of THSM_KEY from the nodes' key logs", () => {
     expect(isInUse(plan([logged, logged]))).to.equal(true);
   });
 
-  it("refuses a stream in which nodes' early announcements would void a former client's cancellation of a deletion, and accepts harmless announcements", () => {
+  it("refuses a stream that already has the nodes' newest member lists only if they would void a former client's cancellation of a deletion", () => {
     const newest = announce(2, "alice", "bob");
     const former = [
       ...announce(1, "alice", "bob", "eve"),
@@ -241,7 +241,7 @@ describe("the recovery from a key log that holds several diverging versions of T
     expect(reduced([...active, destroyed], active)).to.deep.equal(hashes(active));
   });
 
-  it("follows a later version that continues the earlier version", () => {
+  it("uses the later version if it only adds events to the earlier version", () => {
     const ended = [...active, destroyed];
     expect(reduced(active, ended)).to.deep.equal(hashes(ended));
   });

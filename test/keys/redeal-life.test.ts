@@ -114,7 +114,7 @@ const requests = (client: string, count: number): StoredMessage[] =>
   );
 
 describe("a flood of redeal requests", () => {
-  it("does not hide from the audit that shares were released and not used, nor repeat the finding", () => {
+  it("still leaves exactly one audit finding for shares that were released for a cancelled redeal", () => {
     const codes: string[] = [];
     const history = new KeyHistory(cluster, ({ code }) => codes.push(code));
     const flood = requests("eve", 18);
@@ -177,7 +177,7 @@ describe("a key for which another token's client has claimed epoch numbers under
   } as const;
 
   for (const [how, [epoch, ...claims]] of Object.entries(histories)) {
-    it(`keeps the dealing that followed an epoch claim ${how}`, () => {
+    it(`accepts the genuine redeal that follows an epoch claim ${how}`, () => {
       const real = course(first.hash, epoch, ["n1", "n3"], ["n1", "n3", "n4"]);
       const lives = new KeyTracker(cluster);
       for (const message of [...made, ...claims, ...real.whole])
@@ -471,7 +471,7 @@ describe("a key that is redealt", () => {
     expect(redealsOf(after2).at(-1)?.end).to.match(/changed the key.s shares first/);
   });
 
-  it("is destroyed with the shares of all dealings, by an event that names its first proposal", () => {
+  it("is still relabelled and destroyed by events that name its first proposal, and then has old and new shares erased", () => {
     const record = recordAfter(...made, ...next.whole, byClient("relabelled", first.hash));
     expect(record.label).to.equal("other");
     const lives = after(...made, ...next.whole, byClient("destroyed", first.hash, "bob"));

@@ -110,7 +110,7 @@ describe("a key whose shares are refreshed", () => {
     expect(gone === undefined ? ["?"] : nodesWithShare(gone)).to.deep.equal([]);
   });
 
-  it("gives a node no more to do at its fiftieth refresh than at its second", () => {
+  it("causes as many key change notifications on a node at its fiftieth refresh as at its second", () => {
     let steps = 0;
     const ignored = new IgnoredMessages(silentLogger);
     const directory = new KeyDirectory({ cluster, node: "n1", ignored, onChange: () => steps++ });

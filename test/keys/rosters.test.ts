@@ -142,7 +142,7 @@ describe("a member that reads key events and roster changes from THSM_KEY", () =
     expect(history.record.state).to.equal("destroyed");
   });
 
-  it("lets no key proposal from before its sender's admission occupy a key id", () => {
+  it("lets a valid key reuse the id of a proposal whose client or node was admitted only later", () => {
     const history = new History();
     history.propose("carol");
     history.propose("bob", ["n1", "n2", "n6"]);
@@ -191,7 +191,7 @@ describe("a member that reads key events and roster changes from THSM_KEY", () =
     history.expectSameVerdicts();
   });
 
-  it("counts the nodes that published a hand-edited roster the same way whether or not it knows the next roster", () => {
+  it("applies a hand-edited roster at the same stream position even if the nodes that publish it already name the next roster", () => {
     for (const ahead of [["n1"], ["n1", "n2", "n3"]]) {
       const history = new History().generate();
       const byHand = advance(history.cluster, { byHand: true, retire: ["bob"] });
@@ -267,7 +267,7 @@ describe("a member that reads key events and roster changes from THSM_KEY", () =
 describe("a node administrator's approval of a node's replacement", () => {
   const replace = replacements();
 
-  it("also approves a resharing only if the resharing makes exactly the approved replacements", () => {
+  it("also covers a key's resharing, but only one that swaps the replaced nodes for their successors and changes nothing else", () => {
     const history = new History().generate();
     const { cluster, record } = history;
     const request = {

@@ -89,7 +89,7 @@ describe("a key's restriction to a zone", () => {
     it(`refuses to sign ${name}`, () => expect(rrsetFault(data, zone)).to.contain(fault));
   }
 
-  it("lets an audit accept what honest nodes of 0.2.0 sign, and nothing else", () => {
+  it("allows unusual record types and overlong names under the rules of release 0.2.0, but no RRset outside the zone", () => {
     const faults = [{ type: 0x3082 }, { owner: nameOf(256) }, { owner: "com." }].map((change) =>
       rrsetFault(signedData({ ...www, ...change }), zone, "0.2.0"),
     );

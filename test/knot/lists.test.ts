@@ -115,7 +115,7 @@ describe("the safety check before a standby Knot signer takes over", () => {
     expect(reasons).to.deep.equal([true, undefined]);
   });
 
-  it("names a secondary that has a higher SOA serial without a signature", () => {
+  it("advises --without for a secondary that serves an unsigned zone with a higher SOA serial", () => {
     const forged = {
       ...published,
       server: "s2",
@@ -129,7 +129,7 @@ describe("the safety check before a standby Knot signer takes over", () => {
     ).to.include("--without s2");
   });
 
-  it("compares the tag and the algorithm of a DS record", () => {
+  it("refuses if the parent's DS record has the KSK's digest but another key tag or algorithm", () => {
     const digest = Buffer.from(dsDigestOf("a.", dnskeyIn(Buffer.from(ksk, "base64"))), "hex");
     const fits = (tag: number, algorithm: number): boolean => {
       const ds = Buffer.concat([Buffer.of(tag >> 8, tag & 0xff, algorithm, 2), digest]);

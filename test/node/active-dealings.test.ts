@@ -79,7 +79,7 @@ describe("a node's share of a key that has been active", () => {
     });
   }
 
-  it("is recorded as active although earlier writes have failed", async () => {
+  it("is recorded on disk as active by a retry after the first write has failed", async () => {
     const path = join(dataDir, "active");
     const active = await ActiveDealings.open(dataDir);
     await active.add("old");

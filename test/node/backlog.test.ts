@@ -78,7 +78,7 @@ describe("the journal messages that a starting node still has to publish", () =>
     expect(await republished(0, new ReadDenied("info"))).to.deep.equal([6]);
   });
 
-  it("are stored before the node saves a lost publishing position again", async () => {
+  it("keep the node from rewriting a damaged publishing position while a full stream refuses one of them", async () => {
     await writeFile(marker, "7");
     await readBacklog(journal, marker, log);
     const publish = ({ stream }: SignedMessage) =>

@@ -129,7 +129,7 @@ describe("a node's Merkle tree of requests", () => {
     await log.close();
   });
 
-  it("skips ahead to a newer tree without reading the requests in between, even if a crash has lost that tree", async () => {
+  it("skips 2^32 requests without filling the disk, and reaches the same root if the skip is repeated after a restart", async () => {
     const log = await openLog();
     const skipped = 2 ** 32;
     await log.take({ ...leaf(1), storedAt: 0 });
@@ -144,7 +144,7 @@ describe("a node's Merkle tree of requests", () => {
     await again.close();
   });
 
-  it("is rebuilt from an earlier tree with the request hashes already seen, and refuses a conflicting hash", async () => {
+  it("keeps the later request hashes when it is restarted at an earlier position, and refuses a conflicting hash meanwhile", async () => {
     const log = await openLog();
     await Promise.all([1, 2, 3, 4].map((seq) => log.take({ ...leaf(seq), storedAt: 0 })));
     const skipping = log.skipTo(new RequestTree(2));
@@ -225,7 +225,7 @@ describe("a node's checkpoints", () => {
     now = 1_000_000 * minute;
   });
 
-  it("cover each interval's stored requests on every node, and cover the last interval when it ends", async () => {
+  it("are signed once for each interval in which requests were stored, after that interval has ended", async () => {
     const checkpoints = await start();
     const times = [0, 10, 20, 70, 80, 200].map((seconds) => now + seconds * 1000);
     now += 3 * minute;
@@ -259,7 +259,7 @@ describe("a node's checkpoints", () => {
     await second.close();
   });
 
-  it("are co-signed with other nodes, also after a crash, until the history diverges", async () => {
+  it("are the only digests that the node signs with a checkpoint key, also after a crash, and it signs none once the stream has changed", async () => {
     const digestOf = (size: number, hashes = upTo(size)): string => {
       const root = Buffer.from(rootOf(hashes), "hex");
       return checkpointDigest({ origin: originOf(cluster.name), size, root });

@@ -112,7 +112,7 @@ describe("a starting node's journal, which had six messages with a key event as 
   for (const [title, parameters, expected] of cases)
     it(title, async () => expect(await start(...parameters)).to.deep.equal(expected));
 
-  it("still shows after a second restart that answers were lost, until their requests have expired", async () => {
+  it("keeps reporting lost answers after a second restart, until the requests that they answered have expired", async () => {
     const hasGaps = async (nowMs: number): Promise<boolean> => {
       const answers = new Answers();
       await answers.restore(journal, nowMs, 60_000);

@@ -211,7 +211,7 @@ describe("a node's erasure of its share of a key", () => {
     expect(typesOf(await start([...active, destroyed, revived]))).to.deep.equal([]);
   });
 
-  it("is left to the administrator if the destroying client is authorised only in the other nodes' settings", async () => {
+  it("does not happen automatically if only the other nodes' settings authorise the client that destroyed the key", async () => {
     const { subject = "", body } = examples["node-settings"] ?? {};
     const outdated = (["n2", "n3"] as const).map((node) =>
       storedMessage(keys[node], "THSM_KEY", subject, { ...body, node, members: ["zones/eve"] }),

@@ -57,7 +57,7 @@ describe("a node's confirmation of its new share with an invalid proof", () => {
   });
 
   // Nodes of release 0.3.0 complete this refresh and erase all earlier shares. A reader that disagreed would lose the key.
-  it("leaves that node a holder, even after an erasure receipt, so that a later refresh succeeds", async () => {
+  it("does not keep that node from getting a share in the next refresh, even if the node also sends an erasure receipt", async () => {
     await forgeConfirmation("ed25519", 3);
     const { hash: proposal } = rig.record.dealing;
     const receipt = { type: "joint-erased", proposal, party: 3, holds: [] };

@@ -92,7 +92,7 @@ describe("nodes that enforce KSK guards", function () {
         rig.complete([1, 2], { redeal: await rig.request(nodes, { lost: ["n3"] }, ["n1", "n2"]) }),
       );
 
-      it("do not count a new guard as complete while n3 has a share from a move that NATS hides", async () => {
+      it("report n3 as not bound by a new guard until n3 accepts it, if n3 got a share in a move that NATS hides", async () => {
         const count = rig.bodies.length;
         rig.tamper = (body) => (body.type === "joint-confirmed" ? undefined : body);
         await rig.complete([1, 2], { redeal: await rig.request(nodes) });
@@ -148,7 +148,7 @@ describe("nodes that enforce KSK guards", function () {
       });
     }
 
-    it("keep a redeal request that release 0.3.0 accepts, despite 16 later requests that declare a former holder lost", async () => {
+    it("do not let 16 redeal requests that declare a former holder lost displace an earlier request that release 0.3.0 accepts", async () => {
       const two = ["n1", "n2"];
       rig.running.delete("n3");
       await rig.complete([1, 2], { redeal: await rig.request(two, {}, two) });
@@ -189,7 +189,7 @@ describe("nodes that enforce KSK guards", function () {
         expect(refusal.message).to.include("rejected on n1, n2");
       });
 
-      it("apply a rejected guard that holders confirm after all, as release 0.3.0 does, and warn again", async () => {
+      it("apply a rejected guard if k holders later confirm it, as release 0.3.0 does, and bring its warning back", async () => {
         await people.decide(text, ["n1", "n2"], "reject");
         for (const node of ["n2", "n3"]) await say(node, "guard-confirmed");
         await rig.settle();
@@ -263,7 +263,7 @@ describe("nodes that enforce KSK guards", function () {
       expect(await signersOfNew()).to.deep.equal(nodes);
     });
 
-    it("wait for a node's receipt for a veto until that node has stored a later guard", async () => {
+    it("list a node as owing its receipt for a veto only until that node has stored a later guard", async () => {
       await rig.complete([1, 2], guarded());
       const text = await people.submit(people.signText());
       rig.tamper = (body) =>
@@ -284,7 +284,7 @@ describe("nodes that enforce KSK guards", function () {
       expect(rig.record.vetoes).to.have.length(258);
     });
 
-    it("stay bound by a new guard whose receipt they signed while their shares were temporarily missing", async () => {
+    it("sign no statement of the old guard when NATS hides the new guard, even a node whose shares were missing when it stored the new guard", async () => {
       const old = await people.submit(people.signText());
       const shares = join(rig.dataDir("n3"), "keys");
       await rename(shares, `${shares}.away`);
@@ -297,7 +297,7 @@ describe("nodes that enforce KSK guards", function () {
       expect(people.signers(old)).to.deep.equal([]);
     });
 
-    it("cause an approver to be told that a veto was not delivered if NATS hides the guard", async () => {
+    it("get no veto for a guard that THSM_KEY does not show, and the approver is told that the veto was not delivered", async () => {
       const text = people.signText({ guard: "1".repeat(64) });
       const vetoed = { text, veto: a1.sign(text, "thsm-veto") };
       await refused(
@@ -517,7 +517,7 @@ describe("nodes that enforce KSK guards", function () {
         expect([people.signers(text), await signersOfNew()]).to.deep.equal([[], nodes]);
       });
 
-      it("refuse to confirm a version of THSM_KEY that lacks a veto which they have stored", async () => {
+      it("sign no receipt that carries earlier approvals over to the new guard if NATS hides a veto that they have stored", async () => {
         await people.veto(people.signText());
         await rig.rewrite(({ type }) => type !== "statement-vetoed");
         expect(people.receipts("guard-continued", await allow(nodes))).to.deep.equal([]);

@@ -204,7 +204,7 @@ describe("a node's history check", () => {
     expect(await verdict(historyCheck)).to.equal(undefined);
   });
 
-  it("does not mistake a request for a repeat because a request with a much higher sequence number was read first", async () => {
+  it("treats an unseen request as new even if a request with a much higher sequence number was read first", async () => {
     const historyCheck = await open();
     const seen = [100_000, 80_000, 80_000].map((seq) =>
       historyCheck.noteVerified(message(seq, `${seq}`)),
@@ -212,7 +212,7 @@ describe("a node's history check", () => {
     expect(seen).to.deep.equal(["new", "new", "again"]);
   });
 
-  it("forgets a request that a wrong NATS store delivered before the mismatch was found", async () => {
+  it("passes again once the right NATS store is back, although the node has read a request from a wrong store", async () => {
     await breaches(() => {});
     const historyCheck = await open();
     requests.set(5, "other");
@@ -274,7 +274,7 @@ describe("a node's history check", () => {
     ["an older and refilled", "then", 9],
     ["a foreign", "now", 9],
   ] as const) {
-    it(`detects ${store} store`, async () => {
+    it(`reports a mismatch in THSM_REQ if NATS runs on ${store} store`, async () => {
       const [reason = ""] = await breaches(() => {
         states["THSM_REQ"] = { created, first: 1, last };
         requests.set(5, "other");
@@ -409,7 +409,7 @@ describe("a node's history check", () => {
     expect(most).to.equal(1);
   });
 
-  it("waits for streams that never existed, and reports a damaged state file", async () => {
+  it("treats streams that it has never seen and cannot find as a NATS outage, and reports a damaged state file", async () => {
     states = {};
     await failure((await open()).compare(reader, undefined), "ERR_BROKER_UNREACHABLE");
     for (const text of ["", "[]x", '{"THSM_REQ":{"created":1}}', "null"]) {

@@ -370,7 +370,7 @@ describe("the rules of joint dealings:", () => {
       ]);
     });
 
-    it("a node's erasure receipt does not count while the node holds a share of a dealing that THSM_KEY lacks", async () => {
+    it("a node still counts as holding its old share if its erasure receipt lists a remaining share that THSM_KEY does not know", async () => {
       corrupt("n3", "joint-erased", () => ({ holds: ["f".repeat(64)] }));
       await rig.complete([1, 2]);
       expect(rig.record.others.map(nodesWithShare)).to.deep.equal([["n3"]]);
@@ -378,7 +378,7 @@ describe("the rules of joint dealings:", () => {
       expect(honest?.["holds"]).to.deep.equal([rig.record.dealing.hash]);
     });
 
-    it("an erasure receipt does not count if NATS delivers it early and hides the confirmation of the new share", async () => {
+    it("an erasure receipt that lists an unknown remaining share is refused while NATS hides the new shares' confirmations", async () => {
       rig.tamper = (body) => (body.type === "joint-confirmed" ? undefined : body);
       await rig.complete([1, 2]);
       const receipt = {
@@ -422,7 +422,7 @@ describe("the rules of joint dealings:", () => {
       expect(rig.packets).to.deep.equal([]);
     }
 
-    it("a node's joint dealing events, which release 0.2.0 skips, do not affect a dealing that release 0.2.0 tracks", async () => {
+    it("a node's joint dealing events are refused if they name a dealing of the old refresh protocol", async () => {
       for (const node of nodes) await rig.restart(node, undefined);
       await rig.deal(nodes);
       const { hash, proposal: first } = rig.record;
@@ -467,7 +467,7 @@ describe("the rules of joint dealings:", () => {
       await expectNoSubShare(await rig.request(["n1", "n2"]));
     });
 
-    it("a holder whose acceptance NATS hides is not given sub-shares as a new node, unless the administrators have approved that", async () => {
+    it("a node whose acceptance of the key is not on record gets sub-shares as a new node only if the approved request lists it as absent", async () => {
       await rig.deal(["n1", "n2"]);
       rig.running.delete("n3");
       const proposal = await rig.request(["n1", "n2"]);

@@ -132,7 +132,7 @@ describe("a node's clean-up of archived journal files", () => {
     ]);
   });
 
-  it("sets no file aside while no later file can be deleted", async () => {
+  it("leaves a file with unarchived messages in place as long as no later file can be deleted", async () => {
     await prune(undefined);
     await prune(await archive(without(1)), { published: 3 });
     await prune(await archive(without(1)), {}, Date.now() - 4 * dayMs);
@@ -166,7 +166,7 @@ describe("a node's clean-up of archived journal files", () => {
     expect(await prune(await archive(all), { published: 5 })).to.equal(5);
   });
 
-  it("keeps a file if any one of the clocks shows it as recent", async () => {
+  it("keeps a file that is recent by its messages' timestamps or by its modification time", async () => {
     const chains = await archive(all);
     expect(await prune(chains, {}, Date.now() - 4 * dayMs)).to.equal(1);
     await utimes((await listSegments(directory))[1]!.path, new Date(), new Date());

@@ -194,7 +194,7 @@ describe("a node's journal", () => {
     }
   }).timeout(120_000);
 
-  it("mistakes neither padding for messages nor unwritten sectors for damage, whichever sectors a crash has lost", async () => {
+  it("keeps its earlier messages and continues after a crash, whichever disk sector of the last write still holds only padding", async () => {
     // Killed while it writes: the filler stays.
     const { journal } = await open();
     for (let i = 0; i < 20; i++) await speak(journal, `message ${i}`);
@@ -259,7 +259,7 @@ describe("a node's journal", () => {
     expect(await verifyJournal(directory, keys.n1, cluster)).to.equal(2);
   });
 
-  it("reports that only an empty file is left", async () => {
+  it("is reported as damaged if its only file is empty and does not start at message 1", async () => {
     await writeFile(join(directory, "000000000000003.ndjson"), "");
     expect(await damageAt()).to.include(directory);
   });
@@ -281,7 +281,7 @@ describe("a node's journal", () => {
     expect(await damageAt(1000)).to.include(directory);
   });
 
-  it("reports an empty file that does not follow the last message", async () => {
+  it("is reported as damaged if an empty last file's name skips a message number", async () => {
     await write(2, 1);
     await writeFile(join(directory, "000000000000004.ndjson"), "");
     expect(await damageAt()).to.include(directory);

@@ -115,7 +115,7 @@ describe("a node's key log", () => {
     expect(await run(a, forged)).to.deep.equal(["alice", "ERR_INVALID_SIGNATURE"]);
   });
 
-  it("delays only the node's confirmation of a share until a failed write has been retried", async () => {
+  it("blocks the node's confirmation of a share, but not its acceptance, until a failed write to the log has been retried", async () => {
     const log = await new KeyLog(dir, silentLogger).load();
     const journal = await Journal.open({
       directory: join(dir, "journal"),

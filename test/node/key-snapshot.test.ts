@@ -115,7 +115,7 @@ describe("a node's snapshot of THSM_KEY", () => {
     expect(await readFile(join(dir, keyLogName), "utf8")).to.equal(logged);
   });
 
-  it("does not hold an event that was journaled but never stored", async () => {
+  it("omits an event that the node wrote to its journal but NATS never stored", async () => {
     const [stored, receipt] = [messages.slice(0, -3), messages.at(-3)!];
     await run(stored, cluster, async (_, directory) => directory.noteJournaled(receipt));
     const { resumedAt, directory } = await run(stored);

@@ -149,7 +149,7 @@ describe("a key that has lost one of its shares", () => {
         expect(await refusal(() => rig.attempt([1, 3], { redeal }))).to.include("name 3 dealers");
     });
 
-    it("is not reshared from an earlier dealing", async () => {
+    it("is not reshared if the request names a dealing that a refresh has replaced", async () => {
       const { hash: proposal } = rig.record.dealing;
       await rig.complete([1, 2, 3]);
       await replace("n2", "n4");
@@ -168,7 +168,7 @@ describe("a key that has lost one of its shares", () => {
       expect(rig.record.guardId).to.equal(guardId);
     });
 
-    it("keeps on record a redeal request that release 0.3.0 accepts, despite 16 later requests that this release skips", async () => {
+    it("does not let 16 redeal requests that list surviving nodes displace an earlier request that release 0.3.0 accepts", async () => {
       const { hash: proposal } = rig.record.dealing;
       await rig.complete([1, 2, 3]);
       const redeal = await rig.request([]);
@@ -348,7 +348,7 @@ describe("a key that has lost one of its shares", () => {
 });
 
 describe("the number of shares that a key can lose", () => {
-  it("is, for ECDSA, the number of holders beyond a majority", () => {
+  it("is all but a majority of the holders for ECDSA, and zero for a 5-of-5 RSA key", () => {
     const fewest = ([threshold = 0, holders = 0]: number[]): number =>
       fewestSurvivors({ algorithm: "p256", scheme: "prss", threshold }, holders);
     expect(

@@ -303,7 +303,7 @@ describe("a node whose key shares are refreshed", () => {
     expect(rejected).to.not.have.any.keys("wrong", "missing");
   });
 
-  it("does not call an intact share damaged when the new share comes out wrong", async () => {
+  it("rejects the refresh, and reports its old share as intact, if it miscalculates its new share", async () => {
     node = await startNode(dataDir);
     const dealing = await deal();
     const math = partySchemeOf({

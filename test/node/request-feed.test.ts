@@ -144,7 +144,7 @@ describe("a node's reader of signing requests from THSM_REQ", () => {
     expect(world.reads).to.be.below(6);
   });
 
-  it("advances the stream position for checkpoints even if all requests have expired", async () => {
+  it("passes on no request if all have expired, but still records the last one for checkpoints", async () => {
     world.expired = world.store(100);
     world.start();
     await clock.advance(100);
@@ -160,7 +160,7 @@ describe("a node's reader of signing requests from THSM_REQ", () => {
     expect(world.sorted).to.deep.equal(upTo(100, 90));
   });
 
-  it("passes on a different message at an already seen position, because it shows that the stream was altered", () => {
+  it("drops a repeated delivery, but passes on a different message with the same sequence number", () => {
     world.start().push(world.store());
     world.push(1);
     world.push(1, { hash: "other" });
@@ -244,7 +244,7 @@ describe("a node's reader of signing requests from THSM_REQ", () => {
     expect(world.sorted).to.deep.equal(upTo(400));
   });
 
-  it("fetches an undelivered request before it reads a later flood, although the first fetch has failed", async () => {
+  it("retries a failed fetch of an undelivered request before it works through another client's later flood", async () => {
     world.start();
     const lost = world.store();
     world.failure = new HsmError("ERR_BROKER_UNREACHABLE", "no answer");

@@ -396,7 +396,7 @@ describe("a node's handler of signing requests", () => {
     expect(proofs).to.have.length(2);
   });
 
-  it("distinguishes a slow delivery from a wrong clock", async () => {
+  it("says in an ERR_EXPIRED refusal whether the node's clock is wrong, the client's clock is wrong, or the call ran out of time", async () => {
     now = noon + 20_000;
     const late = await answer(request());
     expect(late.code).to.equal("ERR_EXPIRED");

@@ -164,7 +164,7 @@ describe("the check of a node's share files", () => {
     await failure(checkShares(dataDir, "n1", cluster), "ERR_INVALID_CONFIG");
   });
 
-  it("checks only the form of a file if there is no key log", async () => {
+  it("counts a share as unverified if there is no key log, but still detects a truncated file", async () => {
     expect(await checkShares(dataDir, "n1", cluster)).to.include({ verified: 1, unverified: 0 });
     rmSync(join(dataDir, keyLogName));
     expect(await checkShares(dataDir, "n1", cluster)).to.include({ verified: 0, unverified: 1 });

@@ -392,7 +392,7 @@ describe("a running node", function () {
     expect(two?.activeKeys).to.be.greaterThan(0);
   });
 
-  it("answers up to four heartbeat requests per interval, each with an earlier and a new heartbeat", async () => {
+  it("answers at most four status probes per heartbeat interval, each with a repeated older heartbeat and a fresh one", async () => {
     const connection = await harness.connect("alice");
     const beats: Heartbeat[] = [];
     listenForHeartbeats(harness.cluster, connection, (beat) => {

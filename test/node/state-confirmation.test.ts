@@ -72,7 +72,7 @@ describe("a node that has lost local state, and needs another node's confirmatio
       });
     }
 
-    it("keeps the guard if NATS hides it, and gets no confirmation code from a node that knows the guard", async () => {
+    it("signs nothing if its guard file is lost and NATS hides the guard, and gets no confirmation code from a node that knows the guard", async () => {
       expect(await custodyOf("n1").guardFiles.lostOnDisk()).to.deep.equal([]);
       await rm(fileOf("n1", guardFile));
       expect(await custodyOf("n1").guardFiles.lostOnDisk(), "for its health report").to.deep.equal([
@@ -84,7 +84,7 @@ describe("a node that has lost local state, and needs another node's confirmatio
       expect(await confirm("n1", "n2")).to.have.length(1);
     });
 
-    it("gets no confirmation code from a node that has locked the key too, and still has the guard", async () => {
+    it("gets no confirmation code while NATS hides the guard, even from a node whose own state for the key is damaged", async () => {
       await rm(fileOf("n1", guardFile));
       await writeFile(fileOf("n2", `erasures/${keyId}.state`), "{");
       await rig.rewrite(({ type }) => !/^(statement|guard)-/.test(type));
@@ -232,7 +232,7 @@ describe("a node that has lost local state, and needs another node's confirmatio
   });
 
   for (const earlier of ["nothing", "a question"]) {
-    it(`keeps for the next start a confirmation code that arrives after the current start has read ${earlier}`, async () => {
+    it(`uses a confirmation code at its next start if the code arrives just after a failing start has read ${earlier}`, async () => {
       const dataDir = rig.dataDir("n1");
       const { table } = rig.running.get("n1")!.directory;
       const start = (afterReading: () => void): Promise<void> => {

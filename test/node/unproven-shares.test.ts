@@ -39,7 +39,7 @@ describe("old shares that a node keeps because the newer shares are not proven v
     expect(refusalAfter(16)).to.include("add [keys]");
   });
 
-  it("are not erased along with the key's other shares, nor without the administrator's confirmation", async () => {
+  it("are left out of an erasure order for the key's other shares, and an order for them alone warns and needs confirmation", async () => {
     const dataDir = await mkdtemp(join(tmpdir(), "thsm-unproven-"));
     try {
       const site = { dataDir, configDir: dataDir };

@@ -176,7 +176,7 @@ describe("elliptic-curve keys in the PKCS#11 module", function () {
       expect(await succeed(bench.pkcs11Tool("--list-objects"))).not.to.contain("foreign");
     });
 
-  it("are restricted to the mechanisms that their template allows, or the log says why they cannot be", async () => {
+  it("can be restricted to CKM_ECDSA by their template, but a restriction to CKM_ECDSA_SHA256 is refused with a reason", async () => {
     const making = [
       "--keypairgen",
       "--key-type",

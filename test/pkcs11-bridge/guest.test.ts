@@ -129,7 +129,7 @@ describe("the PKCS#11 module inside a host application", function () {
 
   const deviceError = `0x${ckr.DEVICE_ERROR.toString(16)}`;
 
-  it("does not retry a timed-out call on each connection", async () => {
+  it("fails a signing call that times out, without resending it on the module's other connections", async () => {
     const [value, ms] = await signOnce(16, { sign: never });
     expect(value).to.equal(deviceError);
     expect(ms).to.be.at.least(2900);
@@ -156,7 +156,7 @@ describe("the PKCS#11 module inside a host application", function () {
     expect(daemon.count("login")).to.equal(2);
   });
 
-  it("keeps its retry delay when signals interrupt it", async () => {
+  it("does not retry a login faster, or give up sooner, when signals interrupt the delay between retries", async () => {
     daemon.script = { login: () => "retry" };
     const [value, ms] = result(await expectScenario("signals"));
     expect(value).to.equal(deviceError);

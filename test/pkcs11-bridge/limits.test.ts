@@ -116,7 +116,7 @@ describe("the daemon's limits on connections and calls per application and per u
     expect(await knock(randomBytes(16))).to.equal(2);
   });
 
-  it("let an application with few calls sign before a busy application has finished", async () => {
+  it("let another application sign while one application is at maxCallsPerApplication", async () => {
     const greedy = await loggedIn(6);
     const [modest] = await loggedIn(1);
     if (modest === undefined) throw new Error("no module");
@@ -208,7 +208,7 @@ describe("the daemon's limits on connections and calls per application and per u
     },
   );
 
-  it("disconnect a user whose connections send nothing", async () => {
+  it("count connections that send nothing towards maxConnectionsPerUser, and refuse a further connection until one closes", async () => {
     for (let i = 0; i < maxConnectionsPerUser; i++) {
       modules.push(await RawModule.dial(socketPath));
     }

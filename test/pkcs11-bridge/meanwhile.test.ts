@@ -57,7 +57,7 @@ describe("an application that uses the PKCS#11 module", function () {
     expect(code, stderr).to.equal(0);
   });
 
-  it("sees which keys it has renamed or destroyed, although the cluster has just gone down", async () => {
+  it("sees that it has renamed or destroyed a key, even if the cluster becomes unreachable right after the change", async () => {
     const loseCluster = (): void => {
       client.failure = "ERR_BROKER_UNREACHABLE";
       setTimeout(() => (client.failure = undefined), 500);

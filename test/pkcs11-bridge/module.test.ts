@@ -68,7 +68,7 @@ describe("the PKCS#11 module", function () {
     });
   }
 
-  it("survives an application that closes its descriptors, and reports when it has none left", async () => {
+  it("keeps working if the application closes the module's file descriptors, and logs an error if no descriptor is available", async () => {
     bench.environment["THSM_PKCS11_TIMEOUT"] = "3";
     await bench.startDaemon();
     const { code, stderr } = await bench.scenario("asan", "closed-descriptors");
@@ -108,7 +108,7 @@ describe("the PKCS#11 module", function () {
     expect(inBackground.stdout).to.contain("No slots.").and.not.to.contain("thsm-pkcs11");
   });
 
-  it("checks a correct PIN once for concurrent logins, but checks every wrong PIN", async () => {
+  it("sends the daemon one PIN check for concurrent logins with the correct PIN, but one for each login with a wrong PIN", async () => {
     const daemon = await ScriptedDaemon.listen(bench.socket);
     try {
       // A thread that arrives after the check gets CKR_USER_ALREADY_LOGGED_IN. So does one with another PIN.
@@ -152,7 +152,7 @@ describe("the PKCS#11 module", function () {
     expect(code, stderr).to.equal(0);
   });
 
-  it("has no slots with a wrong configuration, and reports that", async () => {
+  it("lists no slots if pkcs11.conf is invalid, world-writable or missing, and prints the reason", async () => {
     const conf = bench.path("pkcs11.conf");
     const wrong: readonly (readonly [text: string, cause: string])[] = [
       ["", "has no line socket = PATH"],
@@ -218,7 +218,7 @@ describe("the PKCS#11 module", function () {
     expect(code, stderr).to.equal(0);
   });
 
-  it("keeps the newer of two key lists from the daemon, in whichever order they arrive", async () => {
+  it("keeps the newer key list if the daemon's reply with an older list arrives after it", async () => {
     const revision = (number: number): Buffer => Buffer.alloc(16, number);
     const noObjects = (number: number): Buffer =>
       Buffer.concat([revision(number), Buffer.from([1, 0, 0, 0, 0, 0, 0])]);

@@ -202,7 +202,7 @@ describe("the daemon's handling of PKCS#11 calls for objects and PINs", function
     expect(await client.keys("dns")).to.have.length(0);
   });
 
-  it("hides a key that an application destroys, but keeps it for the token's other clients", async () => {
+  it("hides a destroyed key of a shared token, schedules its deletion in 14 days, and shows it again if the deletion is cancelled", async () => {
     client.otherClients = ["standby"];
     await module.login("dns", pin);
     expect(await destroy((await makeKey()).privateKey)).to.equal(ckr.OK);
@@ -333,7 +333,7 @@ describe("the daemon's handling of PKCS#11 calls for objects and PINs", function
     }
   });
 
-  it("rejects a signature that is shorter than its digest", async () => {
+  it("returns CKR_SIGNATURE_INVALID if the RSA key is too short for the digest", async () => {
     const key = new Writer().bytes(Buffer.alloc(64, 255)).bytes(Buffer.of(1, 0, 1));
     const input = new Writer().u32(ckm.SHA512_RSA_PKCS).u8(5).u8(0).bytes(Buffer.alloc(64));
     const body = key.fixed(input.finish()).bytes(Buffer.alloc(64, 1));

@@ -100,7 +100,7 @@ describe("the daemon's cache file of PKCS#11 objects, for use while the cluster 
 
   const refusedLists = (): number => server?.figures().calls.get(`keys ${ckr.DEVICE_ERROR}`) ?? 0;
 
-  it("contains each key, by id and by label, as soon as an application can know of the key", async () => {
+  it("lets an application find a key by id and by label, even if the key was generated just before the outage", async () => {
     await generate(1);
     await list();
     await generate(2);
@@ -168,7 +168,7 @@ describe("the daemon's cache file of PKCS#11 objects, for use while the cluster 
     expect((await list()).body.readUInt32BE(17)).to.equal(0);
   });
 
-  it("grows by a new key's objects only, also after a restart, and survives a torn write", async () => {
+  it("is appended to, not rewritten, for a new key after a restart, and loses only its last entry in a torn write", async () => {
     client.addKeysForShow(50);
     await list();
     const before = readFileSync(file);

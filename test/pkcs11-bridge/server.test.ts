@@ -290,7 +290,7 @@ describe("the daemon", () => {
       expect(client.closedUnlocked).to.deep.equal([true]);
     });
 
-    it("keeps the identity unlocked to close the session of an application that logs out and exits at once", async () => {
+    it("closes an application's session before it locks the client's identity, even if the application exits right after its logout", async () => {
       const key = await makeKey();
       client.closeDelayMs = 50;
       const module = await open();
@@ -354,7 +354,7 @@ describe("the daemon", () => {
       expect(client.maxInFlight).to.equal(8);
     });
 
-    it("deduplicates resent key generations, labels unnamed keys, and prepares the next key", async () => {
+    it("generates one key for a request that arrives twice, uses the CKA_ID as its default label, and starts preparing the next RSA key", async () => {
       client = new FakeClient({ tokens: ["dns"], keygenDelayMs: 1200 });
       const application = randomBytes(16);
       const [a, b] = [await open(application), await open(application)];
@@ -435,7 +435,7 @@ describe("the daemon", () => {
       expect(await RawModule.dial(socketPath).catch(() => "gone")).to.equal("gone");
     });
 
-    it("disconnects calls that take too long, without an answer", async () => {
+    it("closes the connection without an answer if the call in flight does not finish in time", async () => {
       client = new FakeClient({ tokens: ["dns"], signDelayMs: 60_000 });
       const handle = await makeKey();
       const module = await open();

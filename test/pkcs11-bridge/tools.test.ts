@@ -297,7 +297,7 @@ describe("pkcs11-tool and p11tool with the module", function () {
     expect((await bench.pkcs11Tool("--list-objects")).stdout).not.to.contain("gone");
   });
 
-  it("makes one key when the daemon dies in the middle of generating it", async () => {
+  it("generates exactly one key if the daemon is restarted during the generation", async () => {
     await bench.stopDaemon();
     await bench.startDaemon({ keygenDelayMs: 3_600_000, traceFile: bench.traceFile });
     const generating = bench.pkcs11Tool(

@@ -13,7 +13,7 @@ describe("a file with an unusual name", () => {
   beforeEach(() => (dir = mkdtempSync(join(tmpdir(), "thsm-file-content-"))));
   afterEach(() => rmSync(dir, { recursive: true }));
 
-  it("is recognised as a key backup by its content, unless it is a draft, set aside, a request or a named pipe", async () => {
+  it("is recognised as a key backup by its content, unless it is a .tmp or .old file, a restore request or a named pipe", async () => {
     const backup = JSON.stringify({ version: 1, type: "thsm-key-backup" }, undefined, 1);
     for (const [name, content] of Object.entries({
       "a.backup": "damaged",

@@ -210,7 +210,7 @@ describe("the installation of a host from a bundle with thsm join", function () 
     expect([await versionOn("s1"), await versionOn("n1")]).to.deep.equal([1, 1]);
   });
 
-  it("asks for a second confirmation only if the node's summary adds to that of the server on the same host", async () => {
+  it("asks once with --settings on a host with a NATS server and a node, and twice if the node's settings change", async () => {
     await promptsOnTwoRoles();
     const file = at("s1", "agent.toml");
     await writeAgentConfig(file, agentConfigOf(await readAgentConfig(file), { port: 4999 }));
@@ -298,7 +298,7 @@ describe("the installation of a host from a bundle with thsm join", function () 
     }
   });
 
-  it("shows a new host the confirmation code and settings of the roster proposal that adds it, and a repeated command keeps that proposal", async () => {
+  it("shows a new host the confirmation code and settings of the roster proposal that adds it, even if the bundle's settings were altered", async () => {
     const n4 = await identity("node", "n4");
     const flags = { token: [], retire: [], replace: "n2" };
     const proposal = await proposalOf(admin, [n4], flags);
@@ -376,7 +376,7 @@ describe("the installation of a host from a bundle with thsm join", function () 
     const delayOn = async (host: string): Promise<number> =>
       (await readNodeConfig(at(host, "node.toml"))).destroyDelayDays;
 
-    it("writes that file as on a new host, names it, and changes no other", async () => {
+    it("recreates only the lost configuration file, with the default settings, and reports that its earlier settings are gone", async () => {
       const configs = {
         n1: ["node.toml", "cluster.toml"],
         alice: ["client.toml", "pkcs11d.toml", "pkcs11.conf", "cluster.toml"],
@@ -431,7 +431,7 @@ describe("the installation of a host from a bundle with thsm join", function () 
       expect(await joinOn("n1", dealt)).to.match(/ENDS +key generation by the nodes/);
     });
 
-    it("keeps a server's disk syncing on, and reports which settings are lost with agent.toml", async () => {
+    it("keeps syncAlways on after the loss of agent.toml although the bundle turns it off, and reports which settings are lost", async () => {
       const unsynced = altered(first, {
         nats: Object.assign({}, first.file.nats, { syncAlways: false }),
       });
@@ -472,7 +472,7 @@ describe("the installation of a host from a bundle with thsm join", function () 
     expect(await text("bob/client.toml")).to.include("threshold = 3");
   });
 
-  it("takes nothing from an outdated bundle", async () => {
+  it("leaves the host's files unchanged if the bundle is outdated, and refuses such a bundle with --settings or with an older CA", async () => {
     await joinOn("n1", await bundleAfter([{}]));
     const state = async () => [
       (await files.stat(at("n1", "cluster.toml"))).mtimeMs,
@@ -491,7 +491,7 @@ describe("the installation of a host from a bundle with thsm join", function () 
     );
   });
 
-  it("gets the same new CA if the command that replaces the CA is repeated, in a bundle that can still start a new cluster", async () => {
+  it("gets the same confirmation code if --new-ca is repeated, and a bundle that marks the cluster as new until a server is replaced", async () => {
     const newCa = async () =>
       (await changeRoster([], { dir: at("admin"), token: [], retire: [], newCa: true })).code;
     expect(await newCa())
@@ -652,7 +652,7 @@ describe("the installation of a host from a bundle with thsm join", function () 
       );
     });
 
-    it("refuses the bundle of another cluster, and the nodes refuse an outdated roster", async () => {
+    it("refuses to rebuild from another cluster's bundle, and a node refuses a bundle that was rebuilt from an outdated roster", async () => {
       for (const host of ["n1", "aud"]) await joinOn(host, first);
       await create("other");
       await failure(rebuild("new", "aud", copyOn("other")), "ERR_INVALID_ARGUMENT");
@@ -686,7 +686,7 @@ describe("the installation of a host from a bundle with thsm join", function () 
     expect((await readCluster(at("n1", "cluster.toml"))).dealers).to.deep.equal(["alice"]);
   });
 
-  it("ignores a roster proposal that was never approved, and a damaged proposal.json", async () => {
+  it("lets a new member take a name that only an unapproved roster proposal has used, even if proposal.json is damaged", async () => {
     const [approved, rival] = [
       await identity("operator", "x"),
       await identity("auditor", "x", "y"),

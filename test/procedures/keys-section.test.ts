@@ -45,7 +45,7 @@ describe("the section [keys] of a generated cluster.toml", function () {
     changeCluster([], { dir, token: [], retire: [], ...flags });
   const written = () => readCluster(join(dir, "n1", "cluster.toml"));
 
-  it("has the cluster's threshold and custodians, also after the cluster shrinks", async () => {
+  it("keeps the threshold and custodians across changes, and needs a new threshold if too few nodes remain for the old one", async () => {
     await init({ threshold: 4, custodians, custodianThreshold: 3 });
     const { keys } = await written();
     expect(keys).to.include({ threshold: 4, custodianThreshold: 3 });

@@ -138,12 +138,12 @@ describe("a change of the NATS servers", function () {
     );
   });
 
-  it("lets a new server neither create streams nor admit the provisioner", async () => {
+  it("configures a new server without logins for the provisioner or nodes, and without permission to create, restore or delete streams", async () => {
     await joinOn("s2", grown);
     expect(await conf("s2")).to.not.match(/STREAM\.(CREATE|RESTORE|DELETE)|# provisioner|# node/);
   });
 
-  it("never reuses the single server's store in clustered mode, and can return to that store until the streams are copied", async () => {
+  it("gives the original server a separate store when two servers are added, and can be undone until the streams are copied", async () => {
     const [reviewed, before] = [reviewOn("s1", unaware), await conf("s1")];
     await reviewed;
     expect(await refusal(reviewOn("s1", grown), "ERR_CONFLICT")).to.include("store is mounted");
@@ -186,7 +186,7 @@ describe("a change of the NATS servers", function () {
     expect(await refusal(reviewOn("s1", single), "ERR_CONFLICT")).to.include("fewer NATS servers");
   });
 
-  it("keeps a server's keys when its address changes, and tells the operator which step is still missing", async () => {
+  it("keeps a server's keys when it enrols with a new address, and refuses a bundle with the old address, with advice", async () => {
     expect(await enroll("server", "s2", 12)).to.deep.include({
       tlsRequest: s2.tlsRequest,
       hosts: [`${network}.12`],

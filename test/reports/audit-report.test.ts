@@ -161,7 +161,7 @@ describe("thsm audit report", () => {
     expect(page).not.to.match(/<th scope="col"[^>]*>THSM_/);
   }).timeout(60_000);
 
-  it("does not claim to cover entries that were stored after the report was made", async () => {
+  it("ends the period that it states at the time when the report was made, at the latest", async () => {
     const history = new HistoryBuilder();
     history.makeKey(history.openSession());
     const report = await collectReport(memoryHistory(history.streams), history.cluster);

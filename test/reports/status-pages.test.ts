@@ -99,7 +99,7 @@ describe("the warnings of thsm status and the dashboard", () => {
     );
   });
 
-  it("show once that a name server is silent, or that the streams have no leader", () => {
+  it("group a name server's missing report with its unchecked zones, and merge the warnings of several leaderless streams", () => {
     const findings: StatusFinding[] = [
       { code: "zone-unchecked", machine: "ns", cause: "no-report", text: "unchecked" },
       { code: "stream-leaderless", text: "THSM_REQ" },
@@ -111,7 +111,7 @@ describe("the warnings of thsm status and the dashboard", () => {
     ]);
   });
 
-  it("list faults that stop signing first, and collapse a zone's second warning", () => {
+  it("list urgent faults first, and omit a Knot fault that only repeats why a zone is failing", () => {
     const findings = [
       { code: "of-a-later-release", machine: "n1", text: "new" },
       { code: "knot-fault", machine: "ns", cause: "KNOT_ZONE", text: "twice: it has expired" },

@@ -73,7 +73,7 @@ describe("the summary that an approver reads before signing a statement", () => 
       .and.include("WARNING: ZSK 8172 may have been WHOLE on ns,");
   });
 
-  it("names a key whose algorithm lacks a KSK or a ZSK", () => {
+  it("warns of a ZSK without a KSK of the same algorithm, and of a KSK without such a ZSK", () => {
     const withKey = (flags: number): string =>
       warnings(planted(quarter, { ...extra, flags, algorithm: 15 }, (i) => i > 2));
     expect(withKey(256)).to.include("has no KSK of its algorithm ED25519");
@@ -168,7 +168,7 @@ describe("the summary that an approver reads before signing a statement", () => 
       expect(text).to.include(part);
   });
 
-  it("compares a new guard with the newest known guard, whichever predecessor the new guard names", () => {
+  it("warns if a new guard does not name the newest known guard as its predecessor, and lists the changes from that newest guard", () => {
     const second = { ...guard, guard: statementId(formatStatement(guard)), quorum: 3 };
     for (const named of [guard.guard, second.guard]) {
       expect(warnings({ ...guard, guard: named, quorum: 1 }, guard, second))

@@ -164,7 +164,7 @@ describe("the test runner", () => {
     expect(existsSync(join(cwd, ".user"))).to.equal(false);
   });
 
-  it("resumes an interrupted run with the same seed, but not silently if the sources have changed", async () => {
+  it("resumes an interrupted run with the same seed, and refuses to resume if the sources have changed", async () => {
     const record = (name: string) => `fs.appendFileSync(".${name}", process.env.THSM_SEED + " ")`;
     await write("a", `it("x", () => ${record("a")});`);
     await write(

@@ -161,7 +161,7 @@ describe("modular exponentiation", () => {
     });
   }
 
-  it("caches only a bounded number of exponents", () => {
+  it("stays correct when it is used with more public exponents than it caches", () => {
     for (let power = 3n; power < 300n; power += 2n) {
       expect(publicPower(group, 2n, power, "openssl")).to.equal(modPow(2n, power, modulus));
     }

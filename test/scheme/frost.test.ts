@@ -356,7 +356,7 @@ describe("threshold Ed25519 signing with FROST", function () {
       }
     });
 
-    it("accepts its own commitment only unchanged and at its own index", () => {
+    it("refuses to sign if its own commitment is swapped with another party's", () => {
       const swapped = (words: Uint8Array[], to: number): Uint8Array[] =>
         to === 1 ? [words[1] ?? message, words[0] ?? message, ...words.slice(2)] : words;
       const error = thrown(() => answersOf(parties, [message], attemptOf(asked), swapped));

@@ -187,7 +187,7 @@ describe("RSA sharing over the integers", function () {
     }
   });
 
-  it("accepts and proves shares up to the maximum length", () => {
+  it("accepts a key share of the maximum size and verifies its share proof, but refuses a larger share or zero", () => {
     for (const [parties, threshold] of choices) {
       const { p, q } = ordinaryPrimes(1024);
       const terms = { modulus: p * q, publicExponent: 65537n, threshold, parties };
@@ -259,7 +259,7 @@ describe("RSA sharing over the integers", function () {
   });
 
   describe("if an attacker knows the primes", () => {
-    it("accepts signature shares equal to 1, which the attacker can provoke", () => {
+    it("verifies an honest party's share proof even if a crafted message makes the signature share 1", () => {
       // Both have cube roots of 1.
       const [p, q] = [primeAbove(3n << 510n, 3n), primeAbove(7n << 509n, 3n)];
       const dealing = dealt({ p, q, publicExponent: 65537n }, [5, 3], "roots");
@@ -340,7 +340,7 @@ describe("RSA sharing over the integers", function () {
       expect(() => requireDealable(key, options)).to.throw("CVE-2017-15361");
     });
 
-    it("no valid key, whether or not its primes are safe primes", () => {
+    it("neither a valid key with ordinary primes nor one with safe primes", () => {
       requireDealable(good, options);
       requireDealable({ ...testPrimes(2048), publicExponent: 65537n }, options);
     });

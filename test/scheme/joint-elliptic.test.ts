@@ -43,7 +43,7 @@ for (const [scheme, group] of [
       await expectSigns(await run(joint, resharing(held, 3, 5), held), held.key);
     });
 
-    it("gets the same products from its multiplication for public values as from its multiplication for secret scalars", async () => {
+    it("computes the same multiples of the base point with the code for public scalars as with the code for secret scalars", async () => {
       const secrets = await group.secrets();
       for (const k of [1n, 2n ** 31n - 1n, 2n ** 31n, 3n ** 150n].flatMap((one) => [
         one,

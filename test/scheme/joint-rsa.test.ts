@@ -114,7 +114,7 @@ describe("joint dealing of RSA keys", () => {
     }
   });
 
-  it("uses the arithmetic of `Scheme.refresh` only until the first resharing", async () => {
+  it("gives the same refreshed key as `Scheme.refresh`, which refuses a key that has been reshared", async () => {
     const held = generated();
     const { commitments } = await exchange(joint, refresh(held), held);
     expect(joint.next(refresh(held), commitments)).to.deep.equal(
@@ -162,7 +162,7 @@ describe("joint dealing of RSA keys", () => {
     expect(await shifted(room + 1n)).to.deep.equal({ dealers: [1], leaders: [] });
   });
 
-  it("squares the dealers' commitments, and refuses commitments that would cancel out a party's share", async () => {
+  it("gives the same key if a dealer negates a commitment, and refuses commitments that would cancel out a party's share", async () => {
     const held = generated();
     const [plan, { modulus }] = [resharing(held, 3, 5), rsaKeyOf(held.key)];
     const { commitments, piecesOf } = await exchange(joint, plan, held);

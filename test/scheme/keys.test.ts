@@ -237,7 +237,7 @@ describe("an RSA key share", () => {
     expectCode(() => serializeKeyShare(erased, group), "ERR_KEY_NOT_ACTIVE");
   });
 
-  it("has a copy of the bytes it was parsed from", () => {
+  it("can be erased without changing the bytes from which it was parsed", () => {
     const parsed = copy();
     parsed.erase();
     expect(copy().secret).to.equal(share.secret);

@@ -152,7 +152,7 @@ describe("ECDSA on digests", () => {
     expect(verifyNumbers(point, signed)).to.deep.equal(signed.map(() => true));
   });
 
-  it("refuses to sign a number that no digest maps to", () => {
+  it("reduces a digest modulo the group order, and refuses a message that is not reduced or is too short", () => {
     expect(messageOfDigest(p256, new Uint8Array(32).fill(0xff))).to.deep.equal(
       numberToBytes(2n ** 256n - 1n - p256.order, 32),
     );

@@ -122,7 +122,7 @@ describe("a nonce of threshold ECDSA on P-256", () => {
     expect(rs.has(answer?.r)).to.equal(false);
   });
 
-  it("is derived by rules that cannot change without a new protocol name", () => {
+  it("gives the recorded round messages and signature shares for a fixed key and request, unless the protocol version changes", () => {
     let drawn = 0;
     const random = (length: number): Uint8Array =>
       createHash("shake256", { outputLength: length }).update(`vector ${drawn++}`).digest();
@@ -197,7 +197,7 @@ describe("a nonce of threshold ECDSA on P-256", () => {
     }
   });
 
-  it("still yields the same signature share if the data that weights the nonce's secrets is corrupted after the signer has started", () => {
+  it("yields the same signature share if the key share's list of party subsets is corrupted after the signer was created", () => {
     const [messages, attempt] = [[messageOf("text")], { request: newRequest(), parties: quorum }];
     const words = five.words(messages, attempt);
     const share = exposedShare(group, five.dealt.shares[0] ?? new Uint8Array());
@@ -237,7 +237,7 @@ describe("a nonce of threshold ECDSA on P-256", () => {
     expect(commonPoints(p256, published.slice(1), 1, 1, scale)).to.equal(undefined);
   });
 
-  it("cannot be manipulated with a replayed round message and a matching forged point", () => {
+  it("is not used, and the round fails, if one party's round message is replayed and another's is forged to match it", () => {
     const messages = [messageOf("text")];
     const attempt = { request: newRequest(), parties: [1, 2, 5] };
     const words = five.words(messages, attempt);
@@ -274,7 +274,7 @@ describe("a nonce of threshold ECDSA on P-256", () => {
     expectCode(() => five.sign(1, messages, attempt, heard), "ERR_ROUND_FAILED");
   });
 
-  it("never results in the release of an invalid signature", () => {
+  it("yields no signature if its signature shares are combined for another message, or are zero", () => {
     const message = messageOf("text");
     const context = randomBytes(32);
     const answers = quorum.map((party) => bare(party, context, bytesToNumber(message)));

@@ -51,7 +51,7 @@ describe("the proof of an RSA signature share", () => {
     );
   });
 
-  it("does not verify for any other input", () => {
+  it("does not verify for another party, share, epoch, key or message", () => {
     expect(verifies(proof, { index: 2, value: share.value })).to.equal(false);
     expect(verifies(proof, spoiled(group, share))).to.equal(false);
     expect(verifies(proof, shares[1])).to.equal(false);
@@ -101,7 +101,7 @@ describe("the proof of an RSA signature share", () => {
     }
   });
 
-  it("takes its randomness from its caller", () => {
+  it("is the same each time if the caller supplies the same random bytes", () => {
     const one = signer.prove(message, context, fixedRandom("r"));
     expect(signer.prove(message, context, fixedRandom("r"))).to.deep.equal(one);
   });

@@ -259,7 +259,7 @@ describe("the refresh of key shares", function () {
     }
   });
 
-  it("draws polynomial coefficients from their whole range, which does not depend on the length of the RSA modulus alone", () => {
+  it("draws enough random bytes for a coefficient's whole range, and the largest coefficients keep shares within their limit", () => {
     const { group } = small([3, 2], "range");
     const limit = refreshLimit(group);
     let drawn = 0;

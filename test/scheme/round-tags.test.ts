@@ -166,7 +166,7 @@ for (const curve of ecdsaCurves) {
       });
     }
 
-    it("are necessary to prevent nonce reuse, and do not prevent it with one more corrupted party than the key tolerates", () => {
+    it("negative control: a nonce is reused without them, or with one more corrupted party than the key tolerates", () => {
       expect(new Network(curve, 3, 5, false).run(40)).to.be.above(0);
       expect(new Network(curve, 3, 3, true, 2).run(40)).to.be.above(0);
     });

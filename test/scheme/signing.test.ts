@@ -205,7 +205,7 @@ describe("the combination of RSA signature shares", () => {
     );
   });
 
-  it("never makes a signature of k-1 shares and anything else", () => {
+  it("makes no signature from k-1 valid shares, alone or with a guessed or copied share", () => {
     const guess = fc.oneof(
       fc.bigInt({ min: 2n, max: modulus / 2n }),
       fc.constantFrom(...shares.map(({ value }) => value)),

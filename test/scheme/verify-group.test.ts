@@ -79,7 +79,7 @@ describe("the verification of the public values of a dealt RSA key", () => {
     }
   });
 
-  it("keeps a dealer from framing an honest party", () => {
+  it("refuses a dealing with one inconsistent share, which would get that share's honest holder blamed", () => {
     const own = new KeyShare(5, numberToBytes((shares[4]?.secret ?? 0n) + 1n, 128));
     const keys = verificationKeys.with(4, ((verificationKeys[4] ?? 0n) * v) % modulus);
     const record = withKeys(keys);

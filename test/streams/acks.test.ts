@@ -152,7 +152,7 @@ describe("JetStream's reply to a publish", () => {
     });
   }
 
-  it("with a permanent error does not rule out that an earlier unanswered try was stored", async () => {
+  it("marks the message as possibly stored if it is a permanent error that follows an unanswered try", async () => {
     answers = ["silence", refused(10054, 400, "message size exceeds maximum allowed")];
     expect(await mayBeStored("ERR_BROKER", publish())).to.equal(true);
   });
@@ -169,7 +169,7 @@ describe("JetStream's reply to a publish", () => {
     );
   });
 
-  it("causes a retry under a new message id if it keeps reporting a duplicate in process", async () => {
+  it("causes a retry under a new message id if it is repeatedly the error 'duplicate message id is in process'", async () => {
     const lost = refused(10158, 409, "duplicate message id is in process");
     answers = Array.from({ length: 9 }, () => lost);
     const { seq } = await publish();

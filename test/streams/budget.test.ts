@@ -17,7 +17,7 @@ describe("a member's outgoing rate limit", () => {
     return { sent: stats.outMsgs, earned };
   }
 
-  it("stops a client whose messages get no answer at half of the burst that NATS allows", () => {
+  it("lets a client that gets no answers send only half of the burst that NATS allows", () => {
     const { sent, earned } = send("client", 1e6, 0);
     expect(sent).to.be.within(burstUnits / 2, burstUnits / 2 + earned + 1);
   });

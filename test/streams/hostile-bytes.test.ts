@@ -57,7 +57,7 @@ describe("the handling of hostile NATS messages", () => {
     expect(entries.map(hashOf)).to.deep.equal(["junk", "junk", hash]);
   });
 
-  it("republishes, in a recovery, a key event so large that only the shortest header fits beside it", async () => {
+  it("lets a recovery republish a key event that is just below the maximum message size", async () => {
     const stream = streamNames.keys;
     const subject = `thsm.v1.key.object.alice.zones.${"1".repeat(32)}`;
     const body = { type: "later", more: "" };

@@ -90,7 +90,7 @@ describe("reading a stream from a NATS server whose replica lags", () => {
     expect((await entry)?.seq).to.equal(last);
   });
 
-  it("reports an error if there is no other server", async () => {
+  it("fails with ERR_BROKER_UNREACHABLE if the replica never catches up and no other server is available", async () => {
     const last = await publish(2);
     lag(last - 1, Infinity);
     await failure(reader.at(stream, last), "ERR_BROKER_UNREACHABLE");
@@ -148,7 +148,7 @@ describe("reading a stream from a NATS server whose replica lags", () => {
       expect(applied.at(-1)).to.equal(before + 1);
     });
 
-    it("reads up to the end position that its caller supplies", async () => {
+    it("catches up to the last sequence number that its caller supplies, although the replica does not have that message at first", async () => {
       await storeElsewhere();
       const end = async (): Promise<number> => (await reader.state(stream))?.last ?? 0;
       const known = await end();

@@ -81,7 +81,7 @@ describe("publishing into a stream", () => {
     expect(error.message).to.include("already holds another message");
   });
 
-  it("stores a key event again within the duplicate window only if it is asked to", async () => {
+  it("stores a repeated key event only once, unless the caller sets isRepeat", async () => {
     const subject = formatSubject({ kind: "key", key: randomId() });
     const message = signMessage(cluster.key("alice"), streamNames.keys, subject, {});
     const { seq } = await publisher.publish(message);

@@ -76,7 +76,7 @@ describe("reading a stream", () => {
     expect(entries.map(({ seq }) => seq)).to.deep.equal(hashes.map((_, i) => i + 1));
   });
 
-  it("does not skip a key event while only a replica with a gap answers", async () => {
+  it("retries until it gets a key event, if the first answers come from a replica that lacks the event", async () => {
     const [hash] = await publish(2);
     const send = connection.publish.bind(connection);
     let answers = 0;

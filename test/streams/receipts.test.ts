@@ -70,7 +70,7 @@ describe("the reader of the auditors' receipts, which caches its progress in a s
     expect(requests).to.equal(young);
   });
 
-  it("ignores a snapshot file inside the archive that the receipts are meant to verify", async () => {
+  it("reads all receipts again if the snapshot file lies inside the archive that the receipts are meant to verify", async () => {
     await newest();
     await newest(`${dir}-archive`);
     expect(requests).to.be.below(40);

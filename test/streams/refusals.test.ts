@@ -39,7 +39,7 @@ describe("a NATS server without streams", () => {
     }
   });
 
-  it("is not confused with a frozen server", async () => {
+  it("is not diagnosed as lacking streams while it is frozen, but only once it responds again", async () => {
     const connection = await cluster.connect("alice");
     replace.value(connection.info!, "version", "2.9.10");
     const lacksResponder = missingResponderCheck(connection);

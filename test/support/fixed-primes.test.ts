@@ -32,7 +32,7 @@ describe("an RSA dealer that a test starts", () => {
     for (const modulus of moduli) expect(publishedFactors(modulus)).to.have.lengthOf(2);
   });
 
-  it("searches for its own primes on request", async () => {
+  it("does not use the fixed test primes if the test asks for a real prime search", async () => {
     choose("search");
     expect(publishedFactors(await dealModulus())).to.deep.equal([]);
   });

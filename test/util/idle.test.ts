@@ -31,7 +31,7 @@ describe("the cached listing of a folder that is polled every second", () => {
   beforeEach(async () => (dir = await mkdtemp(join(tmpdir(), "thsm-stamp-"))));
   afterEach(() => rm(dir, { recursive: true }));
 
-  it("seldom reads the folder, but reads it at once after a change", async () => {
+  it("is read from disk only four times in 40 seconds, but at once after the folder changes", async () => {
     // The file system's clock stays real, and must advance.
     await sleep(20);
     clock.install();

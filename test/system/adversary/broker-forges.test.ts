@@ -75,45 +75,48 @@ describe("a NATS server that stores nothing and forges everything", function () 
     return logs.filter((log) => pattern.test(log)).length;
   };
 
-  step("obtains a valid but unrecorded signature, which the audit reports", async () => {
-    place.proxy.lie = (packet, link) => {
-      if (isDelivery(packet)) {
-        deliveries.set(link, packet);
-        newest = Math.max(newest, Number(packet.reply.split(".")[seqWord]));
-      }
-      return [packet];
-    };
-    await until("every node has had a delivery", async () => {
-      expect((await sign()).error).to.equal(undefined);
-      return deliveries.size === nodeNames.length;
-    });
-    expect(withoutReceipts((await auditOf(place.cluster)).findings)).to.deep.equal([]);
-    place.proxy.lie = (packet, link) => {
-      if (!isRequest(packet)) return [packet];
-      newest += 1;
-      for (const [node, { reply, sid }] of deliveries) {
-        const words = reply.split(".").with(seqWord, String(newest));
-        node.pass({ ...packet, way: "down", sid, reply: words.join(".") });
-      }
-      const ack = { stream: streamNames.requests, seq: newest };
-      link.deliver(packet.reply, Buffer.from(JSON.stringify(ack)));
-      return [];
-    };
-    const { digest, error } = await sign();
-    place.proxy.lie = undefined;
-    expect(error, "nothing could tell").to.equal(undefined);
-    // Some seconds later nodes see that the stream is too short.
-    expect(await telling(/history broken/)).to.equal(0);
+  step(
+    "gets the nodes to sign a request that it delivers without storing, and the audit reports the missing request",
+    async () => {
+      place.proxy.lie = (packet, link) => {
+        if (isDelivery(packet)) {
+          deliveries.set(link, packet);
+          newest = Math.max(newest, Number(packet.reply.split(".")[seqWord]));
+        }
+        return [packet];
+      };
+      await until("every node has had a delivery", async () => {
+        expect((await sign()).error).to.equal(undefined);
+        return deliveries.size === nodeNames.length;
+      });
+      expect(withoutReceipts((await auditOf(place.cluster)).findings)).to.deep.equal([]);
+      place.proxy.lie = (packet, link) => {
+        if (!isRequest(packet)) return [packet];
+        newest += 1;
+        for (const [node, { reply, sid }] of deliveries) {
+          const words = reply.split(".").with(seqWord, String(newest));
+          node.pass({ ...packet, way: "down", sid, reply: words.join(".") });
+        }
+        const ack = { stream: streamNames.requests, seq: newest };
+        link.deliver(packet.reply, Buffer.from(JSON.stringify(ack)));
+        return [];
+      };
+      const { digest, error } = await sign();
+      place.proxy.lie = undefined;
+      expect(error, "nothing could tell").to.equal(undefined);
+      // Some seconds later nodes see that the stream is too short.
+      expect(await telling(/history broken/)).to.equal(0);
 
-    const history = await readHistory(place.cluster);
-    const requests = history.filter(({ stream }) => stream === streamNames.requests);
-    const inputs = requests.flatMap((one) => bodyOf(one)["inputs"] as string[]);
-    expect(inputs).to.not.include(digest);
-    expect(await codes()).to.include.members([
-      "AUDIT_RESULT_WITHOUT_REQUEST",
-      "AUDIT_SHARE_WITHOUT_REQUEST",
-    ]);
-  });
+      const history = await readHistory(place.cluster);
+      const requests = history.filter(({ stream }) => stream === streamNames.requests);
+      const inputs = requests.flatMap((one) => bodyOf(one)["inputs"] as string[]);
+      expect(inputs).to.not.include(digest);
+      expect(await codes()).to.include.members([
+        "AUDIT_RESULT_WITHOUT_REQUEST",
+        "AUDIT_SHARE_WITHOUT_REQUEST",
+      ]);
+    },
+  );
 
   step(
     "is detected by the nodes at the next genuine request, and they refuse to sign or make checkpoints",

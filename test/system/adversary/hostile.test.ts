@@ -153,7 +153,7 @@ describe("hostile members", function () {
       expect(refused.code).to.equal("ERR_BROKER");
     });
 
-    it("gets no answer to a request that is not stored, even if others have seen it", async () => {
+    it("gets no answer from any node to a request that the stream has refused to store", async () => {
       const body = request();
       const message = sign(body);
       const headers = messageHeaders(message);

@@ -165,7 +165,7 @@ describe("a misbehaving node", function () {
     }
   });
 
-  it("is reported to each role as far as its permissions allow", async () => {
+  it("leaves thsm status showing all nodes to a client and an auditor, and the streams only to the auditor", async () => {
     const { THSM_CONFIG: asClient = "", THSM_AUDITOR_CONFIG: asAuditor = "" } = cluster.env;
     // A node's latency is that of its last answer, which must still be next to its request.
     await until("n1 has a latency", async () => {
@@ -186,7 +186,7 @@ describe("a misbehaving node", function () {
     }
   });
 
-  it("is not proven to have misbehaved by a file without evidence, and the check of that file says so", async () => {
+  it("cannot be accused with an invalid or missing evidence file: thsm audit evidence exits with 2", async () => {
     const file = cluster.path("nothing.json");
     for (const [text, expected] of [
       ["{}", 2],

@@ -24,7 +24,7 @@ for (const binary of natsServers.filter((one) => one !== findNatsServer())) desc
 
 describe("a JetStream API call that a client names as its reply subject", () => {
   for (const binary of natsServers) {
-    it(`deletes a stream on ${binary} only if the product warns about that release`, async () => {
+    it(`deletes a stream on ${binary} if and only if that release is listed as vulnerable`, async () => {
       const cluster = await startCluster({ natsServer: () => binary, nodes: ["n1", "n2"] });
       try {
         const eve = await cluster.connect("eve");

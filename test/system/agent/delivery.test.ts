@@ -125,27 +125,33 @@ for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
       expect((await shared())!.created).to.equal(created);
     });
 
-    step("includes the request that a node received just before its crash", async () => {
-      const before = await last();
-      site.processes.get("n3")!.kill("SIGSTOP");
-      const signing = sign();
-      await site.until("the delivery", async () => (await shared())!.delivered.stream_seq > before);
-      await site.stop("n3");
-      await restart("n3");
-      await signing;
-      // The client may also have sent another request.
-      const reader = new StreamReader(await site.connect("aud"));
-      let answers: string[] = [];
-      const isAnswered = async (): Promise<boolean> => {
-        answers = (await storedAnswers(reader)).map(
-          ({ node, reqSeq, kind, code }) => `${node} ${reqSeq} ${code ?? kind}`,
+    step(
+      "lets a restarted node answer the request that was delivered just before its crash",
+      async () => {
+        const before = await last();
+        site.processes.get("n3")!.kill("SIGSTOP");
+        const signing = sign();
+        await site.until(
+          "the delivery",
+          async () => (await shared())!.delivered.stream_seq > before,
         );
-        return answers.includes(`n3 ${before + 1} shares`);
-      };
-      await eventually("the answer", isAnswered).catch((error: unknown) =>
-        expect.fail(`${String(error)} of n3 to request ${before + 1}: ${answers.join(", ")}`),
-      );
-    });
+        await site.stop("n3");
+        await restart("n3");
+        await signing;
+        // The client may also have sent another request.
+        const reader = new StreamReader(await site.connect("aud"));
+        let answers: string[] = [];
+        const isAnswered = async (): Promise<boolean> => {
+          answers = (await storedAnswers(reader)).map(
+            ({ node, reqSeq, kind, code }) => `${node} ${reqSeq} ${code ?? kind}`,
+          );
+          return answers.includes(`n3 ${before + 1} shares`);
+        };
+        await eventually("the answer", isAnswered).catch((error: unknown) =>
+          expect.fail(`${String(error)} of n3 to request ${before + 1}: ${answers.join(", ")}`),
+        );
+      },
+    );
 
     step(
       "removes a node's own consumer after the node has been upgraded to use the shared consumer",

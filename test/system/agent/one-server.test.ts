@@ -170,16 +170,19 @@ describe("the agent of a single NATS server", function () {
     expect(await readFile(site.at("s1/server.conf.edited"), "utf8")).to.include("debug: true");
   });
 
-  step("is checked by the doctor, whose remedies need no copying or editing of files", async () => {
-    expect(await doctor("s1")).to.deep.equal([]);
-    await site.stop("agent-s1");
-    expect(await doctor("s1/agent.toml")).to.deep.equal([
-      `AGENT thsm-agent --config ${site.at("s1/agent.toml")}`,
-    ]);
-    expect((await doctor("bob")).join()).to.include("SERVER_REFUSES thsm doctor");
-    await rm(site.at("aud/cert.pem"));
-    expect((await doctor("aud")).join()).to.match(/^FILE_MISSING thsm join BUNDLE/);
-  });
+  step(
+    "is reported by thsm doctor when it is stopped, as are a refused login and a missing certificate, each with a command to run",
+    async () => {
+      expect(await doctor("s1")).to.deep.equal([]);
+      await site.stop("agent-s1");
+      expect(await doctor("s1/agent.toml")).to.deep.equal([
+        `AGENT thsm-agent --config ${site.at("s1/agent.toml")}`,
+      ]);
+      expect((await doctor("bob")).join()).to.include("SERVER_REFUSES thsm doctor");
+      await rm(site.at("aud/cert.pem"));
+      expect((await doctor("aud")).join()).to.match(/^FILE_MISSING thsm join BUNDLE/);
+    },
+  );
 
   step(
     "has a cluster in which thsm doctor reports a retired operator, and a member's directory to which rosters cannot be written",
@@ -219,23 +222,26 @@ describe("the agent of a single NATS server", function () {
     },
   );
 
-  step("recreates no lost stream, and reports a reload that the server refuses", async () => {
-    await site.stop("s1");
-    await rm(site.at("s1/store/jetstream"), { recursive: true });
-    site.startServer("s1");
-    site.startAgent("s1");
-    await site.until(
-      "the agent's start",
-      () => site.logs.get("s1")?.split("Server is ready").length === 3,
-    );
-    await warning(/NATS has no THSM_/);
-    expect(await (await site.manager()).streams.names().next()).to.deep.equal([]);
-    expect(existsSync(site.at("s1/agent.create-streams"))).to.equal(false);
-    const file = site.at("s1/agent.toml");
-    await writeFile(
-      file,
-      (await readFile(file, "utf8")).replace('name = "s1"', 'name = "s1"\nmonitorPort = -1'),
-    );
-    await warning(/has not loaded/);
-  });
+  step(
+    "warns of lost streams instead of recreating them, and warns if the server refuses to load a new configuration",
+    async () => {
+      await site.stop("s1");
+      await rm(site.at("s1/store/jetstream"), { recursive: true });
+      site.startServer("s1");
+      site.startAgent("s1");
+      await site.until(
+        "the agent's start",
+        () => site.logs.get("s1")?.split("Server is ready").length === 3,
+      );
+      await warning(/NATS has no THSM_/);
+      expect(await (await site.manager()).streams.names().next()).to.deep.equal([]);
+      expect(existsSync(site.at("s1/agent.create-streams"))).to.equal(false);
+      const file = site.at("s1/agent.toml");
+      await writeFile(
+        file,
+        (await readFile(file, "utf8")).replace('name = "s1"', 'name = "s1"\nmonitorPort = -1'),
+      );
+      await warning(/has not loaded/);
+    },
+  );
 });

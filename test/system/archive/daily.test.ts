@@ -89,7 +89,7 @@ describe("the daily audit of an archive", function () {
   });
 
   step(
-    "does not keep a new segment from being written if the segment becomes due during the audit",
+    "does not hold up archiving: requests that arrive during a slow audit still get a receipt",
     async () => {
       // The audit waits for this pipe, which it takes for an acknowledgement.
       const pipe = join(dirname(rig.auditorFile), "acknowledgements", "pipe.ack");

@@ -150,7 +150,7 @@ describe("thsm audit archive", function () {
     },
   );
 
-  step("stores four receipts a day, unless the streams grow", async () => {
+  step("defers a fifth receipt on the same day, until the streams have grown", async () => {
     for (const receipt of ["stored", "stored", "deferred"])
       expect(await now()).to.include({ receipt });
     await failure(admit(await nextReceipt()), "ERR_INVALID_MESSAGE");
@@ -259,22 +259,27 @@ describe("thsm audit archive", function () {
     },
   );
 
-  step("starts again after the loss of the archive, and imports an export once", async () => {
-    const directory = join(rig.dir, "second");
-    const lost = await archive({ directory });
-    expect(textOf(lost.audit)).to.match(/^AUDIT_ARCHIVE_DAMAGED segments 1 to \d+ are missing.*$/);
-    expect(lost.audit?.summary.byCode.AUDIT_TRIMMED).to.equal(3);
-    const segments = (await readdir(rig.archive)).filter((name) => segmentNumber(name));
-    const exports = [
-      join(rig.dir, "export"),
-      ...segments.slice(-2).map((name) => join(rig.archive, name)),
-    ];
-    const { audit } = await archive({ directory, imports: [...exports, ...exports] });
-    expect(audit?.summary).to.include({ findings: 1, notJudged: 0 });
-    expect((await readdir(directory)).filter((name) => name.startsWith("import-"))).to.have.length(
-      3,
-    );
-  });
+  step(
+    "reports the missing segments after the archive is lost, and imports each export only once, even if it is given twice",
+    async () => {
+      const directory = join(rig.dir, "second");
+      const lost = await archive({ directory });
+      expect(textOf(lost.audit)).to.match(
+        /^AUDIT_ARCHIVE_DAMAGED segments 1 to \d+ are missing.*$/,
+      );
+      expect(lost.audit?.summary.byCode.AUDIT_TRIMMED).to.equal(3);
+      const segments = (await readdir(rig.archive)).filter((name) => segmentNumber(name));
+      const exports = [
+        join(rig.dir, "export"),
+        ...segments.slice(-2).map((name) => join(rig.archive, name)),
+      ];
+      const { audit } = await archive({ directory, imports: [...exports, ...exports] });
+      expect(audit?.summary).to.include({ findings: 1, notJudged: 0 });
+      expect(
+        (await readdir(directory)).filter((name) => name.startsWith("import-")),
+      ).to.have.length(3);
+    },
+  );
 
   step(
     "reports a rolled-back NATS store, keeps the entries from before and after the rollback, and continues",

@@ -65,17 +65,20 @@ describe("a node's journal files whose entries an auditor has archived", functio
     expect((await rig.audit()).findings).to.deep.equal([]);
   });
 
-  step("are read by thsm audit journal together with the files that were set aside", async () => {
-    const directory = join(
-      (await readNodeConfig(rig.hosts.at("n1", "node.toml"))).dataDir,
-      "journal",
-    );
-    const folder = join(directory, "unconfirmed-1-1");
-    await setAside((await listSegments(directory)).slice(0, 1), folder);
-    const cluster = rig.hosts.at("aud", "cluster.toml");
-    const { text } = await succeedThsm(["audit", "journal", "--cluster", cluster, directory]);
-    expect(text).to.include(`${folder}: node n1`).and.include(`${directory}: node n1`);
-  });
+  step(
+    "are read by thsm audit journal, which also reads the journal's subfolder of unconfirmed files",
+    async () => {
+      const directory = join(
+        (await readNodeConfig(rig.hosts.at("n1", "node.toml"))).dataDir,
+        "journal",
+      );
+      const folder = join(directory, "unconfirmed-1-1");
+      await setAside((await listSegments(directory)).slice(0, 1), folder);
+      const cluster = rig.hosts.at("aud", "cluster.toml");
+      const { text } = await succeedThsm(["audit", "journal", "--cluster", cluster, directory]);
+      expect(text).to.include(`${folder}: node n1`).and.include(`${directory}: node n1`);
+    },
+  );
 
   step("are not confirmed as archived if the archive is damaged", async () => {
     const segment = join(rig.archive, "000001");

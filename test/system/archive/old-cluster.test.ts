@@ -81,16 +81,19 @@ describe("a cluster with years of archives", function () {
     return stored;
   }
 
-  step("starts as a new cluster, before the test adds years of archives", async () => {
-    await site.install();
-    await site.start();
-    site.startNodes();
-    for (const node of ["n1", "n2", "n3"])
-      await site.until(node, () => site.logs.get(node)?.includes('"serving"'));
-    await archive();
-    for (const config of viewers) young.push(await roundTrips(config));
-    expect(Math.min(...young)).to.be.above(5);
-  });
+  step(
+    "is first installed without old archives, to measure a new cluster's NATS round trips for thsm status",
+    async () => {
+      await site.install();
+      await site.start();
+      site.startNodes();
+      for (const node of ["n1", "n2", "n3"])
+        await site.until(node, () => site.logs.get(node)?.includes('"serving"'));
+      await archive();
+      for (const config of viewers) young.push(await roundTrips(config));
+      expect(Math.min(...young)).to.be.above(5);
+    },
+  );
 
   step(
     "has an archive timer that opens only the newest segments while nothing is due",

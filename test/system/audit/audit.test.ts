@@ -63,7 +63,7 @@ describe("thsm audit", function () {
     return cluster.path("export");
   });
 
-  it("gets its test data from signing calls that cause no Node.js warning", () => {
+  it("test setup: signing fills the audit log with over 50 entries, and causes no Node.js warning", () => {
     expect(warnings).to.deep.equal([]);
     expect(history.length).to.be.greaterThan(50);
   });

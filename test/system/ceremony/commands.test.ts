@@ -165,7 +165,7 @@ describe("thsm ceremony", function () {
     expect(await ceremony(sign)).to.include("no statement that matches its plan");
   });
 
-  it("lets a guarded KSK sign beside a KSK with SHA-1, from which the zone rolls away", async () => {
+  it("produces an SKR with RRSIGs of both a guarded Ed25519 KSK and an old RSA KSK that uses SHA-1", async () => {
     await client.generateKey({
       token: "dns",
       label: "old",

@@ -138,7 +138,7 @@ describe("the thsm commands that manage a KSK's guard", function () {
   const first = "key guard ksk --zone Example.com --approvers approvers.txt --quorum 2";
 
   step(
-    "require a backup before an imported RSA key gets a guard, and keep the same statement when they are repeated",
+    "refuse to guard an imported RSA key without a backup, and can be repeated in one directory only with the same terms",
     async () => {
       const { privateKey } = generateKeyPairSync("rsa", { modulusLength: 1024 });
       const content = Buffer.from(privateKey.export({ type: "pkcs8", format: "pem" }));
@@ -244,18 +244,21 @@ describe("the thsm commands that manage a KSK's guard", function () {
     },
   );
 
-  step("leave a restored key locked, movable, and ready for a first guard", async () => {
-    expect(await restore("x1", "old"))
-      .to.include("is locked")
-      .and.include("thsm node erase");
-    await expectLocked();
-    await thsm(0, "key redeal ksk --threshold 3");
-    await expectLocked();
-    await thsm(0, "key guard ksk --dir g3");
-    const { text } = await approve("g3", "ann", "ben");
-    await Promise.all([thsm(0, "statement submit g3"), decideGuard(cluster, nodes, text)]);
-    await signs("q3");
-  });
+  step(
+    "restore a guarded key as a locked key, which stays locked after a redeal, and signs once it has a new guard",
+    async () => {
+      expect(await restore("x1", "old"))
+        .to.include("is locked")
+        .and.include("thsm node erase");
+      await expectLocked();
+      await thsm(0, "key redeal ksk --threshold 3");
+      await expectLocked();
+      await thsm(0, "key guard ksk --dir g3");
+      const { text } = await approve("g3", "ann", "ben");
+      await Promise.all([thsm(0, "statement submit g3"), decideGuard(cluster, nodes, text)]);
+      await signs("q3");
+    },
+  );
 
   step(
     "leave a record of all changes to the guarded key, which thsm status and the audit show",

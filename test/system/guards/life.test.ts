@@ -125,7 +125,7 @@ describe("statements, vetoes and moves of a guarded key:", function () {
   );
 
   step(
-    "a refresh by a client that has not seen the guard fails with that reason, and no daemon moves the key automatically",
+    "a refresh fails if its request does not name the key's current guard, and no daemon moves the key automatically",
     async () => {
       const config = await readClientConfig(cluster.env["THSM_CONFIG"] ?? "");
       const [members, identity] = [

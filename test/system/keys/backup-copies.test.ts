@@ -113,7 +113,7 @@ describe("an auditor's copies of the clients' key backups", function () {
     },
   );
 
-  step("are counted by status", async () => {
+  step("are included in the number of copies that thsm status shows for a backup", async () => {
     const { margins, warnings, notes } = await status("auditor");
     expect(margins[0]?.backupCopies).to.have.lengthOf(2);
     expect([...warnings, ...notes].filter((text) => text.includes("backup"))).to.deep.equal([]);

@@ -281,7 +281,7 @@ describe("keys with a custodian backup", function () {
     for (const id of [keyId, restored.keyId]) rmSync(join(backups, `${id}-0.backup`));
   });
 
-  step("get other custodians when all holders approve them", async () => {
+  step("can have a custodian removed by a redeal that all of their nodes approve", async () => {
     await run("key", "refresh", "--all");
     const client = await cluster.client();
     try {

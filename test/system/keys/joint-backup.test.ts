@@ -202,7 +202,7 @@ describe("the backup of keys by the nodes, without a dealer,", function () {
     );
   }
 
-  it("keeps a key marked as requiring support for resharing when a dealer later backs the key up", async () => {
+  it("still lists 'resharing' as required in a jointly refreshed key's backup file if a dealer writes that file, also after a restore", async () => {
     // [keys] does not list these names, so a dealer generates the key.
     const renamed = custodians.map(({ name, key }) => ({ name: `${name}2`, key }));
     const key = await generate("ed25519", { backup: { directory, custodians: renamed } });
@@ -417,7 +417,7 @@ describe("the backup of keys by the nodes, without a dealer,", function () {
     });
   });
 
-  it("is compared by thsm audit key with the certificate that the nodes generated the key", async () => {
+  it("passes thsm audit key --backup with its own key's certificate, whereas another key's backup gives exit code 3", async () => {
     const [key, other] = [await generate("ed25519"), await generate("ed25519")];
     const command = (...words: string[]) => runThsm(words);
     const out = join(directory, "certificate");

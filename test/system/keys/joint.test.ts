@@ -235,7 +235,7 @@ describe("joint dealing on real nodes", function () {
       expect(verifying(forged)).to.throw("do not match the dealers' commitments");
     });
 
-    it("stays valid only while its signers that are not retired outnumber the nodes that may be compromised", async () => {
+    it("stays valid after two of the nodes that signed it are retired, but not after three", async () => {
       expect(verifyCertificate(await retire(cluster, "n1", "n2"), certificate).keyId).to.equal(
         key.keyId,
       );

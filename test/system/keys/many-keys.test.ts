@@ -75,25 +75,28 @@ describe("commands that process all keys of a token", function () {
     await cluster.close();
   });
 
-  step("check for free space first, and suggest a command that provides it", async () => {
-    const many = Array.from({ length: 20_000 }, () => keyIds[0]!);
-    const revision = client.keysRevision;
-    const { message } = await failure(client.refreshKeys({ keyIds: many }), "ERR_STREAM_FULL");
-    expect(message).to.match(/at least 35\dMiB: run thsm agent set --key-storage/);
-    const requests = many.slice(0, 4000).map((keyId) => ({ keyId, nodes }));
-    await failure(client.redealKeys({ wishes: requests, reason: "too many" }), "ERR_STREAM_FULL");
-    expect((await client.keys("dns")).map(({ epoch }) => epoch)).to.deep.equal([0, 0, 0, 0, 0]);
-    expect(client.keysRevision - revision).to.be.below(100);
+  step(
+    "change no key if THSM_KEY lacks the space for all keys, and suggest a command that enlarges the stream",
+    async () => {
+      const many = Array.from({ length: 20_000 }, () => keyIds[0]!);
+      const revision = client.keysRevision;
+      const { message } = await failure(client.refreshKeys({ keyIds: many }), "ERR_STREAM_FULL");
+      expect(message).to.match(/at least 35\dMiB: run thsm agent set --key-storage/);
+      const requests = many.slice(0, 4000).map((keyId) => ({ keyId, nodes }));
+      await failure(client.redealKeys({ wishes: requests, reason: "too many" }), "ERR_STREAM_FULL");
+      expect((await client.keys("dns")).map(({ epoch }) => epoch)).to.deep.equal([0, 0, 0, 0, 0]);
+      expect(client.keysRevision - revision).to.be.below(100);
 
-    const config = ["--config", join(cluster.dir, "nats", "agent.toml")];
-    await cluster.thsmJson(...config, "agent", "set", "--key-storage", "700MiB");
-    await until("THSM_KEY has grown", async () => {
-      const { streams } = await clusterStatus(cluster.env["THSM_OPERATOR_CONFIG"]!, {
-        isQuick: true,
+      const config = ["--config", join(cluster.dir, "nats", "agent.toml")];
+      await cluster.thsmJson(...config, "agent", "set", "--key-storage", "700MiB");
+      await until("THSM_KEY has grown", async () => {
+        const { streams } = await clusterStatus(cluster.env["THSM_OPERATOR_CONFIG"]!, {
+          isQuick: true,
+        });
+        return streams?.find(({ stream }) => stream === "THSM_KEY")?.maxBytes === 700 << 20;
       });
-      return streams?.find(({ stream }) => stream === "THSM_KEY")?.maxBytes === 700 << 20;
-    });
-  });
+    },
+  );
 
   step(
     "continue past a key that was destroyed meanwhile, and skip the finished keys when they are resumed",

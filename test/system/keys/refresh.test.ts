@@ -172,7 +172,7 @@ describe("a key whose shares are refreshed", function () {
   );
 
   step(
-    "is refreshed without the sub-shares of a node if NATS withholds them from another node",
+    "is still refreshed if NATS blocks one node's sub-share to another node, which reports that sub-share as missing",
     async () => {
       await cluster.processes.stop("agent");
       const conf = join(cluster.dir, "nats/server.conf");

@@ -35,7 +35,7 @@ describe("thsm cluster create and thsm join", function () {
   before(() => (machines = new Machines()));
   after(() => machines.root.close());
 
-  it("state which failures the cluster tolerates, and turn the safe default settings on only on new hosts", async () => {
+  it("print how many node failures each algorithm tolerates, and turn requireConstantTime and automaticBackups on only on new hosts", async () => {
     await mkdir(machines.at());
     await writeFile(machines.at("pin"), "48291673", { mode: 0o600 });
     const lines = await Promise.all([

@@ -172,7 +172,7 @@ describe("a change of the custodians in the roster", function () {
   );
 
   step(
-    "lets a host keep its earlier list of custodians, by which it recognises former custodians",
+    "still lets a host recognise the custodians in its cluster.toml as former custodians after thsm join --settings",
     async () => {
       const file = machines.at("aud", "cluster.toml");
       const earlier = await Promise.all(others.map(readCustodian));

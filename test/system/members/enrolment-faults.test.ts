@@ -85,7 +85,7 @@ describe("a node that receives its share of a new key from a dealer", function (
   });
 
   describe("after a crash", () => {
-    it("between announcing that it is ready and accepting the share, asks for the share again", async () => {
+    it("that came before it accepted the share, announces a new recipient key and accepts the share when it is resent", async () => {
       const proposed = await alice.propose(dealt);
       const first = await alice.event(proposed.id, "n1", "ready");
       await node.kill();
@@ -121,7 +121,7 @@ describe("a node that receives its share of a new key from a dealer", function (
       expect(numberOf(answer.message.hash)).to.be.greaterThan(erased?.n ?? Infinity);
     });
 
-    it("before its acceptance was stored, does not publish a second, different acceptance", async () => {
+    it("that left its acceptance in the journal but unpublished, publishes exactly one acceptance", async () => {
       const proposed = await alice.propose(dealt);
       await alice.event(proposed.id, "n1", "ready");
       await node.kill();

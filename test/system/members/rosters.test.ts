@@ -208,7 +208,7 @@ describe("a cluster with a roster", function () {
   );
 
   step(
-    "serves a new client at once, and keeps that client's keys and cancelled deletions after the client is retired",
+    "lets a newly added client sign and generate a key at once, and the key's certificate stays valid after that client is retired",
     async () => {
       await adopt(
         await propose({
@@ -291,7 +291,7 @@ describe("a cluster with a roster", function () {
   );
 
   step(
-    "ignores a retired client's backdated key destruction, and accepts and ignores the same events after a lost NATS store is recovered",
+    "keeps a key despite a retired client's backdated destruction, also after the lost NATS store is recovered",
     async () => {
       const subject = keySubject(key.keyId);
       const first = await new StreamReader(await rig.connect("op")).nextEntry("THSM_KEY", subject);

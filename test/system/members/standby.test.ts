@@ -94,7 +94,7 @@ describe("a token that two name servers share", function () {
     expect(withoutReceipts(others)).to.deep.equal([]);
   });
 
-  it("gives a key new shares only if both servers acknowledge, and names the one that does not", async () => {
+  it("fails a redeal, or a dealt key's first refresh, while the other name server is down, and the error names that server", async () => {
     const approving = new AbortController();
     // A refresh waits for other clients only when it replaces the shares of a dealer.
     const [refreshed, redealt] = [
@@ -151,7 +151,7 @@ describe("a token that two name servers share", function () {
     expect(refreshed).to.deep.equal({ keyId, epoch: 2, pending: [], unconfirmed: [] });
   });
 
-  it("cancels a redeal when a copy of the client publishes a second request", async () => {
+  it("cancels a redeal if someone with the client's identity publishes a competing request, and advises retiring the client", async () => {
     const options = { token: "dns", algorithm: "ed25519", label: "wanted" } as const;
     const { keyId, parties } = await standby.generateKey(options);
     const wishes = [{ keyId, nodes: parties }];

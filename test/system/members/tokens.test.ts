@@ -122,7 +122,7 @@ describe("a second token that is added to a running name server", function () {
   );
 
   step(
-    "is listed as skipped by each command for all keys once another client has it, with that client and the command to run there",
+    "has its keys listed as left out by commands for all keys once another client has the token, with the command to run on that client",
     async () => {
       const leftOut = async (code: number, ...words: string[]): Promise<string | undefined> => {
         const result = await machines.thsm(...words);

@@ -349,7 +349,7 @@ describe("the alerts for Prometheus", function () {
     ]);
   });
 
-  it("keep firing between an outage's first failed call and its later symptoms", () => {
+  it("keep ThsmOutage firing if one call times out, and the cluster is only later reported as unable to sign", () => {
     const series = {
       [checked]: "0+60x9",
       'thsm_client_failures_total{code="ERR_DEADLINE"}': "0 1x9",

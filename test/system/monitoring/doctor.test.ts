@@ -540,7 +540,7 @@ describe("thsm doctor", function () {
     expect(first).to.match(/^BACKUP_DAMAGED \S+key-0\.backup .* → cp -a BACKUP\/key-0\.backup /);
   });
 
-  it("logs in to the token with Knot's PIN, and its advice keeps Knot's PIN file readable", async function () {
+  it("tests a login with Knot's PIN file, and reports a wrong token, an extra line in the file, or a folder that Knot cannot enter", async function () {
     skipWithout(this, need(isRoot, "root"));
     const { at } = await healthy();
     const folder = await copyOf("client");

@@ -102,7 +102,7 @@ zone:
   });
 
   step(
-    "stops excusing the missing first SKR after two weeks, or if Knot's key database has a KSK",
+    "no longer treats the zone as awaiting its first ceremony after two weeks, or if Knot's key database has a KSK",
     async () => {
       const list = (await keymgr("knot.conf", "list")).toString();
       const after = (days: number): boolean =>
@@ -161,7 +161,7 @@ zone:
   });
 
   step(
-    "still warns if Knot has lost all its files, and this host has never seen the zone",
+    "reports a fault if Knot has lost all its state, and still advises a restore if the monitoring has no record of the zone",
     async () => {
       await stop();
       for (const name of ["keys", "journal", "timers"]) await rm(at(name), { recursive: true });

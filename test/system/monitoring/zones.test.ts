@@ -110,7 +110,7 @@ describe("in thsm status, the zones of a name server", function () {
     );
 
     step(
-      "are reported as failing if an access list newly restricts queries to the host itself, but not if it always did",
+      "are reported as failing if a new access list allows only local queries, until thsm doctor --forget-zone is run",
       async () => {
         const acl = "    module: mod-queryacl/own\n";
         const part = await readFile(knot.at("part"), "utf8");

@@ -109,7 +109,7 @@ describe("thsm audit rotate, which exports old entries and removes them from the
   });
 
   step(
-    "leaves streams and an export that pass the audit together, but not separately",
+    "leaves a gap in the streams that the audit reports, unless --with supplies the export",
     async () => {
       const { codes, findings } = await auditOf(cluster);
       expect(codes).to.include("AUDIT_SEQUENCE_GAP");

@@ -376,7 +376,7 @@ describe("thsm init and thsm cluster provision", function () {
     expect((await provision()).streams[4]?.done).to.equal("unchanged");
   });
 
-  it("reports which file is missing, and that no server answers", async () => {
+  it("fails to provision, with the reason, if provisioner.toml is missing or NATS is unreachable", async () => {
     expect(await failure(provision())).to.match(/provisioner\.toml: .*ERR_INVALID_CONFIG/);
     await init({ port: await reservePort() });
     const { code, stderr } = await thsm("provision", "--dir", at(), "--wait", "1");

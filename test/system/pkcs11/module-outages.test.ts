@@ -103,7 +103,7 @@ describe("the PKCS#11 module without its daemon", function () {
     expect(Date.now() - startedAt).to.be.at.least(3500);
   });
 
-  it("does not wait out its timeout for a socket that it may not use, and reports what to do", async () => {
+  it("fails long before its timeout if it lacks permission for the daemon's socket, and prints that reason", async () => {
     bench.environment["THSM_PKCS11_TIMEOUT"] = "3600";
     await bench.startDaemon();
     // Root gets through before the daemon has set the mode.

@@ -18,7 +18,7 @@ async function bench(name: string, ...flags: string[]): Promise<string> {
 describe("npm run bench", function () {
   this.timeout(1_800_000);
 
-  it("lists the benchmarks for an unknown name", async () => {
+  it("exits with 1 and lists the available benchmarks if it is given an unknown name", async () => {
     const { code, text } = await run(dispatcher, ["key"]);
     expect(code).to.equal(1);
     expect(text).to.match(/no benchmark key\n[^]*^ {2}keys /m);

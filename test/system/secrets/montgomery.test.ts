@@ -135,7 +135,7 @@ describe("the native addon for Montgomery exponentiation", () => {
       expectPowers(tasks, tasks.map(byAddon));
     });
 
-    it("takes views into shared memory, and writes nothing but the result", () => {
+    it("accepts arguments in a SharedArrayBuffer, and changes no byte outside the result", () => {
       const task = randomTask(20, 20);
       const memory = new Uint8Array(new SharedArrayBuffer(85)).fill(0xee);
       const view = (i: number): Uint8Array => memory.subarray(1 + 21 * i, 21 + 21 * i);

@@ -82,7 +82,7 @@ needs(newerKnot).describe(
       ]);
     });
 
-    it("generate no keys for a delegated zone that the KASP database and the secondaries have lost", async () => {
+    it("generate no new keys for a delegated zone after the active signer loses its KASP database and the secondaries lose the zone", async () => {
       await start();
       for (const server of [dns.active, ...dns.secondaries]) await server.kill();
       await dns.active.shell("rm -r /var/lib/knot/keys");

@@ -274,7 +274,7 @@ describe("elliptic keys on a cluster", function () {
       expect(verify("sha256", readFileSync(data), options, readFileSync(signature))).to.equal(true);
     });
 
-    it("signs an empty message, a message of the maximum length and others, with a session key that was made permanent", async () => {
+    it("makes an Ed25519 session key permanent, signs messages of 0 to 65536 bytes with it, and refuses longer input", async () => {
       const client = await cluster.client();
       try {
         const bond = { owner: `${"a".repeat(32)}.1`, ends: new Date(Date.now() + 3_600_000) };

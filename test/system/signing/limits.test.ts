@@ -113,7 +113,7 @@ describe("signing limits on a cluster", function () {
         await expectRefusals(key, number);
       });
 
-      it("permitted signing calls succeed concurrently with calls for the largest RRsets and for a forbidden RRset", async () => {
+      it("among concurrent calls, RRsets up to the maximum size are signed, and only a forbidden and an oversized RRset fail", async () => {
         const key = await limitedKey();
         const room = 65_536 - rrset(number, { records: [Buffer.of()] }).length;
         const sign = (bytes: number): Promise<void> =>
@@ -132,7 +132,7 @@ describe("signing limits on a cluster", function () {
     expect(await lastRequest()).to.include({ kind: "sign", preimages: undefined });
   });
 
-  it("the client requires and sends the preimage for a locked key, which signs nothing", async () => {
+  it("a locked key refuses a bare digest in the client, and a request with the preimage is sent but also refused", async () => {
     const key = await client.generateKey({ ...names, algorithm: "p256", locked: true });
     expect(key).to.include({ needsPreimage: true, isUndestroyable: true });
     const data = rrset(13);

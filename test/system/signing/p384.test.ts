@@ -84,17 +84,20 @@ needs(slow, releasedBuild("e811f41")).describe(
       await textOf(cluster.thsm(...sign("large")));
     });
 
-    step("is skipped by an old client, auditor and daemon", async () => {
-      expect(await textOf(old("key", "list")))
-        .to.contain("small")
-        .and.not.to.contain("large");
-      await textOf(old(...sign("small")));
-      expect(await textOf(old("audit", "verify"))).to.contain("signatures were not verified");
-      const module = join(packageFolder, "dist/module/libthsm-pkcs11.so");
-      await textOf(signWith(module, "01"));
-      const { text } = await tool(module, "--keypairgen", "--key-type", "EC:secp384r1");
-      expect(text).to.contain("too old for P-384");
-    });
+    step(
+      "is not listed by an old client or verified by an old auditor, and an old daemon refuses to generate such a key",
+      async () => {
+        expect(await textOf(old("key", "list")))
+          .to.contain("small")
+          .and.not.to.contain("large");
+        await textOf(old(...sign("small")));
+        expect(await textOf(old("audit", "verify"))).to.contain("signatures were not verified");
+        const module = join(packageFolder, "dist/module/libthsm-pkcs11.so");
+        await textOf(signWith(module, "01"));
+        const { text } = await tool(module, "--keypairgen", "--key-type", "EC:secp384r1");
+        expect(text).to.contain("too old for P-384");
+      },
+    );
 
     step("is refused by an old module, which signs with other keys", async () => {
       await cluster.processes.stop("pkcs11d");
@@ -103,22 +106,25 @@ needs(slow, releasedBuild("e811f41")).describe(
       expect((await signWith(oldModule, "02")).text).to.contain("CKR_KEY_TYPE_INCONSISTENT");
     });
 
-    step("survives a redeal that an old node rejects, and is redealt to the others", async () => {
-      const approving = new AbortController();
-      const approvals = approveAll(cluster, ["n1", "n2", "n3", "n4"], approving.signal);
-      const redeal = (nodes: string): Promise<Outcome> =>
-        cluster.thsm("key", "redeal", "large", "--nodes", nodes);
-      try {
-        const { code, text } = await redeal("n1,n2,n3,n4,n5");
-        expect(text).to.contain("ERR_KEY_ABANDONED");
-        expect(code, text).not.to.equal(0);
-        await textOf(cluster.thsm(...sign("large")));
-        await textOf(redeal("n1,n2,n3,n4"));
-      } finally {
-        approving.abort();
-        await approvals;
-      }
-    });
+    step(
+      "still signs after a redeal that includes an old node has failed, and can be redealt without that node",
+      async () => {
+        const approving = new AbortController();
+        const approvals = approveAll(cluster, ["n1", "n2", "n3", "n4"], approving.signal);
+        const redeal = (nodes: string): Promise<Outcome> =>
+          cluster.thsm("key", "redeal", "large", "--nodes", nodes);
+        try {
+          const { code, text } = await redeal("n1,n2,n3,n4,n5");
+          expect(text).to.contain("ERR_KEY_ABANDONED");
+          expect(code, text).not.to.equal(0);
+          await textOf(cluster.thsm(...sign("large")));
+          await textOf(redeal("n1,n2,n3,n4"));
+        } finally {
+          approving.abort();
+          await approvals;
+        }
+      },
+    );
 
     step("keeps its share on a node that is downgraded, which signs with other keys", async () => {
       await cluster.processes.stop("n4");

@@ -40,7 +40,7 @@ describe("the nodes' limit on a key's signing rate", function () {
 
   const step = procedure();
 
-  step("is not reset if the key is destroyed during a refresh", async () => {
+  step("still applies after the key is destroyed during a refresh and then revived", async () => {
     const policy = { rate: { signatures: 1, perSeconds: 30 * 86_400 } };
     const terms = { token: "other", label: "k", algorithm: "ed25519" } as const;
     const key = await client.generateKey({ ...terms, policy });

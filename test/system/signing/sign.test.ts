@@ -301,7 +301,7 @@ describe("command-line signing on a development cluster", function () {
     expect((await cluster.thsm("key", "destroy", "old")).code).to.equal(0);
   });
 
-  it("reports a node as started only once it runs, and otherwise reports why not", async () => {
+  it("thsm dev start-node fails with the reason if the node's secret is missing, and reports success only once the node serves", async () => {
     const secret = `${cluster.dir}/nodes/n5/data/secret`;
     await cluster.kill("n5");
     await rename(secret, `${secret}.away`);

@@ -87,18 +87,21 @@ function returns(suite: Mocha.Suite, servers: readonly string[], nodes: readonly
     },
   );
 
-  step("downgrades all machines, with every share and without a warning", async () => {
-    const held = await shares();
-    for (const names of [["client"], nodes, servers]) await install(previousBuild, names);
-    await machines.ok("key", "keep", "mixed");
-    await sign(labels);
-    const { code, text } = await machines.root.pkcs11Tool("--list-objects");
-    expect(code, text).to.equal(0);
-    expect(text.match(/^Private Key Object/gm)).to.have.lengthOf(labels.length);
-    expect(await shares()).to.deep.equal(held);
-    await machines.ok("key", "refresh", "ec");
-    await expectHealth();
-  });
+  step(
+    "keeps every share, and the cluster signs and is healthy, after all machines are downgraded",
+    async () => {
+      const held = await shares();
+      for (const names of [["client"], nodes, servers]) await install(previousBuild, names);
+      await machines.ok("key", "keep", "mixed");
+      await sign(labels);
+      const { code, text } = await machines.root.pkcs11Tool("--list-objects");
+      expect(code, text).to.equal(0);
+      expect(text.match(/^Private Key Object/gm)).to.have.lengthOf(labels.length);
+      expect(await shares()).to.deep.equal(held);
+      await machines.ok("key", "refresh", "ec");
+      await expectHealth();
+    },
+  );
 
   step("allows a second upgrade, after which no node lacks a file", async () => {
     await install(packageFolder, hosts);
