@@ -3,6 +3,7 @@ import { chmodSync, copyFileSync, mkdirSync, mkdtempSync, rmSync } from "node:fs
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
+import { config } from "chai";
 import * as fc from "fast-check";
 import { packageFolder } from "../../src/package.js";
 import { tools } from "../../src/process/find-program.js";
@@ -12,6 +13,9 @@ import { isSlow } from "./slow.js";
 import { stretchTimeouts } from "./timeouts.js";
 import { requireNoUnhandledRejection } from "./unhandled.js";
 import { isolateUserDirectories } from "./user-directories.js";
+
+// By default, a failure quotes only 40 characters of a command's output.
+config.truncateThreshold = 1000;
 
 // Child processes inherit the seed, so that one number repeats the whole run.
 process.env["THSM_SEED"] = String(seed);

@@ -56,6 +56,8 @@ needs(...machine).describe("the Debian packages, on simulated hosts with systemd
     await hosts.on("n2", "echo yes | script -qec 'thsm cluster upgrade' /dev/null");
     await hosts.on("n2", "systemctl restart thsm-node@node");
     await hosts.started();
+    // The timer's report may have seen the edited file or the restart.
+    await hosts.report(["n2"]);
     expect(await hosts.on("n2", "stat -c %U /etc/thsm/node.toml")).to.equal("thsm-node");
   });
 
