@@ -85,7 +85,7 @@ server, as root or as the server's user. Only a damaged server restarts.
 The command changes the agent.toml given by --config (default:
 ${defaultConfig}).
 
-Afterwards, run 'thsm cluster change --server-settings' on the workstation, so
+Afterwards, give the same flags to 'thsm cluster change' on the workstation, so
 that a new or replaced server gets the same sizes, retention and --when-full.
 
 Warning: while a server is unlocked, the provisioner can erase the audit log.
@@ -103,7 +103,7 @@ ${exitCodes}`,
       show(options(), await changeAgentSettings(file(), flags));
       if (settingFlags(flags) !== "")
         printIfTerminal(
-          "For new and replaced servers, run thsm cluster change --server-settings on the workstation once all servers have this setting.",
+          `For new and replaced servers, run thsm cluster change ${settingFlags(flags)} on the workstation once all servers have this setting.`,
         );
     });
 }

@@ -97,7 +97,10 @@ export function addChangeCommand(program: Command, cluster: Command): void {
       "--roster-custodians",
       "move the custodians of an older cluster into its roster, which release 0.4.0 then cannot read",
     )
-    .option("--server-settings", "take the next four settings from the running NATS servers")
+    .option(
+      "--server-settings",
+      "take the next four settings from the running NATS servers, except for evict and lower values",
+    )
     .addOption(whenFullOption("for new servers"))
     .option(
       "--retention <duration>",

@@ -235,7 +235,7 @@ describe("the choice of what to restore from a directory of backups and key stat
     expect((await choose()).protections.locked).to.equal(true);
   });
 
-  it("uses state files that keep a key's lock and backup list after a rollback of THSM_KEY, and are rewritten only on a change", async () => {
+  it("relies on a state file that still records the key as locked, with all its backups, when it is saved again from a rolled-back THSM_KEY", async () => {
     const [first, second] = ["aa".repeat(32), "bb".repeat(32)];
     await saveKeyState(dir, recordWith([first, second], { wasGuarded: true }));
     const path = stateFileOf(dir, file.key);

@@ -18,7 +18,7 @@ function named(thirds: string[], greeted: (string | undefined)[]): unknown[] {
 }
 
 describe("thsm status, for a NATS server whose name the other servers have forgotten,", () => {
-  it("shows the server's address, even if another NATS server has taken the port", () => {
+  it("identifies the missing server by its configured address, whether nothing or an unrelated NATS server answers there", () => {
     for (const third of [undefined, "NDEBIAN"])
       expect(named([unknown], ["s1", "s2", third])).to.deep.equal(["host3:4222"]);
   });

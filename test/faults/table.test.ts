@@ -21,7 +21,7 @@ function newestColumn(outcomes: readonly Outcome[]): Record<string, string> {
 }
 
 describe("the table of failover times", () => {
-  it("shows the worst measured time for each limit that the fault schedule promises", () => {
+  it("groups the injected faults by their promised failover time, and shows each group's worst measured time", () => {
     const outcomes = run({
       "kill-leader": { longestS: 8 },
       "cut-leader": { longestS: 6 },

@@ -156,7 +156,7 @@ describe("the recovery of THSM_KEY from the nodes' key logs", () => {
     expect(isInUse(plan([log, log, log]))).to.equal(true);
   });
 
-  it("refuses to run if only one log has an earlier deletion date for a key, and warns if only the stream shows a destruction", () => {
+  it("refuses to bring a key's deletion forward on the evidence of one log, and warns of a key's destruction that is in the stream but in no log", () => {
     const later = [...active, byClient("let-go", "alice", { ends: "2099-01-01T00:00:00.000Z" })];
     expect(() => plan([[...later, letGo], later, later])).to.throw(/only by log1/);
     const { warnings } = plan([active, active, active], [...active, destroyed]);

@@ -118,7 +118,7 @@ describe("a node's Merkle tree of requests", () => {
     await log.close();
   });
 
-  it("waits for the start of a long stream if it sees the end first, with bounded memory", async () => {
+  it("stores no request hash that is millions of entries ahead of the tree, and still accepts the first request", async () => {
     const log = await openLog();
     const later = 3_000_000;
     for (const seq of [later, later + 1, later]) await log.take({ ...leaf(seq), storedAt: 0 });

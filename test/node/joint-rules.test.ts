@@ -340,7 +340,7 @@ describe("the rules of joint dealings:", () => {
       expect(rig.shareCounts).to.deep.equal([1, 1, 1]);
     });
 
-    it("a departing node keeps its share if the new holders prove shares of another key", async () => {
+    it("a node that a resharing removes keeps its old share if the new holders' proofs are for a different public key", async () => {
       const redeal = await rig.request(nodes, {}, ["n2", "n3"]);
       await rig.attempt([1, 2], { redeal });
       rig.tamper = (body) => (body.node === "n1" ? body : undefined);

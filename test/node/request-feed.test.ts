@@ -198,7 +198,7 @@ describe("a node's reader of signing requests from THSM_REQ", () => {
       expect(await admitted(10, 1, 10_000)).to.equal(10);
     });
 
-    it("keeps throttling the flood even if polling reads older requests in between", async () => {
+    it("does not reset the flooding client's rate limit when a poll returns requests with older timestamps", async () => {
       world.start();
       let sum = 0;
       for (let i = 0; i < 15; i++) {

@@ -18,7 +18,11 @@ import {
 import { openWorkstation, saveWorkstation } from "../../src/deployment/workstation.js";
 import { RosterChange } from "../../src/identity/roster-change.js";
 import { createCluster } from "../../src/procedures/cluster/create.js";
-import { stepsFor, takeSteps } from "../../src/procedures/cluster/upgrade.js";
+import {
+  requireNoOtherProposal,
+  stepsFor,
+  takeSteps,
+} from "../../src/procedures/cluster/upgrade.js";
 import { generateIdentity } from "../../src/procedures/identity.js";
 import { findHosts } from "../../src/procedures/join/host.js";
 import { install } from "../../src/procedures/join/install.js";
@@ -150,7 +154,7 @@ describe("the management of a cluster's optional features and NATS server settin
     expect(texts[0]).to.match(/s1 has --retention 1h.*--retention 2d/);
   });
 
-  it("adopts the running servers' eviction and retention settings only if they protect the audit log better", () => {
+  it("adopts the running servers' settings only if they protect the audit log better", () => {
     const [weak, strong] = [
       { whenFull: "evict", retention: "1s", storage: 1, keyStorage: 0 },
       { whenFull: "refuse", retention: "365d", storage: 2, keyStorage: 1 },
@@ -162,6 +166,12 @@ describe("the management of a cluster's optional features and NATS server settin
     await proposalOf(await openWorkstation(at("admin")), [], flags({ quorum: 2 }));
     const [host] = await findHosts(at("admin/workstation"));
     await failure(takeSteps(host!, serverSettingsFeature.steps, 0), "ERR_CONFLICT");
+    await proposalOf(await openWorkstation(at("admin")), [], flags({ backupCopies: false }));
+    await failure(requireNoOtherProposal(at("admin"), []), "ERR_CONFLICT");
+    await requireNoOtherProposal(
+      at("admin"),
+      features.flatMap(({ steps }) => steps),
+    );
   });
 
   it("inserts a top-level setting above the tables of a TOML file", async () => {

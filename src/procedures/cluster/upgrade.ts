@@ -9,7 +9,12 @@ import {
   readFeatureFacts,
   usualFeatures,
 } from "../../deployment/feature-state.js";
-import type { Feature, FeatureFacts, FeatureStep } from "../../deployment/features.js";
+import {
+  features,
+  type Feature,
+  type FeatureFacts,
+  type FeatureStep,
+} from "../../deployment/features.js";
 import { findWorkstation } from "../../deployment/find-workstation.js";
 import { layouts } from "../../deployment/layouts.js";
 import { openWorkstation, operatorFile } from "../../deployment/workstation.js";
@@ -20,7 +25,7 @@ import { printMessage } from "../../process/terminal.js";
 import { arithmeticOf } from "../../scheme/ecdsa/native.js";
 import { asHost, findHosts, type Host } from "../join/host.js";
 import { setValue } from "../join/set-value.js";
-import { pendingProposal } from "../roster/proposal.js";
+import { pendingProposal, requestedFields } from "../roster/proposal.js";
 import { machinesBefore } from "../roster/releases.js";
 import { ecdsaCurves } from "../../scheme/ecdsa/curves.js";
 
@@ -102,7 +107,7 @@ export async function takeSteps(
   const commands = steps.flatMap(({ command }) => command ?? []);
   // The workstation keeps one proposal, so a second one would displace the first.
   const flags = commands.flatMap((one) => (one.startsWith(change) ? one.slice(change.length) : []));
-  if (flags.length > 0) await requireNoProposal(dirname(host.dir));
+  if (flags.length > 0) await requireNoOtherProposal(dirname(host.dir), steps);
   if (flags.length > 0)
     run(change + flags.join(" "), "--dir", dirname(host.dir), "--wait", String(minutes));
   for (const one of commands) if (!one.startsWith(change)) run(one, "--config", configOf(host));
@@ -118,10 +123,16 @@ export async function takeSteps(
     );
 }
 
-/** An open proposal, such as a retirement, must not be displaced either. */
-async function requireNoProposal(dir: string): Promise<void> {
+/** An open proposal, such as a retirement, must not be displaced either. That of these steps is resumed. */
+export async function requireNoOtherProposal(
+  dir: string,
+  steps: readonly FeatureStep[],
+): Promise<void> {
   const proposal = await asHost(dir, async () => pendingProposal(await openWorkstation(dir)));
   if (proposal === undefined) return;
+  const taken = features.filter((one) => one.steps.some((step) => steps.includes(step)));
+  const own = new Set<string>(taken.flatMap(({ rosterFields = [] }) => rosterFields));
+  if ((await asHost(dir, () => requestedFields(dir))).every((name) => own.has(name))) return;
   throw new HsmError(
     "ERR_CONFLICT",
     `a change of the roster awaits the nodes' approval, with the code ${codeOfHash(proposalHash(proposal))}: repeat this command once it is in force. If it was rejected or has expired, remove ${join(dir, "proposal.json")}`,

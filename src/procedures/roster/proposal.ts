@@ -161,6 +161,15 @@ export async function pendingProposal({ plan, rosters }: Workstation): Promise<s
   return proposal !== undefined && isOpen(proposal, newestOf(rosters)) ? proposal : undefined;
 }
 
+/** The fields of the roster that the latest proposal's flags have set. */
+export async function requestedFields(dir: string): Promise<string[]> {
+  const [change]: [object] = JSON.parse((await readSaved(dir))?.request ?? "[{}]");
+  const always = new Set(["add", "tokens", "retire", "reinstate"]);
+  return Object.entries(change).flatMap(([name, value]) =>
+    always.has(name) && JSON.stringify(value) === "[]" ? [] : name,
+  );
+}
+
 export function newestOf(rosters: readonly Roster[]): Roster {
   const newest = rosters.at(-1);
   if (newest === undefined)

@@ -50,7 +50,11 @@ export async function planWithServerSettings(
   const { release } = serverSettingsFeature;
   // Nor may a member of an earlier release prevent that, or get a bundle that it cannot read.
   const isMixed = status && machinesBefore(release, status, exempt).older.length > 0;
-  const first = commonSettings(Object.assign({}, running, isMixed && { retention: undefined }));
+  const first = commonSettings(
+    Object.assign({}, running, isMixed && { retention: undefined }),
+    // False sizes must not reach or block a replacement.
+    { storage: plan.serverSettings?.storage, keyStorage: plan.serverSettings?.keyStorage },
+  );
   const known = commonSettings(
     plan.serverSettings,
     stricter(serverSettingsOf(plan), flags.serverSettings ? running : first),
