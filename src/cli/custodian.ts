@@ -5,6 +5,7 @@
  * @module
  */
 import { existsSync } from "node:fs";
+import { dirname, resolve } from "node:path";
 import { Option, type Command } from "commander";
 import type { CustodianKey } from "../custodians/custodian-key.js";
 import {
@@ -132,6 +133,10 @@ ${exitCodes}`,
         const text = `the custodian's own files could replace ${codeOut}: choose another name for the passphrase`;
         throw new HsmError("ERR_INVALID_ARGUMENT", text);
       }
+      if (codeOut !== undefined && dirname(resolve(codeOut)) === resolve(out))
+        printWarning(
+          `${codeOut} is beside the key file, so whoever obtains that directory can use the key: move the passphrase elsewhere`,
+        );
       // Save the passphrase first, so that a failure leaves no key file without it.
       const { code, ...created } = await withPassphraseFile(
         codeOut,

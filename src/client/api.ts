@@ -527,6 +527,8 @@ export interface OpenReceipts {
   readonly retaining?: readonly string[];
   /** The new shares are not proved, so the old ones stay usable. Do not erase them. Absent if false. */
   readonly isUnproven?: boolean;
+  /** The running nodes that report a share of this key of which THSM_KEY has no record. Absent if there are none. */
+  readonly unrecorded?: readonly string[];
   /** The nodes that have not confirmed their new shares. The erasure waits for them. */
   readonly unconfirmed: readonly string[];
   /** The nodes that were declared lost and never erased their old shares. Absent if there are none. */

@@ -3,7 +3,9 @@
  * their shares, they know the key together, even if an attacker wrote the record.
  */
 import { unlessRefused } from "../errors.js";
-import type { PartyKey } from "../scheme/index.js";
+import { rsaKeyOf } from "../scheme/rsa/party.js";
+import { haveOneBase } from "../scheme/rsa/verify-group.js";
+import type { GroupKey, PartyKey } from "../scheme/index.js";
 import { fromBase64url } from "../util/encoding.js";
 import { jointSchemeOf } from "../scheme/party-schemes.js";
 import {
@@ -46,15 +48,10 @@ export function falselyConfirmed(dealing: DealingRecord): string[] {
   return unconfirmedNodes(dealing).filter((node) => confirmed.has(parties.indexOf(node) + 1));
 }
 
-/**
- * Whether the parties prove their shares with `share-proved`. Those of an imported RSA key do not: its primes need not be safe,
- * so anyone who knows them can choose a verification base of small order, and deal provable shares that lack the key.
- */
+/** Whether the parties prove their shares with `share-proved`. */
 export function provesSeparately(dealing: DealingRecord): boolean {
-  const { proposal } = dealing;
   if (!isConfirmable(dealing) || needsResharing(dealing)) return false;
-  const isImportedRsa = proposal.algorithm === "rsa" && isImportedProposal(proposal);
-  return !isImportedRsa && jointSchemeOf(proposal) !== undefined;
+  return jointSchemeOf(dealing.proposal) !== undefined;
 }
 
 /** Whether the dealing has a proof from each party once all have confirmed it. This verifies none of them. */
@@ -74,7 +71,16 @@ export function isProvenSuccessor(dealing: DealingRecord, earlier: DealingRecord
   // Without proofs, one false confirmation suffices: anyone can compute k−1 shares that match a public key.
   if (!hasProofs(dealing)) return false;
   const isSameKey = dnskeyNameOf(dealing.proposal) === dnskeyNameOf(earlier.proposal);
-  return isSameKey && unprovenNodes(dealing).length === 0;
+  return isSameKey && keepsBase(dealing, earlier) && unprovenNodes(dealing).length === 0;
+}
+
+/** Whether the dealing's proofs can show that it has the key of `earlier`. For an imported RSA key, that depends on its base. */
+export function keepsBase({ proposal, epoch }: DealingRecord, earlier: DealingRecord): boolean {
+  if (proposal.algorithm !== "rsa" || !isImportedProposal(earlier.proposal)) return true;
+  const groupOf = (one: typeof proposal): GroupKey => rsaKeyOf(partyKeyOf(one));
+  return (
+    unlessRefused(() => haveOneBase(groupOf(proposal), groupOf(earlier.proposal), epoch)) === true
+  );
 }
 
 /** Whether `dealing` has replaced `earlier`, and no outstanding confirmation can prove it. The nodes then keep both. */

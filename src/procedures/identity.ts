@@ -9,7 +9,7 @@ import { withPassphraseFile, type SavePassphrase } from "../identity/passphrase-
 import { newRecoveryCode } from "../identity/recovery-code.js";
 import { requireSafeDirectory, writeFileDurably } from "../identity/secret-file.js";
 import { fillDirectory } from "../deployment/new-directory.js";
-import { chmod, chown, mkdir, writeFile } from "../process/files.js";
+import { chmod, chown, mkdir, rm, writeFile } from "../process/files.js";
 import { createMember } from "../deployment/member-files.js";
 import {
   checkedPart,
@@ -47,6 +47,8 @@ export interface CreatedIdentity {
   readonly recoveryCode?: string;
 }
 
+const privateFiles = ["identity.json", "login.nk", "key.pem"];
+
 /** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_CONFLICT`, `ERR_UNTRUSTED_FILE`; no files are left behind */
 export async function generateIdentity(
   flags: IdentityOptions,
@@ -82,10 +84,7 @@ async function writeIdentity(
   const state = stateOf(flags, dir);
   let fingerprint = "";
   let identity: Pick<CreatedIdentity, "identity"> = {};
-  const fill = async (): Promise<void> => {
-    // Otherwise the service would refuse these keys only after the roster has listed them.
-    await requireSafeDirectory(dir);
-    if (state !== undefined) await prepareState(state);
+  const write = async (): Promise<void> => {
     const part = await createMember({
       dir: state ?? dir,
       role,
@@ -104,6 +103,17 @@ async function writeIdentity(
       // The code must stay out of the service's reach.
       await asCaller(() => save(protection.recoveryCode));
     }
+  };
+  const fill = async (): Promise<void> => {
+    // Otherwise the service would refuse these keys only after the roster has listed them.
+    await requireSafeDirectory(dir);
+    if (state === undefined) return await write();
+    await prepareState(state);
+    await write().catch(async (error: unknown) => {
+      // These files are new, and no roster can list their keys.
+      for (const file of privateFiles) await rm(join(state, file), { force: true });
+      throw error;
+    });
   };
   // The directory of an earlier identity is still its service's.
   const owners = [dir, state ?? dir].map((one) => ownerOf([one]));
@@ -129,8 +139,8 @@ function stateOf({ role, state, line }: IdentityOptions, dir: string): string | 
 }
 
 async function prepareState(state: string): Promise<void> {
-  const held = ["secret", "keys", "journal", "identity.json", "login.nk", "key.pem"].filter(
-    (name) => existsSync(join(state, name)),
+  const held = ["secret", "keys", "journal", ...privateFiles].filter((name) =>
+    existsSync(join(state, name)),
   );
   if (held.length > 0) {
     const text = `${state} already has ${held.join(", ")}. If these belong to another member, name another directory with --state. If this node has only lost its configuration, restore that from a backup. Otherwise move ${state} aside, and keep it until the cluster no longer needs its keys`;

@@ -1,5 +1,5 @@
 /** @module The commands of an installation, as a playbook repeats them and as a person mistypes them. */
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
@@ -119,6 +119,21 @@ describe("the thsm commands that install a cluster", function () {
       expect(text).to.match(new RegExp(`^warning: .*${warning}`, "m"));
       expect(exitCode, text).to.equal(0);
     }
+  });
+
+  it("warn of a passphrase beside the custodian's key file", async () => {
+    const create = (name: string, paper: string): Promise<Outcome> =>
+      thsm(`custodian create --name ${name} --out . --passphrase-out ${paper}`);
+    expect((await create("bert", "bert.paper")).text).to.include("is beside the key file");
+    expect((await create("carla", "anna/paper")).text).to.not.include("is beside the key file");
+  });
+
+  it("leave no keys in a node's data directory if its enrolment fails", async () => {
+    // The public file's name is too long only in this directory.
+    const deep = at(Array.from({ length: 40 }, () => "d".repeat(100)).join("/"));
+    const out = `${deep}/${"e".repeat(4090 - deep.length)}`;
+    expect((await thsm(`enroll node n9 --out ${out} --state n9-state`)).code).to.not.equal(0);
+    expect(readdirSync(at("n9-state"))).to.deep.equal([]);
   });
 
   it("never overwrite a secret file with their output", async () => {

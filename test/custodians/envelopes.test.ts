@@ -5,7 +5,6 @@ import { readBackupFile } from "../../src/custodians/joint-backup.js";
 import { canOpenFile, openFile } from "../../src/custodians/parts.js";
 import { privateKeyBytes, shoupIntegers } from "../../src/scheme/rsa/shoup-integers.js";
 import { expectSigns, heldOf, jointOf, must, refresh, run } from "../scheme/joint-parties.js";
-import { failure } from "../support/errors.js";
 import { testPrimes } from "../support/keys.js";
 import { fixture } from "../support/steps.js";
 import { subsets } from "../../src/scheme/math/subsets.js";
@@ -58,15 +57,10 @@ describe("a backup in which a node added φ(N) to its share of an imported RSA k
     return { key, file, parts: await partsOf(file, await custodiansOf()) };
   }
 
-  it("restores the key from the other envelopes", async () => {
-    const { key, file, parts } = await withEnvelopes(4);
-    expect(await canOpenFile(file, parts)).to.equal(true);
-    await expectSigns(heldOf(shoupIntegers.deal(await openFile(file, parts), 3, 2)), key);
-  });
-
-  it("cannot be restored if there is no spare envelope to replace that node's envelope", async () => {
-    const { file, parts } = await withEnvelopes(3);
-    expect(await canOpenFile(file, parts)).to.equal(false);
-    await failure(openFile(file, parts), "ERR_INVALID_KEY_SHARE");
-  });
+  for (const count of [3, 4])
+    it(`restores the key from ${count} envelopes`, async () => {
+      const { key, file, parts } = await withEnvelopes(count);
+      expect(await canOpenFile(file, parts)).to.equal(true);
+      await expectSigns(heldOf(shoupIntegers.deal(await openFile(file, parts), 3, 2)), key);
+    });
 });

@@ -1,7 +1,7 @@
 /** @module Each rule of a joint dealing, against a member that breaks it. test/scheme has the rules of the arithmetic. */
 import { rename } from "node:fs/promises";
 import { expect } from "chai";
-import { openReceipts } from "../../src/client/changes/receipts.js";
+import { receiptsOf } from "../../src/client/changes/receipts.js";
 import { KeyMaker } from "../../src/client/keygen/key-maker.js";
 import { validFor } from "../../src/client/keys/decisions.js";
 import { nodesWithShare } from "../../src/keys/dealing.js";
@@ -394,7 +394,7 @@ describe("the rules of joint dealings:", () => {
       rig.tamper = (body) => (body.type === "joint-confirmed" ? undefined : body);
       await rig.complete([1, 2]);
       const record = { ...rig.record, others: [{ ...rig.record.others[0], lost: nodes }] };
-      const receipts = openReceipts({ keys: { record: () => record } } as never, keyId);
+      const receipts = receiptsOf(record as never, []);
       expect(receipts).to.deep.include({ pending: [], unconfirmed: nodes });
     });
 

@@ -1,8 +1,7 @@
 /** @module Anyone can compute k−1 shares that match a public key, so all holders of a dealer's dealing must prove theirs. */
 import { randomBytes } from "node:crypto";
 import { expect } from "chai";
-import type { Bus } from "../../src/client/bus.js";
-import { openReceipts } from "../../src/client/changes/receipts.js";
+import { receiptsOf } from "../../src/client/changes/receipts.js";
 import { proposalOf } from "../../src/client/keygen/key-proposal.js";
 import { validFor } from "../../src/client/keys/decisions.js";
 import { custodianApprovalBytes } from "../../src/identity/custodian.js";
@@ -93,8 +92,7 @@ describe("the shares that a restore replaces", () => {
     nodes.filter((node) =>
       rig.running.get(node)?.store.has({ key: keyId, epoch: 0, proposal: first }),
     );
-  const report = (): string =>
-    describeReceipts(openReceipts({ keys: { record: () => rig.record } } as unknown as Bus, keyId));
+  const report = (): string => describeReceipts(receiptsOf(rig.record, []));
 
   async function start(key: Dealt = real): Promise<void> {
     const roster = { quorum: 2, archiving: ["aud"] };
@@ -202,18 +200,27 @@ describe("the shares that a restore replaces", () => {
     expect(causes()).to.deep.equal(["restored"]);
   });
 
-  it("stay for an imported RSA key until a joint refresh, because its proofs would not bind a dealer who knows the primes", async () => {
-    const deal = (): Dealt =>
-      dealOverIntegers({ ...testPrimes(1024), publicExponent: 65537n, parties: 3, threshold: 2 });
-    await start(deal());
-    await activate(await restore(deal()));
-    expect(rig.record.dealing.proofs.size).to.equal(0);
-    expect(holders()).to.deep.equal(nodes);
-    expect(report()).to.include("still usable").and.not.include("thsm node erase");
-    await rig.attempt([1, 2]);
-    await rig.recordDealing({ redeal: undefined });
-    await rig.activate();
-    expect(rig.shareCounts).to.deep.equal([1, 1, 1]);
-    expect(report()).to.equal("no older share is left of this key");
+  describe("of an imported RSA key", () => {
+    const key = { ...testPrimes(1024), publicExponent: 65537n, parties: 3, threshold: 2 };
+
+    it("are erased if the dealer keeps the verification base", async () => {
+      const original = dealOverIntegers(key);
+      await start(original);
+      await activate(await restore(dealOverIntegers({ ...key, replaced: original.group })));
+      expect(rig.shareCounts).to.deep.equal([1, 1, 1]);
+      expect(report()).to.equal("no older share is left of this key");
+    });
+
+    it("stay if the dealer chooses another base, even after a joint refresh with valid proofs", async () => {
+      await start(dealOverIntegers(key));
+      await activate(await restore(dealOverIntegers(key)));
+      await rig.attempt([1, 2]);
+      await rig.recordDealing({ redeal: undefined });
+      await rig.activate();
+      expect(unprovenNodes(rig.record.dealing)).to.deep.equal([]);
+      expect(holders()).to.deep.equal(nodes);
+      expect(causes()).to.deep.equal(["unproven"]);
+      expect(report()).to.include("still usable").and.not.include("thsm node erase");
+    });
   });
 });

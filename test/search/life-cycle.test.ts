@@ -50,6 +50,12 @@ const cases: [Need, string, Scenario, string][] = [
   [gate, "a move may fail", { ...joint, changes: ["move"], fails: true }, "n4 erases move-1"],
   [
     gate,
+    "the store loses a move, and a refresh follows",
+    { ...lostRefresh, changes: ["move", "refresh"] },
+    "n4 publishes joint-accepted for move-1",
+  ],
+  [
+    gate,
     "a dealer's redeal may fail",
     { ...dealer, changes: ["redeal"], fails: true },
     "n1 erases first",
@@ -150,19 +156,6 @@ describe("the exhaustive search of a key's life cycle", function () {
       expect(hasStep(result, step), `a step has "${step}"`).to.equal(true);
     });
   }
-
-  // A known fault: no receipt is due from a node that only a lost dealing names. When it is fixed, add the scenario to `cases`.
-  needs(gate).it(
-    'finds that "no older share is left" overlooks the new holder of a move that the store has lost',
-    async () => {
-      const result = await search({ ...lostRefresh, changes: ["move", "refresh"] });
-      expect(result.isComplete).to.equal(true);
-      expect(result.broken, describeBroken(result)).to.have.all.keys("noOlderShareIsLeft");
-      expect(
-        result.broken.noOlderShareIsLeft?.filter((text) => text.includes("for move-1")),
-      ).to.deep.equal(["n4 publishes joint-accepted for move-1"]);
-    },
-  );
 
   // The threat model states this exception: a node that no longer has its new share keeps its old one.
   needs(slow).it(

@@ -2,12 +2,10 @@
  * @module The manual's promises, as conditions on steps and states. They judge by what really happened, and call none of
  * the rules that decide an erasure. Change a condition only together with the page that it names.
  */
-import type { Bus } from "../../src/client/bus.js";
-import { openReceipts } from "../../src/client/changes/receipts.js";
-import { dealingWith, type KeyRecord } from "../../src/keys/key-record.js";
+import { receiptsOf } from "../../src/client/changes/receipts.js";
+import { dealingWith } from "../../src/keys/key-record.js";
 import { describeReceipts } from "../../src/reports/key/changes.js";
 import type { Dealt, Erased, Scenario, State } from "./cluster.js";
-import { keyId } from "./history.js";
 
 export interface ManualPromise {
   readonly page: string;
@@ -80,7 +78,7 @@ export const promises: Record<PromiseName, ManualPromise> = {
     holdsIn(state, { impersonated }) {
       // A copied identity key can "hide a remaining share from status" (threat model, "Copied identity keys").
       if (impersonated !== undefined || !isLatestInUse(state)) return true;
-      return !reportsCompletion(state.shown.record) || !hasOlderShare(state);
+      return !hasOlderShare(state) || !reportsCompletion(state);
     },
   },
 
@@ -163,11 +161,10 @@ function hasOlderShare({ dealings, disks }: State): boolean {
   return older.some(({ name }) => Object.values(disks).some((disk) => disk.has(`share ${name}`)));
 }
 
-const reports = new WeakMap<KeyRecord, string>();
-
-function reportsCompletion(record: KeyRecord): boolean {
-  const bus = { keys: { record: () => record } } as unknown as Bus;
-  const report = reports.get(record) ?? describeReceipts(openReceipts(bus, keyId));
-  reports.set(record, report);
-  return report === "no older share is left of this key";
+function reportsCompletion({ shown: { record }, disks }: State): boolean {
+  // The nodes' reports, which do not go through THSM_KEY.
+  const unrecorded = Object.keys(disks).filter((node) =>
+    disks[node]!.all("share").some((name) => dealingWith(record, name) === undefined),
+  );
+  return describeReceipts(receiptsOf(record, unrecorded)) === "no older share is left of this key";
 }

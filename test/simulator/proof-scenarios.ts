@@ -1,5 +1,5 @@
 /** @module Nodes erase a replaced share only after all new holders have proved theirs, and their receipts match their disks. */
-import { openReceipts } from "../../src/client/changes/receipts.js";
+import { receiptsOf } from "../../src/client/changes/receipts.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { shareMessage } from "../../src/streams/wire/share-message.js";
 import { order } from "./administrator.js";
@@ -110,7 +110,7 @@ function lostRefresh(hasKeys: boolean): Plan {
     await refresh(world);
     await wait(world, 1);
     const pending = (): readonly string[] =>
-      openReceipts({ keys: world.clients.get("alice")!.keys }, world.keyIds[0]!).pending;
+      receiptsOf(world.clients.get("alice")!.keys.record(world.keyIds[0]!), []).pending;
     requirePremise(recordOf(world)?.dealing.epoch === 1, "the second refresh succeeds");
     if (pending().length < 3) world.violate("honest reports", "the lost refresh is not reported");
     for (const node of world.nodes) await order(world, node, "erase", node.kept[0]!);

@@ -69,6 +69,7 @@ export class Machines {
     hasRoster: boolean,
     names: readonly string[] = [...servers, ...nodes],
     flags: readonly string[] = [],
+    otherClients: readonly string[] = [],
   ): Promise<void> {
     const port = await reservePort();
     await mkdir(this.at(), { recursive: true });
@@ -82,10 +83,10 @@ export class Machines {
     }
     for (const name of nodes.filter((one) => names.includes(one)))
       lines.push(await this.identity("node", name, ...line));
-    lines.push(
-      await this.identity("client", "client", ...line, "--pin-source", this.at("pin")),
-      await this.identity("auditor", "aud", ...line),
-    );
+    const clients = ["client", ...otherClients];
+    for (const name of clients)
+      lines.push(await this.identity("client", name, ...line, "--pin-source", this.at("pin")));
+    lines.push(await this.identity("auditor", "aud", ...line));
     const parts = hasRoster
       ? ["--bundles", ...lines]
       : hosts.map((name) => this.at(name, `${name}.public.toml`));
@@ -100,7 +101,7 @@ export class Machines {
       "--port",
       `${port}`,
       "--token",
-      "dns=client",
+      `dns=${clients.join()}`,
       ...sync,
       ...parts,
       ...flags,

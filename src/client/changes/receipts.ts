@@ -3,7 +3,13 @@ import { needsResharing, nodesWithShare, type DealingRecord } from "../../keys/d
 import { toleratedCompromises } from "../../keys/group-key.js";
 import { retentionOf } from "../../keys/destruction.js";
 import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
-import { hasProofs, replacesWithoutProofs, unconfirmedNodes } from "../../keys/settlement.js";
+import {
+  hasProofs,
+  keepsBase,
+  replacesWithoutProofs,
+  unconfirmedNodes,
+} from "../../keys/settlement.js";
+import { reportsOf } from "../../streams/channels/heartbeats.js";
 import type { OpenReceipts } from "../api.js";
 import type { Bus } from "../bus.js";
 import { waitForEach } from "./waiting.js";
@@ -13,8 +19,20 @@ import { waitForEach } from "./waiting.js";
  */
 const longestMs = 20_000;
 
-export function openReceipts(bus: Pick<Bus, "keys">, keyId: string): OpenReceipts {
-  const record = bus.keys.record(keyId);
+type Sources = Pick<Bus, "keys" | "connection">;
+
+export function openReceipts(bus: Sources, keyId: string): OpenReceipts {
+  const unrecorded = [...reportsOf(bus.connection)].flatMap(([node, report]) =>
+    report.unrecorded.includes(keyId) ? node : [],
+  );
+  return receiptsOf(bus.keys.record(keyId), unrecorded.toSorted());
+}
+
+/** `unrecorded`: the nodes that report a share without a record. A node that only a lost dealing names owes no receipt. */
+export function receiptsOf(
+  record: KeyRecord | undefined,
+  unrecorded: readonly string[],
+): OpenReceipts {
   if (record?.state !== "active") return { pending: [], unconfirmed: [] };
   const pending = [...new Set(record.others.flatMap((dealing) => nodesWithShare(dealing)))];
   const lost = [...new Set(record.others.flatMap(lostWithShare))];
@@ -24,7 +42,7 @@ export function openReceipts(bus: Pick<Bus, "keys">, keyId: string): OpenReceipt
     pending.length + lost.length > 0 &&
     record.others.some((one) => replacesWithoutProofs(record.dealing, one));
   const extras = { ...(retaining.length > 0 && { retaining }), ...(isUnproven && { isUnproven }) };
-  const open = { pending, unconfirmed, ...extras };
+  const open = { pending, unconfirmed, ...extras, ...(unrecorded.length > 0 && { unrecorded }) };
   if (lost.length === 0) return open;
   const canLostReconstruct = record.others.some(
     (dealing) => lostWithShare(dealing).length > toleratedCompromises(dealing.proposal),
@@ -47,7 +65,7 @@ function isProvedLater(record: KeyRecord, kept: DealingRecord, mayEraseRestored:
   let next = hasProofs(record.dealing) ? record.dealing : undefined;
   while (next !== undefined) {
     if (next.isRestored && !mayEraseRestored) return false;
-    if (next.base === kept.hash) return !needsResharing(next);
+    if (next.base === kept.hash) return !needsResharing(next) && keepsBase(record.dealing, kept);
     next = dealingWith(record, next.base ?? "");
   }
   return false;
@@ -61,11 +79,7 @@ function lostWithShare(dealing: DealingRecord): string[] {
 /** Waits until the old shares are erased or kept, or the time is up, and adds the open receipts to each result. */
 export async function awaitReceipts<
   T extends { readonly keyId: string; readonly failure?: string },
->(
-  bus: Pick<Bus, "keys">,
-  results: readonly T[],
-  signal: AbortSignal,
-): Promise<(T & OpenReceipts)[]> {
+>(bus: Sources, results: readonly T[], signal: AbortSignal): Promise<(T & OpenReceipts)[]> {
   // Called after every event, so it verifies no proof.
   const isOpen = ({ keyId, failure }: T): boolean => {
     const record = bus.keys.record(keyId);

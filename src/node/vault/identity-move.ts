@@ -45,11 +45,12 @@ export async function moveIntoVault(
       bytes?.fill(0);
       if (isErased) await eraseFile(path);
     };
+    // Another service may use a copy of the TLS key. The last of `leftovers` marks the move as unfinished, so these go first.
+    for (const path of suspects.filter((one) => !leftovers.includes(one)))
+      await eraseIf(path, (bytes) => identity.has(bytes, "no TLS key"));
     // Another member may keep its own files under these names.
     for (const path of leftovers)
       await eraseIf(path, (bytes) => identity.has(bytes) || isBlank(bytes));
-    // Another service may use a copy of the TLS key.
-    for (const path of suspects) await eraseIf(path, (bytes) => identity.has(bytes, "no TLS key"));
     // An erased file may have been a link to one of the plain files.
     await identity.restore();
   } finally {

@@ -80,9 +80,15 @@ export function describeRedeal(
 }
 
 export function describeReceipts(receipts: OpenReceipts): string {
+  const { unrecorded = [] } = receipts;
+  const others = `shares of which THSM_KEY has no record remain on ${unrecorded.join(", ")}: see thsm status`;
+  const parts = [describeRecorded(receipts) ?? [], unrecorded.length > 0 ? others : []].flat();
+  return parts.join("; ") || "no older share is left of this key";
+}
+
+function describeRecorded(receipts: OpenReceipts): string | undefined {
   const { pending, unconfirmed, lost = [], canLostReconstruct, isUnproven } = receipts;
-  if (lost.length === 0)
-    return pending.length === 0 ? "no older share is left of this key" : describePending(receipts);
+  if (lost.length === 0) return pending.length === 0 ? undefined : describePending(receipts);
   const others =
     pending.length === 0
       ? "the remaining nodes have erased their older shares"

@@ -7,7 +7,8 @@ const maxBases = 128n;
 
 /**
  * Finds p and q from a positive multiple of λ(N), through a non-trivial square root of 1 (Miller, "Riemann's
- * hypothesis and tests for primality", 1976). Undefined if the argument is not such a multiple.
+ * hypothesis and tests for primality", 1976). A multiple of only p−1 or q−1 suffices too, as in Pollard's p−1 method.
+ * Undefined if no base yields a factor.
  */
 export function factorsBy(
   modulus: bigint,
@@ -28,7 +29,8 @@ export function factorsBy(
         }
         root = square;
       }
-      if (root !== 1n) return undefined;
+      const p = greatestCommonDivisor(modulus, root - 1n);
+      if (p !== 1n && p !== modulus) return { p, q: modulus / p };
     }
     return undefined;
   } finally {

@@ -2,9 +2,9 @@
  * @module Shoup's RSA signatures for imported keys with arbitrary primes. Only the dealing differs from
  * `shoup.ts`; see `sharing.ts`.
  */
-import { HsmError } from "../../errors.js";
+import { HsmError, unlessRefused } from "../../errors.js";
 import { bitLength, bytesToNumber, concatBytes, numberToBytes } from "../math/bytes.js";
-import { dealOverIntegers } from "./integer-dealer.js";
+import { dealOverIntegers, smooth } from "./integer-dealer.js";
 import { isExponent } from "./group-key.js";
 import { parseKeyShare } from "./key-share.js";
 import { interpolation } from "../math/polynomial.js";
@@ -31,8 +31,9 @@ export const shoupIntegers: RsaScheme = {
         0,
       );
       const sum = shares.reduce((all, { secret }, i) => all + (coefficients[i] ?? 0n) * secret, 0n);
-      const privateExponent = sum / (denominator * multiplierOf(group));
-      const factors = factorsBy(modulus, publicExponent * privateExponent - 1n);
+      // Shares that match the record give a multiple of the order of v, even if someone with the primes has spoilt them.
+      const multiple = publicExponent * sum - denominator * multiplierOf(group);
+      const factors = factorsBy(modulus, 2n * smooth * (multiple < 0n ? -multiple : multiple));
       if (factors !== undefined) return privateKeyBytes({ ...factors, publicExponent });
       throw new HsmError("ERR_INVALID_KEY_SHARE", "the shares do not reconstruct the key");
     } finally {
@@ -42,8 +43,9 @@ export const shoupIntegers: RsaScheme = {
   recoverFromBackups: (key, backups) => recoverFromShares(shoupIntegers, key, backups),
   primesOf: privateKeyOf,
   canDeal: (key, parties) => isExponent(rsaKeyOf(key).publicExponent, parties),
-  deal(whole, parties, threshold) {
-    return asDealt(dealOverIntegers({ ...privateKeyOf(whole), parties, threshold }));
+  deal(whole, parties, threshold, record) {
+    const replaced = record && unlessRefused(() => groupIn(record, "integers"));
+    return asDealt(dealOverIntegers({ ...privateKeyOf(whole), parties, threshold, replaced }));
   },
 };
 

@@ -115,7 +115,7 @@ describe("new nodes, which keep their identity keys in their vaults,", function 
     machines = new Machines();
     paper = mkdtempSync("/dev/shm/thsm-paper-");
     const custodians = await createCustodians(machines.root, ["anna", "bert"]);
-    await machines.create(true, ["s1", ...nodes], ["--custodians", ...custodians]);
+    await machines.create(true, ["s1", ...nodes], ["--custodians", ...custodians], ["stolen"]);
     enrolled = filesIn(...configDirs());
     const read = (name: string): string => readFileSync(state("n1", name), "utf8");
     secrets = {
@@ -136,6 +136,7 @@ describe("new nodes, which keep their identity keys in their vaults,", function 
   async function restore(...flags: string[]): Promise<void> {
     const approving = new AbortController();
     const words = ["backup", "restore", ...flags, "--exchange", machines.at(`x${Date.now()}`)];
+    words.push("--without", "stolen");
     const consoles = approveAllAt(nodes.map(configOf), approving.signal);
     const { code, text } = await answered(
       (onScreen) =>
@@ -153,7 +154,7 @@ describe("new nodes, which keep their identity keys in their vaults,", function 
   });
 
   step(
-    "give an attacker with those directories no share of an import or a restore, no roster and no erasure",
+    "give an attacker with those directories and a client's identity no share of another client's import or restore, no roster and no erasure",
     async () => {
       const { privateKey } = generateKeyPairSync("ed25519");
       const file = machines.at("key.pem");
@@ -161,14 +162,14 @@ describe("new nodes, which keep their identity keys in their vaults,", function 
       await machines.ok("key", "import", "--label", "imported", file);
       await restore("--all");
       await machines.ok("key", "generate", "--label", "joint", "--algorithm", "p256");
-      await machines.ok("key", "refresh", "joint");
+      await machines.ok("key", "refresh", "joint", "--without", "stolen");
       await machines.settled();
       const auditor = await openHistory({ configFile: machines.at("aud", "auditor.toml") });
       history = [];
       for await (const entry of auditor.source.entries("THSM_KEY"))
         if ("message" in entry) history.push(entry.message);
       await auditor.close();
-      const client = await readIdentityFile(machines.at("client", "identity.json"));
+      const client = await readIdentityFile(machines.at("stolen", "identity.json"));
       clientKey = (await client.open("48291673")).key;
       expect(await powersWith(...configDirs())).to.deep.equal([]);
       expect(
