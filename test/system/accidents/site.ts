@@ -178,7 +178,9 @@ export class Site {
         start(name, process.execPath, join(thsmProgram, "..", file), ...args);
       if (name === "nats") {
         const conf = join(nats, "server.conf");
-        if (await mayStartServer(conf)) await start(name, findNatsServer(), "-c", conf);
+        // A server whose file the agent has not rewritten yet may exit before `start` has seen it.
+        if (await mayStartServer(conf))
+          await start(name, findNatsServer(), "-c", conf).catch(() => undefined);
       } else if (name === "agent")
         await program("thsm-agent.js", "--config", join(nats, "agent.toml"));
       else if (name === "pkcs11d")
