@@ -4,8 +4,8 @@
  */
 import { unlessRefused } from "../errors.js";
 import { rsaKeyOf } from "../scheme/rsa/party.js";
-import { haveOneBase } from "../scheme/rsa/verify-group.js";
-import type { GroupKey, PartyKey } from "../scheme/index.js";
+import { derivedBase, descendsFrom } from "../scheme/rsa/integer-base.js";
+import type { PartyKey } from "../scheme/index.js";
 import { fromBase64url } from "../util/encoding.js";
 import { jointSchemeOf } from "../scheme/party-schemes.js";
 import {
@@ -71,16 +71,26 @@ export function isProvenSuccessor(dealing: DealingRecord, earlier: DealingRecord
   // Without proofs, one false confirmation suffices: anyone can compute k−1 shares that match a public key.
   if (!hasProofs(dealing)) return false;
   const isSameKey = dnskeyNameOf(dealing.proposal) === dnskeyNameOf(earlier.proposal);
-  return isSameKey && keepsBase(dealing, earlier) && unprovenNodes(dealing).length === 0;
+  return isSameKey && hasBindingBase(dealing, earlier) && unprovenNodes(dealing).length === 0;
 }
 
-/** Whether the dealing's proofs can show that it has the key of `earlier`. For an imported RSA key, that depends on its base. */
-export function keepsBase({ proposal, epoch }: DealingRecord, earlier: DealingRecord): boolean {
+/**
+ * Whether the dealing's proofs can show that it has the key of `earlier`. For an imported RSA key, its base must descend from
+ * the derived one. Dealers up to release 0.5.0 chose a random base, so that of `earlier` counts too.
+ */
+export function hasBindingBase(
+  { proposal, epoch }: DealingRecord,
+  earlier: DealingRecord,
+): boolean {
   if (proposal.algorithm !== "rsa" || !isImportedProposal(earlier.proposal)) return true;
-  const groupOf = (one: typeof proposal): GroupKey => rsaKeyOf(partyKeyOf(one));
-  return (
-    unlessRefused(() => haveOneBase(groupOf(proposal), groupOf(earlier.proposal), epoch)) === true
-  );
+  const check = (): boolean => {
+    const [group, old] = [rsaKeyOf(partyKeyOf(proposal)), rsaKeyOf(partyKeyOf(earlier.proposal))];
+    return (
+      descendsFrom(group, old.verificationBase, epoch) ||
+      descendsFrom(group, derivedBase(old.modulus), epoch)
+    );
+  };
+  return unlessRefused(check) === true;
 }
 
 /** Whether `dealing` has replaced `earlier`, and no outstanding confirmation can prove it. The nodes then keep both. */

@@ -203,17 +203,30 @@ describe("the shares that a restore replaces", () => {
   describe("of an imported RSA key", () => {
     const key = { ...testPrimes(1024), publicExponent: 65537n, parties: 3, threshold: 2 };
 
-    it("are erased if the dealer keeps the verification base", async () => {
-      const original = dealOverIntegers(key);
-      await start(original);
-      await activate(await restore(dealOverIntegers({ ...key, replaced: original.group })));
+    /** As release 0.5.0 deals. */
+    const withRandomBase = (): Dealt => {
+      const { group, shares } = dealOverIntegers(key);
+      return withRecord(group, (party) => shares[party - 1]!.secret, random(50) ** 2n);
+    };
+
+    it("are erased if the dealer derives the verification base from the public key", async () => {
+      await start(withRandomBase());
+      await activate(await restore(dealOverIntegers(key)));
       expect(rig.shareCounts).to.deep.equal([1, 1, 1]);
       expect(report()).to.equal("no older share is left of this key");
     });
 
+    it("are erased by a joint refresh of a key that was imported with a random base", async () => {
+      await start(withRandomBase());
+      await rig.attempt([1, 2]);
+      await rig.recordDealing({ redeal: undefined });
+      await rig.activate();
+      expect([rig.record.dealing.epoch, ...rig.shareCounts]).to.deep.equal([1, 1, 1, 1]);
+    });
+
     it("stay if the dealer chooses another base, even after a joint refresh with valid proofs", async () => {
       await start(dealOverIntegers(key));
-      await activate(await restore(dealOverIntegers(key)));
+      await activate(await restore(withRandomBase()));
       await rig.attempt([1, 2]);
       await rig.recordDealing({ redeal: undefined });
       await rig.activate();

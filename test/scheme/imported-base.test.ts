@@ -10,7 +10,7 @@ import {
 } from "../../src/scheme/index.js";
 import { withRecord, type DealtKey } from "../../src/scheme/rsa/dealer.js";
 import { dealOverIntegers, exponentOfGroup } from "../../src/scheme/rsa/integer-dealer.js";
-import { haveOneBase } from "../../src/scheme/rsa/verify-group.js";
+import { derivedBase, descendsFrom } from "../../src/scheme/rsa/integer-base.js";
 
 describe("the verification base of an imported RSA key", () => {
   const prime = (): bigint => {
@@ -27,19 +27,20 @@ describe("the verification base of an imported RSA key", () => {
       (i) => 6n * secret + 37n * BigInt(i),
       base,
     );
-  const baseAfter = (replaced: DealtKey["group"]): bigint =>
-    dealOverIntegers({ ...key, replaced }).group.verificationBase;
 
-  it("is kept by the next dealer, and stays comparable after joint dealings have squared it", () => {
-    expect(baseAfter(original)).to.equal(original.verificationBase);
-    const later = { ...original, verificationBase: modPow(original.verificationBase, 8n, modulus) };
-    expect([haveOneBase(later, original, 3), haveOneBase(original, later, 3)]).to.not.include(
-      false,
+  it("is the same for every dealer, and stays recognisable after joint dealings have squared it", () => {
+    const base = derivedBase(modulus);
+    expect(dealOverIntegers({ ...key, parties: 5, threshold: 3 }).group.verificationBase).to.equal(
+      base,
     );
-    expect(haveOneBase(later, original, 2)).to.equal(false);
+    const later = { ...original, verificationBase: modPow(base, 8n, modulus) };
+    expect([descendsFrom(later, base, 3), descendsFrom(later, base, 2)]).to.deep.equal([
+      true,
+      false,
+    ]);
   });
 
-  it("is not comparable with one of small order, under which shares without the key are consistent", () => {
+  it("leads to no base of small order, under which shares without the key are consistent", () => {
     const lift = (root: bigint, p: bigint, q: bigint): bigint => root * q * modInv(q, p);
     const rootModulo = (p: bigint, x: bigint = 2n): bigint =>
       modPow(x, (p - 1n) / 37n, p) === 1n ? rootModulo(p, x + 1n) : modPow(x, (p - 1n) / 37n, p);
@@ -49,18 +50,7 @@ describe("the verification base of an imported RSA key", () => {
       (lift(rootModulo(p), p, q) + lift(rootModulo(q), q, p)) % modulus,
     );
     expect(verifyGroupKey(forged.group)).to.equal(true);
-    expect(haveOneBase(forged.group, original, 1_000_000)).to.equal(false);
-  });
-
-  it("is not taken from an inconsistent record, because the dealing would sign it", () => {
-    const verificationBase = modPow(original.verificationBase, 5n, modulus);
-    expect(baseAfter({ ...original, verificationBase })).to.not.equal(verificationBase);
-  });
-
-  it("is not taken from a record if its order has a small factor", () => {
-    const { group } = shared(exponent, modulus - original.verificationBase);
-    expect(verifyGroupKey(group)).to.equal(true);
-    expect(baseAfter(group)).to.not.equal(group.verificationBase);
+    expect(descendsFrom(forged.group, original.verificationBase, 1_000_000)).to.equal(false);
   });
 
   it("lets a dealer recover the key from shares that are right only modulo its order", () => {

@@ -5,7 +5,7 @@ import { retentionOf } from "../../keys/destruction.js";
 import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
 import {
   hasProofs,
-  keepsBase,
+  hasBindingBase,
   replacesWithoutProofs,
   unconfirmedNodes,
 } from "../../keys/settlement.js";
@@ -65,7 +65,8 @@ function isProvedLater(record: KeyRecord, kept: DealingRecord, mayEraseRestored:
   let next = hasProofs(record.dealing) ? record.dealing : undefined;
   while (next !== undefined) {
     if (next.isRestored && !mayEraseRestored) return false;
-    if (next.base === kept.hash) return !needsResharing(next) && keepsBase(record.dealing, kept);
+    if (next.base === kept.hash)
+      return !needsResharing(next) && hasBindingBase(record.dealing, kept);
     next = dealingWith(record, next.base ?? "");
   }
   return false;

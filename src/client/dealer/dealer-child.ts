@@ -120,7 +120,7 @@ async function handle(message: ToDealer): Promise<void> {
       gathered.delete(message.key);
       prepared = Promise.resolve(async (parties, threshold) => {
         try {
-          const made = await scheme.deal?.(whole, parties, threshold, message.replaced);
+          const made = await scheme.deal?.(whole, parties, threshold);
           if (made === undefined) throw new TypeError("unreachable");
           if (publicKey === undefined || publicKey === publicKeyOf(made.record)) return made;
           throw mismatch();

@@ -51,7 +51,7 @@ export type ToDealer =
       readonly backup: Uint8Array;
     }
   /** Reconstructs the key from the accepted shares or parts. The next `deal` deals it. */
-  | { readonly op: "reconstruct"; readonly key: string; readonly replaced?: PublicRecord }
+  | { readonly op: "reconstruct"; readonly key: string }
   /** Reconstructs the key from the accepted parts of a backup, and writes it to files instead of dealing it. */
   | { readonly op: "export"; readonly key: string; readonly files: readonly PrivateFile[] }
   /** Drops the shares of the last `deal`. */

@@ -81,15 +81,14 @@ export class Redealer extends DealingProcess {
     return await this.#taken(message, key, custodian, signal);
   }
 
-  /** Reconstructs and deals the key. Returns the new public record, which succeeds `replaced`. */
+  /** Reconstructs and deals the key. Returns the new public record. */
   async redeal(
     key: string,
     parties: number,
     threshold: number,
     signal: AbortSignal,
-    replaced?: PublicRecord,
   ): Promise<PublicRecord> {
-    await this.ask({ op: "reconstruct", key, ...(replaced && { replaced }) }, signal, (message) =>
+    await this.ask({ op: "reconstruct", key }, signal, (message) =>
       message.op === "joined" && message.key === key ? true : undefined,
     );
     return await this.deal(parties, threshold, signal);

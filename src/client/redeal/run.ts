@@ -3,12 +3,9 @@
  * them in batches, and deals each key as soon as its `KeySource` is ready.
  */
 import { describeError, HsmError } from "../../errors.js";
-import { nodesWithShare, wasActivated } from "../../keys/dealing.js";
-import { proposedNumbers, publicRecordOf } from "../../keys/group-key.js";
-import { redealsOf, type KeyRecord } from "../../keys/key-record.js";
+import { proposedNumbers } from "../../keys/group-key.js";
+import { redealsOf } from "../../keys/key-record.js";
 import { maxRedealLifetimeMs } from "../../keys/redeal.js";
-import { keepsBase } from "../../keys/settlement.js";
-import type { PublicRecord } from "../../scheme/index.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
 import type { BackupWish, RedealOptions, RedealProgress, RedealResult } from "../api.js";
 import type { Bus } from "../bus.js";
@@ -155,15 +152,14 @@ export class RedealRun<Plan extends RedealPlan = RedealPlan> {
 
   /** Deals a key whose shares or parts `dealer` holds. Returns the reason for a failure, or undefined. */
   async deal(
-    { driver, record, nodes: parties, threshold, clients, report }: OpenRedeal<Plan>,
+    { driver, nodes: parties, threshold, clients, report }: OpenRedeal<Plan>,
     dealer: Redealer,
     enrollmentMs: number,
     backup?: BackupWish,
   ): Promise<string | undefined> {
     const { context, signal } = this;
     const failure = await driver.run(async () => {
-      const replaced = trustedRecord(record);
-      const dealt = await dealer.redeal(driver.keyId, parties.length, threshold, signal, replaced);
+      const dealt = await dealer.redeal(driver.keyId, parties.length, threshold, signal);
       const terms: Fields<Proposal> =
         clients === undefined ? { threshold, parties } : { threshold, parties, clients };
       const fields = { ...proposedNumbers(dealt), ...terms };
@@ -321,12 +317,4 @@ export function stepReporter({
     const done = step === "active" ? nodes : namesOf(dealing, dealing.accepted);
     if (step !== "test") report(step, done, nodes.length);
   };
-}
-
-/** The present dealing's record, unless nodes keep earlier shares because it has another base. That base may be forged. */
-function trustedRecord({ dealing, others }: KeyRecord): PublicRecord | undefined {
-  const kept = others.filter((one) => wasActivated(one.state) && nodesWithShare(one).length > 0);
-  return kept.every((one) => keepsBase(dealing, one))
-    ? publicRecordOf(dealing.proposal)
-    : undefined;
 }

@@ -10,7 +10,12 @@ import { cancelledDestructions } from "../../keys/destruction.js";
 import { publicNumbersOf } from "../../keys/group-key.js";
 import { publicKeyDer } from "../../keys/public-key.js";
 import { hasJointReceipts } from "../../keys/key-record.js";
-import { hasProofs, isProvenSuccessor, keepsBase, unprovenNodes } from "../../keys/settlement.js";
+import {
+  hasProofs,
+  isProvenSuccessor,
+  hasBindingBase,
+  unprovenNodes,
+} from "../../keys/settlement.js";
 import type { Logger } from "../../log.js";
 import { maxListedDealings } from "../../streams/wire/joint.js";
 import type { Vault, ShareIndex, StoredShare } from "../vault/index.js";
@@ -260,8 +265,8 @@ export class Erasures {
   #isProven(next: DealingRecord, replaced: DealingRecord): boolean {
     if (isProvenSuccessor(next, replaced)) return true;
     if (!hasProofs(next) || this.#unproven.has(next.proposal)) return false;
-    // A dealer of an earlier release chooses a new base, which is no fault of the holders.
-    if (!keepsBase(next, replaced)) return false;
+    // A dealer of an earlier release chooses a random base, which is no fault of the holders.
+    if (!hasBindingBase(next, replaced)) return false;
     this.#unproven.add(next.proposal);
     const { key, epoch } = next.proposal;
     this.#options.log.error(

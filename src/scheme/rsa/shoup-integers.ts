@@ -2,9 +2,10 @@
  * @module Shoup's RSA signatures for imported keys with arbitrary primes. Only the dealing differs from
  * `shoup.ts`; see `sharing.ts`.
  */
-import { HsmError, unlessRefused } from "../../errors.js";
+import { HsmError } from "../../errors.js";
 import { bitLength, bytesToNumber, concatBytes, numberToBytes } from "../math/bytes.js";
-import { dealOverIntegers, smooth } from "./integer-dealer.js";
+import { smooth } from "./integer-base.js";
+import { dealOverIntegers } from "./integer-dealer.js";
 import { isExponent } from "./group-key.js";
 import { parseKeyShare } from "./key-share.js";
 import { interpolation } from "../math/polynomial.js";
@@ -33,7 +34,7 @@ export const shoupIntegers: RsaScheme = {
       const sum = shares.reduce((all, { secret }, i) => all + (coefficients[i] ?? 0n) * secret, 0n);
       // Shares that match the record give a multiple of the order of v, even if someone with the primes has spoilt them.
       const multiple = publicExponent * sum - denominator * multiplierOf(group);
-      const factors = factorsBy(modulus, 2n * smooth * (multiple < 0n ? -multiple : multiple));
+      const factors = factorsBy(modulus, smooth * (multiple < 0n ? -multiple : multiple));
       if (factors !== undefined) return privateKeyBytes({ ...factors, publicExponent });
       throw new HsmError("ERR_INVALID_KEY_SHARE", "the shares do not reconstruct the key");
     } finally {
@@ -43,9 +44,8 @@ export const shoupIntegers: RsaScheme = {
   recoverFromBackups: (key, backups) => recoverFromShares(shoupIntegers, key, backups),
   primesOf: privateKeyOf,
   canDeal: (key, parties) => isExponent(rsaKeyOf(key).publicExponent, parties),
-  deal(whole, parties, threshold, record) {
-    const replaced = record && unlessRefused(() => groupIn(record, "integers"));
-    return asDealt(dealOverIntegers({ ...privateKeyOf(whole), parties, threshold, replaced }));
+  deal(whole, parties, threshold) {
+    return asDealt(dealOverIntegers({ ...privateKeyOf(whole), parties, threshold }));
   },
 };
 

@@ -7,7 +7,7 @@ import { parseKeyShare, serializeKeyShare } from "./key-share.js";
 import { generateSafePrime } from "./primes.js";
 import { findQuorum, type QuorumResult } from "./quorum.js";
 import { recoverPrimes } from "./recover.js";
-import type { Dealt, PublicRecord, Refresh, Scheme, ThresholdKey } from "../scheme.js";
+import type { Dealt, Refresh, Scheme, ThresholdKey } from "../scheme.js";
 import { parseSignatureShare } from "./share.js";
 import { provesByOthers } from "./sharing.js";
 import type { SignatureShare } from "../types.js";
@@ -16,7 +16,7 @@ import { shoupParty, groupIn, recordOf, rsaKeyOf, ShoupPartyKey } from "./party.
 /** The RSA schemes recover and deal synchronously. */
 export interface RsaScheme extends Scheme {
   recover(key: ThresholdKey, secrets: readonly Uint8Array[]): Uint8Array;
-  deal(whole: Uint8Array, parties: number, threshold: number, replaced?: PublicRecord): Dealt;
+  deal(whole: Uint8Array, parties: number, threshold: number): Dealt;
   readonly refresh: Refresh;
 }
 

@@ -31,23 +31,6 @@ export function verifyGroupKey(group: GroupKey): boolean {
   return (one * raised(negative) - raised(positive)) % modulus === 0n;
 }
 
-/** Each joint dealing squares the base at most once. The limit bounds the work for a forged epoch. */
-const maxSquarings = 1024;
-
-/**
- * Whether one base is the other, squared at most `dealings` times. Their orders then differ only by a power of two.
- * Proofs bind shares modulo the order of the base, and the primes of an imported key allow a base of small order.
- */
-export function haveOneBase(one: GroupKey, other: GroupKey, dealings: number): boolean {
-  const { modulus } = one;
-  let [a, b] = [one.verificationBase, other.verificationBase];
-  for (let squarings = 0; squarings <= Math.min(dealings, maxSquarings); squarings++) {
-    if (a === other.verificationBase || b === one.verificationBase) return true;
-    [a, b] = [(a * a) % modulus, (b * b) % modulus];
-  }
-  return false;
-}
-
 /** Moduli that have passed `isComposite`, the oldest first. All dealings of a key have the same one. */
 const composites = new Set<bigint>();
 const maxComposites = 4096;
