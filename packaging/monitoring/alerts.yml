@@ -109,6 +109,21 @@ groups:
           summary: "There is no recent status check, so a zone could fail unnoticed"
           command: systemctl status thsm-monitor
           manual: docs/operate/monitoring.md#alerts
+      - alert: ThsmKskUnchecked
+        expr: time() - thsm_ksk_checked_timestamp_seconds > 300
+        for: 3m
+        labels: { severity: page, thsm_part_of: outage }
+        annotations:
+          summary: "The requests for KSKs are not being checked, so a stray signature could stay unnoticed"
+          command: thsm audit ksk
+          manual: docs/operate/accounting.md#findings
+      - alert: ThsmKskFinding
+        expr: max without (instance) (thsm_ksk_findings) > 0
+        labels: { severity: page }
+        annotations:
+          summary: "The auditor cannot account for a KSK: {{ $labels.code }}{{ with $labels.client }}, client {{ . }}{{ end }}"
+          command: thsm audit ksk
+          manual: docs/repair/incidents.md#a-ksk-has-signed-something-unknown
       - alert: ThsmStatusPages
         # This outlasts a reboot and the first report after it, and still pages for a lost quorum within five minutes.
         expr: max without (instance) (thsm_cluster_paging_warnings) > 0

@@ -116,3 +116,6 @@ export { compareSkr, type SkrComparison } from "./ceremonies/skr.js";
 export type { Transcript } from "./ceremonies/transcript.js";
 export { Transcripts } from "./ceremonies/transcripts.js";
 export { readLastAudit } from "./archive/archive-audit.js";
+export { findUnexplained, type UnexplainedReport } from "./accounting/unexplained.js";
+export { KskAccountant } from "./accounting/ksk-accountant.js";
+export { readKskReport, type KskReport } from "./accounting/ksk-report.js";

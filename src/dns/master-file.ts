@@ -202,7 +202,7 @@ function keyInWire({ line, data }: ZoneRecord): Buffer {
 }
 
 /** Decodes generic RDATA, such as `\# 4 C0000201`. Undefined if the record uses its type's own syntax. */
-function rawData({ line, data }: ZoneRecord): Buffer | undefined {
+export function rawData({ line, data }: ZoneRecord): Buffer | undefined {
   const [mark, length = "", ...parts] = data;
   if (mark !== "\\#") return undefined;
   const text = parts.join("");

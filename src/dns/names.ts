@@ -117,6 +117,8 @@ const types: ReadonlyMap<number, string> = new Map(
     .map(([number, name = ""]) => [Number(number), name]),
 );
 
+const typeNumbers = new Map([...types].map(([number, name]) => [name, number]));
+
 /** A record type in its usual spelling: `TYPE1` is `A`. */
 export function typeName(text: string): string {
   const [, number] = /^TYPE(\d{1,5})$/i.exec(text) ?? [];
@@ -127,7 +129,7 @@ export function typeName(text: string): string {
 export function typeNumber(text: string): number | undefined {
   const [, digits] = /^TYPE(\d{1,5})$/i.exec(text) ?? [];
   if (digits !== undefined) return Number(digits) <= 0xffff ? Number(digits) : undefined;
-  return [...types].find(([, name]) => name === text.toUpperCase())?.[0];
+  return typeNumbers.get(text.toUpperCase());
 }
 
 export function typeOf(number: number): string {

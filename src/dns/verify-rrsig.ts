@@ -51,17 +51,25 @@ export function isRrsetSignatureBy(
   signature: Buffer,
   { head, owner, rdatas }: { head: Buffer; owner: string; rdatas: readonly Buffer[] },
 ): boolean {
+  return isSignatureOf(key, signature, signedData(head, wireOf(owner), rdatas));
+}
+
+/** What an RRSIG with this `head` signs. `owner` is in wire format. */
+export function signedData(head: Buffer, owner: Buffer, rdatas: readonly Buffer[]): Buffer {
   // Type, class and original TTL.
-  const fields = [head.subarray(0, 2), uint16(classIn), head.subarray(4, 8)];
-  const prefix = Buffer.concat([wireOf(owner), ...fields]);
+  const prefix = Buffer.concat([owner, head.subarray(0, 2), uint16(classIn), head.subarray(4, 8)]);
   const records = rdatas
     .toSorted((one, other) => one.compare(other))
     .flatMap((rdata) => [prefix, uint16(rdata.length), rdata]);
+  return Buffer.concat([head, ...records]);
+}
+
+/** `signed` is a result of `signedData`. */
+export function isSignatureOf(key: KeyObject, signature: Buffer, signed: Buffer): boolean {
   const curve = curveWith("openssl", key.asymmetricKeyDetails?.namedCurve);
   const hash =
-    curve?.hash ?? (key.asymmetricKeyType === "rsa" ? rsaHashes.get(head[2] ?? 0) : null);
-  const data = Buffer.concat([head, ...records]);
-  return verify(hash, data, { key, dsaEncoding: "ieee-p1363" }, signature);
+    curve?.hash ?? (key.asymmetricKeyType === "rsa" ? rsaHashes.get(signed[2] ?? 0) : null);
+  return verify(hash, signed, { key, dsaEncoding: "ieee-p1363" }, signature);
 }
 
 function uint16(value: number): Buffer {

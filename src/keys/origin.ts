@@ -44,7 +44,7 @@ export function originsOf(
 }
 
 /** A client can write another point into a later dealing. */
-function firstDealing(record: KeyRecord): DealingRecord {
+export function firstDealing(record: KeyRecord): DealingRecord {
   return dealingsOf(record)[0] ?? record.dealing;
 }
 

@@ -4,7 +4,7 @@
  *
  * @module
  */
-import type { AuditSummary } from "../audit/index.js";
+import type { AuditSummary, KskReport } from "../audit/index.js";
 import { describeError, HsmError } from "../errors.js";
 import { writeFileDurably } from "../identity/secret-file.js";
 import { metricsText, type Metric, type Sample } from "../metrics/open-metrics.js";
@@ -244,6 +244,34 @@ export function auditMetrics(
       type: "gauge",
       help: "Time at which the last audit finished, as a Unix timestamp.",
       samples: Math.round(timeMs / 1000),
+    },
+  ];
+}
+
+export function kskMetrics({
+  checked,
+  findings,
+}: Pick<KskReport, "checked" | "findings">): Metric[] {
+  // The timestamp shows a check that has stopped, so that an outage pages only once.
+  const open = findings.filter(({ basis }) => basis?.startsWith("stopped") !== true);
+  const counts = new Map<string, number>();
+  for (const { code, client = "" } of open)
+    counts.set(`${code} ${client}`, (counts.get(`${code} ${client}`) ?? 0) + 1);
+  return [
+    {
+      name: "thsm_ksk_findings",
+      type: "gauge",
+      help: "Unacknowledged findings of the accounting for KSKs, by code and by the client that made the request.",
+      samples: [...counts].map(([name, value]) => {
+        const [code = "", client = ""] = name.split(" ");
+        return { labels: { code, client }, value };
+      }),
+    },
+    {
+      name: "thsm_ksk_checked_timestamp_seconds",
+      type: "gauge",
+      help: "Time up to which all requests have been compared with the zones' key sets, as a Unix timestamp.",
+      samples: checked === undefined ? 0 : Math.round(Date.parse(checked) / 1000),
     },
   ];
 }

@@ -6,6 +6,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
 import { AgentConfig } from "../../src/deployment/agent-config.js";
+import { AccountingSettings } from "../../src/audit/accounting/ksk-settings.js";
 import { ClientConfig } from "../../src/client/config.js";
 import { ZoneSettings } from "../../src/diagnosis/host/zones/watched-zones.js";
 import { MemberConfig } from "../../src/members/member.js";
@@ -30,6 +31,7 @@ const tables: Readonly<Record<string, () => readonly SettingText[]>> = {
   "node.toml": () => settingsOf(NodeFile),
   "pkcs11d.toml": () => settingsOf(DaemonConfig),
   "auditor.toml, operator.toml": () => settingsOf(MemberConfig),
+  "accounting.toml": () => settingsOf(AccountingSettings),
   "provisioner.toml": () => settingsOf(ProvisionerConfig),
   "agent.toml": () => settingsOf(AgentConfig),
   "cluster.toml": () => settingsOf(ClusterFile),

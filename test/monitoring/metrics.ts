@@ -1,5 +1,5 @@
 /** @module Every metric that our programs have, with an example of each label. */
-import { auditMetrics, statusMetrics } from "../../src/reports/metrics-file.js";
+import { auditMetrics, kskMetrics, statusMetrics } from "../../src/reports/metrics-file.js";
 import type { KeyMargin } from "../../src/client/index.js";
 import { healthOf } from "../../src/diagnosis/cluster/health.js";
 import { Histogram } from "../../src/metrics/measures.js";
@@ -126,6 +126,18 @@ export const programs: Readonly<Record<string, readonly Metric[]>> = {
     ],
   }),
   "thsm audit verify": auditMetrics({ findings: 0, notes: 0, signaturesValid: 0 }),
+  "thsm-monitor with accounting.toml": kskMetrics({
+    findings: [
+      {
+        code: "AUDIT_KSK_UNEXPLAINED",
+        severity: "finding",
+        stream: "THSM_REQ",
+        seq: [1],
+        text: "",
+        client: "ns1",
+      },
+    ],
+  }),
 };
 
 /** As it is called where it is read. */

@@ -16,6 +16,7 @@ const node =
   "Follow docs/repair/incidents.md, “A misbehaving node”. If there is no explanation, replace the node.";
 const fullStream =
   "If a stream was full at that time, the cause may be harmless: see docs/repair/troubleshooting.md, “A full stream”.";
+const strayKsk = "Follow docs/repair/incidents.md, “A KSK has signed something unknown”.";
 const nothing = "No action is needed.";
 
 function of(meaning: string, advice: string): Advice {
@@ -274,5 +275,25 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
   AUDIT_SHARES_RELEASED_UNUSED: of(
     "A redeal was not completed, although nodes had given enough shares to a client, or sub-shares to the new nodes.",
     "Find out who ran the redeal and why it ended. If it was not authorised, treat the key as compromised.",
+  ),
+  AUDIT_KSK_UNEXPLAINED: of(
+    "A client requested a KSK's signature, and none of the named servers has served a DNSKEY, CDS or CDNSKEY RRset that matches the request.",
+    strayKsk,
+  ),
+  AUDIT_KSK_UNCHECKED: of(
+    "The monitoring service cannot account for a KSK. It has stopped, has never seen the zone, or has not kept the key's earlier requests.",
+    "Read `journalctl -u thsm-monitor`, and check `accounting.toml`. Then run `thsm audit unexplained` for the period that was not checked.",
+  ),
+  AUDIT_KSK_VALIDITY: of(
+    "A KSK has signed a served RRset for longer than `maxValidity` in `accounting.toml`. An attacker can replay that RRset until the RRSIG expires.",
+    `If your signer's policy has that lifetime, raise the setting and acknowledge the finding. Otherwise: ${strayKsk}`,
+  ),
+  AUDIT_KSK_GAP: of(
+    "The monitoring service has missed requests, because entries of `THSM_REQ` or its own records were lost or are unreadable.",
+    "Run `thsm audit verify`, and `thsm audit unexplained` for that period. Then acknowledge the finding.",
+  ),
+  AUDIT_KSK_UNKNOWN_KEY: of(
+    "A zone's DNSKEY, CDS or CDNSKEY RRset names a key that the nodes did not generate, and that no trusted dealer dealt. Its holder can sign without a record.",
+    `If you expect the key, declare it or its dealer in \`accounting.toml\`. Otherwise: ${strayKsk}`,
   ),
 };

@@ -87,6 +87,12 @@ export const severities = {
   AUDIT_KEY_UNTESTED: "finding",
   AUDIT_KEY_EVENT_REPEATED: "note",
   AUDIT_SHARES_RELEASED_UNUSED: "note",
+
+  AUDIT_KSK_UNEXPLAINED: "finding",
+  AUDIT_KSK_UNCHECKED: "finding",
+  AUDIT_KSK_VALIDITY: "finding",
+  AUDIT_KSK_GAP: "finding",
+  AUDIT_KSK_UNKNOWN_KEY: "finding",
 } as const;
 
 export type FindingCode = keyof typeof severities;

@@ -5,12 +5,15 @@ import { TransferWatch } from "../../dns/zone-transfer.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { linesOf } from "../../streams/files/lines.js";
 
-/** @throws HsmError `ERR_INVALID_ARGUMENT` */
-export async function* readZone(file: string): AsyncGenerator<ZoneRecord> {
+/** `onComment` gets each line that is a comment, before the next record. @throws HsmError `ERR_INVALID_ARGUMENT` */
+export async function* readZone(
+  file: string,
+  onComment?: (line: string) => void,
+): AsyncGenerator<ZoneRecord> {
   const input = createReadStream(file);
   const transfer = new TransferWatch();
   try {
-    for await (const record of zoneRecords(textLines(linesOf(input), transfer))) {
+    for await (const record of zoneRecords(textLines(linesOf(input), transfer, onComment))) {
       transfer.seeRecord(record.type);
       yield record;
     }
@@ -27,6 +30,7 @@ export async function* readZone(file: string): AsyncGenerator<ZoneRecord> {
 async function* textLines(
   lines: AsyncIterable<string>,
   transfer: TransferWatch,
+  onComment?: (line: string) => void,
 ): AsyncGenerator<string> {
   let isFirst = true;
   for await (const written of lines) {
@@ -38,6 +42,7 @@ async function* textLines(
     const line = isFirst ? written.replace(/^\uFEFF/, "") : written;
     isFirst = false;
     transfer.seeLine(line);
+    if (line.startsWith(";")) onComment?.(line);
     yield line;
   }
 }

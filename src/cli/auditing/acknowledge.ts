@@ -1,11 +1,17 @@
 /** @module `thsm audit acknowledge`: lists findings, and signs the list once the auditor confirms it. */
 import { hash } from "node:crypto";
 import type { Command } from "commander";
-import { findingId, formatFinding, verifyHistory, type Finding } from "../../audit/index.js";
+import {
+  findingId,
+  formatFinding,
+  readKskReport,
+  verifyHistory,
+  type Finding,
+} from "../../audit/index.js";
 import { HsmError } from "../../errors.js";
 import { print, type GlobalOptions } from "../context.js";
 import { findingsExitCode } from "../exit-codes.js";
-import { withHistory, type SourceFlags } from "../../procedures/auditing/history.js";
+import { auditorOf, withHistory, type SourceFlags } from "../../procedures/auditing/history.js";
 import { jobsOf, withSource } from "./source.js";
 
 type Flags = SourceFlags & Partial<Record<"reason" | "confirm", string>>;
@@ -21,8 +27,15 @@ export function addAcknowledgeCommand(program: Command, audit: Command): void {
         throw new HsmError("ERR_INVALID_ARGUMENT", "specify a reason with --reason");
       const [options, threads] = [program.opts<GlobalOptions>(), jobsOf(undefined)];
       await withHistory(flags, async (history) => {
-        const findings: Finding[] = [];
-        for await (const one of verifyHistory(history.source, history.cluster, { threads }))
+        const accounted = (await readKskReport(auditorOf(flags).configFile))?.findings ?? [];
+        const findings = accounted.filter((one) => isSelected(one, selection));
+        const isAccounted = (word: string): boolean =>
+          word.startsWith("AUDIT_KSK_") || findings.some((one) => shortId(one) === word);
+        // Verifying the audit log can take hours, and the KSKs' findings do not come from it.
+        const needsAudit = selection.length === 0 || !selection.every(isAccounted);
+        for await (const one of needsAudit
+          ? verifyHistory(history.source, history.cluster, { threads })
+          : [])
           if (isSelected(one, selection)) findings.push(one);
         if (findings.length === 0)
           throw new HsmError("ERR_INVALID_ARGUMENT", "nothing matches: see thsm audit verify");
@@ -34,7 +47,7 @@ export function addAcknowledgeCommand(program: Command, audit: Command): void {
           ...findings.map((one) => `${shortId(one)} ${formatFinding(one)}`),
           file === undefined
             ? `To acknowledge this list, repeat the command with --confirm ${code} --reason TEXT`
-            : `Wrote ${file}. If this auditor archives, run thsm audit archive --now`,
+            : `Wrote ${file}${needsAudit ? ". If this auditor archives, run thsm audit archive --now" : ""}`,
         ];
         print(options, { version: 1, findings, code, file }, lines.join("\n"));
         if (file === undefined) process.exitCode = findingsExitCode;
@@ -48,6 +61,6 @@ function isSelected(finding: Finding, selection: readonly string[]): boolean {
   return isNamed && finding.acknowledged === undefined;
 }
 
-function shortId(finding: Finding): string {
+export function shortId(finding: Finding): string {
   return findingId(finding).slice(0, 12);
 }

@@ -31,6 +31,8 @@ import { addKeyCommand } from "./key.js";
 import { addListCommand } from "./list.js";
 import { addProofCommands } from "./prove.js";
 import { addTailCommand } from "./tail.js";
+import { addKskCommand } from "./ksk.js";
+import { addUnexplainedCommand } from "./unexplained.js";
 import { addZoneCommand } from "./zone.js";
 import { addRotateCommand } from "./rotate.js";
 import { addReportCommand } from "./report.js";
@@ -212,6 +214,8 @@ Exit codes:
   addRotateCommand(program, audit);
   addExplainCommand(program, audit);
   addZoneCommand(program, audit);
+  addUnexplainedCommand(program, audit);
+  addKskCommand(program, audit);
   addKeyCommand(program, audit);
   addTranscript(program, audit.command("ceremony"));
   addListCommand(program, audit);

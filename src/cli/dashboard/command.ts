@@ -17,6 +17,7 @@ import { renderDashboard } from "../../reports/dashboard/page.js";
 import { serveDashboard } from "../../reports/dashboard/server.js";
 import { pathsIn, userFor } from "../../process/service-user.js";
 import { printMessage } from "../../process/terminal.js";
+import { accountForKsks } from "../../procedures/auditing/ksk-accounting.js";
 import { Monitor, unknown, type Check } from "./monitor.js";
 
 interface DashboardFlags {
@@ -56,7 +57,8 @@ host can open it. To see it from elsewhere, forward the port with SSH. With
 --listen, anyone who can reach that address can open it.
 
 Prometheus finds the cluster's metrics at /metrics. thsm-monitor.service runs
-this command. See docs/operate/monitoring.md, “Dashboard”.
+this command. With accounting.toml beside auditor.toml, it also accounts for
+the KSKs' signatures: see 'thsm audit ksk'. See docs/operate/monitoring.md, “Dashboard”.
 
 Examples:
   thsm dashboard
@@ -98,7 +100,8 @@ async function serve(
   const url = await serveDashboard(address, port, monitor);
   await monitor.update();
   print(options, { version: 1, url }, `the dashboard is at ${url}; press Ctrl-C to stop it`);
-  return await monitor.repeat();
+  const accounting = accountForKsks(file, printMessage, (report) => (monitor.ksks = report));
+  return await Promise.race([monitor.repeat(), accounting]);
 }
 
 /** Only the first check throws, so that a mistake in the command ends it, and a later fault does not. */

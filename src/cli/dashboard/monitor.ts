@@ -1,9 +1,10 @@
 /** @module Keeps the newest status for the dashboard's server, so that no request waits for a check. */
 import { setTimeout as delay } from "node:timers/promises";
+import type { KskReport } from "../../audit/index.js";
 import { metricsText } from "../../metrics/open-metrics.js";
 import { renderDashboard, withSample, type Snapshot } from "../../reports/dashboard/page.js";
 import type { Contents } from "../../reports/dashboard/server.js";
-import { auditMetrics, statusMetrics } from "../../reports/metrics-file.js";
+import { auditMetrics, kskMetrics, statusMetrics } from "../../reports/metrics-file.js";
 
 export interface Check extends Omit<Snapshot, "freshMs" | "samples"> {
   /** The last audit of this auditor's archive. */
@@ -21,6 +22,8 @@ export const staleMs = 90_000;
 export const unknown = { signing: "unknown", summary: "CANNOT SEE WHETHER SIGNING WORKS" } as const;
 
 export class Monitor implements Contents {
+  /** The newest result of the accounting for KSKs, which has a loop of its own. */
+  ksks: Pick<KskReport, "checked" | "findings"> | undefined;
   readonly #check: () => Promise<Check>;
   readonly #now: () => number;
   #snapshot: Snapshot = {
@@ -54,6 +57,7 @@ export class Monitor implements Contents {
       [
         ...statusMetrics(seen, this.#checkedAtMs === -Infinity ? 0 : timeMs),
         ...(audit ? auditMetrics(audit, Date.parse(audit.time)) : []),
+        ...(this.ksks ? kskMetrics(this.ksks) : []),
       ],
       "prometheus",
     );

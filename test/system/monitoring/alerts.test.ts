@@ -221,6 +221,12 @@ const cases: Readonly<Record<string, Case>> = {
   },
   ThsmRecordWaits: { series: { thsm_client_unstored_messages: "0x9 5x30" }, at: 30, notAt: 12 },
   ThsmAuditFinding: { series: { thsm_audit_findings: "0x9 2x9" }, at: 11, notAt: 9 },
+  ThsmKskFinding: {
+    series: { 'thsm_ksk_findings{code="AUDIT_KSK_UNEXPLAINED",client="ns1"}': "0x9 1x9" },
+    at: 11,
+    notAt: 9,
+  },
+  ThsmKskUnchecked: { series: { thsm_ksk_checked_timestamp_seconds: "0x20" }, at: 10, notAt: 7 },
   ThsmArchiveBehind: {
     series: { 'thsm_stream_unarchived_ratio{stream="THSM_REQ"}': "0.4x29 0.6x30" },
     at: 50,

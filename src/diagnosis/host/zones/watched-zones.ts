@@ -2,47 +2,18 @@
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { absolute } from "../../../dns/names.js";
-import { isServerAddress } from "../../../dns/query.js";
+import { AreServers, AreZones, IsDuration, IsServer } from "../../../dns/setting-forms.js";
 import { isMissing, writeFileDurably } from "../../../identity/secret-file.js";
 import { IsPath, readConfig } from "../../../identity/settings-file.js";
 import { asOwner } from "../../../process/users.js";
 import { readSmallFile } from "../../../util/small-file.js";
-import { secondsIn } from "../../../util/time.js";
 import { Setting } from "../../../validation/setting.js";
-import { IsArray, IsOptional, ValidateBy } from "../../../validation/validators.js";
+import { IsArray, IsOptional } from "../../../validation/validators.js";
 import type { DoctorRun } from "../doctor-run.js";
 import { publicly } from "../public-text.js";
 import { edit, shellQuote } from "../fix-commands.js";
 import type { Member } from "../roles/member.js";
 import type { WatchedZone } from "./zone-types.js";
-
-function Satisfies(
-  test: (text: string) => boolean,
-  form: string,
-  each: boolean = false,
-): PropertyDecorator {
-  const validate = (value: unknown): boolean => typeof value === "string" && test(value);
-  return ValidateBy(
-    { name: "form", validator: { validate } },
-    { each, message: `$property ${form}` },
-  );
-}
-
-const IsServer = (): PropertyDecorator => Satisfies(isServerAddress, "must be ADDRESS[@PORT]");
-
-const zoneName = /^(?=.{1,254}$)(\.|([\w/-]{1,63}(\.|$))+)$/;
-
-const IsDuration = (): PropertyDecorator =>
-  Satisfies((text) => secondsIn(text) !== undefined, 'must be a duration, such as "3d"');
-const AreZones = (): PropertyDecorator =>
-  Satisfies((text) => zoneName.test(text), "must be domain names, in ASCII", true);
-const AreServers = (): PropertyDecorator =>
-  Satisfies(
-    (text) =>
-      text.split(/ +/).every((word, i) => (i === 0 ? isServerAddress(word) : zoneName.test(word))),
-    'must have entries of the form "ADDRESS[@PORT]" or "ADDRESS[@PORT] ZONE…"',
-    true,
-  );
 
 /** zones.toml, beside client.toml. */
 export class ZoneSettings {

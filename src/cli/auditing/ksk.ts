@@ -1,0 +1,61 @@
+/** @module `thsm audit ksk`: shows what the monitoring service has found about the use of the KSKs. */
+import type { Command } from "commander";
+import { formatFinding, readKskReport, type KskReport } from "../../audit/index.js";
+import { HsmError } from "../../errors.js";
+import { auditorOf, type SourceFlags } from "../../procedures/auditing/history.js";
+import { actingFor } from "../../process/service-user.js";
+import { oneLine } from "../../util/one-line.js";
+import { print, type GlobalOptions } from "../context.js";
+import { findingsExitCode } from "../exit-codes.js";
+import { shortId } from "./acknowledge.js";
+import { auditorOption } from "../spellings.js";
+
+export function addKskCommand(program: Command, audit: Command): void {
+  audit
+    .command("ksk")
+    .description("show the zones' keys, and each use of a KSK that the auditor cannot account for")
+    .addOption(auditorOption())
+    .addHelpText(
+      "after",
+      `
+thsm-monitor.service compares each request for a KSK with the DNSKEY, CDS and
+CDNSKEY RRsets that the servers in accounting.toml have served. This command
+prints its last result. See docs/operate/accounting.md.
+
+Examples:
+  thsm audit ksk
+  thsm audit acknowledge 3fa94c07d1e2
+
+Exit codes:
+  0  every use is explained or acknowledged
+  1  usage error
+  2  the accounting is not set up, or its state could not be read
+  3  there is a finding, or the last check is more than five minutes old`,
+    )
+    .action(async (flags: Pick<SourceFlags, "auditor">) => {
+      const report = await readKskReport(actingFor(auditorOf(flags).configFile));
+      if (report === undefined) {
+        const text = "this auditor has no accounting.toml: follow docs/operate/accounting.md";
+        throw new HsmError("ERR_INVALID_CONFIG", text);
+      }
+      print(program.opts<GlobalOptions>(), report, linesOf(report).map(oneLine).join("\n"));
+      process.exitCode = report.findings.length === 0 ? 0 : findingsExitCode;
+    });
+}
+
+function linesOf({ checked, findings, zones }: KskReport): string[] {
+  return [
+    ...zones.flatMap(({ zone, silent, keys }) => [
+      ...keys.map(
+        ({ name, firstServed, origin = "is not expected" }) =>
+          `${name}, first served at ${firstServed}, ${origin}`,
+      ),
+      ...(silent.length === 0 ? [] : [`${zone} is not served by ${silent.join(", ")}`]),
+    ]),
+    ...findings.map((one) => `${shortId(one)} ${formatFinding(one)}`),
+    `${findings.length} findings${checked === undefined ? "" : ` in the requests until ${checked}`}`,
+    ...(findings.length === 0
+      ? []
+      : ["Follow docs/repair/incidents.md, “A KSK has signed something unknown”."]),
+  ];
+}

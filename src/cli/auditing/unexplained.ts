@@ -1,0 +1,111 @@
+/** @module `thsm audit unexplained`: lists the signatures that the saved versions of zones do not explain. */
+import { access, constants } from "node:fs/promises";
+import type { Command } from "commander";
+import { findUnexplained, type UnexplainedReport } from "../../audit/index.js";
+import { HsmError, reasonOf } from "../../errors.js";
+import { withHistory, type SourceFlags } from "../../procedures/auditing/history.js";
+import { oneLine } from "../../util/one-line.js";
+
+import { print, type GlobalOptions } from "../context.js";
+import { findingsExitCode } from "../exit-codes.js";
+import { showProgress } from "../progress.js";
+import { scopeOf, withScope, withSource, type ScopeFlags } from "./source.js";
+
+const shownRequests = 5;
+const reasons = {
+  invalid: "does not verify",
+  "no-key": "names a key that no DNSKEY record in the files has",
+  unsupported: "has an unsupported type or algorithm; for a type, save the zone with kdig +generic",
+} as const;
+
+export function addUnexplainedCommand(program: Command, audit: Command): void {
+  withScope(withSource(audit.command("unexplained")))
+    .description(
+      "list the requested signatures that the saved versions of your zones do not explain",
+    )
+    .argument(
+      "<file...>",
+      "signed zone files, transfers by dig or kdig, or output of kjournalprint",
+    )
+    .addHelpText(
+      "after",
+      `
+Verifies the RRSIGs in the files, and compares them with the requests for all
+keys. A request is explained if its RRSIG is in a file, or if it signed data
+that the zone had at that time. The rest are listed by client and session.
+
+Specify the journals of all signers, and start the period where the journals
+start. A file that has only changes continues the file before it.
+
+The command does not find a false record that was published in the zone, and
+does not verify the audit log. See docs/repair/incidents.md, “Account for the
+signatures”.
+
+Examples:
+  kjournalprint example.com >signer1.journal
+  thsm audit unexplained --since 2026-03-01 signer1.journal signer2.journal
+  thsm audit unexplained --key KEYID archive/*.zone
+
+Exit codes:
+  0  every request is explained
+  1  usage error
+  2  a file or the audit log could not be read
+  3  a request is unexplained or missing, or an RRSIG does not verify`,
+    )
+    .action(async (files: string[], flags: SourceFlags & ScopeFlags) => {
+      const scope = scopeOf(flags);
+      await withHistory(flags, async ({ source, cluster }) => {
+        // Reading the log can take hours.
+        for (const file of files) await requireReadable(file);
+        const progress = showProgress();
+        const onProgress = (text: string): void => progress.update(text);
+        const report = await findUnexplained(files, source, cluster, { scope, onProgress }).finally(
+          () => progress.end("finished"),
+        );
+        print(program.opts<GlobalOptions>(), report, linesOf(report).map(oneLine).join("\n"));
+        const faults = report.unexplained + report.missingEntries + report.rrsigs.invalid;
+        process.exitCode = faults === 0 ? 0 : findingsExitCode;
+      });
+    });
+}
+
+async function requireReadable(file: string): Promise<void> {
+  await access(file, constants.R_OK).catch((cause: unknown) => {
+    throw new HsmError("ERR_INVALID_ARGUMENT", `cannot read ${file}: ${reasonOf(cause)}`, {
+      cause,
+    });
+  });
+}
+
+function linesOf(report: UnexplainedReport): string[] {
+  const { requested, published, discarded, unexplained, missingEntries, rrsigs } = report;
+  const unverified = rrsigs.invalid + rrsigs["no-key"] + rrsigs.unsupported;
+  return [
+    ...report.groups.flatMap(
+      ({ client, application, session, key, label, inputs, first, last, requests }) => [
+        `UNEXPLAINED ${inputs} by client ${client}${application === undefined ? "" : ` (${application})`} in session ${session} with key ${key} ${JSON.stringify(label)}, ${first} to ${last}`,
+        ...requests.slice(0, shownRequests).map(({ time, rid }) => `  ${time} request ${rid}`),
+      ],
+    ),
+    ...report.unverified.map(
+      ({ file, line, owner, type, reason }) =>
+        `${file}, line ${line}: the RRSIG of ${owner} ${type} ${reasons[reason]}`,
+    ),
+    ...report.zones.map(
+      ({ zone, versions, longestValiditySeconds: seconds }) =>
+        `zone ${zone}: ${versions} versions; the longest validity is ${(seconds / 86_400).toFixed(1)} days`,
+    ),
+    ...(missingEntries === 0
+      ? []
+      : [
+          `${missingEntries} entries of THSM_REQ are missing or unreadable, and may hide signatures: run thsm audit verify`,
+        ]),
+    ...(report.isSearchComplete
+      ? []
+      : [
+          "the search for discarded signatures reached its limit: add the missing journals, or shorten the period",
+        ]),
+    `${rrsigs.valid} RRSIGs are valid, and ${unverified} are not verified`,
+    `${requested} signatures were requested: ${published} are in the files, ${discarded} are discarded signatures of published data, ${unexplained} are unexplained`,
+  ];
+}

@@ -1,0 +1,27 @@
+/** @module The monitoring service's loop that accounts for the KSKs. */
+import { setTimeout as delay } from "node:timers/promises";
+import { KskAccountant, type KskReport } from "../../audit/index.js";
+import { readKeys } from "../../diagnosis/cluster/key-state.js";
+
+const pauseMs = 20_000;
+
+/** It shares the snapshot of THSM_KEY with the service's status. */
+export function kskAccountantOf(auditorFile: string, log: (text: string) => void): KskAccountant {
+  return new KskAccountant(auditorFile, {
+    log,
+    readKeys: async (cluster, name, reader) =>
+      (await readKeys({ cluster, name }, reader, undefined)).tracker,
+  });
+}
+
+export async function accountForKsks(
+  auditorFile: string,
+  log: (text: string) => void,
+  onReport: (report: KskReport | undefined) => void,
+): Promise<never> {
+  const accountant = kskAccountantOf(auditorFile, log);
+  for (;;) {
+    onReport(await accountant.round());
+    await delay(pauseMs);
+  }
+}
