@@ -253,7 +253,9 @@ export function kskMetrics({
   findings,
 }: Pick<KskReport, "checked" | "findings">): Metric[] {
   // The timestamp shows a check that has stopped, so that an outage pages only once.
-  const open = findings.filter(({ basis }) => basis?.startsWith("stopped") !== true);
+  const open = findings.filter(
+    ({ code, basis }) => code !== "AUDIT_KSK_UNCHECKED" || basis !== "stopped",
+  );
   const counts = new Map<string, number>();
   for (const { code, client = "" } of open)
     counts.set(`${code} ${client}`, (counts.get(`${code} ${client}`) ?? 0) + 1);

@@ -6,6 +6,7 @@ import { expect } from "chai";
 import { KskLedger } from "../../src/audit/accounting/ksk-ledger.js";
 import type { Accounting } from "../../src/audit/accounting/ksk-settings.js";
 import { findingId } from "../../src/audit/index.js";
+import { kskMetrics } from "../../src/reports/metrics-file.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { numberToBytes } from "../../src/scheme/math/bytes.js";
 import type { Entry } from "../../src/streams/access/read.js";
@@ -68,6 +69,7 @@ describe("the accounting for KSKs", () => {
     settings = {
       zones,
       dealers: ["knot"],
+      ksks: [],
       keys: [zsk.toString("base64", 4)],
       graceMs: 300_000,
       maxValidityMs: 31_000 * day,
@@ -251,6 +253,46 @@ describe("the accounting for KSKs", () => {
     expect(ledger.state.findings[0]?.text).to.include("did not serve the zone");
     publish();
     expect(await round()).to.deep.equal([]);
+  });
+
+  it("has a metric for a stray signature, whatever digest the intruder chooses", async () => {
+    await start();
+    history.request(session, {
+      inputs: [Buffer.from("stopped".padEnd(43, "A"), "base64url").toString("hex")],
+    });
+    await afterGrace();
+    expect(kskMetrics(ledger.state)[0]?.samples).to.deep.equal([
+      { labels: { code: "AUDIT_KSK_UNEXPLAINED", client: "knot" }, value: 1 },
+    ]);
+  });
+
+  it("explains the requests from a long absence of the service", async () => {
+    await start();
+    for (let i = 0; i < 20; i++) {
+      sign(usual);
+      history.pause(3 * 3_600_000);
+    }
+    expect(await afterGrace()).to.deep.equal([]);
+  });
+
+  it("reports a key again if its declaration is removed, or if it returns after its acknowledgement", async () => {
+    await start();
+    settings = { ...settings, keys: [] };
+    expect(await round()).to.deep.equal(["UNKNOWN_KEY"]);
+    acknowledge();
+    expect(await afterGrace()).to.deep.equal([]);
+    sign(keySet(ksk))();
+    expect(await afterGrace()).to.deep.equal([]);
+    sign(usual)();
+    expect(await afterGrace()).to.deep.equal(["UNKNOWN_KEY"]);
+  });
+
+  it("reports a signature of a named KSK that no server serves", async () => {
+    await start(keySet(zsk));
+    settings = { ...settings, ksks: [history.key] };
+    expect(await round()).to.deep.equal([]);
+    sign(keySet(ksk, evil));
+    expect(await afterGrace()).to.deep.equal(["UNEXPLAINED"]);
   });
 
   const losses: Record<string, (requests: HistoryBuilder["streams"]["THSM_REQ"]) => void> = {

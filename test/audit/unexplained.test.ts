@@ -1,4 +1,4 @@
-/** @module The files in zones/ are the output of Knot 3.2, and of dig and dnssec-signzone from BIND 9.18. */
+/** @module The files in zones/ are the output of Knot 3.2 and 3.4, and of dig and dnssec-signzone from BIND 9.18. */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -56,6 +56,11 @@ describe("the list of unexplained signatures", () => {
       expect(zones[0]?.versions).to.equal(files[0] === "bind.zone" ? 1 : 2);
     });
   }
+
+  it("verifies the changes that precede the whole version in a journal that Knot has merged", async () => {
+    const { rrsigs, zones } = await report([saved("merged.journal")]);
+    expect([rrsigs.invalid, rrsigs["no-key"], zones[0]?.versions]).to.deep.equal([0, 0, 21]);
+  });
 
   it("reports an RRSIG that does not cover the saved records, and explains no request with it", async () => {
     const zone = whole(1).replace(
@@ -127,6 +132,16 @@ describe("the list of unexplained signatures", () => {
       expect(Date.parse(groups[0]!.first)).to.be.closeTo(lateMs, 1000);
     });
   }
+
+  it("does not explain a backdated signature of a removed RRset, although a published RRSIG has the same period", async () => {
+    const [gone, kept] = names as [Rrset, Rrset];
+    const past = Math.floor(Date.parse(history.time()) / 1000) - 5401;
+    const files = [whole(1, [gone, kept]), whole(2, [kept]) + signer.signed(kept, past)];
+    history.request(knot, {
+      inputs: [kept, gone].map((one) => digestOf(signer.dnskey, one, past)),
+    });
+    expect(await report(files)).to.include({ discarded: 0, unexplained: 1 });
+  });
 
   it("counts missing entries of the log only within the period", async () => {
     const zone = whole(1, []);

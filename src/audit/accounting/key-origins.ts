@@ -14,7 +14,7 @@ export interface KeyVerdict {
 }
 
 /** RFC 8078 §4. */
-export function isDeletion(key: SeenKey): boolean {
+function isDeletion(key: SeenKey): boolean {
   return (rdatasOf(key)[0]?.[3] ?? Buffer.from(key.ds ?? "", "hex")[2]) === 0;
 }
 

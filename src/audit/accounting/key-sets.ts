@@ -1,5 +1,4 @@
 /** @module Fetches a zone's DNSKEY, CDS and CDNSKEY RRsets, records their keys, and finds the requests that sign them. */
-import { setImmediate as yieldTurn } from "node:timers/promises";
 import { isAnchored, usableDs } from "../../dns/apex.js";
 import { keyTagOfData } from "../../dns/dnskey.js";
 import { zoneKeyIn } from "../../dns/master-file.js";
@@ -13,7 +12,9 @@ import { publicIdOf, type KeySet, type SeenKey, type Use, type ZoneState } from 
 const [dnskeyType, cdsType] = [48, 59];
 const dayMs = 86_400_000;
 /** A compromised signer can serve other sets in every round. */
-const most = { sets: 48, periods: 8, keys: 1000 };
+const most = { sets: 32, records: 32, bytes: 1100, periods: 8, flags: 3, keys: 200 };
+/** A key that returns after this long is new again. It may be a retired key that was stolen. */
+const absenceMs = 300_000;
 /** How many seconds a signing run may take to reach the KSK, and how far the clocks may differ. */
 const [slower, skew] = [600, 60];
 
@@ -23,7 +24,11 @@ export async function pollZones(
   zones: Readonly<Record<string, ZoneState>>,
   now: () => number,
 ): Promise<void> {
-  for (const zone of Object.values(zones)) zone.silent = [];
+  for (const zone of Object.values(zones)) {
+    zone.silent = [];
+    for (const key of zone.keys)
+      if (key.seenMs <= (zone.seenMs ?? 0) - absenceMs) key.isWithdrawn = true;
+  }
   const poll = async (address: string): Promise<void> => {
     const names = [...servers].flatMap(([name, all]) => (all.includes(address) ? name : []));
     const questions = names.flatMap((name) =>
@@ -63,7 +68,8 @@ function record(
   const own = records.filter(({ owner }) => owner === name);
   const datas = own.filter((one) => typeNumber(one.type) === type).map(({ data }) => data);
   const rdatas = [...new Set(datas.map((data) => data.toString("base64")))].toSorted();
-  if (rdatas.length === 0 || datas.some(({ length }) => length < 5)) return false;
+  if (datas.length === 0 || datas.length > most.records) return false;
+  if (datas.some(({ length }) => length < 5 || length > most.bytes)) return false;
   if (!datas.every((data) => recordKey(name, zone, type, data, nowMs))) return false;
   let set = zone.sets.find((one) => one.type === type && one.rdatas.join() === rdatas.join());
   if (set === undefined) zone.sets.push((set = { type, rdatas, periods: [], seenMs: nowMs }));
@@ -103,7 +109,7 @@ function recordKey(
     zone.keys.push(key);
   }
   if (type !== cdsType && !key.rdatas.includes(text)) {
-    if (key.rdatas.length >= most.periods) return false;
+    if (key.rdatas.length >= most.flags) return false;
     key.rdatas.push(text);
     // A CDS record may announce a key before the zone publishes it.
     const published = key;
@@ -116,6 +122,11 @@ function recordKey(
   // The parent makes a DS record from a CDS or CDNSKEY record, whatever the key's flags.
   key.isKsk ||= type !== dnskeyType || (data.readUInt16BE() & 1) === 1;
   key.seenMs = nowMs;
+  if (key.isWithdrawn === true && key.origin !== undefined) {
+    key.firstMs = nowMs;
+    delete key.origin;
+  }
+  delete key.isWithdrawn;
   return true;
 }
 
@@ -136,53 +147,47 @@ export function publicIdIn(key: SeenKey): string | undefined {
 }
 
 /**
- * Yields each use that signs one of the zone's sets, with the RRSIG's expiration. A standby's RRSIG, or one that was soon
- * replaced, may never be seen. So unless `isQuick`, this also tries the inceptions near those of the requests and the served RRSIGs.
+ * The inceptions to try for these uses. A standby's RRSIG, or one that was soon replaced, may never be seen. Its inception is
+ * near that of a served RRSIG, or at the usual offset from its request.
  */
-export async function* explainUses(
-  name: string,
-  zone: ZoneState,
-  key: SeenKey,
-  uses: Map<string, Use>,
-  { graceMs, isQuick }: { readonly graceMs: number; readonly isQuick: boolean },
-): AsyncGenerator<{ readonly use: Use; readonly expirationMs: number }> {
-  const served = zone.sets.flatMap(({ periods }) => periods);
-  const lifetimes = [...new Set(served.map(([, , lifetime]) => lifetime))].slice(0, most.periods);
-  const requested = [...uses.values()].flatMap(({ timeMs }) =>
-    inceptionOffsets.map((offset) => Math.floor(timeMs / 1000) - offset),
-  );
-  const anchors = isQuick
-    ? []
-    : [...newest(requested), ...newest(served.map(([, inception]) => inception))];
-  const inceptions = new Set(
-    anchors.flatMap((anchor) => Array.from({ length: slower + skew }, (_, i) => anchor + skew - i)),
-  );
-  for (const set of zone.sets) {
-    for (const rdata of rdatasOf(key)) {
-      for (const ttl of new Set(set.periods.map(([one]) => one))) {
-        const signed = signedData(headOf(name, set.type, ttl, rdata), wireOf(name), rdatasOf(set));
-        const guesses = lifetimes.flatMap((lifetime) =>
-          Array.from(inceptions, (one) => [ttl, one, lifetime] as const),
-        );
-        for (const [, inception, lifetime] of isQuick ? set.periods : guesses) {
-          setPeriod(signed, inception, lifetime);
-          const use = uses.get(idOfSigned(signed));
-          // A withdrawn set may have a compromised key.
-          if (use === undefined || set.seenMs < use.timeMs - graceMs) continue;
-          uses.delete(use.id);
-          yield { use, expirationMs: 1000 * signed.readUInt32BE(8) };
-        }
-        if (uses.size === 0) return;
-        await yieldTurn();
+export function likelyInceptions({ sets }: ZoneState, uses: readonly Use[]): number[] {
+  const served = sets.flatMap(({ periods }) => periods.map(([, inception]) => inception));
+  const anchors = [
+    ...uses.flatMap(({ timeMs }) =>
+      inceptionOffsets.map((offset) => Math.floor(timeMs / 1000) - offset),
+    ),
+    ...[...new Set(served)].toSorted((a, b) => b - a).slice(0, most.periods),
+  ];
+  const around = (anchor: number): number[] =>
+    Array.from({ length: slower + skew }, (_, i) => anchor + skew - i);
+  return [...new Set(anchors.flatMap(around))];
+}
+
+/**
+ * Finds the uses that sign this set, and returns the expiration of each one's RRSIG. Without `inceptions`, it tries the
+ * served RRSIGs.
+ */
+export function usesOfSet(
+  { name, key }: { readonly name: string; readonly key: SeenKey },
+  set: KeySet,
+  uses: ReadonlyMap<string, Use>,
+  inceptions?: readonly number[],
+): Map<Use, number> {
+  const found = new Map<Use, number>();
+  const kinds = new Map(set.periods.map((one) => [`${one[0]} ${one[2]}`, one]));
+  for (const rdata of rdatasOf(key)) {
+    for (const [ttl, served, lifetime] of inceptions
+      ? [...kinds.values()].slice(-2)
+      : set.periods) {
+      const signed = signedData(headOf(name, set.type, ttl, rdata), wireOf(name), rdatasOf(set));
+      for (const inception of inceptions ?? [served]) {
+        setPeriod(signed, inception, lifetime);
+        const use = uses.get(idOfSigned(signed));
+        if (use !== undefined) found.set(use, 1000 * signed.readUInt32BE(8));
       }
     }
   }
-}
-
-/** One for each minute, and at most 16, which bounds the work during a flood. */
-function newest(times: readonly number[]): number[] {
-  const minutes = new Set(times.map((time) => 60 * Math.ceil(time / 60)));
-  return [...minutes].toSorted((a, b) => b - a).slice(0, 16);
+  return found;
 }
 
 /** An RRSIG's RDATA without its period and signature (RFC 4034 §3.1). */

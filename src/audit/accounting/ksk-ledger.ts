@@ -2,35 +2,28 @@
  * @module Accounts for each use of a KSK. One signature over an intruder's DNSKEY would let them forge anything without a
  * record. So each request must sign a set that a server has served, and each key in those sets must be expected.
  */
-import { hash } from "node:crypto";
+import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { findingId } from "../checks/acknowledged.js";
 import { toFinding, type Finding, type FindingCode } from "../checks/findings.js";
-import { declarationOf, describeKey, isDeletion, judgeKeys } from "./key-origins.js";
-import { explainUses, pollZones, publicIdIn } from "./key-sets.js";
-import { RequestFollower, type RequestSources } from "./ksk-requests.js";
+import { declarationOf, describeKey, judgeKeys } from "./key-origins.js";
+import { pollZones, publicIdIn } from "./key-sets.js";
+import { UseSearch, type Ksk } from "./ksk-search.js";
+import { publicIdFor, RequestFollower, type RequestSources } from "./ksk-requests.js";
 import type { Accounting } from "./ksk-settings.js";
-import type { KskState, SeenKey, Use, ZoneState } from "./ksk-state.js";
-
-interface Ksk {
-  readonly name: string;
-  readonly zone: ZoneState;
-  readonly key: SeenKey;
-}
+import type { KskState, SeenKey, Use } from "./ksk-state.js";
 
 /** A replica of THSM_KEY may lag. */
 const newKeyMs = 60_000;
 const mostEvents = 1000;
+const acknowledgedOrigin = "was acknowledged";
 
 export class KskLedger {
   readonly state: KskState;
   readonly #now: () => number;
   readonly #report: (text: string) => void;
   readonly #follower = new RequestFollower();
-  /** By `publicIdOf`: the uses and sets of the last search, which need not be repeated. */
-  readonly #searched = new Map<string, string>();
-  /** Why a key is not expected. */
-  readonly #doubts = new WeakMap<SeenKey, string>();
+  readonly #search = new UseSearch();
 
   /** `report` gets a line for each new key. */
   constructor(state: KskState, now: () => number, report: (text: string) => void) {
@@ -64,22 +57,46 @@ export class KskLedger {
     cluster: Cluster,
     sources: Omit<RequestSources, "now">,
   ): Promise<void> {
-    const [startMs, ksks] = [this.#now(), this.#ksks()];
-    const isComplete = await this.#follower.follow(this.state, new Set(ksks.keys()), {
+    const startMs = this.#now();
+    const isComplete = await this.#follower.follow(this.state, new Set(this.#ksks().keys()), {
       ...sources,
       now: this.#now,
     });
-    const open = this.#keys().filter(([, key]) => key.origin === undefined);
+    await this.#judgeKeys(settings, cluster, sources);
+    const named = await Promise.all(
+      settings.ksks.map(async (id) => publicIdFor((await sources.keys()).get(id))),
+    );
+    this.state.named = named.filter((one) => one !== undefined);
+    const unknown = settings.ksks.find((_id, i) => named[i] === undefined);
+    if (unknown !== undefined)
+      throw new HsmError(
+        "ERR_INVALID_CONFIG",
+        `ksks in accounting.toml names ${unknown}, but the cluster has no such key`,
+      );
+    if (isComplete) this.state.checkedMs = startMs;
+  }
+
+  async #judgeKeys(
+    settings: Accounting,
+    cluster: Cluster,
+    { keys }: Pick<RequestSources, "keys">,
+  ): Promise<void> {
+    const declared = [settings.dealers, settings.keys].join(" ");
+    const isOutdated = (key: SeenKey): boolean =>
+      declared !== this.state.declared &&
+      key.isWithdrawn !== true &&
+      key.origin !== acknowledgedOrigin;
+    const open = this.#keys().filter(([, key]) => key.origin === undefined || isOutdated(key));
     const verdicts =
-      open.length === 0 ? [] : judgeKeys(open, settings, cluster, (await sources.keys()).table);
+      open.length === 0 ? [] : judgeKeys(open, settings, cluster, (await keys()).table);
     for (const [i, [name, key]] of open.entries()) {
       const { isExpected = false, text = "" } = verdicts[i] ?? {};
-      if (this.#doubts.get(key) !== text)
+      if ((key.origin ?? key.doubt) !== text)
         this.#report(`new key: ${describeKey(name, key)} ${text}`);
-      if (isExpected) key.origin = text;
-      else this.#doubts.set(key, text);
+      delete key[isExpected ? "doubt" : "origin"];
+      key[isExpected ? "origin" : "doubt"] = text;
     }
-    if (isComplete) this.state.checkedMs = startMs;
+    this.state.declared = declared;
   }
 
   /** Explains what it can, forgets what is acknowledged, and updates `state.findings`. */
@@ -91,10 +108,11 @@ export class KskLedger {
       // A clock that was set back must not postpone a finding.
       Math.abs(this.#now() - sinceMs) >= Math.min(waitMs, settings.graceMs);
     const findings: Finding[] = [];
+    this.#search.startRound();
     for (const [publicId, own] of ksks) {
       const uses = state.uses[publicId];
       if (uses === undefined) continue;
-      uses.list = await this.#unexplained(publicId, uses.list, own, settings);
+      uses.list = await this.#unexplained(uses.list, own, settings);
       uses.list = uses.list.filter((use) => isOpen(unexplained(use, own)));
       for (const use of uses.list.filter(({ noticedMs }) => isDue(noticedMs)).slice(0, mostEvents))
         findings.push(unexplained(use, own));
@@ -114,9 +132,9 @@ export class KskLedger {
       findings.push(toFinding({ code: "AUDIT_KSK_UNCHECKED", stream: "THSM_REQ", seq: [], text }));
     }
     for (const [name, key] of this.#keys()) {
-      if (key.origin !== undefined || !isDue(key.firstMs, newKeyMs)) continue;
+      if (key.doubt === undefined || !isDue(key.firstMs, newKeyMs)) continue;
       const [time, value] = [timeOf(key.firstMs), declarationOf(key)];
-      const text = `${describeKey(name, key)}, first served at ${time}, ${this.#doubts.get(key) ?? "is not known to be expected"}: ${value}`;
+      const text = `${describeKey(name, key)}, first served at ${time}, ${key.doubt}: ${value}`;
       const finding = toFinding({
         code: "AUDIT_KSK_UNKNOWN_KEY",
         stream: "THSM_KEY",
@@ -126,53 +144,28 @@ export class KskLedger {
         basis: `${name} ${value} ${time}`,
       });
       if (isOpen(finding)) findings.push(finding);
-      else if (!isDeletion(key)) key.origin = "was acknowledged";
-      // A later request to delete the DS records must be reported again.
-      else if (isDue(key.seenMs)) this.#forget(name, key);
+      else {
+        key.origin = acknowledgedOrigin;
+        delete key.doubt;
+      }
     }
     state.events = state.events.filter(isOpen);
     state.findings = [...state.events, ...findings.filter(isOpen)];
   }
 
-  async #unexplained(
-    publicId: string,
-    list: Use[],
-    ksks: readonly Ksk[],
-    settings: Accounting,
-  ): Promise<Use[]> {
-    const { graceMs, maxValidityMs } = settings;
-    const left = new Map(list.map((use) => [use.id, use]));
-    if (left.size === 0) return list;
-    const latestMs = Math.max(...list.map(({ timeMs }) => timeMs));
-    const sets = ksks.flatMap(({ zone }) =>
-      zone.sets.map(({ rdatas, periods, seenMs }) =>
-        [rdatas, periods, seenMs >= latestMs - graceMs].join(),
-      ),
-    );
-    const stampOf = (): string => hash("sha256", [...left.keys(), ...sets.toSorted()].join());
-    for (const isQuick of [true, false]) {
-      if (!isQuick && this.#searched.get(publicId) === stampOf()) break;
-      for (const { name, zone, key } of ksks) {
-        if (left.size === 0) break;
-        for await (const { use, expirationMs } of explainUses(name, zone, key, left, {
-          graceMs,
-          isQuick,
-        })) {
-          if (expirationMs - use.timeMs <= maxValidityMs) continue;
-          // The use stays unexplained, and so is still reported.
-          if (this.state.events.length >= mostEvents) return list;
-          const finding = findingOn(
-            "AUDIT_KSK_VALIDITY",
-            use,
-            ksks,
-            `is valid until ${timeOf(expirationMs)}`,
-          );
-          this.state.events.push(finding);
-        }
-      }
+  async #unexplained(list: Use[], ksks: readonly Ksk[], settings: Accounting): Promise<Use[]> {
+    const { events } = this.state;
+    const explained = await this.#search.explain(list, ksks, settings.graceMs);
+    for (const [use, expirationMs] of explained) {
+      if (expirationMs - use.timeMs <= settings.maxValidityMs) continue;
+      // The use then stays unexplained, and so is still reported.
+      if (events.length >= mostEvents) explained.delete(use);
+      else
+        events.push(
+          findingOn("AUDIT_KSK_VALIDITY", use, ksks, `is valid until ${timeOf(expirationMs)}`),
+        );
     }
-    this.#searched.set(publicId, stampOf());
-    return [...left.values()];
+    return list.filter((use) => !explained.has(use));
   }
 
   #keys(): [zone: string, key: SeenKey][] {
@@ -181,17 +174,13 @@ export class KskLedger {
     );
   }
 
-  #forget(name: string, key: SeenKey): void {
-    const zone = this.state.zones[name];
-    if (zone !== undefined) zone.keys = zone.keys.filter((one) => one !== key);
-  }
-
   /** By `publicIdOf`. Zones can share a KSK. */
   #ksks(): Map<string, Ksk[]> {
-    const ksks = new Map<string, Ksk[]>();
+    const named = new Set(this.state.named);
+    const ksks = new Map([...named].map((publicId): [string, Ksk[]] => [publicId, []]));
     for (const [name, key] of this.#keys()) {
-      const [publicId, zone] = [key.isKsk && publicIdIn(key), this.state.zones[name]];
-      if (publicId && zone)
+      const [publicId, zone] = [publicIdIn(key), this.state.zones[name]];
+      if (publicId && zone && (key.isKsk || named.has(publicId)))
         ksks.set(publicId, [...(ksks.get(publicId) ?? []), { name, zone, key }]);
     }
     return ksks;
@@ -212,7 +201,10 @@ function unexplained(use: Use, ksks: readonly Ksk[]): Finding {
 
 function findingOn(code: FindingCode, use: Use, [ksk]: readonly Ksk[], what: string): Finding {
   const { id, seq, key, client, session, rid, timeMs } = use;
-  const [time, name] = [timeOf(timeMs), ksk === undefined ? key : describeKey(ksk.name, ksk.key)];
+  const [time, name] = [
+    timeOf(timeMs),
+    ksk === undefined ? `key ${key}` : describeKey(ksk.name, ksk.key),
+  ];
   const text = `the signature that client ${client} requested from ${name} at ${time} (session ${session}, request ${rid}) ${what}`;
   return toFinding({
     code,

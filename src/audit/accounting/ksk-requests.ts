@@ -1,7 +1,8 @@
 /** @module Follows THSM_REQ from the saved position, and keeps the uses of each key that is or may become a KSK. */
 import { HsmError } from "../../errors.js";
 import { dnskeyNameOf } from "../../keys/group-key.js";
-import { needsGuard } from "../../keys/guard-record.js";
+import { guardsOf, wasInForce } from "../../keys/guard-record.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import type { KeyTracker } from "../../keys/key-tracker.js";
 import { firstDealing } from "../../keys/origin.js";
 import type { Entry, StreamReader } from "../../streams/access/read.js";
@@ -97,10 +98,9 @@ export class RequestFollower {
       if (cached !== undefined && !ksks.has(cached) && state.uses[cached]?.dropped !== undefined)
         continue;
       const record = (await keys()).get(key);
-      const name = record && dnskeyNameOf(firstDealing(record).proposal);
+      const publicId = publicIdFor(record);
       // The nodes refuse an unknown key, and the audit compares a guarded key with its approvals.
-      if (record === undefined || name === undefined || needsGuard(record)) continue;
-      const publicId = publicIdOf(name);
+      if (!record || publicId === undefined || guardsOf(record).some(wasInForce)) continue;
       this.#publicIds.set(key, publicId);
       const uses = (state.uses[publicId] ??= { list: [] });
       const isKsk = ksks.has(publicId);
@@ -115,6 +115,11 @@ export class RequestFollower {
       if (!isKsk && uses.dropped !== undefined) uses.list = [];
     }
   }
+}
+
+export function publicIdFor(record: KeyRecord | undefined): string | undefined {
+  const name = record && dnskeyNameOf(firstDealing(record).proposal);
+  return name && publicIdOf(name);
 }
 
 function hashOf(entry: Entry): string {

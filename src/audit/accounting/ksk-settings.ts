@@ -46,6 +46,15 @@ export class AccountingSettings {
   )
   readonly keys?: string[];
 
+  @Setting(
+    "ids of further KSKs, such as a spare one that only a DS record names, or one without the SEP flag",
+    "none",
+  )
+  @IsOptional()
+  @IsArray()
+  @Matches(/^[0-9a-f]{32}$/, { each: true, message: "ksks must be whole key ids" })
+  readonly ksks?: string[];
+
   @Setting("how long after its request a KSK's signature may stay valid", "31d")
   @IsOptional()
   @IsDuration()
@@ -62,6 +71,7 @@ export interface Accounting {
   readonly zones: ReadonlyMap<string, readonly string[]>;
   readonly dealers: readonly string[];
   readonly keys: readonly string[];
+  readonly ksks: readonly string[];
   readonly maxValidityMs: number;
   readonly graceMs: number;
 }
@@ -74,7 +84,7 @@ export function settingsFileOf(auditorFile: string): string {
 export async function readAccounting(auditorFile: string): Promise<Accounting> {
   const path = settingsFileOf(auditorFile);
   const settings = await readConfig(AccountingSettings, path);
-  const { dealers = [], keys = [], maxValidity = "31d", grace = "5m" } = settings;
+  const { dealers = [], keys = [], ksks = [], maxValidity = "31d", grace = "5m" } = settings;
   const zones = new Map(
     settings.zones.map((zone): [string, string[]] => [absolute(zone, "."), []]),
   );
@@ -88,5 +98,12 @@ export async function readAccounting(auditorFile: string): Promise<Accounting> {
   }
   const msIn = (text: string): number => 1000 * (secondsIn(text) ?? 0);
   const declared = keys.map((key) => key.replaceAll(" ", ""));
-  return { zones, dealers, keys: declared, maxValidityMs: msIn(maxValidity), graceMs: msIn(grace) };
+  return {
+    zones,
+    dealers,
+    keys: declared,
+    ksks,
+    maxValidityMs: msIn(maxValidity),
+    graceMs: msIn(grace),
+  };
 }

@@ -25,10 +25,13 @@ export interface SeenKey {
   readonly ds?: string;
   /** It stays a KSK, because the parent may keep its DS record. */
   isKsk: boolean;
-  readonly firstMs: number;
+  firstMs: number;
   seenMs: number;
   /** Why it is expected. */
   origin?: string;
+  /** Why it is not. */
+  doubt?: string;
+  isWithdrawn?: true;
 }
 
 export interface ZoneState {
@@ -68,6 +71,10 @@ export interface KskState {
   position?: { readonly seq: number; readonly hash?: string; readonly timeMs?: number };
   /** When the last round began that read THSM_REQ to its end. */
   checkedMs?: number;
+  /** The dealers and keys that accounting.toml declared when the keys were last judged. */
+  declared?: string;
+  /** The `ksks` of accounting.toml, by `publicIdOf`. */
+  named?: string[];
   readonly zones: Record<string, ZoneState>;
   /** By `publicIdOf`. A new KSK signs before any server shows it, so the first uses of every key are kept. */
   readonly uses: Record<string, Uses>;

@@ -2,7 +2,7 @@
  * @module Follows the saved versions of zones, verifies their RRSIGs, and remembers each RRset that had a valid one. A zone
  * may have millions, so RDATA is kept in one-byte strings, which take a third of the memory of buffers.
  */
-import type { KeyObject } from "node:crypto";
+import { hash, type KeyObject } from "node:crypto";
 import { keyTagOfData } from "../../dns/dnskey.js";
 import {
   isSupportedAlgorithm,
@@ -97,34 +97,62 @@ export class PublishedZones {
     this.#onValid = onValid;
   }
 
-  /** A file of changes continues the previous file. @throws HsmError `ERR_INVALID_ARGUMENT` */
+  /**
+   * Changes apply to the last whole version, in this file or an earlier one. That version may lie anywhere among them, as in
+   * Knot's journal. So the first pass undoes the changes, and the second applies them. @throws HsmError `ERR_INVALID_ARGUMENT`
+   */
   async read(file: string, onRecord: () => void): Promise<void> {
     this.#file = file;
-    let rrsigs = 0;
+    const undone = new Set<string>();
+    let [rrsigs, hasChanges] = [0, false];
     for await (const step of zoneSteps(file)) {
       if (typeof step === "string") {
+        if (step === "whole" && hasChanges)
+          throw this.#unreadable(
+            "a whole zone follows changes: save each journal or transfer in its own file",
+          );
         this.#endVersion();
         if (step === "whole") this.end();
+        else hasChanges = true;
         continue;
       }
       onRecord();
       const { record, isRemoved } = step;
       if (record.type === "RRSIG") rrsigs++;
-      try {
-        if (record.type !== "RRSIG") this.#change(record, isRemoved);
-        else if (!isRemoved) this.#sign(record);
-      } catch (cause) {
-        throw new HsmError("ERR_INVALID_ARGUMENT", `cannot read ${file}: ${reasonOf(cause)}`, {
-          cause,
-        });
-      }
+      if (!hasChanges) this.#take(record, false);
+      else if (record.type !== "RRSIG") this.#take(record, !isRemoved, undone);
     }
     this.#endVersion();
     if (rrsigs === 0)
-      throw new HsmError(
-        "ERR_INVALID_ARGUMENT",
-        `${file} has no RRSIG: specify a signed zone, or its journal`,
-      );
+      throw this.#unreadable("it has no RRSIG: specify a signed zone, or its journal");
+    undone.clear();
+    if (hasChanges) await this.#applyChanges(onRecord);
+  }
+
+  async #applyChanges(onRecord: () => void): Promise<void> {
+    let isChange = false;
+    for await (const step of zoneSteps(this.#file)) {
+      onRecord();
+      if (typeof step === "string") {
+        isChange = step === "change";
+        this.#endVersion();
+      } else if (isChange) this.#take(step.record, step.isRemoved);
+    }
+    this.#endVersion();
+  }
+
+  /** With `once`, only the first change of each record counts. */
+  #take(record: ZoneRecord, isRemoved: boolean, once?: Set<string>): void {
+    try {
+      if (record.type !== "RRSIG") this.#change(record, isRemoved, once);
+      else if (!isRemoved) this.#sign(record);
+    } catch (cause) {
+      throw this.#unreadable(reasonOf(cause), cause);
+    }
+  }
+
+  #unreadable(reason: string, cause?: unknown): HsmError {
+    return new HsmError("ERR_INVALID_ARGUMENT", `cannot read ${this.#file}: ${reason}`, { cause });
   }
 
   /** Call this after the last file. */
@@ -135,9 +163,14 @@ export class PublishedZones {
     this.#whole++;
   }
 
-  #change(record: ZoneRecord, isRemoved: boolean): void {
+  #change(record: ZoneRecord, isRemoved: boolean, once?: Set<string>): void {
     const name = nameOf(record.owner, record.type);
     const rdata = rdataOf(record);
+    if (
+      once !== undefined &&
+      once.size === once.add(hash("sha256", name + rdata?.toString("latin1"), "base64")).size
+    )
+      return;
     if (record.type === "DNSKEY" && rdata !== undefined) this.#addKey(record.owner, rdata);
     const slot = this.#slots.get(name) ?? { whole: 0, data: "", published: undefined };
     this.#slots.set(name, slot);

@@ -3,7 +3,7 @@
  * gives all RRSIGs of a run one validity period. So this module guesses that period, and hashes the published RRsets again.
  */
 import { setImmediate as yieldTurn } from "node:timers/promises";
-import { idOfSigned, setPeriod } from "./inputs.js";
+import { idOfSigned, inceptionOffsets, setPeriod } from "./inputs.js";
 import { signedBytesOf, typeIn, type PublishedRrset, type PublishedZone } from "./published.js";
 
 /** What `Rebuilder` needs of a request. */
@@ -128,7 +128,8 @@ export class Rebuilder {
   ): void {
     for (const hit of hits.splice(0))
       if (!isOpen()) hits.push(hit);
-      else if (time - hit.time <= slower) this.#try(hit.run, hit.inception, hit.run.zone.rrsets);
+      else if (time - hit.time <= slower)
+        this.#try(hit.run, hit.inception, time, hit.run.zone.rrsets);
     if (!isOpen()) return;
     const guesses = runs.map((run): [Run, number] => [run, run.head.readUInt32BE(12)]);
     for (let shift = 0; shift <= slower; shift++)
@@ -140,8 +141,8 @@ export class Rebuilder {
       const name = `${inception} ${lifetimeOf(head)} ${head.toString("latin1", 16)}`;
       if (tried.has(name)) continue;
       tried.add(name);
-      if (this.#try(run, inception, this.#probesOf(zone, inception)) === 0) continue;
-      if (isOpen()) this.#try(run, inception, zone.rrsets);
+      if (this.#try(run, inception, time, this.#probesOf(zone, inception)) === 0) continue;
+      if (isOpen()) this.#try(run, inception, time, zone.rrsets);
       else hits.push({ run, inception, time });
       if (!isOpen()) return;
     }
@@ -163,13 +164,14 @@ export class Rebuilder {
   }
 
   /** Returns how many inputs it has explained. */
-  #try(run: Run, inception: number, rrsets: readonly PublishedRrset[]): number {
+  #try(run: Run, inception: number, time: number, rrsets: readonly PublishedRrset[]): number {
     const [before, head] = [this.rebuilt, Buffer.from(run.head)];
     setPeriod(head, inception, lifetimeOf(head));
+    // An intruder would want a signature over withdrawn data, and can backdate its inception.
+    const signedAt = Math.max(inception, time - Math.max(...inceptionOffsets));
     for (const rrset of rrsets) {
       this.#budget--;
-      // A signature over withdrawn data is what an intruder would want.
-      if (withdrawnAt(rrset) < inception - lag) continue;
+      if (withdrawnAt(rrset) < signedAt - lag) continue;
       head.writeUInt16BE(typeIn(rrset));
       head.writeUInt8(rrset.labels, 3);
       head.writeUInt32BE(rrset.ttl, 4);

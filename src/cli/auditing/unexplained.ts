@@ -1,5 +1,5 @@
 /** @module `thsm audit unexplained`: lists the signatures that the saved versions of zones do not explain. */
-import { access, constants } from "node:fs/promises";
+import { access, constants, stat } from "node:fs/promises";
 import type { Command } from "commander";
 import { findUnexplained, type UnexplainedReport } from "../../audit/index.js";
 import { HsmError, reasonOf } from "../../errors.js";
@@ -35,7 +35,7 @@ keys. A request is explained if its RRSIG is in a file, or if it signed data
 that the zone had at that time. The rest are listed by client and session.
 
 Specify the journals of all signers, and start the period where the journals
-start. A file that has only changes continues the file before it.
+start. Before a file that has only changes, specify a whole version of its zone.
 
 The command does not find a false record that was published in the zone, and
 does not verify the audit log. See docs/repair/incidents.md, “Account for the
@@ -70,11 +70,15 @@ Exit codes:
 }
 
 async function requireReadable(file: string): Promise<void> {
-  await access(file, constants.R_OK).catch((cause: unknown) => {
+  try {
+    await access(file, constants.R_OK);
+    // A journal is read twice.
+    if (!(await stat(file)).isFile()) throw new Error("it is not a regular file");
+  } catch (cause) {
     throw new HsmError("ERR_INVALID_ARGUMENT", `cannot read ${file}: ${reasonOf(cause)}`, {
       cause,
     });
-  });
+  }
 }
 
 function linesOf(report: UnexplainedReport): string[] {

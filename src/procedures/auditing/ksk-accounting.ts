@@ -1,6 +1,6 @@
 /** @module The monitoring service's loop that accounts for the KSKs. */
 import { setTimeout as delay } from "node:timers/promises";
-import { KskAccountant, type KskReport } from "../../audit/index.js";
+import { KskAccountant, readKskReport, type KskReport } from "../../audit/index.js";
 import { readKeys } from "../../diagnosis/cluster/key-state.js";
 
 const pauseMs = 20_000;
@@ -20,6 +20,8 @@ export async function accountForKsks(
   onReport: (report: KskReport | undefined) => void,
 ): Promise<never> {
   const accountant = kskAccountantOf(auditorFile, log);
+  // A restart must not end an alert until the first round is over.
+  onReport(await readKskReport(auditorFile).catch(() => ({ version: 1, findings: [], zones: [] })));
   for (;;) {
     onReport(await accountant.round());
     await delay(pauseMs);
