@@ -171,7 +171,10 @@ describe("the accounting for KSKs", () => {
     expect(await afterGrace()).to.deep.equal(["UNKNOWN_KEY"]);
     sign(usual)();
     expect(await afterGrace(), "after the key's withdrawal").to.deep.equal(["UNKNOWN_KEY"]);
-    settings = { ...settings, keys: [cdsOf(evil).toString("hex", 4).toUpperCase()] };
+    settings = {
+      ...settings,
+      keys: [...settings.keys, cdsOf(evil).toString("hex", 4).toUpperCase()],
+    };
     expect(await round()).to.deep.equal([]);
   });
 
