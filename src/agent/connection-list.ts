@@ -1,10 +1,8 @@
 /** @module Asks a NATS server for the connections of the account THSM. */
-import { once } from "node:events";
-import { get } from "node:http";
-import { json } from "node:stream/consumers";
 import type { NatsConnection } from "nats";
 import { placementCalls } from "../deployment/agent-permissions.js";
 import type { Listed } from "./budget-plan.js";
+import { monitoringPage } from "./monitoring-page.js";
 
 const timeout = 3000;
 
@@ -23,8 +21,6 @@ export async function listConnections(
 /** A server at its connection limit refuses the agent too, but its monitoring port stays open. */
 export async function listOverHttp(port: number | undefined): Promise<Listed[] | undefined> {
   if (port === undefined) return undefined;
-  const url = `http://127.0.0.1:${port}/connz?auth=1&acc=THSM`;
-  const request = get(url, { signal: AbortSignal.timeout(timeout) }).on("error", () => undefined);
-  const [response] = await once(request, "response");
-  return Object(await json(response)).connections;
+  const page = "connz?auth=1&acc=THSM";
+  return (await monitoringPage<{ connections: Listed[] }>(port, page)).connections;
 }

@@ -211,21 +211,33 @@ async function tasksOf(
         await consumers.pass({
           nodes: context.loaded.agent.nodes,
           agents: peers.length === files.config.hosts.length - 1 ? peers : undefined,
-          mayLead: mayLead(context, peers),
+          mayLead: watch.isFit && mayLead(context, peers),
         });
       },
     ],
-    "check or repair its copy of THSM_KEY": async () => {
+    "check or repair its copies of the streams": async () => {
       const slow = setTimeout(warn, slowCheckMs, "it is still checking its copy of THSM_KEY");
       await watch.check().finally(() => clearTimeout(slow));
       warn(await repair.pass());
       if (!watch.isSettled) context.changes.hurry();
     },
     "hand over the leadership of THSM_KEY": () => watch.handOver(),
-    "confirm its copy of THSM_KEY to a damaged server": () => repair.answerPeer(),
+    "compare its counters with the other servers'": [
+      context.traffic,
+      async () => {
+        try {
+          context.warnings.set("counters", await watch.count());
+        } finally {
+          if (!watch.isFit) for (const pace of [context.changes, context.traffic]) pace.hurry();
+          await watch.handOverCounted();
+        }
+      },
+    ],
+    "confirm its copies to a damaged server": () => repair.answerPeer(),
     "place the leader": [
       context.traffic,
-      () => placer.pass(mayLead(context, livePeers()), files.config.leaderDistanceMs),
+      () =>
+        placer.pass(watch.isFit && mayLead(context, livePeers()), files.config.leaderDistanceMs),
     ],
   };
 }

@@ -74,7 +74,8 @@ export class Signs {
       files.cluster.members.map((member) => mayLogIn(member, nowMs)),
       connection !== undefined && isConnected(connection) && connection.info?.client_id,
       connection?.info?.server_id,
-      livePeers?.().map((peer) => Object.assign({}, peer, { unchangedMs: 0 })),
+      // The counters follow the traffic, which has its own signs.
+      livePeers?.().map((peer) => Object.assign({}, peer, { unchangedMs: 0, counters: 0 })),
       warnings.all,
     ]);
   }

@@ -74,7 +74,7 @@ ${exitCodes}`,
     .addOption(new Option("--lock", "end --unlock now").conflicts("unlock"))
     .option(
       "--repair",
-      "permit one more replacement of a damaged copy of THSM_KEY, which restarts the server",
+      "permit one more replacement of a damaged copy of a stream, which restarts the server",
     )
     .option("--republish", "for a day, make the streams republish, before a return to 0.3.0")
     .addHelpText(

@@ -37,7 +37,7 @@ export const agentFiles = {
   republish: "agent.republish",
   /** Exists while the cluster grows to three servers, until they have the streams. */
   awaitStreams: "agent.await-streams",
-  /** Exists while the server is isolated, because its copy of THSM_KEY is damaged. */
+  /** Exists while the server is isolated, because its copy of a stream is damaged. */
   isolated: "agent.isolated",
   /** Holds `repairRequest`, or the folder of the last repair, which forbids another. */
   repair: "agent.repair",
@@ -84,7 +84,7 @@ export class AgentConfig {
   @IsInt()
   readonly routePort: number = 6222;
 
-  @Setting("the port for HTTP monitoring, on 127.0.0.1")
+  @Setting("the port for HTTP monitoring, on 127.0.0.1; the agent needs it to compare replicas")
   @IsOptional()
   @IsInt()
   readonly monitorPort?: number | undefined;

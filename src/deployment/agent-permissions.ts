@@ -34,7 +34,7 @@ export interface AgentInput {
   /** While the cluster grows, the server admits only its agent. The agent of the original server copies the streams. */
   readonly growth?: "waits" | "copies" | undefined;
   readonly isUnlocked: boolean;
-  /** The server's copy of THSM_KEY is damaged, so it runs without JetStream. */
+  /** The server's copy of a stream is damaged, so it runs without JetStream. */
   readonly isIsolated?: boolean;
 }
 
@@ -51,7 +51,9 @@ export const sharedConsumerCalls = {
   stepDown: "$JS.API.CONSUMER.LEADER.STEPDOWN.THSM_REQ.nodes",
 } as const;
 
-export const keyStepDown = "$JS.API.STREAM.LEADER.STEPDOWN.THSM_KEY";
+export function stepDownOf(stream: string): string {
+  return `$JS.API.STREAM.LEADER.STEPDOWN.${stream}`;
+}
 
 const anybody = reportSubjects("*");
 const updates = keptStreams.map((stream) => `$JS.API.STREAM.UPDATE.${stream}`);
@@ -85,8 +87,8 @@ export function agentPermissions(agent: AgentInput): NatsPermissions {
         "$JS.API.DIRECT.GET.THSM_KEY.>",
         "$JS.API.DIRECT.GET.THSM_AUDIT.>",
         ...updates,
-        ...Object.values(placementCalls),
-        keyStepDown,
+        placementCalls.connections,
+        ...keptStreams.map(stepDownOf),
         ...created.map((stream) => `$JS.API.STREAM.CREATE.${stream}`),
         ...(agent.growth === "copies" ? copying : []),
         ...agent.nodes.flatMap((node) => [

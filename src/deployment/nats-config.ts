@@ -106,6 +106,7 @@ export const defaultMaxBytes: number = 2 * 1024 ** 3;
  */
 export const unlimitedBytes: number = 1024 ** 5;
 
+/** It names THSM_KEY for any stream, because release 0.5.0 recognises an isolation by this text. */
 const isolation = "  enabled: false # because this server's copy of THSM_KEY is damaged";
 
 /** Whether this server.conf is that of an isolated server. */

@@ -184,6 +184,36 @@ describe("the agent's check of the files in which NATS stores THSM_KEY", functio
         expect(await obstacle(asked, first, second)).to.include("have yet to confirm");
     });
 
+    it("of a large stream are set aside only if both servers sign counters that cover them", async () => {
+      const own = { first: 1, last: 90, missing: 2 };
+      const asked = { ...(await asking(block)), counted: new Map([["THSM_REQ", own]]) };
+      const counting = async (server: string, ...lines: string[]) => {
+        const [certFile, keyFile] = ["crt", "key"].map((one) =>
+          site.at(server, `tls/server.${one}`),
+        );
+        const tls = { certFile: certFile!, keyFile: keyFile! };
+        return { server, answer: await answer(await folderWith(block), asked.text, tls, lines) };
+      };
+      const beside = (second: ReturnType<typeof from>) =>
+        obstacle(asked, counting("s1", "THSM_REQ 1 90 0"), second);
+      const edited = async (edit: (text: string) => string) => {
+        const { server, answer: text = "" } = await counting("s2", "THSM_REQ 1 89 0");
+        return { server, answer: edit(text) };
+      };
+      expect(await beside(counting("s2", "THSM_SHARE 1 0 0", "THSM_REQ 9 99 0"))).to.equal(
+        undefined,
+      );
+      expect(await beside(counting("s2", "THSM_REQ 1 89 0"))).to.include("that s2 lacks");
+      expect(await beside(counting("s2", "THSM_REQ 1 90 1"))).to.include("copies differ");
+      expect(await beside(counting("s2"))).to.include("monitorPort");
+      for (const edit of [
+        (text: string) => text.replace("THSM_REQ 1 89", "THSM_REQ 1 90"),
+        // As release 0.5.0 answers.
+        (text: string) => text.split(",").slice(0, 4).join(),
+      ])
+        expect(await beside(edited(edit))).to.include("has signed no counters");
+    });
+
     it("are not set aside if the answering servers' certificates have expired", async () => {
       const asked = await asking(changedAt(200));
       const answers = [from("s1", asked), from("s2", asked)];

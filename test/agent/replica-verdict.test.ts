@@ -49,6 +49,16 @@ describe("the agent's damage assessment of its NATS server's replica of THSM_KEY
     it(`is "${expected}" for ${what}`, () => expect(outcome(lasting(one))).to.equal(expected));
   }
 
+  it("isolates the server for damage to another stream, but never beside a second server that is damaged or down", () => {
+    const other = (...peers: Peer[]) => ({ ...seen("9 a", peers), isOtherDamaged: true });
+    const isolated = lasting(other(intact, intact));
+    expect(isolated).to.include({ isolated: "9 a" }).and.not.have.property("damage");
+    const grown = { ...seen("12 c", [intact, intact]), isOtherDamaged: true };
+    expect(judge(isolated, grown, nowMs).isolated).to.equal("9 a");
+    expect(lasting(other(intact, damaged)).isolated).to.equal(undefined);
+    expect(lasting({ ...other(intact), led: alone }).isolated).to.equal(undefined);
+  });
+
   it("mistakes neither a write in progress nor a slow catch-up for damage", () => {
     let [writing, copying] = [sound, sound];
     for (let last = 1; last < 9; last++) {

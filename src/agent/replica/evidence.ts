@@ -1,6 +1,6 @@
 /**
- * @module The evidence without which no copy of THSM_KEY is set aside. The damaged server names the entries that it holds.
- * Each peer reads its whole copy again, and signs the digest of those entries with its TLS key.
+ * @module The evidence without which no copy of a stream is set aside. The damaged server names the entries of THSM_KEY that it holds.
+ * Each peer reads its whole copy again, and signs the digest of those entries with its TLS key. It also signs its counters of the large streams.
  */
 import { createHash, randomBytes, type X509Certificate } from "node:crypto";
 import { HsmError } from "../../errors.js";
@@ -10,6 +10,7 @@ import { readCertificates, type TlsFiles } from "../../streams/connection/certif
 import { serverOf, signAsServer } from "../../streams/channels/server-signature.js";
 import { blockIndexes, readBlock } from "./blocks.js";
 import type { Copy } from "./copy.js";
+import { countersIn, type Counters } from "./counters.js";
 
 const maxRuns = 64;
 
@@ -18,6 +19,8 @@ export interface Question {
   readonly text: string;
   /** The digest of every readable entry of the asking server. */
   readonly held: string;
+  /** What it holds of each large stream that it wants to set aside. */
+  readonly counted?: ReadonlyMap<string, Counters>;
 }
 
 /** @throws HsmError `ERR_CONFLICT`, and what reading throws: an unreadable file may have events that the peers lack */
@@ -39,6 +42,7 @@ export async function answer(
   folder: string,
   question: string,
   { certFile, keyFile }: Omit<TlsFiles, "caFile">,
+  counters: readonly string[] = [],
 ): Promise<string | undefined> {
   const { asked, whole, isIntact } = await digestsOf(
     folder,
@@ -48,24 +52,40 @@ export async function answer(
   if (!isIntact) return undefined;
   const signature = await signAsServer(signedBytes(question, asked, whole), keyFile);
   const [certificate] = await readCertificates(certFile);
-  return [asked, whole, signature, certificate?.toString()].join();
+  const lines = counters.join(";");
+  const ofLines = await signAsServer(signedBytes(question, "counters", lines, ""), keyFile);
+  // An agent of release 0.5.0 reads the first four fields.
+  return [asked, whole, signature, certificate?.toString(), lines, ofLines].join();
 }
 
 /** Returns why the copy must stay, or undefined if the evidence is complete. `cluster` lists only the other servers. */
 export function obstacleTo(
-  { text, held }: Question,
+  { text, held, counted = new Map() }: Question,
   peers: readonly Pick<AgentBeat, "server" | "answer">[],
   cluster: Pick<Cluster, "servers">,
   authorities: readonly X509Certificate[],
 ): string | undefined {
   const wholes = new Map<string, string>();
   for (const { server: name, answer: given = "" } of peers) {
-    const [asked = "", whole = "", signature = "", certificate = ""] = given.split(",");
-    const [signed, proof] = [signedBytes(text, asked, whole), Buffer.from(signature, "base64")];
-    const signer = serverOf({ name, certificate }, signed, proof, cluster, authorities);
+    const [asked = "", whole = "", signature = "", certificate = "", lines = "", ofLines = ""] =
+      given.split(",");
+    const signerOf = (signed: Buffer, proof: string): string | undefined =>
+      serverOf({ name, certificate }, signed, Buffer.from(proof, "base64"), cluster, authorities);
+    const signer = signerOf(signedBytes(text, asked, whole), signature);
     if (signer === undefined) continue;
     if (asked !== held) return `it holds entries that ${name} lacks`;
-    wholes.set(signer, whole);
+    if (counted.size > 0 && signerOf(signedBytes(text, "counters", lines, ""), ofLines) !== signer)
+      return `${name} has signed no counters, so its agent needs an upgrade`;
+    // A gap in both other copies cannot be repaired, and must not prevent the repair of another.
+    const gaps: number[] = [];
+    for (const [stream, own] of counted) {
+      const theirs = countersIn(lines.split(";"), stream);
+      if (theirs === undefined)
+        return `${name} has no counters of ${stream}: check its monitorPort`;
+      if (theirs.last < own.last) return `it holds entries of ${stream} that ${name} lacks`;
+      gaps.push(theirs.missing);
+    }
+    wholes.set(signer, [whole, ...gaps].join());
   }
   if (wholes.size < 2) return "both other servers have yet to confirm that they hold its entries";
   return new Set(wholes.values()).size > 1 ? "the other servers' copies differ" : undefined;

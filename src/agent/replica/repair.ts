@@ -1,20 +1,21 @@
 /**
- * @module Sets a damaged copy of THSM_KEY aside, so that NATS copies the stream again, and answers a peer that wants to do so.
- * The stream's Raft log goes with it, because its snapshot would make the gap again. The other streams stay.
+ * @module Sets damaged copies of streams aside, so that NATS copies them again, and answers a peer that wants to do so.
+ * A stream's Raft log goes with it, because its snapshot would make the gap again. The other streams stay.
  */
 import { existsSync } from "node:fs";
 import { statfs } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { repairRequest } from "../../deployment/agent-config.js";
-import { activeStore, filesIn, raftFolder } from "../../deployment/server-store.js";
+import { activeStore, filesIn, raftFolder, streamFolder } from "../../deployment/server-store.js";
 import { readIfPresent, syncDirectory, writeFileDurably } from "../../identity/secret-file.js";
 import { mkdir, rename, rm } from "../../process/files.js";
-import type { AgentBeat } from "../../streams/channels/agent-beats.js";
+import { damagedStreamsOf, type AgentBeat } from "../../streams/channels/agent-beats.js";
 import { readCertificates } from "../../streams/connection/certificates.js";
 import { endpointOf } from "../../streams/connection/greetings.js";
 import { hourMs } from "../../util/durations.js";
 import type { Copy } from "./copy.js";
 import { answer, ask, obstacleTo, type Question } from "./evidence.js";
+import { leaderInfo } from "./leadership.js";
 import { commonEnd, isIntact } from "./verdict.js";
 import type { ReplicaOptions, ReplicaWatch } from "./watch.js";
 
@@ -47,12 +48,14 @@ export class ReplicaRepair {
     if (
       question === undefined ||
       !isIntact(watch.report) ||
+      !watch.isFit ||
       !(await watch.leadership())?.isCurrent
     ) {
       this.#answer = undefined;
     } else if (question !== this.#answer?.question) {
       const tls = { certFile: files.tlsPath("server.crt"), keyFile: files.tlsPath("server.key") };
-      this.#answer = { question, text: await answer(watch.reader.folder, question, tls) };
+      const text = await answer(watch.reader.folder, question, tls, watch.counted.lines);
+      this.#answer = { question, text };
     }
   }
 
@@ -67,12 +70,12 @@ export class ReplicaRepair {
       const obstacle = refusal ?? (await this.#lackOfEvidence(copy)) ?? (await this.#setAside());
       return (
         obstacle &&
-        `its copy of THSM_KEY is damaged (${report.damage}), and is not replaced, because ${obstacle}. See docs/repair/troubleshooting.md, “A NATS server's store is damaged”`
+        `its copy of ${damagedStreamsOf(report).join(", ")} is damaged (${report.damage}), and is not replaced, because ${obstacle}. See docs/repair/troubleshooting.md, “A NATS server's store is damaged”`
       );
     }
-    if (state === repairRequest && isIntact(report)) await rm(marker);
+    if (state === repairRequest && isIntact(report) && this.#watch.isFit) await rm(marker);
     if (state === undefined || state === repairRequest) return undefined;
-    return `its copy of THSM_KEY was damaged, and ${state} has what was set aside: check the disk, then run ${command} to permit the next repair`;
+    return `its copy of a stream was damaged, and ${state} has what was set aside: check the disk, then run ${command} to permit the next repair`;
   }
 
   #refusal(state: string = repairRequest): string | undefined {
@@ -100,16 +103,23 @@ export class ReplicaRepair {
       (one) => endpointOf(one).host !== files.config.host,
     );
     const authorities = await readCertificates(files.tlsPath("ca.crt"));
-    return obstacleTo(this.#question, peers().filter(isIntact), { servers }, authorities);
+    const counted = new Map(this.#watch.counted.damaged.map(([name, one]) => [name, one.counters]));
+    const question = { ...this.#question, counted };
+    return obstacleTo(question, peers().filter(isIntact), { servers }, authorities);
   }
 
-  /** If the agent dies here, the copy is whole in one of its two places. */
+  /** If the agent dies here, each copy is whole in one of its two places. */
   async #setAside(): Promise<string | undefined> {
-    const { files, log } = this.#options;
-    const [{ reader }, store] = [this.#watch, activeStore(files.config)];
-    const group = (await this.#watch.info())?.cluster?.raft_group ?? "";
-    if (!/^S-R\d+F-\w+$/.test(group)) return "NATS does not name the stream's Raft group";
-    const stored = existsSync(reader.folder) ? await filesIn(reader.folder) : [];
+    const { files, connection, log } = this.#options;
+    const [streams, store] = [damagedStreamsOf(this.#watch.report), activeStore(files.config)];
+    const folders: string[] = [];
+    for (const stream of streams) {
+      const group = (await leaderInfo(connection, stream))?.cluster?.raft_group ?? "";
+      if (!/^S-R\d+F-\w+$/.test(group)) return `NATS does not name the Raft group of ${stream}`;
+      folders.push(raftFolder(store, group), streamFolder(store, stream));
+    }
+    const moved = folders.filter((one) => existsSync(one));
+    const stored = (await Promise.all(moved.map(filesIn))).flat();
     const { bavail, bsize } = await statfs(store);
     if (bavail * bsize < 2 * stored.reduce((sum, { size }) => sum + size, 0))
       return `${store} has no room for a second copy`;
@@ -118,10 +128,12 @@ export class ReplicaRepair {
     this.#question = undefined;
     await mkdir(path, { mode: 0o700 });
     await writeFileDurably(files.path("repair"), path, 0o644);
-    const moved = [raftFolder(store, group), reader.folder].filter((one) => existsSync(one));
     for (const folder of moved) await rename(folder, join(path, basename(folder)));
     for (const folder of [path, store, ...moved.map(dirname)]) await syncDirectory(folder);
-    log.warn({ event: "replica-set-aside", path }, "the server will copy THSM_KEY from the others");
+    log.warn(
+      { event: "replica-set-aside", path, streams },
+      "the server will copy these streams from the others",
+    );
     await this.#watch.forget();
     return undefined;
   }

@@ -1,13 +1,13 @@
-/** @module Decides whether this server's copy of THSM_KEY is damaged, and whether the server must leave JetStream. Pure. */
+/** @module Decides whether this server's copy of THSM_KEY is damaged, and whether any damage makes the server leave JetStream. Pure. */
 import type { AgentBeat } from "../../streams/channels/agent-beats.js";
 import type { Copy } from "./copy.js";
 
 /** A record that the server is writing looks corrupt for a moment. */
-const confirmMs = 2000;
+export const confirmMs = 2000;
 /** Four heartbeats, so that two damaged servers hear of each other before either leaves. */
 const announceMs = 2000;
 /** Far longer than an election, or than a pause in a catch-up. */
-const stallMs = 30_000;
+export const stallMs = 30_000;
 
 export type Peer = Pick<AgentBeat, "copy" | "damage">;
 
@@ -25,9 +25,12 @@ export interface Observation {
   readonly peers: readonly Peer[];
   readonly led: Leadership | undefined;
   readonly isOnlyServer: boolean;
+  /** Whether the counters show damage to another stream. */
+  readonly isOtherDamaged?: boolean;
 }
 
 export interface ReplicaAssessment {
+  /** Of THSM_KEY. */
   readonly damage?: string | undefined;
   /** Since when the heartbeats have reported damage. */
   readonly announcedMs?: number | undefined;
@@ -52,11 +55,11 @@ export function judge(
   seen: Observation,
   nowMs: number,
 ): ReplicaAssessment {
-  const { copy, peers, led } = seen;
+  const { copy, peers, led, isOtherDamaged = false } = seen;
   const pendingOf = (text: string): NonNullable<ReplicaAssessment["pending"]> =>
     before.pending?.text === text ? before.pending : { text, sinceMs: nowMs };
   if (before.isolated !== undefined) {
-    if (copy.fault === undefined && copy.summary !== before.isolated)
+    if (!isOtherDamaged && copy.fault === undefined && copy.summary !== before.isolated)
       return { damage: before.damage };
     if (led !== undefined) return { ...before, pending: undefined };
     // After a second failure, signing needs this server's vote.
@@ -68,9 +71,14 @@ export function judge(
   const equal = peers.filter((peer) => peer.copy === copy.summary);
   const isShared = equal.length >= 2 || equal.some(isIntact);
   // The outage of a peer must not clear damage that only a comparison can show.
-  if (found === undefined) return isShared || !canCompare(seen) ? {} : { damage: before.damage };
-  const pending = pendingOf(found.text);
-  if (nowMs < pending.sinceMs + found.waitMs) return { damage: before.damage, pending };
+  const isCleared = found === undefined && (isShared || !canCompare(seen));
+  const pending = found && pendingOf(found.text);
+  const isConfirmed = found !== undefined && nowMs >= pendingOf(found.text).sinceMs + found.waitMs;
+  const ofKeys = {
+    ...(!isCleared && { damage: isConfirmed ? found.text : before.damage }),
+    ...(pending && { pending }),
+  };
+  if (!isConfirmed && !isOtherDamaged) return ofKeys;
   const { announcedMs = nowMs } = before;
   const mayLeave =
     nowMs >= announcedMs + announceMs &&
@@ -78,9 +86,9 @@ export function judge(
     peers.some(isIntact) &&
     !peers.some(({ damage }) => damage) &&
     // If two copies are equal, the leader's may be the wrong one.
-    (copy.fault !== undefined || !isShared);
+    (isOtherDamaged || copy.fault !== undefined || !isShared);
   const isolated = mayLeave ? copy.summary : undefined;
-  return { damage: found.text, announcedMs, isolated, pending };
+  return { ...ofKeys, announcedMs, isolated };
 }
 
 /** Whether a peer reports its copy, or may do so when it returns. */

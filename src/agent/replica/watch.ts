@@ -1,25 +1,25 @@
 /**
- * @module Checks this server's copy of THSM_KEY, because NATS never compares replicas. A damaged server is isolated: it
+ * @module Checks this server's copies of the kept streams, because NATS never compares replicas. A damaged server is isolated: it
  * restarts without JetStream, and only routes its members' messages. Nothing less keeps a replica out of elections.
  */
 import { existsSync } from "node:fs";
-import type { StreamInfo } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
-import { keyStepDown } from "../../deployment/agent-permissions.js";
 import { activeStore, raftFolder, streamFolder } from "../../deployment/server-store.js";
 import { readIfPresent, writeFileDurably } from "../../identity/secret-file.js";
 import type { Logger } from "../../log.js";
 import { rm } from "../../process/files.js";
-import type { AgentBeat } from "../../streams/channels/agent-beats.js";
+import { damagedStreamsOf, type AgentBeat } from "../../streams/channels/agent-beats.js";
 import { isConnected } from "../../streams/connection/connection.js";
-import { keepsUp } from "../../streams/layout/replicas.js";
-import { canChooseLeader } from "../../streams/connection/server-versions.js";
+import { rotatedStreams } from "../../streams/layout/eviction.js";
 import { keptStreams, streamNames } from "../../streams/wire/subjects.js";
 import type { LocalFiles } from "../local-files.js";
 import { CopyReader, type Copy } from "./copy.js";
+import { CounterWatch } from "./counter-watch.js";
+import { countersIn, isFuller, type Counters } from "./counters.js";
+import { isolationIn, markerOf } from "./isolation-marker.js";
+import { leaderInfo, leadershipOf, stepDown } from "./leadership.js";
 import { judge, type Leadership, type ReplicaAssessment } from "./verdict.js";
 
-const timeout = 2000;
 /** The pause after a read, so that a large or busy stream takes a small part of a core. */
 const pause = { factor: 20, maxMs: 5000 };
 
@@ -34,23 +34,40 @@ export interface ReplicaOptions {
 
 export class ReplicaWatch {
   readonly reader: CopyReader;
-  /** Undefined while it is unchecked. */
+  readonly counted: CounterWatch;
+  /** Of THSM_KEY. Undefined while it is unchecked. */
   copy: Copy | undefined;
   /** Whether the last check found the copy intact and complete, and no server damaged. */
   isSettled = false;
   readonly #options: ReplicaOptions;
   #verdict: ReplicaAssessment | undefined;
   #nextReadMs = 0;
+  /** The run of the server in which it has last left each stream to a peer with unknown counters. */
+  readonly #leftIn = new Map<string, string | undefined>();
 
   constructor(options: ReplicaOptions) {
     this.#options = options;
+    this.counted = new CounterWatch(options);
     this.reader = new CopyReader(streamFolder(activeStore(options.files.config), streamNames.keys));
   }
 
   /** For the heartbeat. A copy with an unconfirmed fault is neither intact nor damaged. */
-  get report(): Pick<AgentBeat, "copy" | "damage"> {
+  get report(): Pick<AgentBeat, "copy" | "damage" | "damagedStreams" | "counters"> {
     const copy = this.copy?.fault === undefined ? this.copy?.summary : undefined;
-    return { copy, damage: this.#verdict?.damage };
+    const damaged = this.counted.damaged.map(([stream, { damage }]) => ({ stream, damage }));
+    const { damage } = this.#verdict ?? {};
+    if (damage !== undefined) damaged.unshift({ stream: streamNames.keys, damage });
+    return {
+      copy,
+      counters: this.counted.lines,
+      damage: damaged[0]?.damage,
+      damagedStreams: damaged.length > 0 ? damaged.map(({ stream }) => stream) : undefined,
+    };
+  }
+
+  /** Whether nothing speaks against this server as a leader. */
+  get isFit(): boolean {
+    return this.#verdict?.damage === undefined && this.counted.unfit.length === 0;
   }
 
   /** Whether the running server is isolated, so that it has no file of the stream open. */
@@ -63,6 +80,7 @@ export class ReplicaWatch {
   /** Ends the isolation, because the copy is gone. */
   async forget(): Promise<void> {
     [this.copy, this.#verdict] = [undefined, {}];
+    this.counted.copies.clear();
     await rm(this.#options.files.path("isolated"), { force: true });
   }
 
@@ -71,13 +89,10 @@ export class ReplicaWatch {
     this.isSettled = false;
     const { files, connection, peers, log } = this.#options;
     const marker = files.path("isolated");
-    const saved = (await readIfPresent(marker))?.toString("utf8").split("\n");
+    const saved = (await readIfPresent(marker))?.toString("utf8");
     const isEmptied = !existsSync(raftFolder(activeStore(files.config), ""));
     if (saved !== undefined && isEmptied) return await this.forget();
-    const before = (this.#verdict ??= {
-      isolated: saved?.[0],
-      damage: saved && (/^[ -~]{1,200}/.exec(saved[1] ?? "")?.[0] ?? "the cause is unknown"),
-    });
+    const before = (this.#verdict ??= this.#resume(saved));
     // A server that was killed removes its torn record when it starts.
     if (!isConnected(connection)) {
       [this.copy, this.#verdict] = [undefined, { ...before, pending: undefined }];
@@ -91,52 +106,107 @@ export class ReplicaWatch {
     }));
     const endMs = performance.now();
     this.#nextReadMs = endMs + Math.min(pause.maxMs, pause.factor * (endMs - startMs));
-    const led = await ((before.pending ?? before.damage)
+    const isOtherDamaged = this.counted.damaged.length > 0;
+    const led = await (isOtherDamaged || (before.pending ?? before.damage)
       ? this.#ofAllStreams()
       : this.leadership());
     const seen = { copy, led, peers: peers(), isOnlyServer: files.config.hosts.length === 1 };
-    this.#verdict = judge(before, seen, performance.now());
+    this.#verdict = judge(before, { ...seen, isOtherDamaged }, performance.now());
     const { damage: reason, isolated, pending } = this.#verdict;
-    const isSuspect = (reason ?? pending) !== undefined || seen.peers.some(({ damage }) => damage);
+    const isSuspect =
+      !this.isFit || pending !== undefined || seen.peers.some(({ damage }) => damage);
     this.isSettled = !isSuspect && led?.last === copy.last;
     if (reason !== undefined && reason !== before.damage)
-      log.error({ event: "replica-damaged", reason }, "this server's copy of THSM_KEY is damaged");
-    if (isolated === saved?.[0]) return;
-    if (isolated === undefined) await rm(marker);
-    else await writeFileDurably(marker, `${isolated}\n${reason}\n`, 0o644);
+      log.error(
+        { event: "replica-damaged", stream: streamNames.keys, reason },
+        "this server's copy of a stream is damaged",
+      );
+    if (isolated === undefined) {
+      if (saved !== undefined) await rm(marker);
+    } else if (saved === undefined || before.isolated === undefined) {
+      // One accident may have hit several streams, and the server gets only one repair.
+      for (const [stream, one] of this.counted.copies)
+        if (one.isUnfit)
+          this.counted.copies.set(stream, { ...one, damage: one.damage ?? one.pending?.text });
+      const text = markerOf({ isolated, damage: reason, counted: this.counted.damaged });
+      await writeFileDurably(marker, text, 0o644);
+    }
+  }
+
+  #resume(marker: string | undefined): ReplicaAssessment {
+    if (marker === undefined) return {};
+    const { counted, ...verdict } = isolationIn(marker);
+    for (const [stream, copy] of counted) this.counted.copies.set(stream, copy);
+    return verdict;
+  }
+
+  /** Checks the large streams, and returns a warning while their damage is likely but unconfirmed. @throws as `CounterWatch.check` */
+  async count(): Promise<string | undefined> {
+    // The marker has the counters of an isolation, also while the server has yet to stop.
+    if (this.#verdict?.isolated === undefined) await this.counted.check();
+    else this.counted.lines = undefined;
+    // A follower that is merely slow can look short for a moment, which deserves no warning.
+    const doubted = [...this.counted.copies]
+      .filter(([, { isUnfit, damage }]) => isUnfit === true && damage === undefined)
+      .filter(([, { isStartChecked, counters }]) => isStartChecked !== true || counters.missing > 0)
+      .map(([stream]) => stream);
+    if (doubted.length === 0) return undefined;
+    return `its copy of ${doubted.join(", ")} may lack entries: do not restart another server until the agents have compared their copies`;
   }
 
   /** Call it as often as `check`. A follower that catches up deletes what its leader lacks, so a gap waits for no verdict. */
   async handOver(): Promise<void> {
-    const { files, connection, peers } = this.#options;
+    const { files, connection } = this.#options;
     const isUnfit = this.copy?.hasGap === true || this.#verdict?.damage !== undefined;
     if (!isUnfit && this.copy !== undefined) return;
-    const { cluster, state } = (await this.info()) ?? {};
+    const { cluster, state } = (await leaderInfo(connection, streamNames.keys)) ?? {};
     // Reading a large copy takes minutes, and the leader's own count shows most gaps at once.
     if (!isUnfit && state?.messages === state?.last_seq) return;
-    const { leader, replicas = [] } = cluster ?? {};
-    const fit = replicas.filter(
-      (one) => keepsUp(one) && !peers().some(({ server, damage }) => server === one.name && damage),
-    );
-    // Two servers with gaps must not keep choosing each other.
-    const next = fit[Math.floor(Math.random() * fit.length)];
-    if (leader !== files.config.name || next === undefined) return;
-    const choice = JSON.stringify({ placement: { preferred: next.name } });
-    const canChoose = canChooseLeader(connection.info?.version ?? "");
-    await connection.request(keyStepDown, canChoose ? choice : "", { timeout });
+    if (cluster?.leader !== files.config.name) return;
+    const fit = cluster.replicas?.filter(({ name }) => !this.#isDamagedOn(name, streamNames.keys));
+    await stepDown(connection, streamNames.keys, fit ?? []);
+  }
+
+  /** As `handOver`, for the large streams. Call it after `count`. */
+  async handOverCounted(): Promise<void> {
+    const { files, connection } = this.#options;
+    if (files.config.hosts.length === 1 || connection.info?.jetstream !== true) return;
+    await Promise.all(rotatedStreams.map((stream) => this.#leave(stream)));
+  }
+
+  async #leave(stream: string): Promise<void> {
+    const { files, connection, peers } = this.#options;
+    const copy = this.counted.lines && this.counted.copies.get(stream);
+    const run = connection.info?.server_id;
+    const countersOn = (name: string): Counters | undefined =>
+      countersIn(peers().find(({ server }) => server === name)?.counters, stream);
+    const isUnfit = this.counted.unfit.includes(stream);
+    // A gap that cannot be compared may be on every server, so it causes only one election.
+    const mayHaveGap =
+      copy === undefined ||
+      (copy.counters.missing > 0 &&
+        peers().filter(({ counters }) => counters !== undefined).length < 2);
+    if (copy?.isLeader === false) return;
+    if (!isUnfit && (!mayHaveGap || this.#leftIn.get(stream) === run)) return;
+    const { cluster, state } = (await leaderInfo(connection, stream)) ?? {};
+    if (cluster?.leader !== files.config.name || !(isUnfit || state?.num_deleted)) return;
+    const fit = cluster.replicas?.filter(({ name }) => {
+      if (this.#isDamagedOn(name, stream)) return false;
+      const theirs = countersOn(name);
+      if (copy === undefined || theirs === undefined) return true;
+      return isUnfit && isFuller(theirs, copy.counters);
+    });
+    if ((await stepDown(connection, stream, fit ?? [])) && !isUnfit) this.#leftIn.set(stream, run);
+  }
+
+  #isDamagedOn(server: string, stream: string): boolean {
+    const beat = this.#options.peers().find((peer) => peer.server === server);
+    return damagedStreamsOf(beat ?? {}).includes(stream);
   }
 
   /** Undefined without a leader. */
-  async leadership(stream?: string): Promise<Leadership | undefined> {
-    const { name } = this.#options.files.config;
-    const { cluster, state } = (await this.info(stream)) ?? {};
-    if (!cluster?.leader || state === undefined) return undefined;
-    const up = [{ name: cluster.leader, lag: 0 }, ...(cluster.replicas ?? []).filter(keepsUp)];
-    return {
-      last: state.last_seq,
-      isCurrent: up.some((one) => one.name === name && !one.lag),
-      areOthersUp: up.filter((one) => one.name !== name).length >= 2,
-    };
+  leadership(stream: string = streamNames.keys): Promise<Leadership | undefined> {
+    return leadershipOf(this.#options.connection, this.#options.files.config.name, stream);
   }
 
   /** An isolation takes a replica from every stream. */
@@ -146,13 +216,5 @@ export class ReplicaWatch {
     const lacksVote = this.#verdict?.isolated !== undefined && all.includes(undefined);
     if (keys === undefined || lacksVote) return undefined;
     return { ...keys, areOthersUp: all.every((one) => one?.areOthersUp) };
-  }
-
-  /** Undefined if NATS does not answer. */
-  info(stream: string = streamNames.keys): Promise<Partial<StreamInfo> | undefined> {
-    return this.#options.connection
-      .request(`$JS.API.STREAM.INFO.${stream}`, "", { timeout })
-      .then((reply) => reply.json<StreamInfo>())
-      .catch(() => undefined);
   }
 }

@@ -1,7 +1,12 @@
 /** @module What the agents' heartbeats tell about the NATS servers. */
 import type { NatsConnection } from "nats";
 import type { Cluster } from "../../identity/cluster.js";
-import { agentBeatMs, onAgentBeat, type AgentBeat } from "../../streams/channels/agent-beats.js";
+import {
+  agentBeatMs,
+  damagedStreamsOf,
+  onAgentBeat,
+  type AgentBeat,
+} from "../../streams/channels/agent-beats.js";
 import { addressOf, type Greeting } from "../../streams/connection/greetings.js";
 import { oneLine } from "../../util/one-line.js";
 import type { StatusFinding } from "../findings.js";
@@ -12,7 +17,7 @@ const listenMs = 6 * agentBeatMs;
 export interface AgentsSeen extends Pick<ClusterStatus, "agents" | "findings"> {
   /** A server's address → the time since it last started or loaded a roster. */
   readonly unchangedMs?: ReadonlyMap<string, number>;
-  /** The servers whose copy of THSM_KEY is damaged. */
+  /** The servers whose copy of a stream is damaged. */
   readonly damaged?: readonly string[];
 }
 
@@ -69,9 +74,9 @@ export async function observeAgents(
     if (beat.damage !== undefined) {
       const advice =
         cluster.servers.length - damaged.length >= 2
-          ? "run thsm agent set --repair on its host. Until then, do not empty or replace another server"
-          : "empty no store, and see docs/repair/recovery.md";
-      const text = `${who} has a damaged copy of THSM_KEY: ${advice}`;
+          ? "run thsm agent set --repair on its host. Until then, do not empty, replace or restart another server"
+          : "empty no store, restart no other server, and see docs/repair/troubleshooting.md";
+      const text = `${who} has a damaged copy of ${damagedStreamsOf(beat).join(", ")}: ${advice}`;
       warnings.unshift({ code: "replica-damaged", text });
     }
     if (isCurrent(beat)) return warnings;

@@ -33,7 +33,7 @@ export interface ServerReserve extends Reserve {
   readonly behind: readonly string[];
   /** Servers that run but store nothing, because JetStream shuts down when the disk is full. */
   readonly stopped: readonly string[];
-  /** Servers whose copy of THSM_KEY is damaged. Absent if there are none. */
+  /** Servers whose copy of a stream is damaged. Absent if there are none. */
   readonly damaged?: readonly string[];
   /** Streams that have no leader, and so accept no messages. */
   readonly leaderless: readonly string[];

@@ -15,6 +15,7 @@ import {
 import { softwareForm } from "../wire/beats.js";
 import { retentionForm, whenFullModes, type WhenFull } from "../layout/eviction.js";
 import { formatVersion, IsList, IsName, IsText, IsVersion, MayBeAbsent } from "../wire/fields.js";
+import { streamNames } from "../wire/subjects.js";
 
 export const agentBeatMs = 500;
 
@@ -56,12 +57,28 @@ export class AgentBeat {
   readonly warnings!: readonly string[];
   /** `last sum` of the server's copy of THSM_KEY. Absent while that is unchecked, corrupt or has a gap. */
   @MayBeAbsent() @Matches(/^\d{1,16} [0-9a-f]{1,16}$/) readonly copy?: string | undefined;
+  /** Of any stream, so that an agent of release 0.5.0 never isolates a second server. */
   @MayBeAbsent() @IsText(200) readonly damage?: string | undefined;
+  /** Absent up to release 0.5.0, which checks only THSM_KEY. */
+  @MayBeAbsent()
+  @IsList(/^THSM_[A-Z]+$/, 1, 16, 32)
+  readonly damagedStreams?: readonly string[] | undefined;
+  /** `STREAM first last missing` for each large stream. Absent up to release 0.5.0, and without a monitoring port. */
+  @MayBeAbsent()
+  @IsList(/^THSM_[A-Z]+ \d{1,16} \d{1,16} \d{1,16}$/, 1, 16, 100)
+  readonly counters?: readonly string[] | undefined;
   /** The request for evidence that precedes a repair, and this server's signed answer to another's request. */
   @MayBeAbsent()
   @Matches(/^[0-9a-f]{32} \d{1,16}( \d{1,16}-\d{1,16}){0,64}$/)
   readonly question?: string | undefined;
   @MayBeAbsent() @IsString() @MaxLength(16_384) readonly answer?: string | undefined;
+}
+
+export function damagedStreamsOf({
+  damage,
+  damagedStreams = [streamNames.keys],
+}: Pick<AgentBeat, "damage" | "damagedStreams">): readonly string[] {
+  return damage === undefined ? [] : damagedStreams;
 }
 
 /** Ignores a heartbeat without `agentMark`. */

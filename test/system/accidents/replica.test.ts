@@ -1,53 +1,24 @@
 /** @module One of three NATS servers has a damaged copy of THSM_KEY. */
-import { hash } from "node:crypto";
 import { existsSync } from "node:fs";
-import { readdir, readFile, rm, stat, truncate, writeFile } from "node:fs/promises";
-import { basename, join } from "node:path";
+import { readdir, rm } from "node:fs/promises";
 import type { JetStreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
-import { checksumOf } from "../../../src/agent/replica/checksum.js";
 import { CopyReader } from "../../../src/agent/replica/copy.js";
-import { keyStepDown } from "../../../src/deployment/agent-permissions.js";
 import { streamFolder } from "../../../src/deployment/server-store.js";
 import { clusterStatus } from "../../../src/diagnosis/index.js";
 import { AgentCluster } from "../../support/agents.js";
 import { needs, slow } from "../../support/needs.js";
 import { runsAll } from "../../support/slow.js";
 import { procedure } from "../../support/steps.js";
+import { blockAccidents as accidents, blocksIn, elect as electIn, split } from "./replicas.js";
 
-/** Each gets the block files, oldest first. */
-const accidents = {
-  "loses its oldest block": (files: string[]) => rm(files[0]!),
-  "loses its newest block": (files: string[]) => rm(files.at(-1)!),
-  "has a truncated block": async (files: string[]) =>
-    await truncate(files.at(-1)!, (await stat(files.at(-1)!)).size - 3000),
-  "has a changed byte": async (files: string[]) => {
-    const bytes = await readFile(files[0]!);
-    bytes[3000]! ^= 1;
-    await writeFile(files[0]!, bytes, { flag: "r+" });
-  },
-};
-type Accident = keyof typeof accidents;
-
-/** Moves the second half of a block to a new one. NATS would need 4 MiB for that, which every new client would read. */
-async function split(file: string): Promise<void> {
-  const [bytes, index] = [await readFile(file), parseInt(basename(file)) + 1];
-  const key = hash("sha256", `THSM_KEY-${index}`, "buffer");
-  let middle = 0;
-  while (middle < bytes.length / 2) middle += bytes.readUIntLE(middle, 3);
-  for (let at = middle; at < bytes.length; at += bytes.readUIntLE(at, 3)) {
-    const record = bytes.subarray(at, at + bytes.readUIntLE(at, 3));
-    const end = 22 + record.readUInt16LE(20);
-    const covered = [
-      record.subarray(4, 20),
-      record.subarray(22, end),
-      record.subarray(end + 4, -8),
-    ];
-    record.writeBigUInt64LE(checksumOf(key, Buffer.concat(covered)), record.length - 8);
-  }
-  await writeFile(join(file, `../${index}.blk`), bytes.subarray(middle));
-  await truncate(file, middle);
-}
+const kinds = [
+  "loses its oldest block",
+  "loses its newest block",
+  "has a truncated block",
+  "has a changed byte",
+] as const;
+type Accident = (typeof kinds)[number];
 
 describe("a damaged replica of THSM_KEY on one of three NATS servers", function () {
   this.timeout(400_000);
@@ -76,11 +47,7 @@ describe("a damaged replica of THSM_KEY on one of three NATS servers", function 
     server.once("exit", () => server.killed || startS3());
   };
 
-  async function blocks(server: string): Promise<string[]> {
-    const dir = join(folder(server), "msgs");
-    const names = (await readdir(dir)).filter((name) => name.endsWith(".blk"));
-    return names.toSorted((a, b) => parseInt(a) - parseInt(b)).map((name) => join(dir, name));
-  }
+  const blocks = (server: string) => blocksIn(folder(server));
   async function generate(): Promise<void> {
     labels.push(`k${labels.length}`);
     const flags = ["--label", labels.at(-1)!, "--algorithm", "ed25519"];
@@ -104,21 +71,7 @@ describe("a damaged replica of THSM_KEY on one of three NATS servers", function 
       const isSame = copies.every(({ summary, fault }) => !fault && summary === copies[0]!.summary);
       return isSame ? copies[0] : undefined;
     });
-  async function elect(server: string): Promise<void> {
-    const operator = await site.connect("op");
-    let [nextMs, pauseMs] = [0, 500];
-    const choice = JSON.stringify({ placement: { preferred: server } });
-    await site
-      .until(`${server} as leader`, async () => {
-        if ((await leader()) === server) return true;
-        // Each election interrupts a catch-up, during which the server cannot win.
-        if (performance.now() < nextMs) return false;
-        nextMs = performance.now() + Math.min(16_000, (pauseMs *= 2));
-        await operator.request(keyStepDown, choice).catch(() => undefined);
-        return false;
-      })
-      .finally(() => operator.close());
-  }
+  const elect = (server: string) => electIn(site, "THSM_KEY", server);
   /** As after fsck. The agent starts last, so that the server can take its role first. */
   async function restartWith(
     accident: Accident,
@@ -127,7 +80,7 @@ describe("a damaged replica of THSM_KEY on one of three NATS servers", function 
   ): Promise<void> {
     await site.stop("agent-s3", "SIGTERM");
     await site.stop("s3", "SIGTERM");
-    await split((await blocks("s3")).at(-1)!);
+    await split((await blocks("s3")).at(-1)!, "THSM_KEY");
     await accidents[accident](await blocks("s3"));
     startS3();
     await elect(role === "leader" ? "s3" : "s1");
@@ -147,7 +100,7 @@ describe("a damaged replica of THSM_KEY on one of three NATS servers", function 
   });
   after(() => site.close());
 
-  const all = Object.keys(accidents).flatMap((one) => [
+  const all = kinds.flatMap((one) => [
     [one, "leader"],
     [one, "follower"],
   ]) as [Accident, string][];

@@ -251,7 +251,7 @@ async function checkRunning(
   };
   const [restart, reload] = [startCommand(service, owner), run.remedy("reloadServer")];
   if (hasJetStream === false && isolates(config.text)) {
-    const text = "nats-server runs without JetStream, because its copy of THSM_KEY is damaged";
+    const text = "nats-server runs without JetStream, because its copy of a stream is damaged";
     run.report("JETSTREAM_OFF", text, run.remedy("repairReplica"), path);
   } else if (hasJetStream === false) {
     const text = `nats-server is running, but JetStream is disabled until it is restarted with enough disk space and its jetstream section${logged(/JetStream/)}`;
