@@ -1,6 +1,7 @@
 import { expect } from "chai";
 import type { CountedCopy } from "../../src/agent/replica/counter-watch.js";
-import { ReplicaWatch, type ReplicaOptions } from "../../src/agent/replica/watch.js";
+import type { ReplicaOptions } from "../../src/agent/replica/options.js";
+import { ReplicaWatch } from "../../src/agent/replica/watch.js";
 import { stepDownOf } from "../../src/deployment/agent-permissions.js";
 
 describe("an agent that has yet to read its copy of THSM_KEY", () => {

@@ -9,7 +9,7 @@ import { monitoringPage } from "../monitoring-page.js";
 import { isShort, judgeCounters, type CounterAssessment } from "./counter-verdict.js";
 import { countersIn, countersOf, lineOf, type Counters } from "./counters.js";
 import { leadershipOf } from "./leadership.js";
-import type { ReplicaOptions } from "./watch.js";
+import type { ReplicaOptions } from "./options.js";
 
 type Detail = Pick<StreamInfo, "state" | "config" | "cluster"> & { readonly name: string };
 

@@ -16,8 +16,9 @@ import { hourMs } from "../../util/durations.js";
 import type { Copy } from "./copy.js";
 import { answer, ask, obstacleTo, type Question } from "./evidence.js";
 import { leaderInfo } from "./leadership.js";
+import type { ReplicaOptions } from "./options.js";
 import { commonEnd, isIntact } from "./verdict.js";
-import type { ReplicaOptions, ReplicaWatch } from "./watch.js";
+import type { ReplicaWatch } from "./watch.js";
 
 /** The peers' time to read their copies. It doubles with each question that gets no sufficient answer. */
 const questionMs = { first: 30_000, most: hourMs };

@@ -3,34 +3,23 @@
  * restarts without JetStream, and only routes its members' messages. Nothing less keeps a replica out of elections.
  */
 import { existsSync } from "node:fs";
-import type { NatsConnection } from "nats";
 import { activeStore, raftFolder, streamFolder } from "../../deployment/server-store.js";
 import { readIfPresent, writeFileDurably } from "../../identity/secret-file.js";
-import type { Logger } from "../../log.js";
 import { rm } from "../../process/files.js";
 import { damagedStreamsOf, type AgentBeat } from "../../streams/channels/agent-beats.js";
 import { isConnected } from "../../streams/connection/connection.js";
 import { rotatedStreams } from "../../streams/layout/eviction.js";
 import { keptStreams, streamNames } from "../../streams/wire/subjects.js";
-import type { LocalFiles } from "../local-files.js";
 import { CopyReader, type Copy } from "./copy.js";
 import { CounterWatch } from "./counter-watch.js";
 import { countersIn, isFuller, type Counters } from "./counters.js";
 import { isolationIn, markerOf } from "./isolation-marker.js";
 import { leaderInfo, leadershipOf, stepDown } from "./leadership.js";
+import type { ReplicaOptions } from "./options.js";
 import { judge, type Leadership, type ReplicaAssessment } from "./verdict.js";
 
 /** The pause after a read, so that a large or busy stream takes a small part of a core. */
 const pause = { factor: 20, maxMs: 5000 };
-
-export interface ReplicaOptions {
-  readonly files: LocalFiles;
-  readonly connection: NatsConnection;
-  readonly peers: () => readonly AgentBeat[];
-  /** Whether the server has confirmed a server.conf that isolates it. */
-  readonly hasLoadedIsolation: () => boolean;
-  readonly log: Logger;
-}
 
 export class ReplicaWatch {
   readonly reader: CopyReader;

@@ -100,10 +100,10 @@ describe("a damaged replica of THSM_KEY on one of three NATS servers", function 
   });
   after(() => site.close());
 
-  const all = kinds.flatMap((one) => [
+  const all = kinds.flatMap((one): [Accident, string][] => [
     [one, "leader"],
     [one, "follower"],
-  ]) as [Accident, string][];
+  ]);
   for (const [accident, role] of runsAll ? all : all.slice(0, 1)) {
     step(`is replaced automatically if the ${role} ${accident}`, async () => {
       const [whole, { length }] = [await agreed(), await asides()];
