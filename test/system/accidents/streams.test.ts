@@ -1,8 +1,8 @@
 /** @module One of three NATS servers loses entries of the kept streams, and the other two then restart in turn. */
 import { hash, randomBytes, randomUUID } from "node:crypto";
 import { existsSync } from "node:fs";
-import { readdir, readFile } from "node:fs/promises";
-import type { StreamState } from "@nats-io/jetstream";
+import { readdir, readFile, writeFile } from "node:fs/promises";
+import { DiscardPolicy, type StreamState } from "@nats-io/jetstream";
 import { expect } from "chai";
 import { headers, type NatsConnection } from "nats";
 import { monitoringPage } from "../../../src/agent/monitoring-page.js";
@@ -177,6 +177,68 @@ describe("damaged replicas on one of three NATS servers", function () {
     });
   }
 
+  needs(slow).using(step)(
+    "lose no entry if the other servers restart against the advice",
+    async () => {
+      await connectTo(0);
+      await fill("THSM_REQ", 12);
+      await agreed();
+      // An earlier repair forbids the next, so the damage stays.
+      await writeFile(site.at("s3/agent.repair"), site.at("s3/store/earlier"));
+      await site.stop("agent-s3", "SIGTERM");
+      await site.stop("s3", "SIGTERM");
+      await damage("s3", ["THSM_REQ"], "has a truncated block");
+      start("s3");
+      await elect(site, "THSM_REQ", "s3");
+      await site.stop("s1", "SIGTERM");
+      site.startAgent("s3");
+      await connectTo(1);
+      await site.until("the advice", async () =>
+        (await status())?.findings.some(({ code }) => code === "replica-damaged"),
+      );
+      // Signing needs its vote.
+      expect(existsSync(site.at("s3/agent.isolated"))).to.equal(false);
+      await fill("THSM_REQ", 70, 140_000);
+      start("s1");
+      await site.until("the isolation", () => existsSync(site.at("s3/agent.isolated")));
+      // The marker must be enough for the repair.
+      await site.stop("agent-s3", "SIGTERM");
+      site.startAgent("s3");
+      await site.thsm("s3/agent.toml", "agent", "set", "--repair");
+      await mayRestart();
+      await agreed();
+      for (const server of site.servers)
+        expect(await lostOn(server, "THSM_REQ"), server).to.equal(0);
+      await site.thsm("s3/agent.toml", "agent", "set", "--repair");
+    },
+  );
+
+  needs(slow).using(step)(
+    "are not suspected during eviction, which one server misses",
+    async () => {
+      for (const server of site.servers) {
+        await site.thsm(`${server}/agent.toml`, "agent", "set", "--when-full", "evict");
+        site.logs.delete(`agent-${server}`);
+      }
+      const manager = await site.manager();
+      const info = () => manager.streams.info("THSM_REQ").catch(() => undefined);
+      await site.until(
+        "eviction",
+        async () => (await info())?.config.discard === DiscardPolicy.Old,
+      );
+      await connectTo(0);
+      await site.stop("s2", "SIGTERM");
+      await fill("THSM_REQ", 250, 140_000);
+      start("s2");
+      await fill("THSM_REQ", 50, 140_000);
+      await agreed();
+      await mayRestart();
+      expect((await info())?.state.first_seq).to.be.above(1);
+      for (const server of site.servers)
+        expect(site.logs.get(`agent-${server}`) ?? "").to.not.include("replica-damaged");
+    },
+  );
+
   needs(slow).using(step)("are not suspected if all servers have the same gap", async () => {
     await connectTo(0);
     await fill("THSM_SHARE", 12);
@@ -191,6 +253,7 @@ describe("damaged replicas on one of three NATS servers", function () {
       start(server);
       site.startAgent(server);
     }
+    await agreed();
     await connectTo(0);
     const beats = new Map<string, AgentBeat>();
     onAgentBeat(members.get("op")!, (beat) => beats.set(beat.server, beat));
