@@ -1,6 +1,5 @@
 /** @module Converts a record of a master file to its canonical RDATA (RFC 4034 §6.2), which is what an RRSIG signs. */
 import { isIPv4, isIPv6 } from "node:net";
-import { secondsIn } from "../util/time.js";
 import { keyRdataOf, rawData, type ZoneRecord } from "./master-file.js";
 import { absolute, typeNumber, wireOf } from "./names.js";
 import { keyRrsetTypes } from "./verify-rrsig.js";
@@ -25,9 +24,12 @@ function unsigned(value: number, length: number): Buffer {
 /** Resolves the escapes of RFC 1035 §5.1. */
 function unescaped(text: string): Buffer {
   const bytes = Buffer.from(text).toString("latin1");
-  const plain = (_: string, code?: string, character: string = ""): string =>
-    code === undefined ? character : String.fromCharCode(Number(code));
-  return Buffer.from(bytes.replaceAll(/\\(?:(\d{3})|([^]))/g, plain), "latin1");
+  const plain = bytes.replaceAll(
+    /\\(?:(\d{3})|([^]))/g,
+    (_, code?: string, character: string = "") =>
+      code === undefined ? character : String.fromCharCode(Number(code)),
+  );
+  return Buffer.from(plain, "latin1");
 }
 
 function counted(bytes: Uint8Array, length: number = 1): Buffer {
@@ -54,13 +56,22 @@ function integer(length: number): Field {
   return (tokens) => unsigned(Number(next(tokens)), length);
 }
 
+const units: Readonly<Record<string, number>> = {
+  "": 1,
+  s: 1,
+  m: 60,
+  h: 3600,
+  d: 86_400,
+  w: 604_800,
+};
 const duration: Field = (tokens) => {
-  const parts =
-    next(tokens)
+  const parts = [
+    ...next(tokens)
       .toLowerCase()
-      .match(/\d+\D?/g) ?? invalid();
+      .matchAll(/(\d+)(\D?)/g),
+  ];
   return unsigned(
-    parts.reduce((sum, one) => sum + (/\d$/.test(one) ? Number(one) : (secondsIn(one) ?? NaN)), 0),
+    parts.reduce((sum, [, count, unit = ""]) => sum + Number(count) * (units[unit] ?? NaN), 0),
     4,
   );
 };

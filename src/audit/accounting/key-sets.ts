@@ -158,9 +158,8 @@ export function likelyInceptions({ sets }: ZoneState, uses: readonly Use[]): num
     ),
     ...[...new Set(served)].toSorted((a, b) => b - a).slice(0, most.periods),
   ];
-  const around = (anchor: number): number[] =>
-    Array.from({ length: slower + skew }, (_, i) => anchor + skew - i);
-  return [...new Set(anchors.flatMap(around))];
+  const shifts = Array.from({ length: slower + skew }, (_, i) => skew - i);
+  return [...new Set(anchors.flatMap((anchor) => shifts.map((shift) => anchor + shift)))];
 }
 
 /**

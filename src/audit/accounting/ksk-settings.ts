@@ -1,7 +1,7 @@
 /** @module accounting.toml, beside auditor.toml: the zones whose KSKs the auditor accounts for, and what it trusts. */
 import { dirname, join } from "node:path";
 import { absolute } from "../../dns/names.js";
-import { AreServers, AreZones, IsDuration, Satisfies } from "../../dns/setting-forms.js";
+import { AreServers, AreZones, IsDuration, Satisfies } from "../../members/setting-forms.js";
 import { HsmError } from "../../errors.js";
 import { memberName } from "../../identity/names.js";
 import { readConfig } from "../../identity/settings-file.js";
@@ -96,7 +96,6 @@ export async function readAccounting(auditorFile: string): Promise<Accounting> {
       servers.push(address);
     }
   }
-  const msIn = (text: string): number => 1000 * (secondsIn(text) ?? 0);
   const declared = keys.map((key) => key.replaceAll(" ", ""));
   return {
     zones,
@@ -106,4 +105,8 @@ export async function readAccounting(auditorFile: string): Promise<Accounting> {
     maxValidityMs: msIn(maxValidity),
     graceMs: msIn(grace),
   };
+}
+
+function msIn(duration: string): number {
+  return 1000 * (secondsIn(duration) ?? 0);
 }

@@ -38,8 +38,8 @@ Specify the journals of all signers, and start the period where the journals
 start. Before a file that has only changes, specify a whole version of its zone.
 
 The command does not find a false record that was published in the zone, and
-does not verify the audit log. See docs/repair/incidents.md, “Account for the
-signatures”.
+does not verify the audit log.
+See docs/repair/incidents.md, “Account for the signatures”.
 
 Examples:
   kjournalprint example.com >signer1.journal

@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { absolute } from "../../../dns/names.js";
-import { AreServers, AreZones, IsDuration, IsServer } from "../../../dns/setting-forms.js";
+import { AreServers, AreZones, IsDuration, IsServer } from "../../../members/setting-forms.js";
 import { isMissing, writeFileDurably } from "../../../identity/secret-file.js";
 import { IsPath, readConfig } from "../../../identity/settings-file.js";
 import { asOwner } from "../../../process/users.js";

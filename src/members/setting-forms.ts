@@ -1,7 +1,7 @@
 /** @module Validators for settings that name zones, DNS servers and durations. */
 import { secondsIn } from "../util/time.js";
 import { ValidateBy } from "../validation/validators.js";
-import { isServerAddress } from "./query.js";
+import { isServerAddress } from "../dns/query.js";
 
 export function Satisfies(
   test: (text: string) => boolean,
