@@ -71,6 +71,7 @@ export {
   tailHistory,
   type TailLine,
   type TailOptions,
+  type TailPosition,
   verifyHistory,
   type VerifyOptions,
   type VerifyProgress,

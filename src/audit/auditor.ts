@@ -164,13 +164,20 @@ async function offlineSource(directory: string, owner: Bookkeeper): Promise<Hist
 export interface LiveStreams {
   readonly connection: NatsConnection;
   readonly cluster: Cluster;
+  /** Opens the auditor's archive as it is now. Absent if auditor.toml names none. */
+  readonly archive?: () => Promise<HistorySource>;
 }
 
 /** @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE`, `ERR_BROKER_UNREACHABLE` */
 export async function openLive(configFile: string): Promise<LiveStreams> {
   const auditor = await readAuditor(configFile);
   const connection = await connectMember(auditor, silentLogger);
-  return { connection, cluster: auditor.cluster };
+  const { cluster, config } = auditor;
+  const { archive: directory, name } = config;
+  if (directory === undefined) return { connection, cluster };
+  const archive = async (): Promise<HistorySource> =>
+    (await Archive.open({ directory, cluster, auditor: name })).source;
+  return { connection, cluster, archive };
 }
 
 /**

@@ -101,6 +101,7 @@ export { planCuts, type Cut, type KeepOptions } from "./history/cuts.js";
 export { readyToRotate, rotate, type RotationStep } from "./history/rotate.js";
 export { formatTailLine, type TailLine } from "./questions/tail-line.js";
 export { tailHistory, type TailFilter, type TailOptions } from "./questions/tail.js";
+export { readCursor, writeCursor, type TailPosition } from "./questions/tail-position.js";
 export { recoverKeys, type RecoveredKeys, type RecoverOptions } from "./history/recover.js";
 export { exportCertificate, readCertificate } from "./certificate/certificate.js";
 export { certifiedKey, isCertified, type CertifiedKey } from "./certificate/summary.js";

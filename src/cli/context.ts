@@ -30,7 +30,7 @@ export interface GlobalOptions extends ClientChoice {
  * fails. It escapes all control characters except line feeds, which the caller escapes with `oneLine`.
  */
 export function print(options: GlobalOptions, value: unknown, text: string): void {
-  const answer = `${options.json === true ? escapeJson(JSON.stringify(value)) : printable(text)}\n`;
+  const answer = answerOf(options, value, text);
   if (options.quiet !== true) {
     process.stdout.write(answer);
     return;
@@ -42,6 +42,11 @@ export function print(options: GlobalOptions, value: unknown, text: string): voi
       printMessage(`thsm: cannot write to standard output: ${reasonOf(error)}`);
     }
   });
+}
+
+/** What `print` writes. */
+export function answerOf(options: GlobalOptions, value: unknown, text: string): string {
+  return `${options.json === true ? escapeJson(JSON.stringify(value)) : printable(text)}\n`;
 }
 
 /** A redundant flag causes a warning and not an error, so that existing scripts keep working. */

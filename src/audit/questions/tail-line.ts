@@ -29,6 +29,8 @@ export interface TailLine {
   readonly node?: string;
   /** Nodes that were asked, or whose shares were combined. */
   readonly nodes?: readonly string[];
+  /** Entries of the stream that could not be read, and have no line. */
+  readonly lost?: { readonly first: number; readonly last: number };
   readonly isFailure: boolean;
   /** What happened, for a person. */
   readonly text: string;

@@ -12,9 +12,10 @@ import { formatSubject, type KeptStream } from "../../streams/wire/subjects.js";
 import { admit, open, type Admitted } from "../checks/admit.js";
 import type { FindingFacts } from "../checks/findings.js";
 import { hadNoEffect } from "../checks/key-effect.js";
-import { merge, type StreamEntry } from "../history/merge.js";
-import { byStream, filters } from "../history/sources.js";
+import type { StreamEntry } from "../history/merge.js";
+import { filters, type HistorySource } from "../history/sources.js";
 import { DealingIndex, type DealingId, type DealingSummary } from "./dealing-index.js";
+import { TailEntries, type TailStep } from "./tail-entries.js";
 import {
   junkLine,
   tailLine,
@@ -22,6 +23,7 @@ import {
   type TailContext,
   type TailLine,
 } from "./tail-line.js";
+import type { TailPosition } from "./tail-position.js";
 
 export interface TailFilter {
   readonly client?: string;
@@ -39,13 +41,21 @@ export interface TailOptions extends TailFilter {
   readonly signal: AbortSignal;
   /** Called once when the server stops answering, and not again until it has answered. */
   readonly onSilence?: (error: HsmError) => void;
+  /** Continue after this position, and ignore `last`. */
+  readonly from?: TailPosition | undefined;
+  /**
+   * Called before the first line, at most once a second, and at the end. A position includes a line only after the caller
+   * has asked for the next one. With this option, a replaced stream is read again from its start.
+   */
+  readonly onPosition?: ((position: TailPosition) => Promise<void>) | undefined;
+  /** Opens the archive, for entries that the streams no longer have. */
+  readonly archive?: (() => Promise<HistorySource>) | undefined;
 }
 
 /** A subscriber sees a message before it is stored. The poll finds one that took longer than `storeMs`. */
 const storeMs = 100;
 const pollMs = 1000;
-/** A message depends only on streams later in this list, whose ends are therefore read later. */
-const effectsFirst = ["THSM_AUDIT", "THSM_SHARE", "THSM_REQ", "THSM_KEY"] as const;
+const positionMs = 1000;
 /** A name cache is cleared when it reaches this size. */
 const maxNames = 4096;
 /** How many entries a lookup reads at most: `maxJunk` for a name, `maxEvents` for a later dealing. */
@@ -54,7 +64,7 @@ const maxEvents = 1000;
 
 /**
  * Yields each message in stream order until `signal` aborts, without gaps across reconnects. Invalid entries
- * bypass the filter, because their fields cannot be trusted.
+ * bypass the filter, because their fields cannot be trusted. So do the lines about lost entries and replaced streams.
  * @throws HsmError when the login may not read
  */
 export async function* tailHistory(
@@ -62,27 +72,42 @@ export async function* tailHistory(
   cluster: Cluster,
   options: TailOptions,
 ): AsyncGenerator<TailLine> {
-  const tail = new Tail(connection, cluster);
-  const wakeup = new Wakeup(connection, options.signal);
-  let last: number | undefined = options.last;
-  let isSilent = false;
+  const { signal, archive, onPosition } = options;
+  const reader = new StreamReader(connection);
+  const tail = new Tail(reader, cluster);
+  const entries = new TailEntries(reader, { archive, isComplete: onPosition !== undefined });
+  const wakeup = new Wakeup(connection, signal);
+  let position = options.from;
+  let [reported, reportedMs]: [TailPosition | undefined, number] = [undefined, -Infinity];
+  const report = async (afterMs: number): Promise<void> => {
+    if (position === undefined || position === reported) return;
+    if (performance.now() - reportedMs < afterMs) return;
+    await onPosition?.(position);
+    [reported, reportedMs] = [position, performance.now()];
+  };
+  let [isSilent, isInDoubt] = [false, true];
   try {
-    while (!options.signal.aborted) {
+    while (!signal.aborted) {
       try {
-        const round = last === undefined ? tail.next() : tail.newest(last);
-        for await (const line of round) {
-          if (options.signal.aborted) return;
-          if (isWanted(line, options)) yield line;
+        position ??= await entries.before(options.last);
+        await report(positionMs);
+        for await (const step of entries.after(position, isInDoubt)) {
+          for (const line of await tail.linesOf(step)) {
+            if (signal.aborted) return await report(0);
+            if (isWanted(line, options)) yield line;
+          }
+          position = { ...position, [step.stream]: step.place };
+          await report(positionMs);
         }
-        last = undefined;
-        isSilent = false;
+        [isSilent, isInDoubt] = [false, false];
       } catch (error) {
         if (!(error instanceof HsmError) || error.code !== "ERR_BROKER_UNREACHABLE") throw error;
-        if (!isSilent && !options.signal.aborted) options.onSilence?.(error);
-        isSilent = true;
+        if (!isSilent && !signal.aborted) options.onSilence?.(error);
+        [isSilent, isInDoubt] = [true, true];
       }
       await wakeup.wait();
     }
+    await report(0);
   } finally {
     wakeup.close();
   }
@@ -95,68 +120,30 @@ interface KeyReading {
   nextSeq: number;
 }
 
+/** Turns entries into lines. */
 class Tail {
   readonly #reader: StreamReader;
   readonly #cluster: Cluster;
-  readonly #yieldedUpTo = byStream(() => 0);
   readonly #keys = new Map<string, KeyReading>();
   readonly #applications = new Map<string, string>();
 
-  constructor(connection: NatsConnection, cluster: Cluster) {
-    this.#reader = new StreamReader(connection);
+  constructor(reader: StreamReader, cluster: Cluster) {
+    this.#reader = reader;
     this.#cluster = cluster;
   }
 
-  /** The newest `count` of all streams together. */
-  async *newest(count: number): AsyncGenerator<TailLine> {
-    const ends = await this.#ends();
-    const entries: StreamEntry[] = [];
-    if (count > 0) {
-      const from = byStream((stream) => Math.max(0, ends[stream] - count));
-      for await (const entry of this.#between(from, ends)) {
-        if (entries.push(entry) > count) entries.shift();
-      }
+  async linesOf(step: TailStep): Promise<TailLine[]> {
+    if ("entry" in step) return await this.#lines(step);
+    const [{ stream, place }, now] = [step, new Date().toISOString()];
+    if ("replaced" in step) {
+      const text = step.replaced;
+      return [junkLine({ code: "AUDIT_ROLLED_BACK", stream, seq: [place.seq], text }, now)];
     }
-    const lines: TailLine[] = [];
-    for (const entry of entries) lines.push(...(await this.#lines(entry)));
-    // Advance only after the last step that can fail, so that each line is yielded exactly once.
-    Object.assign(this.#yieldedUpTo, ends);
-    yield* lines;
-  }
-
-  /** The messages stored since the last call. */
-  async *next(): AsyncGenerator<TailLine> {
-    const ends = await this.#ends();
-    for (const stream of effectsFirst) {
-      if (ends[stream] >= this.#yieldedUpTo[stream]) continue;
-      const text = `${stream} now ends at entry ${ends[stream]}, but had reached entry ${this.#yieldedUpTo[stream]}`;
-      const seq = [ends[stream]];
-      this.#yieldedUpTo[stream] = ends[stream];
-      yield junkLine({ code: "AUDIT_ROLLED_BACK", stream, seq, text }, new Date().toISOString());
-    }
-    for await (const one of this.#between({ ...this.#yieldedUpTo }, ends)) {
-      const lines = await this.#lines(one);
-      this.#yieldedUpTo[one.stream] = one.entry.seq;
-      yield* lines;
-    }
-    Object.assign(this.#yieldedUpTo, ends);
-  }
-
-  async #ends(): Promise<Record<KeptStream, number>> {
-    const ends = byStream(() => 0);
-    for (const stream of effectsFirst) {
-      ends[stream] = await this.#reader.lastSeq(stream, filters[stream], this.#yieldedUpTo[stream]);
-    }
-    return ends;
-  }
-
-  #between(
-    after: Readonly<Record<KeptStream, number>>,
-    ends: Readonly<Record<KeptStream, number>>,
-  ): AsyncGenerator<StreamEntry> {
-    const entries = (stream: KeptStream): AsyncIterable<Entry> =>
-      this.#reader.replay(stream, after[stream] + 1, ends[stream]);
-    return merge({ entries }, effectsFirst.toReversed());
+    const { lost } = step;
+    const text = `entries ${lost.first} to ${lost.last} of ${stream} were trimmed, evicted or deleted, and this auditor has not archived them`;
+    return [
+      { ...junkLine({ code: "AUDIT_SEQUENCE_GAP", stream, seq: [lost.first], text }, now), lost },
+    ];
   }
 
   /** A request for several keys, and an answer to it, have a line for each key. */
