@@ -7,15 +7,17 @@ import { readIfPresent, writeFileDurably } from "../../identity/secret-file.js";
 import { IsCount, IsTime, MayBeAbsent } from "../../streams/wire/fields.js";
 import { dayMs, hourMs } from "../../util/durations.js";
 import { parseJson, validated } from "../../validation/validate.js";
-import { isReported, type Finding } from "../checks/findings.js";
+import { findingId } from "../checks/acknowledged.js";
+import { isAbsence, isReported, type Finding } from "../checks/findings.js";
 import { auditReport, type AuditReport } from "../checks/report.js";
 import { verifyHistory, type VerifyOptions } from "../checks/verify.js";
 import { readAcknowledgements } from "../history/acknowledgements.js";
 import { readBookmark, writeBookmark } from "../history/bookmark.js";
 import type { Mark } from "../history/positions.js";
-import type { HistorySource } from "../history/sources.js";
+import { byStream, type HistorySource } from "../history/sources.js";
 import { appendFile, rm } from "../../process/files.js";
 import type { Archiver } from "./append.js";
+import { awaitMessages, awaitNothing, type Absences, type Repeat } from "./late-messages.js";
 
 /** The report lists this many. `thsm audit verify` prints all. */
 const maxFindings = 1000;
@@ -24,7 +26,7 @@ const wholeAfterMs = 6 * dayMs;
 
 /** `fromSegment` is absent after an audit of the whole archive. */
 export type ArchiveAudit = AuditReport & { readonly fromSegment?: number };
-type Verified = { report: AuditReport; mark: Mark | undefined };
+type Verified = { report: AuditReport; mark: Mark | undefined; absences: Absences };
 
 export class LastAudit {
   @IsTime() readonly time!: string;
@@ -84,11 +86,13 @@ export async function auditPause(directory: string): Promise<HsmError | undefine
   return new HsmError("ERR_CONFLICT", text);
 }
 
+/** `repeat` is set if late messages are the only reason for this audit. */
 export async function auditArchive(
   archiver: Archiver,
   configFile: string,
   time: string,
   options: VerifyOptions,
+  repeat?: Repeat,
 ): Promise<ArchiveAudit> {
   const { archive, cluster } = archiver;
   await appendFile(attemptsFile(archive.directory), ".");
@@ -101,22 +105,37 @@ export async function auditArchive(
   // before its end, superseded or damaged, and then everything is verified again.
   const bookmark = await readBookmark(path, archiver).catch(() => undefined);
   const isRecent = Math.abs(Date.now() - Date.parse(bookmark?.time ?? "")) < wholeAfterMs;
-  const start = archive.segments.find(({ receipt }) => receipt.segment === last?.segment);
+  const from = last?.findings === 0 ? last.segment : repeat?.fromSegment;
+  const start = archive.segments.find(({ receipt }) => receipt.segment === from);
   // Only an audit of everything reports findings, so none is lost because its entries are no longer read.
-  const isDaily = isRecent && last?.findings === 0 && start !== undefined;
+  const isDaily = isRecent && last !== undefined && start !== undefined;
   const part = isDaily && (await audit(archive.since(start)).catch(() => undefined));
   const isEnough = part && part.report.clean && archive.faults <= (last.faults ?? 0);
-  let { report, mark } = isEnough ? part : await audit(archive.source, bookmark);
+  let { report, mark, absences } = isEnough ? part : await audit(archive.source, bookmark);
   if (mark === undefined || report.summary.byCode.AUDIT_ROLLED_BACK !== undefined)
-    ({ report, mark } = await audit(archive.source));
+    ({ report, mark, absences } = await audit(archive.source));
   const faults = isEnough ? last.faults : archive.faults;
   const outcome = { time, findings: report.summary.findings, faults, segment: archive.highest };
+  if (!report.clean) {
+    const fromSegment = part && hasAllFindings(part.report, report) ? from : undefined;
+    const repeats = repeat?.repeats ?? 0;
+    await awaitMessages(archive, { audit: time, fromSegment, repeats }, absences);
+  } else await awaitNothing(archive.directory);
   await writeFileDurably(outcomeFile(archive.directory), `${JSON.stringify(outcome)}\n`, 0o644);
   await rm(attemptsFile(archive.directory), { force: true });
   // It is saved last, because it lets the next audits skip old entries. A failure must not hide the findings.
   if (mark !== undefined && !isEnough)
     await writeBookmark(path, mark, archiver, archiver.key).catch(() => undefined);
   return isEnough ? { ...report, fromSegment: start.receipt.segment } : report;
+}
+
+/** False if in doubt, because a report does not list every finding of a long series. */
+function hasAllFindings(part: AuditReport, whole: AuditReport): boolean {
+  const ids = new Set(part.findings.map(findingId));
+  const shared = whole.findings.filter(
+    (one) => one.severity === "finding" && ids.has(findingId(one)),
+  );
+  return shared.length === whole.summary.findings;
 }
 
 async function verify(
@@ -126,12 +145,16 @@ async function verify(
 ): Promise<Verified> {
   let mark: Mark | undefined;
   const findings: Finding[] = [];
+  const absences = byStream(() => 0);
   const run = verifyHistory(source, cluster, { ...options, onMark: (next) => (mark = next) });
   for (;;) {
     const { done, value } = await run.next();
-    if (done === true) return { report: auditReport(value, findings), mark };
+    if (done === true) return { report: auditReport(value, findings), mark, absences };
+    const { code, stream, seq } = value;
+    if (isAbsence(code) && stream !== "THSM_DEAL")
+      absences[stream] = Math.max(absences[stream], seq[0] ?? 0);
     // Damage is reported last, and explains the others.
-    const isListed = findings.length < maxFindings || value.code.startsWith("AUDIT_ARCHIVE_");
+    const isListed = findings.length < maxFindings || code.startsWith("AUDIT_ARCHIVE_");
     if (isReported(value) && isListed) findings.push(value);
   }
 }

@@ -28,6 +28,7 @@ import {
   hasChanged,
 } from "./archive-audit.js";
 import { handOver, type HandOver } from "./hand-over.js";
+import { dueRepeat } from "./late-messages.js";
 
 /** Slightly less than a day, so that a timer that runs only hourly or daily skips no day. */
 const dailyMs = dayMs - hourMs / 2;
@@ -172,10 +173,13 @@ async function run(archiver: Archiver, options: ArchiveRunOptions): Promise<Arch
   const last = await readLastAudit(archive.directory);
   const writer = { ...archiver, intactUpTo: last?.faults === 0 ? last.segment : 0 };
   const pause = isForced ? undefined : await auditPause(archive.directory);
-  const isAuditDue = (): boolean =>
+  const isScheduled = (): boolean =>
     last === undefined ||
     Math.abs(Date.parse(time) - Date.parse(last.time)) >= dailyMs ||
     (archive.faults > (last.faults ?? 0) && last.findings === 0);
+  const mayRepeat = last !== undefined && last.findings > 0 && pause === undefined;
+  const repeat = mayRepeat && !isScheduled() ? await dueRepeat(archiver, last.time) : undefined;
+  const isAuditDue = (): boolean => repeat !== undefined || isScheduled();
   const isDue = diverged || (pause === undefined && isAuditDue()) || (await isSegmentDue(archiver));
   if (isDue) await appendSegment(writer, diverged, (at) => onProgress?.("exported", at));
   const newest = archive.segments.at(-1);
@@ -184,12 +188,10 @@ async function run(archiver: Archiver, options: ArchiveRunOptions): Promise<Arch
     receipt: await handOver(archiver, newest, handOverMs),
   };
   if (pause !== undefined) throw pause;
+  const verifying = { threads, onProgress: (at: VerifyProgress) => onProgress?.("verified", at) };
   const audit = isAuditDue()
     ? await whileArchiving(writer, options, () =>
-        auditArchive(archiver, options.configFile, time, {
-          threads,
-          onProgress: (at) => onProgress?.("verified", at),
-        }),
+        auditArchive(archiver, options.configFile, time, verifying, repeat),
       )
     : undefined;
   const findings = (audit?.summary ?? last)?.findings ?? 0;

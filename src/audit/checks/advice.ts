@@ -16,6 +16,9 @@ const node =
   "Follow docs/repair/incidents.md, “A misbehaving node”. If there is no explanation, replace the node.";
 const fullStream =
   "If a stream was full at that time, the cause may be harmless: see docs/repair/troubleshooting.md, “A full stream”.";
+const late =
+  "If a node or client has crashed, start it: it publishes the missing messages, and the finding clears.";
+const unlessLate = `${late} If the finding remains, follow docs/repair/incidents.md, “The audit log was altered”.`;
 const nothing = "No action is needed.";
 
 function of(meaning: string, advice: string): Advice {
@@ -91,10 +94,10 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
     "A node reports that `THSM_REQ` no longer matches what it read earlier. The node has stopped signing checkpoints.",
     altered,
   ),
-  AUDIT_SESSION_NOT_OPENED: of("The event that opened a session is missing.", altered),
+  AUDIT_SESSION_NOT_OPENED: of("The event that opened a session is missing.", unlessLate),
   AUDIT_SESSION_GAP: of(
     "Requests of a session are missing or share a number, or their count differs from the count in the event that closed the session.",
-    `${altered} ${fullStream}`,
+    `${unlessLate} ${fullStream}`,
   ),
   AUDIT_SESSION_DUPLICATE: of(
     "Two different events open the same session, or two close it.",
@@ -112,7 +115,10 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
     "Requests of a session were never stored, or two share a number. Clients of version 0.1.0 cause this during a NATS outage. Checkpoints from k nodes prove that no request was removed.",
     nothing,
   ),
-  AUDIT_CHAIN_GAP: of("Messages are missing from the hash chain of a node or a session.", altered),
+  AUDIT_CHAIN_GAP: of(
+    "Messages are missing from the hash chain of a node or a session.",
+    unlessLate,
+  ),
   AUDIT_CHAIN_FORK: of(
     "A node signed two different messages with the same chain number, or a client did so within one session.",
     "The member ran twice with one identity, was restored from a copy, or is compromised. Stop it. If it is a node, follow docs/repair/incidents.md, “A compromised node”.",
@@ -186,11 +192,11 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
   ),
   AUDIT_RESULT_WITHOUT_REQUEST: of(
     "A client recorded a result for a request that is not stored.",
-    `${altered} ${fullStream}`,
+    `${unlessLate} ${fullStream}`,
   ),
   AUDIT_RESULT_WITHOUT_QUORUM: of(
     "A result does not list exactly k shares, or its shares are missing or do not combine to the signature.",
-    "If a NATS server or a node has just failed, the shares may not be stored yet: once the cluster has recovered, repeat the audit without a bookmark. If the finding remains, shares were removed from the store, or the client fabricated the result. If the signature is valid, k nodes did produce it: investigate those nodes and the NATS store.",
+    "If the named node has crashed, start it: it publishes the shares from its journal, and the finding clears. If that journal is lost, acknowledge the finding. Otherwise shares were withheld or removed, or the client fabricated the result. If the signature is valid, k nodes did produce it: investigate those nodes and the NATS store.",
   ),
   AUDIT_RESULT_WRONG_SIGNATURE: of(
     "A recorded signature does not verify under the public key.",

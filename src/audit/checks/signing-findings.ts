@@ -3,13 +3,7 @@ import type { Cluster } from "../../identity/cluster.js";
 import type { SigningResult } from "../../streams/wire/audit-events.js";
 import { rotatedStreams } from "../../streams/layout/eviction.js";
 import type { Blames } from "./blames.js";
-import {
-  lackAt,
-  type FindingCode,
-  type FindingFacts,
-  type Lack,
-  type Reporter,
-} from "./findings.js";
+import { lackAt, type FindingCode, type FindingFacts, type Reporter } from "./findings.js";
 import type { AuditedKey } from "./key-history.js";
 import { limitOfProof } from "../../evidence/evidence.js";
 import type { SigningAssessment } from "../../evidence/recombine.js";
@@ -130,18 +124,14 @@ interface ResultFacts {
 function reportResult(facts: ResultFacts): void {
   const { signing, key, result, verdict, blames, about, report } = facts;
   const seq = signing.closing?.seq ?? 0;
-  const reportFinding = (code: FindingCode, what: string, node?: string, lack?: Lack): void =>
-    report(
-      {
-        ...about,
-        ...(node === undefined ? {} : { node }),
-        code,
-        stream: "THSM_AUDIT",
-        seq: [seq],
-        text: `the result of request ${result.rid} that client ${result.client} recorded at ${result.time} ${what}`,
-      },
-      lack,
-    );
+  const factsOf = (code: FindingCode, what: string): FindingFacts => ({
+    ...about,
+    code,
+    stream: "THSM_AUDIT",
+    seq: [seq],
+    text: `the result of request ${result.rid} that client ${result.client} recorded at ${result.time} ${what}`,
+  });
+  const reportFinding = (code: FindingCode, what: string): void => report(factsOf(code, what));
   if (key === undefined || verdict?.unencodable !== undefined) {
     reportFinding(
       "AUDIT_RESULT_WITHOUT_QUORUM",
@@ -163,10 +153,14 @@ function reportResult(facts: ResultFacts): void {
       // Blame the node rather than the client only if the evidence has the node's signed share.
       const isShown = signing.attempts.some(({ hash }) => blames.answered(node, hash));
       const why = isShown ? "; the client has the share, signed by the node" : "";
-      reportFinding(
+      const missed = factsOf(
         "AUDIT_RESULT_WITHOUT_QUORUM",
         `names node ${node}, whose shares are not stored${why}`,
-        isShown ? node : undefined,
+      );
+      const text = `${missed.text}; either ${node} crashed or lost its connection, and publishes them when it returns, or they were withheld or removed`;
+      report(
+        // Stored acknowledgements identify the finding by its text without the causes.
+        { ...missed, ...(isShown && { node }), text, basis: missed.text },
         // The shares of a later attempt are left out if that request is missing.
         lackAt(signing.attempts[0]?.stored, "THSM_SHARE", "THSM_REQ"),
       );
