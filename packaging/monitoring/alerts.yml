@@ -309,11 +309,11 @@ groups:
           manual: docs/reference/errors.md#audit-findings
       - alert: ThsmAuditOld
         expr: time() - thsm_audit_end_timestamp_seconds > 2 * 86400
-        labels: { severity: ticket }
+        labels: { severity: page }
         annotations:
           summary: "The audit log has not been verified for {{ $value | humanizeDuration }}"
-          command: thsm audit verify
-          manual: docs/operate/monitoring.md#daily-checks
+          command: thsm audit archive --now
+          manual: docs/operate/audit.md#the-daily-audit
       # These come last, so that they see the other alerts of the same evaluation.
       - alert: ThsmOutage
         # Alertmanager notifies whenever a group changes, and the symptoms of an outage come and go over minutes.

@@ -15,6 +15,7 @@ import { lastEvicted } from "../history/evictions.js";
 import { manifestDigest } from "../history/export.js";
 import { exportedHistory, readBounds, unreadable } from "../history/ndjson.js";
 import { byStream, type Damage, type HistorySource } from "../history/sources.js";
+import { listCheckpoints, readCheckpoints, type CheckpointFile } from "./saved-checkpoints.js";
 import {
   readSegment,
   segmentName,
@@ -52,6 +53,7 @@ export class Archive {
   readonly #imports: ArchivePart[] = [];
   readonly #faults: string[] = [];
   readonly #checks = new Map<ArchivePart, Promise<boolean>>();
+  #checkpoints: readonly CheckpointFile[] = [];
   #highest = 0;
 
   private constructor(directory: string) {
@@ -68,6 +70,10 @@ export class Archive {
     newest = Infinity,
   }: ArchiveOptions): Promise<Archive> {
     const archive = new Archive(directory);
+    // Before the segments, so that a concurrent run adds no checkpoint of entries that this view lacks.
+    archive.#checkpoints = (await listCheckpoints(directory)).filter(
+      ({ segment = Infinity }) => segment <= upTo,
+    );
     const names = await readdir(directory).catch((cause: unknown) => {
       if (isMissing(cause)) return [];
       throw unreadable(directory, cause);
@@ -154,6 +160,7 @@ export class Archive {
       evictions: () => parts.flatMap((part) => part.bounds.evictions ?? []),
       entries: (stream, from) => this.#entries(stream, from),
       damage: () => this.#damage(),
+      checkpoints: () => readCheckpoints(this.#checkpoints, this.#segments),
     };
   }
 

@@ -29,6 +29,7 @@ import {
 } from "./archive-audit.js";
 import { handOver, type HandOver } from "./hand-over.js";
 import { dueRepeat } from "./late-messages.js";
+import { saveCheckpoint } from "./saved-checkpoints.js";
 
 /** Slightly less than a day, so that a timer that runs only hourly or daily skips no day. */
 const dailyMs = dayMs - hourMs / 2;
@@ -134,10 +135,16 @@ async function archiveDue(
     if (options.isForced !== true) {
       const recent = await Archive.open({ ...parts, directory, newest: watchedSegments });
       const idle = await idleRun({ ...parts, archive: recent });
-      if (idle !== undefined) return idle;
+      if (idle !== undefined) {
+        // Every run tries, so that the unit keeps failing for as long as the checkpoint cannot be saved.
+        await saveCheckpoint(directory, recent.segments.at(-1));
+        return idle;
+      }
     }
     const archive = await Archive.open({ ...parts, directory });
-    return await run({ ...parts, archive }, options);
+    const outcome = await run({ ...parts, archive }, options);
+    await saveCheckpoint(directory, archive.segments.at(-1));
+    return outcome;
   } finally {
     await release();
   }

@@ -19,6 +19,7 @@ import { toHex } from "../../util/encoding.js";
 import { checkpointIn, signedBy } from "../../checkpoint/checkpoint-note.js";
 import type { FindingCode, Reporter } from "../checks/findings.js";
 import type { KeyHistory } from "../checks/key-history.js";
+import type { SavedCheckpoint } from "../history/sources.js";
 import { StreamLeaves } from "./stream-leaves.js";
 
 /** A claimed root, from the audit log at `seq` or from a file. */
@@ -31,6 +32,13 @@ interface Claim {
   readonly who: string;
   /** When the node signed it, by its clock. */
   readonly ms?: number;
+  readonly isArchived?: boolean;
+}
+
+/** A saved checkpoint. One with a `path` is from an archive, and the others were given to this audit. */
+interface Kept {
+  readonly note: Note;
+  readonly path?: string;
 }
 
 /** A trusted tree, and a copy that has grown from it to the last compared checkpoint. */
@@ -46,7 +54,7 @@ export class CheckpointCheck {
   readonly #cluster: Cluster;
   readonly #report: Reporter;
   readonly #keys: Pick<KeyHistory, "get">;
-  readonly #kept: readonly Note[];
+  readonly #kept: Kept[];
   readonly #leaves = new StreamLeaves();
   readonly #witnesses: Witnesses;
   #bases: Base[] = [];
@@ -74,12 +82,28 @@ export class CheckpointCheck {
     this.#keys = keys;
     this.#cluster = cluster;
     this.#report = report;
-    this.#kept = kept;
+    this.#kept = kept.map((note) => ({ note }));
     this.#witnesses = new Witnesses(cluster);
     this.startAt(new RequestTree());
     this.#unrecorded = new Set(
       kept.flatMap((note) => signedBy(cluster, note).map((node) => `${node} ${note.text}`)),
     );
+  }
+
+  /**
+   * Call this before the first entry. Such a checkpoint is compared as far as the audit has the entries: the daily audit
+   * leaves out the old ones, and any others that are missing have a finding of their own.
+   */
+  addArchived({ path, text }: SavedCheckpoint): void {
+    try {
+      const note = parseNote(text);
+      this.#kept.push({ note, path });
+      for (const node of signedBy(this.#cluster, note))
+        this.#unrecorded.add(`${node} ${note.text}`);
+    } catch (error) {
+      const claim = { seq: [], who: `the saved checkpoint ${path}` };
+      this.#reportFinding("AUDIT_CHECKPOINT_BAD", claim, `is invalid: ${reasonOf(error)}`);
+    }
   }
 
   /** Call this before the first entry if earlier ones were trimmed, with a receipt's tree that covers those. */
@@ -144,9 +168,12 @@ export class CheckpointCheck {
     if (!isInGap && this.#baseOf(claim) === undefined) this.startAt(tree);
   }
 
-  /** Call this after the last entry. The stream ends at `last`, even if eviction has overtaken its reader. */
-  finish(last: number, isEvicted: boolean = true): void {
-    const files = this.#kept.map((note) => this.#readKept(note));
+  /**
+   * Call this after the last entry. The stream ends at `last`, even if eviction has overtaken its reader.
+   * `hasAllEvents`: no entry of THSM_AUDIT was missing or left out.
+   */
+  finish(last: number, isEvicted: boolean = true, hasAllEvents: boolean = true): void {
+    const files = this.#kept.map((kept) => this.#readKept(kept, hasAllEvents));
     const claims = [...this.#claims, ...files.filter((claim) => claim !== undefined)];
     for (const base of this.#bases) base.grown = base.start.copy();
     let newest: Claim | undefined;
@@ -158,6 +185,7 @@ export class CheckpointCheck {
       }
       const root = this.#rootOf(claim);
       if (root !== undefined) this.#compare(claim, root);
+      else if (claim.isArchived === true) continue;
       else if (claim.node === undefined) {
         // The caller asked for a saved checkpoint to be compared, so it must not pass in silence.
         const what =
@@ -217,9 +245,10 @@ export class CheckpointCheck {
     this.#reportFinding("AUDIT_CHECKPOINT_WRONG_ROOT", claim, what);
   }
 
-  #readKept(note: Note): Claim | undefined {
-    const who = "the saved checkpoint";
-    const claim = { seq: [], who };
+  #readKept({ note, path }: Kept, hasAllEvents: boolean): Claim | undefined {
+    const isArchived = path !== undefined;
+    const who = isArchived ? `the saved checkpoint ${path}` : "the saved checkpoint";
+    const claim = { seq: [], who, isArchived };
     try {
       const { size, root, skipped } = checkpointIn(this.#cluster, note);
       const signers = signedBy(this.#cluster, note);
@@ -227,12 +256,12 @@ export class CheckpointCheck {
       if (signers.length === 0 && keys.length === 0) {
         throw new HsmError("ERR_INVALID_SIGNATURE", "no node or key of this cluster has signed it");
       }
-      for (const node of signers) {
+      for (const node of isArchived && !hasAllEvents ? [] : signers) {
         if (!this.#unrecorded.has(`${node} ${note.text}`)) continue;
         const what = `of ${size} requests is signed by node ${node}, but THSM_AUDIT has no such checkpoint from that node`;
         this.#reportFinding("AUDIT_CHECKPOINT_NOT_RECORDED", { ...claim, node }, what);
       }
-      this.startAt(new RequestTree(skipped));
+      if (!isArchived) this.startAt(new RequestTree(skipped));
       return { ...claim, size, skipped, root: toHex(root) };
     } catch (error) {
       this.#reportFinding("AUDIT_CHECKPOINT_BAD", claim, `is invalid: ${reasonOf(error)}`);

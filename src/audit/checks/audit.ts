@@ -32,7 +32,7 @@ import { Trimming } from "./trimming.js";
 import { Sessions } from "./sessions.js";
 import type { Signing } from "./signing-record.js";
 import { Signings } from "./signings.js";
-import type { Damage, HistoryBounds, HistorySource } from "../history/sources.js";
+import type { Damage, HistoryBounds, HistorySource, SavedCheckpoint } from "../history/sources.js";
 import { byStream } from "../history/sources.js";
 import { AuditOutput, type Beginning } from "./audit-output.js";
 import { isSigned, jobOf, reportSigning } from "./signing-findings.js";
@@ -114,6 +114,11 @@ export class Audit {
       onSettled: (signing) => this.#settled.push(signing),
       onUnstored: (failure) => this.#sessions.unstored(failure),
     });
+  }
+
+  /** Call this before the first entry, with the checkpoints of an archive. */
+  expectCheckpoints(saved: readonly SavedCheckpoint[]): void {
+    for (const one of saved) this.#checkpoints.addArchived(one);
   }
 
   get seen(): number {
@@ -272,7 +277,11 @@ export class Audit {
       this.#report({ code: "AUDIT_EXPORT_DAMAGED", seq: [], ...one });
     }
     this.#trimming.finish();
-    this.#checkpoints.finish(this.#bounds.THSM_REQ.last, this.gaps.of("THSM_REQ").length > 0);
+    this.#checkpoints.finish(
+      this.#bounds.THSM_REQ.last,
+      this.gaps.of("THSM_REQ").length > 0,
+      this.#messages.THSM_AUDIT >= this.#bounds.THSM_AUDIT.last,
+    );
     this.#sessions.finish((nodes) => this.#checkpoints.attestedMs(nodes));
     this.#chainHeads = this.#chains.finish(this.#beginning() === "trimmed");
     for (const { message, body } of this.#keys.activations()) {

@@ -60,6 +60,7 @@ export async function* replayHistory(
   const arithmetic = openArithmetic(cluster, options.threads ?? 1);
   try {
     const audit = new Audit(cluster, await source.bounds(), options, source);
+    audit.expectCheckpoints((await source.checkpoints?.()) ?? []);
     const pipeline = new Pipeline(audit, arithmetic);
     const onRead = audit.gaps.read.bind(audit.gaps);
     for (const streams of [["THSM_KEY"], ["THSM_REQ", "THSM_SHARE", "THSM_AUDIT"]] as const) {

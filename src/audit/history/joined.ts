@@ -26,6 +26,8 @@ export function joinedHistory(parts: readonly HistorySource[]): HistorySource {
     evictions: () =>
       parts.flatMap((part, i) => evictionsAfter(boundsOf(all.slice(0, i)), part.evictions?.())),
     entries: (stream, from) => joinedEntries(parts, stream, from),
+    checkpoints: async () =>
+      (await Promise.all(parts.map(async (part) => (await part.checkpoints?.()) ?? []))).flat(),
     damage: async () => {
       const found: Damage[] = [];
       for (const part of parts) found.push(...((await part.damage?.()) ?? []));

@@ -55,10 +55,17 @@ export interface HistorySource {
   evictions?(): readonly Eviction[];
   /** Differences between a copy and its manifest. No other check detects changes to unsigned data. */
   damage?(): Promise<readonly Damage[]>;
+  /** The checkpoints that are saved in an archive, unverified. */
+  checkpoints?(): Promise<readonly SavedCheckpoint[]>;
   /** Those of the auditor who opened the source. Their signatures are already verified. */
   readonly acknowledgements?: readonly Acknowledgement[] | undefined;
   /** The segment with which a clean audit ended. Earlier entries may be left out, as if they were trimmed. */
   readonly audited?: { readonly bounds: HistoryBounds; readonly receipt: Archived };
+}
+
+export interface SavedCheckpoint {
+  readonly path: string;
+  readonly text: string;
 }
 
 export interface Damage extends Pick<FindingFacts, "text" | "basis" | "time"> {

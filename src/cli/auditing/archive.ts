@@ -54,6 +54,10 @@ a signed receipt to the agents of the NATS servers. The agents trim only entries
 that every archiving auditor has. Once a day, the command also audits the new
 segments, and once a week the whole archive. Findings do not stop archiving.
 
+The command saves each segment's checkpoint in the archive's folder checkpoints,
+and each audit compares the requests with all files there. If an audit reports
+missing messages, the command repeats it when late messages arrive.
+
 If the roster turns backup copies on, each run also asks the clients for the key
 backups that this auditor lacks, and stores them in its backupDirectory.
 

@@ -89,9 +89,7 @@ fast. The bookmark is signed with the auditor's identity key.
 
 Examples:
   thsm audit verify --since 2026-03-01T00:00:00Z
-  # Every night, from cron:
-  thsm --quiet audit verify --as /etc/thsm/auditor.toml \\
-    --bookmark /archive/bookmark
+  thsm audit verify --bookmark /archive/bookmark
 
 Exit codes:
   0  no findings
