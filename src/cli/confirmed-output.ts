@@ -3,6 +3,7 @@
  *
  * @module
  */
+// oxlint-disable-next-line no-restricted-imports -- Only for standard output.
 import { fdatasyncSync, fstatSync, writeFileSync } from "node:fs";
 import { codeOf, HsmError, reasonOf } from "../errors.js";
 
