@@ -9,7 +9,7 @@ import { oneLine, printable } from "../util/one-line.js";
 import { withUserHint } from "../process/service-user.js";
 import { withFileAdvice } from "../process/file-errors.js";
 import { withDashedValues, withHelp } from "./parse.js";
-import { addCommands, createProgram } from "./program.js";
+import { addCommands, asksForOverview, createProgram } from "./program.js";
 import { rootWriterFlag, serveAsRootWriter } from "./root-writer.js";
 
 // Without these, Node.js prints a stack trace and exits with 1, which means a usage error.
@@ -32,7 +32,7 @@ export async function runCommand(): Promise<void> {
   try {
     const argv = withDashedValues(process.argv);
     const [name] = program.parseOptions(argv.slice(2)).operands;
-    await addCommands(program, name);
+    await addCommands(program, name, asksForOverview(argv.slice(2)));
     await program.parseAsync(program.getOptionValue("helpAll") === true ? withHelp(argv) : argv);
   } catch (cause) {
     const code = report(cause);

@@ -134,10 +134,21 @@ Example: a first signature on a development cluster
 
 Exit codes: 0 success, 1 usage error, 2 failure, 3 a check found problems.`;
 
-/** Adds the command `name`. The general help, and the suggestion for a misspelt command, need all commands. */
-export async function addCommands(program: Command, name?: string): Promise<void> {
+/** Whether these arguments only ask for the overview, which needs no more of a command than its summary. */
+export function asksForOverview(args: readonly string[]): boolean {
+  return /^(-h|--help|)$/.test(args.join(" "));
+}
+
+/** Adds the command `name`. The full help, and the suggestion for a misspelt command, need all commands. */
+export async function addCommands(
+  program: Command,
+  name?: string,
+  isOverview: boolean = false,
+): Promise<void> {
   const named = Object.entries(commands).filter(([one]) => one === name);
-  for (const [, add] of named.length > 0 ? named : Object.entries(commands)) await add(program);
+  if (isOverview) for (const one of Object.values(tasks).flatMap(Object.keys)) program.command(one);
+  else
+    for (const [, add] of named.length > 0 ? named : Object.entries(commands)) await add(program);
   for (const [task, summaries] of Object.entries(tasks)) {
     for (const command of program.commands) {
       const summary = summaries[command.name()];

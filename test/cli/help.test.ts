@@ -23,6 +23,7 @@ describe("the help of thsm", () => {
     const listed = help.match(/(?<=^ {2})\w+/gm);
     expect(listed).to.deep.equal((await readCommands()).commands.map(({ name }) => name));
     expect(await thsm()).to.equal(help);
+    expect(await helpOf([], false), "with all commands loaded").to.equal(help);
   });
 
   it("has no line of more than 80 columns", async () => {

@@ -58,7 +58,8 @@ host can open it. To see it from elsewhere, forward the port with SSH. With
 
 Prometheus finds the cluster's metrics at /metrics. thsm-monitor.service runs
 this command. With accounting.toml beside auditor.toml, it also accounts for
-the KSKs' signatures: see 'thsm audit ksk'. See docs/operate/monitoring.md, “Dashboard”.
+the KSKs' signatures: see 'thsm audit ksk'.
+See docs/operate/monitoring.md, “Dashboard”.
 
 Examples:
   thsm dashboard

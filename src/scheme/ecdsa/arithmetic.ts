@@ -49,6 +49,8 @@ export interface EcdsaArithmetic extends SecretArithmetic {
     points: readonly Uint8Array[],
     rows: readonly (readonly number[])[],
   ): (Uint8Array | undefined)[];
+  /** Σ factor·point, for public values. Undefined for infinity. @throws RangeError for an invalid point */
+  sum(terms: readonly (readonly [factor: bigint, point: Uint8Array])[]): Uint8Array | undefined;
   verify(batch: SignedBatch): boolean[];
   verifyInBackground(batch: SignedBatch): Promise<boolean[]>;
 }

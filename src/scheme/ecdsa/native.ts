@@ -3,7 +3,7 @@ import { loadElliptic, Status, type EllipticAddon } from "../../native/elliptic.
 import type { Secret } from "../../native/secrets.js";
 import { computeWith, integerBytes, nativeSecrets, requireDone } from "../elliptic/native.js";
 import { flattened } from "../../util/lists.js";
-import { splitBytes } from "../math/bytes.js";
+import { modulo, numberToBytes, splitBytes } from "../math/bytes.js";
 import type { Derivation, EcdsaArithmetic } from "./arithmetic.js";
 import type { EcdsaCurve } from "./curves.js";
 import { referenceArithmetic } from "./reference.js";
@@ -77,6 +77,18 @@ function nativeArithmetic(addon: EllipticAddon, curve: EcdsaCurve): EcdsaArithme
         integerBytes(flattened(rows)),
       );
       return splitBytes(sums, pointLength).map((sum) => (sum.some(Boolean) ? sum : undefined));
+    },
+    sum(terms) {
+      // The addon gets the points as one buffer, in which a wrong length would shift the others.
+      if (terms.some(([, point]) => point.length !== pointLength))
+        throw new RangeError("invalid point");
+      const points = Buffer.concat(terms.map(([, point]) => point));
+      const factors = terms.map(([factor]) =>
+        numberToBytes(modulo(factor, curve.order), numberLength),
+      );
+      const out = new Uint8Array(pointLength);
+      requireDone(addon.run("sum", algorithm, out, points, Buffer.concat(factors)));
+      return out.some(Boolean) ? out : undefined;
     },
     verify({ publicKey, messages, signatures }) {
       const count = messages.length / numberLength;

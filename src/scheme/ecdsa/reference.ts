@@ -7,7 +7,7 @@ import { bytesToNumber, concatBytes, numberToBytes, splitBytes } from "../math/b
 import { inverses } from "../math/inverse.js";
 import type { AnswerInputs, Derivation, EcdsaArithmetic, SignedBatch } from "./arithmetic.js";
 import type { EcdsaCurve } from "./curves.js";
-import { multiplesOfBase, multipleX, parsePoint, pointBytes, sumsOf } from "./points.js";
+import { multiplesOfBase, multipleX, parsePoint, pointBytes, sumsOf, termOf } from "./points.js";
 import {
   macOf,
   inputNameLength,
@@ -35,6 +35,15 @@ export function referenceArithmetic(curve: EcdsaCurve): EcdsaArithmetic {
     commit: (derivation) => multiples(derive(curve, derivation).map(({ nonce }) => nonce)),
     answer: (derivation, inputs) => answer(curve, derive(curve, derivation), inputs),
     commonSums: (points, rows) => commonSums(curve, points, rows),
+    sum(terms) {
+      const weighted = terms.map(([factor, bytes]) => {
+        const point = parsePoint(curve, bytes);
+        if (point === undefined) throw new RangeError("invalid point");
+        return termOf(curve, factor, point);
+      });
+      const [total] = sumsOf(curve, [weighted]);
+      return total && pointBytes(curve, total);
+    },
     verify: (batch) => verify(curve, batch),
     verifyInBackground: (batch) => Promise.resolve(verify(curve, batch)),
   };

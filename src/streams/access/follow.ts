@@ -116,6 +116,7 @@ export class StreamFollower {
     const { reader, stream, filter, apply, log, snapshots } = this.#options;
     const fromAnyReplica = (): Promise<number> => reader.lastSeq(stream, filter, this.#applied);
     if (snapshots !== undefined && !this.#hasResumed) this.#applied = await snapshots.resume();
+    const isFirst = !this.#hasResumed;
     this.#hasResumed = true;
     for (;;) {
       this.#isNotified = false;
@@ -127,10 +128,7 @@ export class StreamFollower {
         );
       }
       const last = Math.max(end, reader.reached(stream));
-      if (last === this.#applied) {
-        snapshots?.saveIfDue();
-        return;
-      }
+      if (last === this.#applied) break;
       for await (const entry of reader.replay(stream, this.#applied + 1, last)) {
         if (this.#closed) throw new HsmError("ERR_ABORTED", `no longer following ${stream}`);
         try {
@@ -147,6 +145,9 @@ export class StreamFollower {
       }
       this.#applied = last;
       this.#idleHints = 0;
+      // A later message has its own hint. Only the first read is long enough to be outdated when it ends.
+      if (!isFirst) break;
     }
+    snapshots?.saveIfDue();
   }
 }

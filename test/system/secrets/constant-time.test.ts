@@ -46,6 +46,7 @@ function secretsOf({ operation, curve }: Call): number[] {
     decrypt: [],
     verify: [],
     commonSums: [],
+    sum: [],
   };
   return listed[operation] ?? [0];
 }
