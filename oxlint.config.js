@@ -26,7 +26,7 @@ const layers = {
   keys: `${formats} scheme streams/wire`,
   custodians: rules,
   evidence: rules,
-  members: `${base} identity ceremony streams keys`,
+  members: `${base} dns identity ceremony streams keys`,
   deployment: `${base} identity ceremony streams`,
   node: `${base} identity ceremony scheme checkpoint streams keys custodians approvals`,
   "node/vault": `${base} identity scheme streams/wire keys custodians`,

@@ -18,7 +18,6 @@ describe("the agent's damage assessment of a large stream", () => {
   const seen = (own: string, peers: string[], more?: Partial<CounterObservation>) => ({
     own: of(own),
     peers: peers.map(of),
-    isLimited: false,
     isCurrent: true,
     ...more,
   });
@@ -29,7 +28,7 @@ describe("the agent's damage assessment of a large stream", () => {
     after([one, one, one], 60_000, before);
   const outcome = ({ damage, isUnfit }: CounterAssessment) =>
     damage ? "damaged" : isUnfit ? "unfit to lead" : "sound";
-  const [whole, limited] = [["1 90", "1 90"], { isLimited: true }];
+  const whole = ["1 90", "1 90"];
 
   for (const [what, one, expected] of [
     ["equal copies", seen("1 90", whole), "sound"],
@@ -39,7 +38,7 @@ describe("the agent's damage assessment of a large stream", () => {
     ["a gap while a peer is down", seen("1 90 10", ["1 90"]), "damaged"],
     ["a gap that all share", seen("1 90 10", ["1 90 10", "1 90 10"]), "sound"],
     ["a gap beside a shared one", seen("1 90 3", ["1 90 2", "1 90 2"]), "damaged"],
-    ["a gap that delays its eviction", seen("20 90 10", ["30 90", "30 90"], limited), "damaged"],
+    ["a gap that delays its eviction", seen("20 90 10", ["30 90", "30 90"]), "damaged"],
     [
       "a shared gap that a peer has yet to reach",
       seen("1 90 2", ["1 90 2", "1 9"]),
@@ -51,9 +50,9 @@ describe("the agent's damage assessment of a large stream", () => {
     ["the loss of all entries", seen("91 90", whole), "damaged"],
     ["a lost start while a peer is down", seen("30 90", ["1 90"]), "unfit to lead"],
     ["a lost start in a peer", seen("1 90", ["30 90", "1 90"]), "sound"],
-    ["a lost start before any eviction", seen("30 90", whole, limited), "damaged"],
-    ["a lost start during eviction", seen("5000 9000", ["9 9000", "9 9000"], limited), "damaged"],
-    ["a limit that took effect later", seen("35 90", ["30 90", "31 90"], limited), "sound"],
+    ["a lost start before any eviction", seen("30 90", whole), "damaged"],
+    ["a lost start during eviction", seen("5000 9000", ["9 9000", "9 9000"]), "damaged"],
+    ["a limit that took effect later", seen("35 90", ["30 90", "31 90"]), "sound"],
     ["a trim that one peer has missed", seen("30 90", ["30 90", "1 90"]), "sound"],
     ["a trim that this server has missed", seen("1 90", ["30 90", "30 90"]), "sound"],
     ["a lost end", seen("1 70", whole), "damaged"],
@@ -86,6 +85,11 @@ describe("the agent's damage assessment of a large stream", () => {
     expect(outcome(lasting(seen("20 90", ["20 90", "20 90"]), damaged))).to.equal("sound");
   });
 
+  it("gives no reason for a warning if the only peer with counters has missed a trim", () => {
+    expect(lasting(seen("5000 9000", ["1 9000"])).isLikely).to.equal(false);
+    expect(after([seen("5000 9000", ["1 9000", "1 9000"])], 1).isLikely).to.equal(true);
+  });
+
   it("finds no damage in any history of growth, trimming and eviction that the servers apply late", () => {
     const change = fc.record({ added: fc.nat(5000), removed: fc.nat(5000) });
     const delays = fc.tuple(fc.nat(15), fc.nat(15), fc.nat(15));
@@ -94,7 +98,7 @@ describe("the agent's damage assessment of a large stream", () => {
       maxLength: 90,
     });
     fc.assert(
-      fc.property(history, delays, fc.boolean(), (changes, lags, isLimited) => {
+      fc.property(history, delays, (changes, lags) => {
         const states: Counters[] = Array.from({ length: 16 }, () => of("1 0"));
         let verdict: CounterAssessment = {};
         for (const { added, removed } of changes) {
@@ -102,7 +106,7 @@ describe("the agent's damage assessment of a large stream", () => {
           const end = last + added;
           states.push({ first: Math.min(first + removed, end + 1), last: end, missing: 0 });
           const [own, ...peers] = lags.map((lag) => states.at(-1 - lag)!);
-          verdict = after([{ own: own!, peers, isLimited, isCurrent: true }], 1000, verdict);
+          verdict = after([{ own: own!, peers, isCurrent: true }], 1000, verdict);
           expect(verdict.damage).to.equal(undefined);
         }
       }),

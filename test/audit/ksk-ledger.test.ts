@@ -197,6 +197,8 @@ describe("the accounting for KSKs", () => {
       served.delete(59);
       expect(await afterGrace()).to.deep.equal([]);
     }
+    await round();
+    expect(ledger.state.zones["example."]?.keys, "the keys that it keeps").to.have.length(2);
   });
 
   it("reports an excessive validity, whether or not the RRSIG is served", async () => {

@@ -162,8 +162,9 @@ function hasOlderShare({ dealings, disks }: State): boolean {
 }
 
 function reportsCompletion({ shown: { record }, disks }: State): boolean {
-  // The nodes' reports, which do not go through THSM_KEY.
-  const unrecorded = Object.keys(disks).filter((node) =>
+  // A node that owes no receipt can only tell the client in its report. The holders' receipts must suffice without that.
+  const outsiders = Object.keys(disks).filter((node) => !record.dealing.parties.includes(node));
+  const unrecorded = outsiders.filter((node) =>
     disks[node]!.all("share").some((name) => dealingWith(record, name) === undefined),
   );
   return describeReceipts(receiptsOf(record, unrecorded)) === "no older share is left of this key";

@@ -7,15 +7,13 @@ import { confirmMs, stallMs } from "./verdict.js";
 
 /** A peer that hears of a doubt counts again within two seconds. One that rests needs up to 15. */
 const recountMs = 10_000;
-/** Each server applies a new limit at its own moment, and removes one entry for each that arrives until then. */
+/** Each server applies a new limit at its own moment, and removes one entry for each that arrives until then. The difference outlasts the limit. */
 const limitSlack = 1000;
 
 export interface CounterObservation {
   readonly own: Counters;
   /** Of the peers that report counters, as heard before `own` was read. */
   readonly peers: readonly Counters[];
-  /** Whether a limit removes the oldest entries, as in eviction. A purge is the same on every server. */
-  readonly isLimited: boolean;
   /** Whether NATS has nothing more to send to this server. It matters only if `isShort`. */
   readonly isCurrent: boolean;
 }
@@ -26,6 +24,8 @@ export interface CounterAssessment {
   readonly isUnfit?: boolean;
   /** Whether the copy's start has matched the peers' since the server started, which is when NATS notices lost files. */
   readonly isStartChecked?: boolean;
+  /** Whether the suspicion is too strong to be lag, or one peer's missed trim. */
+  readonly isLikely?: boolean;
   readonly first?: number;
   /** `last` is this server's newest entry when the suspicion arose. */
   readonly pending?: { readonly text: string; readonly sinceMs: number; readonly last: number };
@@ -65,12 +65,13 @@ export function judgeCounters(
   const isWitnessed = witnesses.length > 0 && witnesses.every((peer) => peer.last >= last);
   const pending = { text, last, sinceMs: old !== undefined && isWitnessed ? old.sinceMs : nowMs };
   const damage = nowMs >= pending.sinceMs + waitMs ? text : kept;
-  return { ...known, damage, pending, isUnfit: isUrgent || damage !== undefined };
+  const isLikely = isUrgent && witnesses.length > 0 && (!isStartChecked || own.missing > 0);
+  return { ...known, damage, pending, isLikely, isUnfit: isUrgent || damage !== undefined };
 }
 
-function startsLate({ own, peers, isLimited }: CounterObservation): boolean {
+function startsLate({ own, peers }: CounterObservation): boolean {
   const isEarlier = (peer: Counters): boolean => {
-    const slack = isLimited && peer.first > 1 ? limitSlack : 0;
+    const slack = peer.first > 1 ? limitSlack : 0;
     return peer.first <= peer.last && peer.first + slack < own.first;
   };
   // One peer alone may have missed a trim.

@@ -4,14 +4,14 @@
  */
 import type { StreamInfo } from "@nats-io/jetstream";
 import { isConnected } from "../../streams/connection/connection.js";
-import { evicts, rotatedStreams } from "../../streams/layout/eviction.js";
+import { rotatedStreams } from "../../streams/layout/eviction.js";
 import { monitoringPage } from "../monitoring-page.js";
 import { isShort, judgeCounters, type CounterAssessment } from "./counter-verdict.js";
 import { countersIn, countersOf, lineOf, type Counters } from "./counters.js";
 import { leadershipOf } from "./leadership.js";
 import type { ReplicaOptions } from "./options.js";
 
-type Detail = Pick<StreamInfo, "state" | "config" | "cluster"> & { readonly name: string };
+type Detail = Pick<StreamInfo, "state" | "cluster"> & { readonly name: string };
 
 interface Page {
   readonly server_id?: string;
@@ -56,14 +56,13 @@ export class CounterWatch {
     for (const stream of rotatedStreams) {
       const detail = details.find(({ name }) => name === stream);
       if (detail === undefined) continue;
-      const { state, config, cluster } = detail;
+      const { state, cluster } = detail;
       const own = countersOf(state);
       const both = { own, peers: heard.flatMap((peer) => countersIn(peer.counters, stream) ?? []) };
       const led = isShort(both)
         ? await leadershipOf(connection, files.config.name, stream)
         : undefined;
-      const isLimited = config.deny_purge || evicts(config);
-      const seen = { ...both, isLimited, isCurrent: led?.isCurrent === true };
+      const seen = { ...both, isCurrent: led?.isCurrent === true };
       const before: CounterAssessment = this.copies.get(stream) ?? {};
       const verdict = judgeCounters(before, seen, performance.now());
       const isLeader = cluster?.leader === files.config.name;
@@ -84,7 +83,7 @@ export class CounterWatch {
     const { monitorPort, hosts } = files.config;
     const info = isConnected(connection) ? connection.info : undefined;
     if (monitorPort === undefined || hosts.length === 1 || info?.jetstream !== true) return [];
-    const page = await monitoringPage<Page>(monitorPort, "jsz?acc=THSM&streams=1&config=1");
+    const page = await monitoringPage<Page>(monitorPort, "jsz?acc=THSM&streams=1");
     if (page.server_id !== info.server_id)
       throw new Error(`another server answers on the monitoring port ${monitorPort}`);
     if (this.#run !== info.server_id) {

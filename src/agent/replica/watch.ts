@@ -136,8 +136,7 @@ export class ReplicaWatch {
     else this.counted.lines = undefined;
     // A follower that is merely slow can look short for a moment, which deserves no warning.
     const doubted = [...this.counted.copies]
-      .filter(([, { isUnfit, damage }]) => isUnfit === true && damage === undefined)
-      .filter(([, { isStartChecked, counters }]) => isStartChecked !== true || counters.missing > 0)
+      .filter(([, { isLikely, damage }]) => isLikely === true && damage === undefined)
       .map(([stream]) => stream);
     if (doubted.length === 0) return undefined;
     return `its copy of ${doubted.join(", ")} may lack entries: do not restart another server until the agents have compared their copies`;

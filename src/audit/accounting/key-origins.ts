@@ -9,6 +9,7 @@ import type { SeenKey } from "./ksk-state.js";
 
 export interface KeyVerdict {
   readonly isExpected: boolean;
+  readonly isForeign?: true;
   /** Completes a sentence about the key. */
   readonly text: string;
 }
@@ -50,7 +51,8 @@ export function judgeKeys(
     if (declared.includes(declarationOf(key)) || own.some((one) => digests.has(one)))
       return { isExpected: true, text: "is declared in accounting.toml" };
     const { state = "unknown", isGenerated = false, exposures = [] } = origins[i] ?? {};
-    if (state === "unknown") return { isExpected: false, text: "is not a key of this cluster" };
+    if (state === "unknown")
+      return { isExpected: false, isForeign: true, text: "is not a key of this cluster" };
     const holders = [...new Set(exposures.map(({ client }) => client))];
     const others = holders.filter((client) => !isTrusted(client));
     if (others.length > 0)

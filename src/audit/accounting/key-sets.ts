@@ -50,10 +50,11 @@ export async function pollZones(
     const latestMs = zone.seenMs ?? 0;
     const recent = zone.sets.filter(({ seenMs }) => seenMs > latestMs - dayMs);
     zone.sets = recent.toSorted((a, b) => b.seenMs - a.seenMs).slice(0, most.sets);
-    zone.keys = zone.keys.filter(
-      ({ isKsk, origin, seenMs }) =>
-        isKsk || origin === undefined || seenMs > latestMs - 90 * dayMs,
-    );
+    // Only the cluster's own KSKs need watching after their withdrawal.
+    zone.keys = zone.keys.filter(({ isKsk, isForeign, isWithdrawn, origin, seenMs }) => {
+      if (origin === undefined || isWithdrawn !== true) return true;
+      return isForeign !== true && (isKsk || seenMs > latestMs - 90 * dayMs);
+    });
   }
 }
 
@@ -147,15 +148,13 @@ export function publicIdIn(key: SeenKey): string | undefined {
 }
 
 /**
- * The inceptions to try for these uses. A standby's RRSIG, or one that was soon replaced, may never be seen. Its inception is
+ * The inceptions to try for requests at these Unix times. A standby's RRSIG, or one that was soon replaced, may never be seen. Its inception is
  * near that of a served RRSIG, or at the usual offset from its request.
  */
-export function likelyInceptions({ sets }: ZoneState, uses: readonly Use[]): number[] {
+export function likelyInceptions({ sets }: ZoneState, times: readonly number[]): number[] {
   const served = sets.flatMap(({ periods }) => periods.map(([, inception]) => inception));
   const anchors = [
-    ...uses.flatMap(({ timeMs }) =>
-      inceptionOffsets.map((offset) => Math.floor(timeMs / 1000) - offset),
-    ),
+    ...times.flatMap((time) => inceptionOffsets.map((offset) => time - offset)),
     ...[...new Set(served)].toSorted((a, b) => b - a).slice(0, most.periods),
   ];
   const shifts = Array.from({ length: slower + skew }, (_, i) => skew - i);

@@ -90,9 +90,10 @@ export class KskLedger {
     const verdicts =
       open.length === 0 ? [] : judgeKeys(open, settings, cluster, (await keys()).table);
     for (const [i, [name, key]] of open.entries()) {
-      const { isExpected = false, text = "" } = verdicts[i] ?? {};
+      const { isExpected = false, isForeign = false, text = "" } = verdicts[i] ?? {};
       if ((key.origin ?? key.doubt) !== text)
         this.#report(`new key: ${describeKey(name, key)} ${text}`);
+      key.isForeign = isForeign;
       delete key[isExpected ? "doubt" : "origin"];
       key[isExpected ? "origin" : "doubt"] = text;
     }

@@ -9,7 +9,7 @@ export interface Ksk {
   readonly key: SeenKey;
 }
 
-/** One guess covers this many uses, and takes up to a few seconds. */
+/** One guess covers the uses of this many minutes, and takes up to a few seconds. */
 const batchSize = 4;
 const searchMs = 10_000;
 
@@ -42,12 +42,22 @@ export class UseSearch {
       for (const set of ksk.zone.sets) {
         const searched = this.#searchedFor(set);
         while (this.#leftMs > 0) {
-          const batch = [...left.values()]
-            .filter((use) => mayExplain(set, use) && !searched.has(use))
-            .slice(0, batchSize);
+          const open = [...left.values()].filter(
+            (use) => mayExplain(set, use) && !searched.has(use),
+          );
+          // Zones that share a KSK are signed at about the same time, and one guess covers them all.
+          const minutes = [...new Set(open.map(minuteOf))].slice(0, batchSize);
+          const batch = open.filter((use) => minutes.includes(minuteOf(use)));
           if (batch.length === 0) break;
           const startMs = performance.now();
-          match(ksk, set, likelyInceptions(ksk.zone, batch));
+          match(
+            ksk,
+            set,
+            likelyInceptions(
+              ksk.zone,
+              minutes.map((minute) => 60 * minute),
+            ),
+          );
           for (const use of batch) searched.add(use);
           this.#leftMs -= performance.now() - startMs;
           await yieldTurn();
@@ -63,4 +73,8 @@ export class UseSearch {
       this.#searched.set(set, (known = { periods: set.periods, uses: new WeakSet() }));
     return known.uses;
   }
+}
+
+function minuteOf({ timeMs }: Use): number {
+  return Math.ceil(timeMs / 60_000);
 }

@@ -31,6 +31,8 @@ export interface SeenKey {
   origin?: string;
   /** Why it is not. */
   doubt?: string;
+  /** THSM_KEY has no record of it. */
+  isForeign?: boolean;
   isWithdrawn?: true;
 }
 

@@ -8,7 +8,6 @@ import { HsmError, reasonOf } from "../../errors.js";
 import { isMissing, syncDirectory, writeFileDurably } from "../../identity/secret-file.js";
 import { mkdir } from "../../process/files.js";
 import { normalizedText, readSmallFile } from "../../util/small-file.js";
-import { unreadable } from "../history/ndjson.js";
 import type { SavedCheckpoint } from "../history/sources.js";
 import { segmentName, type Segment } from "./segment.js";
 
@@ -22,13 +21,13 @@ function folderIn(archive: string): string {
   return join(archive, "checkpoints");
 }
 
-/** @throws HsmError `ERR_INVALID_ARGUMENT` */
+/** An unreadable folder counts as one invalid checkpoint, so that it stops no archiving. */
 export async function listCheckpoints(archive: string): Promise<CheckpointFile[]> {
   const folder = folderIn(archive);
-  const names = await readdir(folder).catch((cause: unknown) => {
-    if (isMissing(cause)) return [];
-    throw unreadable(folder, cause);
-  });
+  const names = await readdir(folder).catch((error: unknown) =>
+    isMissing(error) ? [] : undefined,
+  );
+  if (names === undefined) return [{ path: folder, segment: undefined }];
   return names
     .filter((name) => name.endsWith(".checkpoint"))
     .toSorted()
@@ -62,7 +61,7 @@ export async function readCheckpoints(
 
 /**
  * Saves the segment's checkpoint, unless it is saved already. There is none before the cluster's first request.
- * @throws HsmError `ERR_INVALID_CONFIG`, and as `listCheckpoints`
+ * @throws HsmError `ERR_INVALID_CONFIG`
  */
 export async function saveCheckpoint(archive: string, newest: Segment | undefined): Promise<void> {
   if (newest === undefined || newest.receipt.checkpoint === "") return;

@@ -82,7 +82,12 @@ export class TailEntries {
       ends[stream] = Math.max(ends[stream], firsts[stream] - 1);
       if (change === undefined) continue;
       const seq = this.#options.isComplete ? firsts[stream] - 1 : state.last;
-      yield { stream, place: { seq }, replaced: `${change}; continuing with entry ${seq + 1}` };
+      const skipped = seq === 0 ? "" : ", without the earlier entries of the new history";
+      yield {
+        stream,
+        place: { seq },
+        replaced: `${change}; continuing with entry ${seq + 1}${skipped}`,
+      };
       done[stream] = seq;
     }
     const entries = (stream: KeptStream): AsyncIterable<Entry> =>

@@ -1,5 +1,5 @@
 /** @module The archiving auditor saves checkpoints and compares the audit log with them, without any command. */
-import { appendFile, readdir, readFile, rm, truncate, writeFile } from "node:fs/promises";
+import { appendFile, readdir, readFile, rename, rm, truncate, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
 import { runArchive, type ArchiveRun } from "../../../src/audit/index.js";
@@ -72,6 +72,21 @@ describe("the checkpoints of an archive", function () {
     const names = (await readdir(at())).toSorted();
     expect(names.join()).to.match(/^000001-[\d-]+\.checkpoint,000002-[\d-]+\.checkpoint$/);
     await audit("verify", "--jobs", "1", "--checkpoint", at(names[1]));
+  });
+
+  step("stop no archiving if their folder is unreadable", async () => {
+    const [folder, aside] = [join(rig.archive, "checkpoints"), join(rig.archive, "../checkpoints")];
+    const segments = async (): Promise<string[]> =>
+      (await readdir(rig.archive)).filter((name) => /^\d+$/.test(name));
+    const { length } = await segments();
+    await rename(folder, aside);
+    await writeFile(folder, "");
+    await rig.sign(1);
+    await rig.hosts.settled();
+    await runArchive({ configFile: rig.auditorFile, isForced: true }).catch(() => undefined);
+    expect(await segments()).to.have.length(length + 1);
+    await rm(folder);
+    await rename(aside, folder);
   });
 
   step("need no repair after they were truncated", async () => {
