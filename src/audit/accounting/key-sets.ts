@@ -6,11 +6,11 @@ import { labelsIn, typeNumber, wireOf } from "../../dns/names.js";
 import { askServer, rcodes, type WireRecord } from "../../dns/query.js";
 import { keyRrsetTypes, signedData } from "../../dns/verify-rrsig.js";
 import { unlessRefused } from "../../errors.js";
+import { dayMs } from "../../util/durations.js";
 import { idOfSigned, inceptionOffsets, setPeriod } from "./inputs.js";
 import { publicIdOf, type KeySet, type SeenKey, type Use, type ZoneState } from "./ksk-state.js";
 
 const [dnskeyType, cdsType] = [48, 59];
-const dayMs = 86_400_000;
 /** A compromised signer can serve other sets in every round. */
 const most = { sets: 32, records: 32, bytes: 1100, periods: 8, flags: 3, keys: 200 };
 /** A key that returns after this long is new again. It may be a retired key that was stolen. */
@@ -131,7 +131,7 @@ function recordKey(
   return true;
 }
 
-export function hasDigest(owner: string, key: Pick<SeenKey, "rdatas">, ds: Buffer): boolean {
+function hasDigest(owner: string, key: Pick<SeenKey, "rdatas">, ds: Buffer): boolean {
   const keys = rdatasOf(key).map((data) => ({ owner, data }));
   return usableDs([ds]).length > 0 && isAnchored(keys, [ds]);
 }

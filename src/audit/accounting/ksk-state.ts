@@ -1,9 +1,8 @@
 /** @module What the accounting for KSKs remembers. It is one file, so that its position and its findings change together. */
 import { existsSync } from "node:fs";
-import { readFile } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { hash } from "node:crypto";
-import { isMissing, writeFileDurably } from "../../identity/secret-file.js";
+import { readIfPresent, writeFileDurably } from "../../identity/secret-file.js";
 import type { Finding } from "../checks/findings.js";
 import { settingsFileOf } from "./ksk-settings.js";
 
@@ -107,10 +106,7 @@ export class StateFile {
 
   /** Undefined if the file is missing or damaged. @throws what `node:fs` throws */
   async read(): Promise<KskState | undefined> {
-    const text = await readFile(this.#path, "utf8").catch((error: unknown) => {
-      if (isMissing(error)) return "";
-      throw error;
-    });
+    const text = (await readIfPresent(this.#path))?.toString("utf8") ?? "";
     const [head, json = ""] = text.split("\n");
     return head === headOf(json) ? JSON.parse(json) : undefined;
   }

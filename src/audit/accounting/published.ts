@@ -166,11 +166,11 @@ export class PublishedZones {
   #change(record: ZoneRecord, isRemoved: boolean, once?: Set<string>): void {
     const name = nameOf(record.owner, record.type);
     const rdata = rdataOf(record);
-    if (
-      once !== undefined &&
-      once.size === once.add(hash("sha256", name + rdata?.toString("latin1"), "base64")).size
-    )
-      return;
+    if (once !== undefined) {
+      const id = hash("sha256", name + rdata?.toString("latin1"), "base64");
+      if (once.has(id)) return;
+      once.add(id);
+    }
     if (record.type === "DNSKEY" && rdata !== undefined) this.#addKey(record.owner, rdata);
     const slot = this.#slots.get(name) ?? { whole: 0, data: "", published: undefined };
     this.#slots.set(name, slot);

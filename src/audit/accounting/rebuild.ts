@@ -115,8 +115,11 @@ export class Rebuilder {
       bucket.ids.push(id);
     }
     const byKey = new Map<string, Bucket[]>();
-    for (const one of all.values())
-      (byKey.get(one.key) ?? byKey.set(one.key, []).get(one.key))?.push(one);
+    for (const one of all.values()) {
+      const buckets = byKey.get(one.key) ?? [];
+      byKey.set(one.key, buckets);
+      buckets.push(one);
+    }
     return byKey;
   }
 

@@ -91,7 +91,7 @@ describe("shares that exist only in the journals of crashed nodes", function () 
     expect(await segments()).to.equal(before);
   });
 
-  step("are audited once more if an earlier release has stored the verdict", async () => {
+  step("are audited again if an earlier release has stored the verdict", async () => {
     await rm(join(rig.archive, "awaited.json"));
     expect((await archive()).audit).to.include({ clean: false });
     expect(await archive()).not.to.have.property("audit");
