@@ -3,8 +3,8 @@
  * syncs and agents, 3 of 5 nodes, an archiving auditor and the PKCS#11 daemon.
  */
 import { execFile, type ChildProcess } from "node:child_process";
-import { mkdtempSync, rmSync } from "node:fs";
-import { writeFile } from "node:fs/promises";
+import { existsSync, mkdtempSync, rmSync } from "node:fs";
+import { rename, writeFile } from "node:fs/promises";
 import { availableParallelism, cpus, tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
@@ -71,10 +71,13 @@ export class BenchCluster {
     });
   }
 
-  static async start(build: Build, { signatures, keyBytes = 0 }: Room): Promise<BenchCluster> {
+  /** Installs a cluster in `dir`, unless that has the files from `save`. `close` removes the directory. */
+  static async start(
+    build: Build,
+    { signatures, keyBytes = 0 }: Room,
+    dir: string = temporaryDir(),
+  ): Promise<BenchCluster> {
     note(`starting the cluster of ${build.folder}`);
-    const dir = mkdtempSync(join(tmpdir(), "thsm-b-"));
-    process.once("exit", () => remove(dir));
     const options = {
       dir,
       network: loopback(),
@@ -83,7 +86,9 @@ export class BenchCluster {
       archiveSeconds: 3600,
       agents: keyBytes > 0 ? { keyStorage: keyBytes } : {},
     };
-    const hosts = await FaultCluster.start(options, build);
+    const hosts = existsSync(join(dir, "cluster"))
+      ? await FaultCluster.resume(options, build)
+      : await FaultCluster.start(options, build);
     await hosts.startMembers();
     await hosts.startArchiving();
     await writeFile(join(dir, "cluster", clientHost, "pin"), pin, { mode: 0o600 });
@@ -140,6 +145,16 @@ export class BenchCluster {
     await Promise.all(this.hosts.services.map((service) => service.kill()));
   }
 
+  /** Stops the cluster in good order, and moves its files. They work again only at their present path. */
+  async save(target: string): Promise<void> {
+    this.#killAdopted();
+    await this.live.connection.close();
+    // The members end before their servers.
+    for (const service of this.hosts.services.toReversed()) await service.stop();
+    for (const name of ["log", "socket"]) remove(this.path(name));
+    await rename(this.#root, target);
+  }
+
   async close(): Promise<void> {
     this.#killAdopted();
     await this.down();
@@ -156,6 +171,17 @@ function kindOf(service: string): string {
   if (agentNames.includes(service)) return "agents";
   if (service === auditorHost) return "auditor";
   return service === daemonName ? "daemon" : "nodes";
+}
+
+/** A new directory, which is removed when this process exits. */
+export function temporaryDir(): string {
+  const dir = mkdtempSync(join(tmpdir(), "thsm-b-"));
+  removeAtExit(dir);
+  return dir;
+}
+
+export function removeAtExit(dir: string): void {
+  process.once("exit", () => remove(dir));
 }
 
 function remove(dir: string): void {

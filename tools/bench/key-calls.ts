@@ -6,7 +6,10 @@ import { existsSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { compile } from "../../test/support/compile.js";
 import type { TestCluster } from "../../test/support/dev-cluster.js";
-import { usageByKind } from "./usage.js";
+import type { BenchCluster } from "./bench-cluster.js";
+import { growthPer, usageByKind, type KindUsage } from "./usage.js";
+
+type Cluster = TestCluster | BenchCluster;
 
 export interface Calls {
   readonly action: "find" | "sign" | "generate";
@@ -23,13 +26,13 @@ export type Cost = Readonly<Record<string, number>>;
 const firstUnused = 2 ** 30;
 
 export class Application {
-  readonly #cluster: TestCluster;
+  readonly #cluster: Cluster;
   readonly #child: ChildProcessWithoutNullStreams;
   readonly #lines: AsyncIterator<string>;
   readonly #closed: Promise<unknown>;
   #errors = "";
 
-  private constructor(cluster: TestCluster, program: string) {
+  private constructor(cluster: Cluster, program: string) {
     this.#cluster = cluster;
     const env = { ...cluster.env, THSM_PKCS11_DEBUG: "1" };
     this.#child = cluster.adopt(spawn(program, [cluster.module], { env }));
@@ -40,7 +43,7 @@ export class Application {
     this.#lines = createInterface(this.#child.stdout)[Symbol.asyncIterator]();
   }
 
-  static async start(cluster: TestCluster): Promise<Application> {
+  static async start(cluster: Cluster): Promise<Application> {
     const program = cluster.path("key-calls");
     if (!existsSync(program)) await compile("tools/bench/key-calls.c", program);
     return new Application(cluster, program);
@@ -60,7 +63,12 @@ export class Application {
 
   /** What one call costs this application and the cluster. */
   cost(calls: Calls, seconds: number): Promise<Cost> {
-    return costOf(this.#cluster, { application: this.#child.pid }, () => this.call(calls, seconds));
+    return this.costOf(() => this.call(calls, seconds));
+  }
+
+  /** `work` returns the number by which the cost is divided. */
+  costOf(work: () => Promise<number>): Promise<Cost> {
+    return costOf(this.#cluster, { application: this.#child.pid }, work);
   }
 
   async stop(): Promise<void> {
@@ -71,14 +79,15 @@ export class Application {
 
 /** `work` returns the number by which the cost is divided. `others` adds processes outside the cluster. */
 export async function costOf(
-  { processes }: TestCluster,
+  cluster: Cluster,
   others: Readonly<Record<string, number | undefined>>,
   work: () => Promise<number>,
 ): Promise<Cost> {
-  const before = (await usageByKind(processes, others)).processors;
+  const usage = (): Promise<KindUsage> =>
+    "processes" in cluster ? usageByKind(cluster.processes, others) : cluster.usage(others);
+  const before = await usage();
   const count = await work();
-  const after = Object.entries((await usageByKind(processes, others)).processors);
-  return Object.fromEntries(after.map(([kind, ms]) => [kind, (ms - (before[kind] ?? 0)) / count]));
+  return growthPer(count, before.processors, (await usage()).processors);
 }
 
 export function totalOf(cost: Cost): number {

@@ -1,5 +1,6 @@
 /** @module Measuring: the machine's own exponentiation, rates, latencies, processor time. */
 import { randomBytes } from "node:crypto";
+import { readdirSync, readFileSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
@@ -125,10 +126,25 @@ export function quantile(samples: readonly number[], q: number): number {
   return sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * q))] ?? Number.NaN;
 }
 
-/** Processor time of a process, or of one of its threads, so far, in milliseconds. */
+/**
+ * Processor time of a process, or of one of its threads, so far, in milliseconds. `stat` rounds down by up to 20 ms.
+ * `schedstat` is exact, but omits the threads that have ended. Neither is too high, so the larger one is the better.
+ */
 export async function processorMs(pid: number, thread?: number): Promise<number> {
-  const file = thread === undefined ? `/proc/${pid}/stat` : `/proc/${pid}/task/${thread}/stat`;
-  return await userAndSystemMs(file, 11);
+  const tasks = `/proc/${pid}/task`;
+  const threads = thread === undefined ? readdirSync(tasks) : [thread];
+  const exactMs = threads.reduce<number>((sum, one) => sum + scheduledMs(`${tasks}/${one}`), 0);
+  const file = thread === undefined ? `/proc/${pid}/stat` : `${tasks}/${thread}/stat`;
+  return Math.max(exactMs, await userAndSystemMs(file, 11));
+}
+
+function scheduledMs(task: string): number {
+  try {
+    return parseInt(readFileSync(`${task}/schedstat`, "utf8"), 10) / 1e6;
+  } catch {
+    // The thread has just ended, or the kernel has no such file.
+    return 0;
+  }
 }
 
 /** Processor time of this process's children that have ended, in milliseconds. */

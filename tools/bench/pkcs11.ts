@@ -3,7 +3,6 @@
  * key in the application's process, and optionally with another build's cluster. One program signs through all modules
  * in turns. Run it on an idle machine.
  */
-import { setTimeout as sleep } from "node:timers/promises";
 import { StreamReader } from "../../src/streams/access/read.js";
 import { streamNames } from "../../src/streams/wire/subjects.js";
 import { compile } from "../../test/support/compile.js";
@@ -11,15 +10,7 @@ import { succeed } from "../../test/support/run.js";
 import { BenchCluster } from "./bench-cluster.js";
 import { buildOf } from "./builds.js";
 import { note, readFlags } from "./command-line.js";
-import {
-  idleTable,
-  loadTables,
-  memoryTable,
-  rateOf,
-  type Load,
-  type Series,
-  type Turn,
-} from "./pkcs11-tables.js";
+import { loadTables, rateOf, type Load, type Series, type Turn } from "./pkcs11-tables.js";
 import {
   keyTypeOf,
   keyTypes,
@@ -31,6 +22,7 @@ import {
 } from "./sign-load.js";
 import { createSoftHsm, softHsmHelp } from "./softhsm.js";
 import { countSyncs } from "./syncs.js";
+import { inTurns, measureIdle, measureMemory, ofEach, ownName, type Clusters } from "./turns.js";
 import { growthPer, type KindUsage } from "./usage.js";
 
 const usualKeys = "p256,ed25519,2048,p384";
@@ -50,8 +42,6 @@ ${softHsmHelp}`;
 
 /** The streams get room for this many signatures per second. */
 const maxRate = 1000;
-/** Members write their positions and results for a few seconds after the last signature. */
-const settleMs = 20_000;
 
 interface Options {
   readonly keys: readonly string[];
@@ -64,8 +54,7 @@ interface Options {
 }
 
 interface Setup {
-  /** By the name of the build. This checkout is the last. */
-  readonly clusters: ReadonlyMap<string, BenchCluster>;
+  readonly clusters: Clusters;
   readonly softHsm: Token;
   readonly program: string;
 }
@@ -93,7 +82,7 @@ async function main(options: Options): Promise<void> {
     if (other !== undefined)
       clusters.set(other, await BenchCluster.start(await buildOf(other), room));
     const own = await BenchCluster.start(await buildOf(), room);
-    clusters.set("this checkout", own);
+    clusters.set(ownName, own);
     const softHsm = await createSoftHsm(own.path("softhsm"));
     const setup = { clusters, softHsm, program: own.path("sign-load") };
     await compile("tools/bench/sign-load.c", setup.program);
@@ -103,27 +92,17 @@ async function main(options: Options): Promise<void> {
       loads.push(...(await measureKey(setup, type, options)));
     }
     console.log(`${await own.describe()}\n\n${loadTables(loads)}`);
-    if (idle > 0) console.log(`\n${idleTable(await measureIdle(setup, idle))}`);
-    const peaks = await ofEach(setup, async (cluster) => (await cluster.usage()).peaks);
-    console.log(`\n${memoryTable(peaks)}`);
+    if (idle > 0) console.log(`\n${await measureIdle(clusters, idle)}`);
+    console.log(`\n${await measureMemory(clusters)}`);
   } finally {
     for (const cluster of clusters.values()) await cluster.close();
   }
 }
 
-/** Asks all clusters at once. */
-async function ofEach<T>(
-  { clusters }: Setup,
-  ask: (cluster: BenchCluster) => Promise<T>,
-): Promise<Map<string, T>> {
-  const answers = [...clusters].map(async ([name, cluster]) => [name, await ask(cluster)] as const);
-  return new Map(await Promise.all(answers));
-}
-
 async function generateKeys(setup: Setup, type: KeyType): Promise<void> {
   note(`${type.name}: generating the keys`);
   // Not through the daemon, which would search for the next RSA key's primes during the measurement.
-  await ofEach(setup, (cluster) =>
+  await ofEach(setup.clusters, (cluster) =>
     cluster.thsm("key", "generate", "--label", type.name, ...type.flags),
   );
   const login = ["--module", setup.softHsm.module, "--login", "--pin", "env:THSM_PIN"];
@@ -148,24 +127,23 @@ async function measureKey(setup: Setup, type: KeyType, options: Options): Promis
 async function measureLoad(setup: Setup, plan: LoadPlan, rounds: number): Promise<Load> {
   const { clusters, program } = setup;
   const title = `${plan.type.name}, ${plan.threads} at a time`;
-  const sides = [...clusters].map(([build, cluster]) => ({ build, cluster, turns: [] as Turn[] }));
   const softHsm: LoadResult[] = [];
-  for (let round = 1; round <= rounds; round++) {
-    // The order changes, so that a steady drift favours neither build.
-    for (const { build, cluster, turns } of round % 2 === 1 ? sides : sides.toReversed()) {
-      const turn = await takeTurn(program, cluster, plan);
-      turns.push(turn);
-      note(`${title}, round ${round} of ${rounds}: ${rateOf(turn).toFixed(0)}/s with ${build}`);
-    }
-    // It needs no warm-up, and makes thousands of signatures in a second.
-    softHsm.push(
-      await signLoad(program, setup.softHsm, { ...plan, seconds: Math.min(plan.seconds, 2) }),
-    );
-  }
+  const measure = async (cluster: BenchCluster, build: string, round: number): Promise<Turn> => {
+    const turn = await takeTurn(program, cluster, plan);
+    note(`${title}, round ${round} of ${rounds}: ${rateOf(turn).toFixed(0)}/s with ${build}`);
+    return turn;
+  };
+  // SoftHSM2 needs no warm-up, and makes thousands of signatures in a second.
+  const short = { ...plan, seconds: Math.min(plan.seconds, 2) };
+  const turns = await inTurns(clusters, rounds, measure, async () =>
+    softHsm.push(await signLoad(program, setup.softHsm, short)),
+  );
   note(`${title}: counting syncs`);
   const series: Series[] = [];
-  for (const { build, cluster, turns } of sides)
-    series.push({ build, turns, syncs: await syncsPerSignature(program, cluster, plan) });
+  for (const [build, cluster] of clusters) {
+    const syncs = await syncsPerSignature(program, cluster, plan);
+    series.push({ build, turns: turns.get(build) ?? [], syncs });
+  }
   return { key: plan.type.name, callers: plan.threads, series, softHsm };
 }
 
@@ -197,18 +175,4 @@ async function syncsPerSignature(
     ({ signatures } = await signLoad(program, cluster, { ...plan, onStart }));
   });
   return syncs && { all: syncs.all / signatures, consumers: syncs.consumers / signatures };
-}
-
-/** Returns CPU seconds per minute. */
-async function measureIdle(
-  setup: Setup,
-  seconds: number,
-): Promise<Map<string, Record<string, number>>> {
-  note(`measuring ${seconds} idle seconds`);
-  await sleep(settleMs);
-  return await ofEach(setup, async (cluster) => {
-    const before = await cluster.usage();
-    await sleep(1000 * seconds);
-    return growthPer((1000 * seconds) / 60, before.processors, (await cluster.usage()).processors);
-  });
 }

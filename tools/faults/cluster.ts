@@ -17,7 +17,7 @@ import type { KeyType } from "../bench/sign-load.js";
 import { commandOf, installerOf, ownBuild, type Build } from "./build.js";
 import { CallLog, type Call } from "./calls.js";
 import { agentNames, agentOf, auditorHost, clientHost, nodeNames, serverNames } from "./hosts.js";
-import { configureAgent, pin, type ClusterOptions } from "./install.js";
+import { configureAgent, monitorPortsOf, pin, type ClusterOptions } from "./install.js";
 import type { Network } from "./network.js";
 import { areConnected } from "./routes.js";
 import { Service } from "./service.js";
@@ -66,8 +66,14 @@ export class FaultCluster {
   /** Starts the NATS servers, and waits until their agents have created the streams. */
   static async start(options: ClusterOptions, build: Build = ownBuild): Promise<FaultCluster> {
     const install = await installerOf(build);
-    const cluster = new FaultCluster(options, build, await install(options));
-    await mkdir(cluster.#path("log"));
+    await install(options);
+    return await FaultCluster.resume(options, build);
+  }
+
+  /** As `start`, for a cluster that is already installed in `options.dir`. */
+  static async resume(options: ClusterOptions, build: Build): Promise<FaultCluster> {
+    const cluster = new FaultCluster(options, build, await monitorPortsOf(options.dir));
+    await mkdir(cluster.#path("log"), { recursive: true });
     cluster.#addServices();
     for (const name of [...serverNames, ...agentNames]) cluster.service(name).start();
     await cluster.healthy();

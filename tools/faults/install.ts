@@ -36,8 +36,7 @@ export interface ClusterOptions {
   readonly hasFlooder?: boolean;
 }
 
-/** Returns each server's monitoring port. */
-export async function install(options: ClusterOptions): Promise<ReadonlyMap<string, number>> {
+export async function install(options: ClusterOptions): Promise<void> {
   const { dir, network, natsServer, storage } = options;
   const flooders = options.hasFlooder === true ? [flooderName] : [];
   const { bundle = "", code = "" } = await createCluster(
@@ -73,17 +72,23 @@ export async function install(options: ClusterOptions): Promise<ReadonlyMap<stri
     await writeFile(file, text.replace(productionPaths.socket, join(dir, "socket")));
   }
   const routePort = await reservePort();
-  const monitorPorts = new Map<string, number>();
   for (const server of serverNames) {
     const monitorPort = await reservePort();
-    monitorPorts.set(server, monitorPort);
     const folder = join(dir, "cluster", server);
     const config = await configureAgent(folder, { routePort, monitorPort, ...options.agents });
     const cluster = await readCluster(join(folder, agentFiles.cluster));
     const { text } = await serverConfOf(folder, config, cluster);
     await writeFile(join(folder, agentFiles.serverConf), text);
   }
-  return monitorPorts;
+}
+
+export async function monitorPortsOf(dir: string): Promise<ReadonlyMap<string, number>> {
+  const ports = new Map<string, number>();
+  for (const server of serverNames) {
+    const { monitorPort } = await readAgentConfig(join(dir, "cluster", server, agentFiles.config));
+    if (monitorPort !== undefined) ports.set(server, monitorPort);
+  }
+  return ports;
 }
 
 /** Returns the public files. */

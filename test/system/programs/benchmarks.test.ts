@@ -1,5 +1,5 @@
 /** @module The benchmarks run to their end, at their smallest sizes. */
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp, readdir, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
@@ -72,6 +72,21 @@ describe("npm run bench", function () {
     const text = await bench("pkcs11", "--keys", "p256", "--compare", packageFolder, ...times);
     expect(text).to.include("Syncs per signature").and.include("idle minute");
     expect(text.match(/^\| P-256 \| (1|64) \| ratio \| \d/gm), text).to.have.length(4);
+  });
+
+  needs(slow).it("compares generations on clusters that an earlier run has filled", async () => {
+    const dir = await mkdtemp(join(tmpdir(), "thsm-bench-"));
+    try {
+      const size = ["--live", "5", "--dir", dir, "--compare", packageFolder];
+      expect(await bench("lived", ...size, "--only", "fill")).to.include("generated 5 of 5 keys");
+      const turns = ["--rounds", "1", "--series", "2", "--warm-up", "0"];
+      const text = await bench("lived", ...size, ...turns, "--aftermath", "1", "--idle", "1");
+      expect(text).to.not.include("generated 5 of 5 keys");
+      expect(text.match(/^\| ratio \| -?\d/gm), text).to.have.length(5);
+      expect(await readdir(dir)).to.have.length(2);
+    } finally {
+      await rm(dir, { recursive: true, force: true });
+    }
   });
 
   needs(slow).it(
