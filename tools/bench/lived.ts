@@ -4,12 +4,13 @@
  */
 import { basename, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { processKinds, temporaryDir, type BenchCluster } from "./bench-cluster.js";
+import { temporaryDir, type BenchCluster } from "./bench-cluster.js";
 import { buildOf } from "./builds.js";
 import { note, readFlags } from "./command-line.js";
 import { Application, totalOf, type Cost } from "./key-calls.js";
 import { startLived } from "./lived-cluster.js";
-import { costTable, middleOf, ratioLegend } from "./tables.js";
+import { middleOf } from "./measure.js";
+import { callKinds, costTable, ratioLegend } from "./tables.js";
 import { inTurns, measureIdle, measureMemory, ofEach, ownName, type Clusters } from "./turns.js";
 
 const parts = ["fill", "series", "alone", "idle"];
@@ -28,7 +29,6 @@ const usage = `npm run bench -- lived [--compare COMMIT] [--live 500] [--dir DIR
 
 Each run restarts the clusters from their state after the filling. The peak memory is measured from that restart on.`;
 
-const kinds = [...processKinds, "application"];
 /** The nodes confirm a key after its generation has returned. */
 const confirmationMs = 1000;
 
@@ -115,7 +115,7 @@ async function measureSeries(
     note(`series, round ${round} of ${rounds}: ${totalOf(cost).toFixed(0)} CPU ms with ${build}`);
     return cost;
   });
-  return costTable(`CPU ms of a generation in a series of ${series}`, costs, kinds);
+  return costTable(`CPU ms of a generation in a series of ${series}`, costs, callKinds);
 }
 
 /** Each round has a turn for each cluster, and then an equally long time in which all idle. */
@@ -149,7 +149,9 @@ async function measureAlone(
     const idleOf = (kind: string): number =>
       middleOf(idlePerMs.map((round) => round.get(build)?.[kind] ?? 0));
     const subtract = ({ cost, spanMs }: { cost: Cost; spanMs: number }): Cost =>
-      Object.fromEntries(kinds.map((kind) => [kind, (cost[kind] ?? 0) - spanMs * idleOf(kind)]));
+      Object.fromEntries(
+        callKinds.map((kind) => [kind, (cost[kind] ?? 0) - spanMs * idleOf(kind)]),
+      );
     whole.set(
       build,
       all.map(({ cost }) => cost),
@@ -158,7 +160,7 @@ async function measureAlone(
   }
   const title = `CPU ms of a lone generation and the next ${aftermath} s`;
   return [
-    costTable(`${title}, minus the idle cost of that time`, aboveIdle, kinds),
-    costTable(`${title}, including the idle cost`, whole, kinds),
+    costTable(`${title}, minus the idle cost of that time`, aboveIdle, callKinds),
+    costTable(`${title}, including the idle cost`, whole, callKinds),
   ].join("\n\n");
 }

@@ -120,6 +120,12 @@ export async function warmUp(client: HsmClient): Promise<void> {
   await session.close();
 }
 
+/** Of an even number of values, the mean of the middle two, because the upper one would bias a short run. */
+export function middleOf(values: readonly number[]): number {
+  const sorted = values.toSorted((a, b) => a - b);
+  return ((sorted[(sorted.length - 1) >> 1] ?? 0) + (sorted[sorted.length >> 1] ?? 0)) / 2;
+}
+
 /** The value below which a share `q` of the samples lies. */
 export function quantile(samples: readonly number[], q: number): number {
   const sorted = samples.toSorted((a, b) => a - b);

@@ -1,16 +1,10 @@
 /** @module The tables of `npm run bench -- pkcs11`. */
-import { processKinds } from "./bench-cluster.js";
 import { tableOf } from "./command-line.js";
-import { totalOf, type Cost } from "./key-calls.js";
-import type { LoadResult } from "./sign-load.js";
+import { totalOf } from "./key-calls.js";
+import { rateOf, type LoadResult } from "./sign-load.js";
+import type { Turn } from "./sign-turn.js";
 import type { Syncs } from "./syncs.js";
-import { ratioLegend, ratios, rowsOf, type Column } from "./tables.js";
-
-export interface Turn extends LoadResult {
-  readonly requests: number;
-  /** Per signature. */
-  readonly cost: Cost;
-}
+import { callKinds, ratioLegend, ratios, rowsOf, type Column } from "./tables.js";
 
 export interface Series {
   readonly build: string;
@@ -24,10 +18,6 @@ export interface Load {
   readonly callers: number;
   readonly series: readonly Series[];
   readonly softHsm: readonly LoadResult[];
-}
-
-export function rateOf({ signatures, elapsedMs }: LoadResult): number {
-  return (1000 * signatures) / elapsedMs;
 }
 
 export function loadTables(loads: readonly Load[]): string {
@@ -44,9 +34,8 @@ export function loadTables(loads: readonly Load[]): string {
     "SoftHSM2, signatures/s": () => softHsm.map(rateOf),
     "Ratio to SoftHSM2": ({ turns }) => ratios(softHsm.map(rateOf), turns.map(rateOf)),
   }));
-  const kinds = [...processKinds, "application"];
   const costs = loadTable(loads, ({ softHsm }) => ({
-    ...Object.fromEntries(kinds.map((kind) => [kind, each(({ cost }) => cost[kind] ?? 0)])),
+    ...Object.fromEntries(callKinds.map((kind) => [kind, each(({ cost }) => cost[kind] ?? 0)])),
     Total: each(({ cost }) => totalOf(cost)),
     SoftHSM2: () => softHsm.map(({ processorMs, signatures }) => processorMs / signatures),
   }));

@@ -3,27 +3,26 @@
  * key in the application's process, and optionally with another build's cluster. One program signs through all modules
  * in turns. Run it on an idle machine.
  */
-import { StreamReader } from "../../src/streams/access/read.js";
-import { streamNames } from "../../src/streams/wire/subjects.js";
 import { compile } from "../../test/support/compile.js";
 import { succeed } from "../../test/support/run.js";
 import { BenchCluster } from "./bench-cluster.js";
 import { buildOf } from "./builds.js";
 import { note, readFlags } from "./command-line.js";
-import { loadTables, rateOf, type Load, type Series, type Turn } from "./pkcs11-tables.js";
+import { loadTables, type Load, type Series } from "./pkcs11-tables.js";
 import {
   keyTypeOf,
   keyTypes,
+  rateOf,
   signLoad,
   type KeyType,
   type LoadPlan,
   type LoadResult,
   type Token,
 } from "./sign-load.js";
+import { maxRate, takeTurn, type Turn } from "./sign-turn.js";
 import { createSoftHsm, softHsmHelp } from "./softhsm.js";
 import { countSyncs } from "./syncs.js";
 import { inTurns, measureIdle, measureMemory, ofEach, ownName, type Clusters } from "./turns.js";
-import { growthPer, type KindUsage } from "./usage.js";
 
 const usualKeys = "p256,ed25519,2048,p384";
 const usage = `npm run bench -- pkcs11 [--keys ${usualKeys}] [--compare COMMIT] [--seconds 5] [--rounds 5] [--warm-up 60]
@@ -39,9 +38,6 @@ const usage = `npm run bench -- pkcs11 [--keys ${usualKeys}] [--compare COMMIT] 
 
 The syncs are counted in a separate turn, which needs strace and the permission to trace the servers.
 ${softHsmHelp}`;
-
-/** The streams get room for this many signatures per second. */
-const maxRate = 1000;
 
 interface Options {
   readonly keys: readonly string[];
@@ -145,24 +141,6 @@ async function measureLoad(setup: Setup, plan: LoadPlan, rounds: number): Promis
     series.push({ build, turns: turns.get(build) ?? [], syncs });
   }
   return { key: plan.type.name, callers: plan.threads, series, softHsm };
-}
-
-async function takeTurn(program: string, cluster: BenchCluster, plan: LoadPlan): Promise<Turn> {
-  const reader = new StreamReader(cluster.live.connection);
-  const count = async (): Promise<number> => (await reader.state(streamNames.requests))?.last ?? 0;
-  const earlier = await count();
-  // The login's check of the PIN is not part of a signature.
-  let atStart: Promise<KindUsage> | undefined;
-  const onStart = (): void => void (atStart = cluster.usage());
-  const result = await signLoad(program, cluster, { ...plan, onStart });
-  const [before, after] = [await atStart, await cluster.usage()];
-  if (before === undefined) throw new Error("sign-load did not report its start");
-  const cost = growthPer(result.signatures, before.processors, after.processors);
-  return {
-    ...result,
-    requests: (await count()) - earlier,
-    cost: { ...cost, application: result.processorMs / result.signatures },
-  };
 }
 
 async function syncsPerSignature(

@@ -83,12 +83,19 @@ export interface LoadPlan {
   readonly onStart?: () => void;
 }
 
-export interface LoadResult {
+export interface Pace {
   readonly signatures: number;
   readonly elapsedMs: number;
+  readonly medianMs: number;
+}
+
+export function rateOf({ signatures, elapsedMs }: Pace): number {
+  return (1000 * signatures) / elapsedMs;
+}
+
+export interface LoadResult extends Pace {
   /** Of the program, including the module. */
   readonly processorMs: number;
-  readonly medianMs: number;
   readonly p99Ms: number;
   readonly maxMs: number;
   readonly publicValue: string;

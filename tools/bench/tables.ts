@@ -2,9 +2,12 @@
 import { processKinds } from "./bench-cluster.js";
 import { tableOf } from "./command-line.js";
 import { totalOf, type Cost } from "./key-calls.js";
+import { middleOf } from "./measure.js";
 
 /** A column's value in each round. */
 export type Column<T> = (of: T) => readonly number[];
+
+export const callKinds: readonly string[] = [...processKinds, "application"];
 
 export const ratioLegend: string =
   "A ratio is the median of the rounds' ratios. Their range is in parentheses.";
@@ -50,12 +53,6 @@ export function rowsOf<T>(
 
 export function ratios(before: readonly number[], after: readonly number[]): number[] {
   return after.map((one, i) => one / (before[i] ?? Number.NaN)).filter(Number.isFinite);
-}
-
-/** Of an even number of values, the mean of the middle two, because the upper one would bias a short run. */
-export function middleOf(values: readonly number[]): number {
-  const sorted = values.toSorted((a, b) => a - b);
-  return ((sorted[(sorted.length - 1) >> 1] ?? 0) + (sorted[sorted.length >> 1] ?? 0)) / 2;
 }
 
 export function medianOf(values: readonly number[]): string {

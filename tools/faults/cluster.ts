@@ -28,7 +28,7 @@ export const daemonName = "daemon";
 const label = "load";
 const floodStorage = 600 << 20;
 /** As in thsm-nats.service. */
-const serverEnv = { GOGC: "50" };
+export const serverEnv: NodeJS.ProcessEnv = { GOGC: "50" };
 /** Each caller's pause between calls: short enough to catch every fault, and long enough not to load the machine. */
 const pauseMs = 400;
 /** A server's monitoring port is open only on its own host. The arguments are the port and the path. */

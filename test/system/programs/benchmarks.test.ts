@@ -74,6 +74,11 @@ describe("npm run bench", function () {
     expect(text.match(/^\| P-256 \| (1|64) \| ratio \| \d/gm), text).to.have.length(4);
   });
 
+  needs(slow).it("compares a lone signature with the skeleton of the design", async () => {
+    const text = await bench("floor", "--seconds", "1", "--rounds", "1", "--warm-up", "0");
+    expect(text.match(/^\| (skeleton|ratio) \| \d.* [\d.]+ \|$/gm), text).to.have.length(4);
+  });
+
   needs(slow).it("compares generations on clusters that an earlier run has filled", async () => {
     const dir = await mkdtemp(join(tmpdir(), "thsm-bench-"));
     try {
