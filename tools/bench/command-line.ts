@@ -4,6 +4,7 @@ import { parseArgs } from "node:util";
 /** What was typed behind the flags; each throws a RangeError that says what it expected. */
 interface Typed<Name extends string> {
   number(name: Name, usual: number, most: number, least?: number): number;
+  numbers(name: Name, usual: string, most: number): number[];
   text(name: Name): string | undefined;
   list(name: Name, usual: string, known?: readonly string[]): string[];
 }
@@ -39,6 +40,12 @@ function typedOf(given: Readonly<Record<string, unknown>>): Typed<string> {
       const wanted = Number(given[name] ?? usual);
       if (Number.isSafeInteger(wanted) && wanted >= least && wanted <= most) return wanted;
       throw new RangeError(`--${name}: expected a number from ${least} to ${most}`);
+    },
+    numbers(name, usual, most) {
+      const wanted = this.list(name, usual).map(Number);
+      if (wanted.every((one) => Number.isInteger(one) && one >= 1 && one <= most))
+        return [...new Set(wanted)];
+      throw new RangeError(`--${name}: expected numbers from 1 to ${most}, separated by commas`);
     },
     text(name) {
       const text = given[name];

@@ -1,6 +1,8 @@
 /** @module The tables of `npm run bench -- pkcs11`. */
+import { candidates, limitsOf, type ProcessTime } from "./bottleneck.js";
 import { tableOf } from "./command-line.js";
 import { totalOf } from "./key-calls.js";
+import { middleOf } from "./measure.js";
 import { rateOf, type LoadResult } from "./sign-load.js";
 import type { Turn } from "./sign-turn.js";
 import type { Syncs } from "./syncs.js";
@@ -21,10 +23,6 @@ export interface Load {
 }
 
 export function loadTables(loads: readonly Load[]): string {
-  const each =
-    (of: (turn: Turn) => number): Column<Series> =>
-    ({ turns }) =>
-      turns.map(of);
   const speed = loadTable(loads, ({ softHsm }) => ({
     "Signatures/s": each(rateOf),
     "Median ms": each(({ medianMs }) => medianMs),
@@ -41,6 +39,50 @@ export function loadTables(loads: readonly Load[]): string {
   }));
   const legend = loads.some(({ series }) => series.length > 1) ? `\n\n${ratioLegend}` : "";
   return `Speed:\n\n${speed}\n\nCPU ms per signature:\n\n${costs}${legend}`;
+}
+
+/** The measured times of single processes, and the rates that follow from them. */
+export function separateMachinesTables(loads: readonly Load[], cores: number): string {
+  const columns: Record<string, Column<Series>> = {};
+  for (const [kind, { name, hasEventLoop }] of Object.entries(candidates)) {
+    columns[name] = timeColumn(kind, "allMs");
+    if (hasEventLoop) columns[`${name}, main thread`] = timeColumn(kind, "mainMs");
+  }
+  const rows = loads.flatMap(({ key, callers, series }) =>
+    series.map((one) => {
+      const timeOf = (kind: string): ProcessTime => ({
+        allMs: middleOf(timeColumn(kind, "allMs")(one)),
+        mainMs: middleOf(timeColumn(kind, "mainMs")(one)),
+      });
+      const lowest = limitsOf(timeOf, cores).slice(0, 2);
+      const cells = lowest.flatMap(({ name, rate }) => [name, Number(rate.toPrecision(2))]);
+      return [key, callers, one.build, ...cells];
+    }),
+  );
+  const head = [
+    "Key",
+    "Callers",
+    "Build",
+    "First limit",
+    "Signatures/s",
+    "Next limit",
+    "Signatures/s",
+  ];
+  return [
+    "CPU ms per signature of single processes:",
+    loadTable(loads, () => columns),
+    `Calculated, not measured: the limits if each process had its own machine with ${cores} such cores:`,
+    tableOf(head, rows),
+    "The calculation assumes the same batches, and enough callers to hide the latency of networks and disks.",
+  ].join("\n\n");
+}
+
+function timeColumn(kind: string, field: keyof ProcessTime): Column<Series> {
+  return each(({ busiest }) => busiest[kind]?.[field] ?? 0);
+}
+
+function each(of: (turn: Turn) => number): Column<Series> {
+  return ({ turns }) => turns.map(of);
 }
 
 function loadTable(

@@ -8,7 +8,7 @@ import { succeed } from "../../test/support/run.js";
 import { BenchCluster } from "./bench-cluster.js";
 import { buildOf } from "./builds.js";
 import { note, readFlags } from "./command-line.js";
-import { loadTables, type Load, type Series } from "./pkcs11-tables.js";
+import { loadTables, separateMachinesTables, type Load, type Series } from "./pkcs11-tables.js";
 import {
   keyTypeOf,
   keyTypes,
@@ -26,14 +26,15 @@ import { inTurns, measureIdle, measureMemory, ofEach, ownName, type Clusters } f
 
 const usualKeys = "p256,ed25519,2048,p384";
 const usage = `npm run bench -- pkcs11 [--keys ${usualKeys}] [--compare COMMIT] [--seconds 5] [--rounds 5] [--warm-up 60]
-                          [--threads 64] [--idle 60]
+                          [--callers 1,64] [--cores 4] [--idle 60]
 
   --keys LIST       some of ${Object.keys(keyTypes).join(", ")}
   --compare COMMIT  alternates with the cluster and the module of that commit, or of a built checkout
   --seconds N       the length of one turn
   --rounds N        the number of turns of each module; the tables show medians
   --warm-up N       how many seconds each cluster first signs with each key, so that Node.js has compiled its code
-  --threads N       the number of concurrent callers, beside the measurement with one
+  --callers LIST    the numbers of concurrent callers, each at most 256
+  --cores N         the cores of each machine in the calculation for separate machines
   --idle N          how many seconds the idle clusters are measured at the end; 0 skips that
 
 The syncs are counted in a separate turn, which needs strace and the permission to trace the servers.
@@ -45,7 +46,8 @@ interface Options {
   readonly seconds: number;
   readonly rounds: number;
   readonly warmUp: number;
-  readonly threads: number;
+  readonly callers: readonly number[];
+  readonly cores: number;
   readonly idle: number;
 }
 
@@ -57,22 +59,24 @@ interface Setup {
 
 const flags = readFlags(
   usage,
-  ["keys", "compare", "seconds", "rounds", "warm-up", "threads", "idle"],
+  ["keys", "compare", "seconds", "rounds", "warm-up", "callers", "cores", "idle"],
   (typed) => ({
     keys: typed.list("keys", usualKeys, Object.keys(keyTypes)),
     other: typed.text("compare"),
     seconds: typed.number("seconds", 5, 600),
     rounds: typed.number("rounds", 5, 100),
     warmUp: typed.number("warm-up", 60, 600, 0),
-    threads: typed.number("threads", 64, 256),
+    callers: typed.numbers("callers", "1,64", 256),
+    cores: typed.number("cores", 4, 256),
     idle: typed.number("idle", 60, 3600, 0),
   }),
 );
 if (flags !== undefined) await main(flags);
 
 async function main(options: Options): Promise<void> {
-  const { keys, other, seconds, rounds, warmUp, idle } = options;
-  const room = { signatures: keys.length * (warmUp + (rounds + 1) * seconds) * maxRate };
+  const { keys, other, callers, cores, seconds, rounds, warmUp, idle } = options;
+  const secondsPerKey = warmUp + callers.length * (rounds + 1) * seconds;
+  const room = { signatures: keys.length * secondsPerKey * maxRate };
   const clusters = new Map<string, BenchCluster>();
   try {
     if (other !== undefined)
@@ -88,6 +92,9 @@ async function main(options: Options): Promise<void> {
       loads.push(...(await measureKey(setup, type, options)));
     }
     console.log(`${await own.describe()}\n\n${loadTables(loads)}`);
+    // Latency limits one caller, and CPU time does not.
+    const parallel = loads.filter((load) => load.callers > 1);
+    if (parallel.length > 0) console.log(`\n${separateMachinesTables(parallel, cores)}`);
     if (idle > 0) console.log(`\n${await measureIdle(clusters, idle)}`);
     console.log(`\n${await measureMemory(clusters)}`);
   } finally {
@@ -108,7 +115,7 @@ async function generateKeys(setup: Setup, type: KeyType): Promise<void> {
 
 async function measureKey(setup: Setup, type: KeyType, options: Options): Promise<Load[]> {
   const { seconds, warmUp, rounds } = options;
-  const plans = [...new Set([1, options.threads])].map((threads) => ({ type, threads, seconds }));
+  const plans = options.callers.map((threads) => ({ type, threads, seconds }));
   note(`${type.name}: warming up`);
   // Batches and single requests run different code, so each gets a part of the time.
   for (const plan of warmUp > 0 ? plans : []) {

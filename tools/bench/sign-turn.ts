@@ -2,9 +2,10 @@
 import { StreamReader } from "../../src/streams/access/read.js";
 import { streamNames } from "../../src/streams/wire/subjects.js";
 import type { BenchCluster } from "./bench-cluster.js";
+import type { ProcessTime } from "./bottleneck.js";
 import type { Cost } from "./key-calls.js";
 import { signLoad, type LoadPlan, type Pace } from "./sign-load.js";
-import { growthPer, type KindUsage } from "./usage.js";
+import { busiestPer, growthPer, type KindUsage } from "./usage.js";
 
 /** The streams get room for this many signatures per second. */
 export const maxRate: number = 1000;
@@ -16,6 +17,8 @@ export interface CostedPace extends Pace {
 
 export interface Turn extends CostedPace {
   readonly requests: number;
+  /** Per signature, by the kind of process. */
+  readonly busiest: Readonly<Record<string, ProcessTime>>;
 }
 
 export async function takeTurn(
@@ -33,9 +36,13 @@ export async function takeTurn(
   const [before, after] = [await atStart, await cluster.usage()];
   if (before === undefined) throw new Error("sign-load did not report its start");
   const cost = growthPer(result.signatures, before.processors, after.processors);
+  const busiest = busiestPer(result.signatures, before.each, after.each);
+  const application = result.processorMs / result.signatures;
   return {
     ...result,
     requests: (await count()) - earlier,
-    cost: { ...cost, application: result.processorMs / result.signatures },
+    cost: { ...cost, application },
+    // Its main thread only waits for the callers.
+    busiest: { ...busiest, application: { allMs: application, mainMs: 0 } },
   };
 }

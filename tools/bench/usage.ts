@@ -1,5 +1,6 @@
 /** @module Processor time and memory of each process of a development cluster, and of this one: the client. */
 import { Processes } from "../../src/procedures/dev/processes.js";
+import type { ProcessTime } from "./bottleneck.js";
 import { processorMs, residentMiB } from "./measure.js";
 
 export type Usage = Readonly<Record<string, { processorMs: number; residentMiB: number }>>;
@@ -39,6 +40,8 @@ export interface KindUsage {
   readonly memory: Readonly<Record<string, number>>;
   /** The same at its highest so far. */
   readonly peaks: Readonly<Record<string, number>>;
+  /** CPU time so far of each process, by its pid. */
+  readonly each: ReadonlyMap<number, ProcessTime & { readonly kind: string }>;
 }
 
 /** `others` adds processes outside the cluster, by name. */
@@ -61,19 +64,37 @@ export async function usageOf(processes: readonly KindAndPid[]): Promise<KindUsa
   const processors: Record<string, number> = {};
   const memory: Record<string, number> = {};
   const peaks: Record<string, number> = {};
+  const each = new Map<number, ProcessTime & { kind: string }>();
   const add = async ([kind, pid]: KindAndPid): Promise<void> => {
     if (pid === undefined) return;
-    const [ms, now, peak] = await Promise.all([
+    const [ms, mainMs, now, peak] = await Promise.all([
       processorMs(pid),
+      processorMs(pid, pid),
       residentMiB(pid),
       residentMiB(pid, "VmHWM"),
     ]);
+    each.set(pid, { kind, allMs: ms, mainMs });
     processors[kind] = (processors[kind] ?? 0) + ms;
     memory[kind] = Math.max(memory[kind] ?? 0, now);
     peaks[kind] = Math.max(peaks[kind] ?? 0, peak);
   };
   await Promise.all(processes.map(add));
-  return { processors, memory, peaks };
+  return { processors, memory, peaks, each };
+}
+
+/** For each kind, the largest growth of one process and of one main thread, divided by `count`. */
+export function busiestPer(
+  count: number,
+  before: KindUsage["each"],
+  after: KindUsage["each"],
+): Record<string, ProcessTime> {
+  const busiest: Record<string, ProcessTime> = {};
+  for (const [pid, { kind, ...now }] of after) {
+    const largest = (field: keyof ProcessTime): number =>
+      Math.max(busiest[kind]?.[field] ?? 0, (now[field] - (before.get(pid)?.[field] ?? 0)) / count);
+    busiest[kind] = { allMs: largest("allMs"), mainMs: largest("mainMs") };
+  }
+  return busiest;
 }
 
 /** The growth of each sum, divided by `count`. */

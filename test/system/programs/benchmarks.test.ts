@@ -71,7 +71,8 @@ describe("npm run bench", function () {
     const times = ["--seconds", "1", "--rounds", "1", "--warm-up", "0", "--idle", "1"];
     const text = await bench("pkcs11", "--keys", "p256", "--compare", packageFolder, ...times);
     expect(text).to.include("Syncs per signature").and.include("idle minute");
-    expect(text.match(/^\| P-256 \| (1|64) \| ratio \| \d/gm), text).to.have.length(4);
+    expect(text.match(/^\| P-256 \| (1|64) \| ratio \| \d/gm), text).to.have.length(5);
+    expect(text).to.match(/^Calculated[^]*^\| P-256 \| 64 \| this checkout \| [a-z].* \d+ \|$/m);
   });
 
   needs(slow).it("compares a lone signature with the skeleton of the design", async () => {
