@@ -7,13 +7,18 @@ import { appendFileSync, createReadStream, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { Command } from "commander";
 import { findUnexplained, type HistorySource } from "../../src/audit/index.js";
 import { byStream } from "../../src/audit/history/sources.js";
 import { parseEntry } from "../../src/streams/files/entry-line.js";
 import { linesOf } from "../../src/streams/files/lines.js";
 import { HistoryBuilder } from "../../test/audit/history.js";
 import { address, digestOf, soa, ZoneSigner, type Rrset } from "../../test/audit/zone-signer.js";
+import { readFlags } from "./command-line.js";
+
+const usualSizes = "100000,1000000";
+const usage = `npm run bench -- accounting [--signatures ${usualSizes}]
+
+  --signatures LIST  the sizes, as multiples of ten`;
 
 const inputsPerRequest = 8;
 
@@ -70,24 +75,21 @@ async function measure(dir: string, last: number): Promise<void> {
   );
 }
 
-const { signatures, measure: inner } = new Command("npm run bench -- accounting")
-  .option("--signatures <n...>", "the sizes, as multiples of ten", ["100000", "1000000"])
-  .option("--measure <values...>", "internal: the directory and the number of requests")
-  .parse()
-  .opts<{ signatures: string[]; measure?: [string, string] }>();
-
-if (inner !== undefined) await measure(inner[0], Number(inner[1]));
-for (const size of inner === undefined ? signatures : []) {
+function measureInChild(signatures: number): void {
   const dir = mkdtempSync(join(tmpdir(), "thsm-accounting-"));
   try {
-    const args = [
-      fileURLToPath(import.meta.url),
-      "--measure",
-      dir,
-      String(generate(dir, Number(size))),
-    ];
-    execFileSync(process.execPath, args, { stdio: "inherit" });
+    const args = ["--measure", dir, "--requests", String(generate(dir, signatures))];
+    execFileSync(process.execPath, [fileURLToPath(import.meta.url), ...args], { stdio: "inherit" });
   } finally {
     rmSync(dir, { recursive: true });
   }
 }
+
+// Only the child gets --measure and --requests.
+const flags = readFlags(usage, ["signatures", "measure", "requests"], (typed) => ({
+  sizes: typed.numbers("signatures", usualSizes, 100_000_000),
+  dir: typed.text("measure"),
+  requests: typed.number("requests", 1, 100_000_000),
+}));
+if (flags?.dir !== undefined) await measure(flags.dir, flags.requests);
+else for (const size of flags?.sizes ?? []) measureInChild(size);
