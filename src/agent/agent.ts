@@ -34,15 +34,16 @@ export async function runAgent(
   const log = parentLog.child({ natsServer: files.config.name });
   await claimDirectory(files);
   const warnings = new Warnings(log);
-  const [changes, traffic] = [new Pace(), new Pace()];
+  const [changes, keys, traffic] = [new Pace(), new Pace(), new Pace()];
   const reports = new ReportKeeper(files);
-  const context: AgentContext = { files, warnings, log, reports, changes, traffic };
+  const context: AgentContext = { files, warnings, log, reports, changes, keys, traffic };
   const signs = new Signs(context);
   const tick = (): void => {
     if (warnings.all.length > 0) changes.hurry();
     const changed = signs.ofChanges;
     changes.tick(changed);
-    traffic.tick(changed + signs.ofTraffic);
+    keys.tick(changed, signs.ofKeys);
+    traffic.tick(changed, signs.ofTraffic);
   };
   const stopTicks = every(tickMs, tick, { ref: true });
   const keepReports = (isLast?: boolean): Promise<unknown> =>

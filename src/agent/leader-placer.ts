@@ -31,7 +31,7 @@ export class LeaderPlacer {
     const { server_name: server = "", version = "" } = this.#connection.info ?? {};
     const seen =
       isAllowed && canChooseLeader(version)
-        ? await this.#observe(server).catch(() => undefined)
+        ? await this.#observe(server, distanceMs).catch(() => undefined)
         : undefined;
     const plan = planLeader(this.#placement, seen, { server, distanceMs }, performance.now());
     this.#placement = plan.placement;
@@ -51,19 +51,20 @@ export class LeaderPlacer {
     }
   }
 
-  async #observe(server: string): Promise<Observation> {
+  async #observe(server: string, distanceMs: number): Promise<Observation> {
     const startedMs = performance.now();
     const info = await this.#call<StreamInfo>(`$JS.API.STREAM.INFO.${stream}`, {});
     const roundTripMs = performance.now() - startedMs;
     const { cluster, config, state } = info;
-    const hasGrown = state.last_seq > this.#lastSeq;
+    // A leader that is near stays, wherever the requests come from.
+    const isSampled = state.last_seq > this.#lastSeq && roundTripMs >= distanceMs;
     this.#lastSeq = state.last_seq;
     return {
       leader: cluster?.leader ?? "",
       followers: cluster?.replicas ?? [],
       roundTripMs,
       mayHaveDiverged: config.deny_purge && state.first_seq > 1,
-      isRequestLocal: hasGrown ? await this.#isSenderAt(server, state.last_seq) : undefined,
+      isRequestLocal: isSampled ? await this.#isSenderAt(server, state.last_seq) : undefined,
     };
   }
 

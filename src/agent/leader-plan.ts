@@ -14,7 +14,7 @@ export interface Observation {
   readonly roundTripMs: number;
   /** Replicas can differ unnoticed after a trim without a purge. Such a replica may stop signing when it leads. */
   readonly mayHaveDiverged: boolean;
-  /** Whether the newest request's sender is connected to this server. Undefined without a new request. */
+  /** Whether the newest request's sender is connected to this server. Undefined without a new request, or if the leader is near. */
   readonly isRequestLocal: boolean | undefined;
 }
 

@@ -1,4 +1,4 @@
-/** @module How often the agent's tasks run: every second after a change or a failure, and rarely while nothing happens. */
+/** @module How often the agent's tasks run: every second after a change or a failure, once after new entries, and rarely while nothing happens. */
 
 export const tickMs = 1000;
 /** Longer than a task waits before it acts on what it has found. */
@@ -12,6 +12,7 @@ export class Pace {
   /** Whether each waits only for a tick. */
   readonly #waiting = new Map<() => void, boolean>();
   #signs = "";
+  #entries = "";
   #ticks = 0;
   #hurriedUntil = hurriedTicks;
 
@@ -20,10 +21,19 @@ export class Pace {
     this.#hurriedUntil = this.#ticks + hurriedTicks;
   }
 
-  /** Call this every second. The tasks hurry if `signs` differs from that of the previous call. */
-  tick(signs: string): void {
+  /** Makes the tasks run at the next tick. */
+  again(): void {
+    this.#hurriedUntil = Math.max(this.#hurriedUntil, this.#ticks + 1);
+  }
+
+  /**
+   * Call this every second. The tasks hurry if `signs` differs from that of the previous call. If only `entries` does, they
+   * run once, because one pass reads all that a stream has stored.
+   */
+  tick(signs: string, entries: string = ""): void {
     if (signs !== this.#signs) this.hurry();
-    this.#signs = signs;
+    if (entries !== this.#entries) this.again();
+    [this.#signs, this.#entries] = [signs, entries];
     const isTurn = ++this.#ticks <= this.#hurriedUntil || this.#ticks % restingTicks === 0;
     if (isTurn) this.turn++;
     for (const [wake, isUrgent] of this.#waiting) if (isTurn || isUrgent) wake();
@@ -46,10 +56,10 @@ export class Pace {
   /** Runs `work` now and at each turn, until `signal` fires. It resolves with false if it has failed, and never rejects. */
   async repeat(work: () => Promise<boolean>, signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
-      const startMs = performance.now();
+      const { turn } = this;
       const hasFailed = !(await work());
-      // Slow work waits for something, and may have missed the turns that followed a change.
-      await this.next(signal, hasFailed || performance.now() > startMs + tickMs);
+      // Slow work may have missed the only turn that followed a new entry.
+      await this.next(signal, hasFailed || this.turn !== turn);
     }
   }
 }

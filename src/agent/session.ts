@@ -65,6 +65,8 @@ export interface AgentContext {
   readonly reports: ReportKeeper;
   /** The pace of most tasks. A task calls `changes.hurry()` while it has a step to take. */
   readonly changes: Pace;
+  /** The pace of the tasks that must also follow new entries of THSM_KEY. */
+  readonly keys: Pace;
   /** The pace of the tasks that must also follow new requests, shares and audit events. */
   readonly traffic: Pace;
   loaded?: Loaded;
@@ -188,13 +190,16 @@ async function tasksOf(
   const warn = (text?: string): void => context.warnings.set("replica", text);
   let rosters: { readonly topic: TopicReader; readonly since: number } | undefined;
   return {
-    "read the rosters": async () => {
-      const kept = rosters && performance.now() < rosters.since + rereadMs ? rosters : undefined;
-      const topic = kept?.topic ?? new TopicReader(cluster, reader, "roster");
-      await syncRosters(cluster, topic);
-      rosters = kept ?? { topic, since: performance.now() };
-    },
-    ...(config.tls && { "renew the certificates": () => renewals.install() }),
+    "read the rosters": [
+      context.keys,
+      async () => {
+        const kept = rosters && performance.now() < rosters.since + rereadMs ? rosters : undefined;
+        const topic = kept?.topic ?? new TopicReader(cluster, reader, "roster");
+        await syncRosters(cluster, topic);
+        rosters = kept ?? { topic, since: performance.now() };
+      },
+    ],
+    ...(config.tls && { "renew the certificates": [context.keys, () => renewals.install()] }),
     "maintain the streams": async () => {
       const peers = livePeers();
       if (context.loaded === undefined) return;
@@ -215,12 +220,16 @@ async function tasksOf(
         });
       },
     ],
-    "check or repair its copies of the streams": async () => {
-      const slow = setTimeout(warn, slowCheckMs, "it is still checking its copy of THSM_KEY");
-      await watch.check().finally(() => clearTimeout(slow));
-      warn(await repair.pass());
-      if (!watch.isSettled) context.changes.hurry();
-    },
+    "check or repair its copies of the streams": [
+      context.keys,
+      async () => {
+        const slow = setTimeout(warn, slowCheckMs, "it is still checking its copy of THSM_KEY");
+        await watch.check().finally(() => clearTimeout(slow));
+        warn(await repair.pass());
+        if (!watch.isSettled) context.keys.again();
+        if (watch.isSuspect) context.changes.hurry();
+      },
+    ],
     "hand over the leadership of THSM_KEY": () => watch.handOver(),
     "compare its counters with the other servers'": [
       context.traffic,
@@ -228,7 +237,8 @@ async function tasksOf(
         try {
           context.warnings.set("counters", await watch.count());
         } finally {
-          if (!watch.isFit) for (const pace of [context.changes, context.traffic]) pace.hurry();
+          if (!watch.isFit)
+            for (const pace of [context.changes, context.keys, context.traffic]) pace.hurry();
           await watch.handOverCounted();
         }
       },

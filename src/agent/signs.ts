@@ -57,27 +57,39 @@ interface Watched {
 export class Signs {
   readonly #context: AgentContext;
   #watched: Watched | undefined;
+  /** The peers' copies of THSM_KEY, when one of them last differed from this server's. */
+  #otherCopies = "";
 
   constructor(context: AgentContext) {
     this.#context = context;
   }
 
-  /** Of settings, rosters, certificates, streams, consumers, THSM_KEY, the server and the other agents. */
+  /** Of settings, rosters, certificates, streams, consumers, the server and the other agents. */
   get ofChanges(): string {
     const { files, connection, livePeers, warnings } = this.#context;
-    const { paths, keys } = this.#current();
+    const { paths } = this.#current();
     const nowMs = Date.now();
     return JSON.stringify([
       paths.map(stampOf),
-      keys.stamps,
       files.cluster.roster?.hash,
       files.cluster.members.map((member) => mayLogIn(member, nowMs)),
       connection !== undefined && isConnected(connection) && connection.info?.client_id,
       connection?.info?.server_id,
-      // The counters follow the traffic, which has its own signs.
-      livePeers?.().map((peer) => Object.assign({}, peer, { unchangedMs: 0, counters: 0 })),
+      // The copies and counters follow the streams' entries, which have their own signs.
+      livePeers?.().map((peer) =>
+        Object.assign({}, peer, { unchangedMs: 0, counters: 0, copy: peer.copy !== undefined }),
+      ),
       warnings.all,
     ]);
+  }
+
+  /** Of new entries of THSM_KEY, also those that only a peer has. A peer that reaches this server's copy shows nothing new. */
+  get ofKeys(): string {
+    const { replica, livePeers } = this.#context;
+    const own = replica?.().copy;
+    const copies = livePeers?.().flatMap(({ copy }) => copy ?? []) ?? [];
+    if (copies.some((copy) => copy !== own)) this.#otherCopies = copies.join();
+    return [this.#current().keys.stamps, this.#otherCopies].join();
   }
 
   /** Of new requests, shares and audit events. */

@@ -22,7 +22,7 @@ import { evicts, rotatedStreams, type RotatedStream } from "../streams/layout/ev
 import { infoOf, isShrunk, purge, restoreLimits, shrink } from "../streams/layout/shrink.js";
 import { usageOf } from "../streams/layout/stream-usage.js";
 import { OpenReports } from "./open-reports.js";
-import { tickMs, type Pace } from "./pace.js";
+import type { Pace } from "./pace.js";
 import { critical, filling, planTrim } from "./trim-plan.js";
 import { admitReceipt, isReply } from "./trim-receipts.js";
 import { keepsUp } from "../streams/layout/replicas.js";
@@ -43,7 +43,7 @@ export interface TrimmerOptions {
   readonly name: string;
   readonly serverName: string;
   readonly retentionMs: () => number;
-  readonly pace: Pick<Pace, "next" | "hurry">;
+  readonly pace: Pick<Pace, "next" | "hurry" | "turn">;
   readonly log: Logger;
 }
 
@@ -94,16 +94,19 @@ export class Trimmer {
       },
     });
     while (!signal.aborted) {
-      const [handed, startMs] = [[...this.#handed], performance.now()];
+      const [handed, { turn }] = [[...this.#handed], pace];
       this.#handed.clear();
       for (const [auditor, message] of handed) await this.#store(auditor, message);
-      await Promise.all(
+      const infos = await Promise.all(
         rotatedStreams.map((stream) => this.#logged(stream, () => this.#check(stream))),
       );
-      for (const stream of rotatedStreams)
-        if (!signal.aborted) await this.#logged(stream, () => this.#trim(stream));
+      let read: Promise<Receipts> | undefined;
+      const receipts = (): Promise<Receipts> => (read ??= this.#receipts());
+      for (const [i, stream] of rotatedStreams.entries())
+        if (!signal.aborted)
+          await this.#logged(stream, () => this.#trim(stream, infos[i], receipts));
       // A long pass may have missed the turns that followed a change.
-      await pace.next(signal, performance.now() > startMs + tickMs);
+      await pace.next(signal, pace.turn !== turn);
     }
     subscription.unsubscribe();
   }
@@ -134,7 +137,8 @@ export class Trimmer {
     }
   }
 
-  async #check(stream: RotatedStream): Promise<void> {
+  /** Returns the stream's info, unless the check has changed the stream. */
+  async #check(stream: RotatedStream): Promise<StreamInfo | undefined> {
     const { connection, pace, log } = this.#options;
     const info = await infoOf(connection, stream);
     if (stream === "THSM_AUDIT") {
@@ -142,25 +146,30 @@ export class Trimmer {
       if (this.#reports.isDue(info)) pace.hurry();
     }
     // A lowered limit has done its work once it is visible, so any agent may remove it at once.
-    if (!isShrunk(info)) return;
+    if (!isShrunk(info)) return info;
     await restoreLimits(connection, stream);
     log.info(
       { event: "stream-limit-restored", stream },
       "removed the temporary limit of a trim or rotation",
     );
+    return undefined;
   }
 
-  async #trim(stream: RotatedStream): Promise<void> {
+  async #trim(
+    stream: RotatedStream,
+    checked: StreamInfo | undefined,
+    readReceipts: () => Promise<Receipts>,
+  ): Promise<void> {
     const { cluster, connection, serverName, retentionMs } = this.#options;
     const archiving = cluster.roster?.archiving ?? [];
     if (archiving.length === 0) return;
-    const info = await infoOf(connection, stream);
+    const info = checked ?? (await infoOf(connection, stream));
     // Eviction removes the oldest entries, which are the archived ones, on each server in the same order.
     if (info.config.deny_purge && evicts(info.config)) return;
     const used = usageOf(info);
     const isLeader = (info.cluster?.leader ?? serverName) === serverName;
     if (info.state.messages === 0 || (!isLeader && used < takeOver)) return;
-    const known = await this.#receipts();
+    const known = await readReceipts();
     const receipts = archiving.flatMap((name) => known.of(name)?.event ?? []);
     if (receipts.length < archiving.length) return;
     const basis = [
@@ -168,7 +177,9 @@ export class Trimmer {
       ...receipts.map(({ auditor, segment }) => `${auditor} ${segment}`),
     ].join();
     if (used < filling && this.#planned.get(stream) === basis) return;
-    if (await this.#trimTo(stream, info, receipts)) this.#planned.set(stream, basis);
+    // The trim of another stream may have taken long.
+    const current = await infoOf(connection, stream);
+    if (await this.#trimTo(stream, current, receipts)) this.#planned.set(stream, basis);
     else this.#options.pace.hurry();
   }
 
@@ -272,20 +283,21 @@ export class Trimmer {
     );
   }
 
-  async #logged(stream: RotatedStream, task: () => Promise<void>): Promise<void> {
+  async #logged<T>(stream: RotatedStream, task: () => Promise<T>): Promise<T | undefined> {
     try {
-      await task();
+      return await task();
     } catch (error) {
       this.#options.pace.hurry();
       // A new installation has no streams yet, and `thsm status` reports a lost one.
       const cause = error instanceof Error ? error.cause : undefined;
       if (cause instanceof JetStreamApiError && cause.code === JetStreamApiCodes.StreamNotFound)
-        return;
-      if (this.#stopping.signal.aborted || !this.#isLogDue(stream)) return;
+        return undefined;
+      if (this.#stopping.signal.aborted || !this.#isLogDue(stream)) return undefined;
       this.#options.log.warn(
         { event: "trimming-failed", stream, error: describeError(error) },
         "cannot check or trim a stream; trying again",
       );
+      return undefined;
     }
   }
 

@@ -8,10 +8,10 @@ describe("an agent's periodic task", () => {
   let done: Promise<void>;
   let [runs, succeeds] = [0, true];
 
-  async function runsIn(ticks: number, signs = ""): Promise<number> {
+  async function runsIn(ticks: number, signs = "", entries = ""): Promise<number> {
     const before = runs;
     for (let tick = 0; tick < ticks; tick++) {
-      pace.tick(signs);
+      pace.tick(signs, entries);
       await turn();
     }
     return runs - before;
@@ -34,6 +34,21 @@ describe("an agent's periodic task", () => {
 
   it("runs at once when the agent notices a change, and again at the next timer ticks", async () => {
     expect([await runsIn(1, "new"), await runsIn(13, "new")]).to.deep.equal([1, 7]);
+  });
+
+  it("runs once after a new entry", async () => {
+    expect([await runsIn(1, "", "new"), await runsIn(13, "", "new")]).to.deep.equal([1, 0]);
+  });
+
+  it("runs again if an entry has arrived while it ran", async () => {
+    let [slowRuns, finish] = [0, (_succeeds: boolean): void => undefined];
+    const work = (): Promise<boolean> =>
+      ++slowRuns > 1 ? Promise.resolve(true) : new Promise((resolve) => (finish = resolve));
+    void pace.repeat(work, stop.signal);
+    await runsIn(2, "", "new");
+    finish(true);
+    await runsIn(10, "", "new");
+    expect(slowRuns).to.equal(2);
   });
 
   it("runs every second while it fails", async () => {

@@ -193,7 +193,7 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
       connection,
       auditors: connection,
       name: "agent",
-      pace: { next: (signal) => sleepUnlessAborted(100, signal), hurry: () => undefined },
+      pace: { next: (signal) => sleepUnlessAborted(100, signal), hurry: () => undefined, turn: 0 },
       // The trimmer reads this once for each stream of a pass.
       get serverName() {
         trims += 1;

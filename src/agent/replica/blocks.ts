@@ -53,18 +53,18 @@ export async function readBlock(folder: string, index: number): Promise<Block> {
   return await parseBlock(await readFile(blockPath(folder, index)), index);
 }
 
-/** `from` is the offset of a record. */
-export async function parseBlock(bytes: Buffer, index: number, from: number = 0): Promise<Block> {
+/** `bytes` starts with a record, at this `offset` of the file. */
+export async function parseBlock(bytes: Buffer, index: number, offset: number = 0): Promise<Block> {
   const key = hash("sha256", `${streamNames.keys}-${index}`, "buffer");
   const entries: BlockEntry[] = [];
   let fault: string | undefined;
   let end = 0;
-  for (let [at, count] = [from, 1]; at >= 0 && at < bytes.length; count++) {
+  for (let [at, count] = [0, 1]; at >= 0 && at < bytes.length; count++) {
     // The agent's heartbeats must continue.
     if (count % 64 === 0) await nextTurn();
     const record = recordIn(bytes.subarray(at), key);
     if (record === undefined) {
-      fault ??= `${index}.blk is corrupt at byte ${at}`;
+      fault ??= `${index}.blk is corrupt at byte ${offset + at}`;
       at = bytes.indexOf(subjectPrefix, at + headBytes + 1) - headBytes;
     } else {
       // The two highest bits of the number mark a deletion or a skipped number.

@@ -1,7 +1,12 @@
-/** @module Summarises this server's copy of THSM_KEY. After the first pass, it reads the changed files, and one more per minute. */
-import { hash } from "node:crypto";
+/**
+ * @module Summarises this server's copy of THSM_KEY. After the first pass, it reads what was appended or changed. Once a minute, it
+ * reads all of each file that has grown, and one more file.
+ */
+import { createReadStream } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
 import { constants } from "node:os";
+import { buffer } from "node:stream/consumers";
+import { crc32 } from "node:zlib";
 import { codeOf } from "../../errors.js";
 import { blockIndexes, blockPath, parseBlock } from "./blocks.js";
 
@@ -31,7 +36,9 @@ interface Part extends Pick<Copy, "runs" | "fault" | "isReadable"> {
   readonly sum: bigint;
   readonly end: number;
   /** The bytes that were read, if they had no fault. */
-  readonly intact?: { readonly length: number; readonly digest: string };
+  readonly intact?: { readonly length: number; readonly crc: number };
+  /** Whether the last read has skipped the bytes that were known. */
+  readonly isExtended?: boolean;
 }
 
 export class CopyReader {
@@ -43,9 +50,11 @@ export class CopyReader {
     this.folder = folder;
   }
 
-  /** @throws what reading throws */
-  async read(): Promise<Copy> {
-    const all = await this.#allParts().catch((error: unknown) => [unreadable("msgs", error)]);
+  /** With `isThorough`, it reads all of each file that has grown, without waiting for the minute. @throws what reading throws */
+  async read(isThorough: boolean = false): Promise<Copy> {
+    const all = await this.#allParts(isThorough).catch((error: unknown) => [
+      unreadable("msgs", error),
+    ]);
     const runs = joined(all.flatMap((part) => part.runs));
     const last = runs.at(-1)?.[1] ?? 0;
     const sum = all.reduce((total, part) => total + part.sum, 0n);
@@ -62,51 +71,67 @@ export class CopyReader {
     };
   }
 
-  async #allParts(): Promise<Part[]> {
+  async #allParts(isThorough: boolean): Promise<Part[]> {
     const nowMs = performance.now();
     const indexes = await blockIndexes(this.folder);
-    if (nowMs >= this.#scrubbed.atMs + scrubMs) {
-      this.#scrubbed = { turn: this.#scrubbed.turn + 1, atMs: nowMs };
-      const due = indexes[this.#scrubbed.turn % indexes.length] ?? 0;
-      const part = this.#parts.get(due);
-      if (part !== undefined) this.#parts.set(due, { ...part, stamp: "" });
-    }
+    const isScrub = nowMs >= this.#scrubbed.atMs + scrubMs;
+    if (isScrub) this.#scrubbed = { turn: this.#scrubbed.turn + 1, atMs: nowMs };
+    const scrubbed = isScrub ? indexes[this.#scrubbed.turn % indexes.length] : undefined;
     const parts = new Map<number, Part>();
-    for (const index of indexes) parts.set(index, await this.#part(index));
+    for (const index of indexes)
+      parts.set(index, await this.#part(index, isThorough || isScrub, index === scrubbed));
     this.#parts = parts;
     return [...parts.values()];
   }
 
-  async #part(index: number): Promise<Part> {
+  async #part(index: number, isThorough: boolean, isScrubbed: boolean): Promise<Part> {
+    const [path, known] = [blockPath(this.folder, index), this.#parts.get(index)];
     let stamp = "";
     try {
-      const { ino, size, ctimeMs } = await stat(blockPath(this.folder, index));
+      const { ino, size, ctimeMs } = await stat(path);
       stamp = [ino, size, ctimeMs].join();
-      const known = this.#parts.get(index);
-      if (known?.stamp === stamp) return known;
-      const bytes = await readFile(blockPath(this.folder, index));
-      // Every byte is still read and compared, but only new records need the server's slow checksum.
-      const prefix = bytes.subarray(0, known?.intact?.length ?? 0);
-      const old = hash("sha512", prefix) === known?.intact?.digest ? known : undefined;
-      if (old !== undefined && prefix.length === bytes.length) return { ...old, stamp };
-      const { entries, fault, end } = await parseBlock(bytes, index, old?.intact?.length);
-      const sum = entries.reduce(
-        (total, { digest, headerBytes }) => total + digest.readBigUInt64LE() + BigInt(headerBytes),
-        old?.sum ?? 0n,
-      );
-      return {
-        stamp,
-        sum,
-        end: Math.max(end, old?.end ?? 0),
-        ...(!fault && { intact: { length: bytes.length, digest: hash("sha512", bytes) } }),
-        fault,
-        isReadable: true,
-        runs: joined([...(old?.runs ?? []), ...entries.map(({ seq }): Run => [seq, seq])]),
-      };
+      const isDue = isScrubbed || (isThorough && known?.isExtended === true);
+      if (known?.stamp === stamp && !isDue) return known;
+      const { length = Infinity, crc } = known?.intact ?? {};
+      // The server only appends, so any other change gets a full read at once.
+      if (!isThorough && known?.stamp.startsWith(`${ino},`) && size > length) {
+        const tail = await buffer(createReadStream(path, { start: length, end: size - 1 }));
+        const part = await extend(known, tail, index);
+        if (part.fault === undefined) return { ...part, stamp, isExtended: true };
+      }
+      const bytes = await readFile(path);
+      // Only new records need the server's slow checksum.
+      const isSame = bytes.length >= length && crc32(bytes.subarray(0, length)) === crc;
+      const rest = isSame ? bytes.subarray(length) : bytes;
+      return { ...(await extend(isSame ? known : undefined, rest, index)), stamp };
     } catch (error) {
       return { ...unreadable(`${index}.blk`, error), stamp };
     }
   }
+}
+
+/** `bytes` follows the intact bytes of `old`. */
+async function extend(
+  old: Part | undefined,
+  bytes: Buffer,
+  index: number,
+): Promise<Omit<Part, "stamp">> {
+  const { length = 0, crc = 0 } = old?.intact ?? {};
+  const { entries, fault, end } = await parseBlock(bytes, index, length);
+  const sum = entries.reduce(
+    (total, { digest, headerBytes }) => total + digest.readBigUInt64LE() + BigInt(headerBytes),
+    old?.sum ?? 0n,
+  );
+  // For an empty buffer, zlib may return the initial value instead of `crc`.
+  const intact = { length: length + bytes.length, crc: bytes.length > 0 ? crc32(bytes, crc) : crc };
+  return {
+    sum,
+    end: Math.max(end, old?.end ?? 0),
+    ...(!fault && { intact }),
+    fault,
+    isReadable: true,
+    runs: joined([...(old?.runs ?? []), ...entries.map(({ seq }): Run => [seq, seq])]),
+  };
 }
 
 /** @throws `error`, unless it is a disk's */

@@ -59,6 +59,12 @@ export class ReplicaWatch {
     return this.#verdict?.damage === undefined && this.counted.unfit.length === 0;
   }
 
+  /** Whether a copy on this or another server is damaged, or may be. */
+  get isSuspect(): boolean {
+    const isPending = this.#verdict?.pending !== undefined;
+    return !this.isFit || isPending || this.#options.peers().some(({ damage }) => damage);
+  }
+
   /** Whether the running server is isolated, so that it has no file of the stream open. */
   get isIsolated(): boolean {
     const { connection, hasLoadedIsolation } = this.#options;
@@ -89,7 +95,7 @@ export class ReplicaWatch {
     }
     const startMs = performance.now();
     if (startMs < this.#nextReadMs) return;
-    const copy = (this.copy = await this.reader.read().catch((error: unknown) => {
+    const copy = (this.copy = await this.reader.read(this.isSuspect).catch((error: unknown) => {
       this.copy = undefined;
       throw error;
     }));
@@ -101,10 +107,8 @@ export class ReplicaWatch {
       : this.leadership());
     const seen = { copy, led, peers: peers(), isOnlyServer: files.config.hosts.length === 1 };
     this.#verdict = judge(before, { ...seen, isOtherDamaged }, performance.now());
-    const { damage: reason, isolated, pending } = this.#verdict;
-    const isSuspect =
-      !this.isFit || pending !== undefined || seen.peers.some(({ damage }) => damage);
-    this.isSettled = !isSuspect && led?.last === copy.last;
+    const { damage: reason, isolated } = this.#verdict;
+    this.isSettled = !this.isSuspect && led?.last === copy.last;
     if (reason !== undefined && reason !== before.damage)
       log.error(
         { event: "replica-damaged", stream: streamNames.keys, reason },

@@ -5,11 +5,14 @@ import { expect } from "chai";
 import { listOverHttp } from "../../../src/agent/connection-list.js";
 import { installAgent } from "../../../src/deployment/agent-files.js";
 import { streamFolder } from "../../../src/deployment/server-store.js";
+import { keySubject } from "../../../src/streams/wire/subjects.js";
 import { AgentCluster } from "../../support/agents.js";
 import { reservePort } from "../../support/ports.js";
 
 /** Two heartbeats and one list of connections each second, and a list of the closed ones. A busy agent sends 18 a second. */
 const mostInTwoSeconds = 9;
+/** Two turns, each with a request for the rosters, the renewals and the stream's end, and the reading of the event. */
+const mostForKeyEvent = 8;
 /** A resting agent polls every 15 s, and `rest` returns up to 2 s after a poll. */
 const noticeMs = 12_000;
 
@@ -61,5 +64,29 @@ describe("an idle agent", function () {
         expect(performance.now() - startMs, what).to.be.below(noticeMs);
       }),
     );
+  });
+});
+
+describe("an agent beside two others", function () {
+  this.timeout(180_000);
+  const site = new AgentCluster({ servers: 3 });
+  after(() => site.close());
+
+  it("runs only the tasks that read THSM_KEY after a key event", async () => {
+    await site.install();
+    const ports = await Promise.all(site.servers.map(() => reservePort()));
+    for (const [i, name] of site.servers.entries())
+      await installAgent(site.at(name), { ...site.settings.get(name)!, monitorPort: ports[i]! });
+    await site.start();
+    const operator = await site.connect("op", 1);
+    const sent = async (): Promise<number> =>
+      ((await listOverHttp(ports[0])) ?? []).reduce((sum, one) => sum + (one.in_msgs ?? 0), 0);
+    // It fails if the agent never rests. A poll at rest, or the end of the start, may spoil one attempt.
+    await site.until("few messages after a key event", async () => {
+      const before = await sent();
+      await operator.request(keySubject("tls"), "junk", { timeout: 10_000 });
+      await sleep(6000);
+      return (await sent()) - before <= 3 * mostInTwoSeconds + mostForKeyEvent;
+    });
   });
 });
