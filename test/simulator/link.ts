@@ -59,6 +59,11 @@ export class Link implements Listener {
           const message = broker.storeOf(member).messages[seq - 1];
           return message && { seq, message };
         }),
+      peek: (_stream: string, first: number, last: number) => {
+        if (!this.isOpen) return never();
+        const end = Math.min(last, broker.endFor(member));
+        return Promise.resolve(this.isConnected ? this.#replay(first, end) : []);
+      },
       replay: (_stream: string, first: number, last: number) => this.#replay(first, last),
     } as unknown as StreamReader;
   }
@@ -78,7 +83,7 @@ export class Link implements Listener {
 
   ring(): void {
     this.#rungAt = this.#broker.endFor(this.member);
-    this.#receive({ subject: bell, data: new Uint8Array() });
+    this.#receive({ subject: bell, data: Buffer.from(String(this.#rungAt)) });
   }
 
   close(): void {

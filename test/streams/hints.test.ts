@@ -24,7 +24,8 @@ describe("the notifications that tell a stream's readers of newly stored message
     await provision(await cluster.connect("provisioner"), testLimits, [], 1, { isTrimmed: true });
     auditor = await cluster.connect("aud");
     auditor.subscribe("thsm.v1.stored.>", {
-      callback: (_, { subject, data }) => void heard.push(`${subject} ${data.length}`),
+      callback: (_, { subject, data }) =>
+        void heard.push(`${subject} ${Buffer.from(data).toString().replace(/^\d+$/, "SEQ")}`),
     });
     await auditor.flush();
   });
@@ -55,7 +56,7 @@ describe("the notifications that tell a stream's readers of newly stored message
     it(`are sent only for those messages of ${name} that readers wait for`, async () => {
       await publish(name, [...unread, ...awaited]);
       await eventually("the hints", () => heard.length >= awaited.length);
-      expect(heard).to.deep.equal(awaited.map((subject) => `thsm.v1.stored.${subject} 0`));
+      expect(heard).to.deep.equal(awaited.map((subject) => `thsm.v1.stored.${subject} SEQ`));
     });
   }
 
@@ -63,7 +64,7 @@ describe("the notifications that tell a stream's readers of newly stored message
     await publish("alice", ["key.first"], cluster);
     await publish("alice", ["key.second"]);
     await eventually("the hint", () => heard.length > 0);
-    expect(heard).to.deep.equal(["thsm.v1.stored.key.second 0"]);
+    expect(heard).to.deep.equal(["thsm.v1.stored.key.second SEQ"]);
   });
 
   it("cause no warning and no fault if NATS denies them", async () => {
@@ -81,6 +82,77 @@ describe("the notifications that tell a stream's readers of newly stored message
     } finally {
       await node.close();
     }
+  });
+
+  describe("for a reader that has caught up", () => {
+    const subject = storedSubject("thsm.v1.key.k");
+    const applied: number[] = [];
+    let [alice, node]: NatsConnection[] = [];
+    let follower: StreamFollower;
+    let [ends, count] = [0, 0];
+    let held: Promise<void> | undefined;
+
+    /** Stores an event, and sends the hint only if `isHinted`. Returns its sequence number. */
+    async function store(isHinted: boolean): Promise<number> {
+      const own = isHinted ? undefined : cluster.cluster;
+      const publisher = new Publisher(alice!, new StreamReader(alice!), "alice", undefined, own);
+      const body = { count: count++ };
+      const message = signMessage(cluster.key("alice"), "THSM_KEY", "thsm.v1.key.k", body);
+      return (await publisher.publish(message)).seq;
+    }
+    const reach = (seq: number) => eventually("the event", () => follower.applied === seq);
+
+    before(async () => {
+      [alice, node] = [await cluster.connect("alice"), await cluster.connect("n1")];
+    });
+    beforeEach(async () => {
+      const reader = new StreamReader(node!);
+      const end = async (): Promise<number> => {
+        ends++;
+        return (await reader.state("THSM_KEY"))!.last;
+      };
+      const common = { stream: "THSM_KEY", filter: allKeys, log: silentLogger } as const;
+      const apply = ({ seq }: { seq: number }) => (applied.push(seq), held);
+      follower = new StreamFollower({ ...common, connection: node!, reader, end, apply });
+      await follower.catchUp();
+      [ends, applied.length] = [0, 0];
+    });
+    afterEach(() => follower.close());
+
+    it("spare it the request for the stream's end", async () => {
+      for (let i = 0; i < 10; i++) await reach(await store(true));
+      // A poll may fall into this time.
+      expect(ends).to.be.below(3);
+    });
+
+    for (const [name, payloadOf] of [
+      ["the newest number", (seq: number) => `${seq}`],
+      ["no number, as release 0.5.0 sends it", () => ""],
+      ["a number beyond the stream's end", () => "999999999999999"],
+      ["other content", (seq: number) => `{"stream":"THSM_KEY","seq":${seq}}`],
+    ] as const) {
+      it(`make it read each event once and in order, with ${name}`, async () => {
+        const all = [await store(false), await store(false), await store(false)];
+        const before = node!.stats().outMsgs;
+        alice!.publish(subject, payloadOf(all[2]!));
+        await reach(all[2]!);
+        expect(applied).to.deep.equal(all);
+        expect(node!.stats().outMsgs - before).to.be.below(20);
+      });
+    }
+
+    it("do not stand in for the stream's end when it must catch up", async () => {
+      let release = (): void => {};
+      held = new Promise((resolve) => (release = resolve));
+      await store(true);
+      await eventually("the first event", () => applied.length > 0);
+      await store(true);
+      const unhinted = await store(false);
+      const caughtUp = follower.catchUp();
+      release();
+      await caughtUp;
+      expect(follower.applied).to.equal(unhinted);
+    });
   });
 
   describe("when an attacker sends a flood of notifications", () => {

@@ -8,7 +8,8 @@ import type { Logger } from "../../log.js";
 import { every } from "../../util/every.js";
 import type { StoredMessage } from "../wire/envelope.js";
 import { linkOf } from "../connection/link.js";
-import type { StreamReader } from "./read.js";
+import { hintedSeq } from "./hints.js";
+import type { Entry, StreamReader } from "./read.js";
 import { storedSubject, type StreamName } from "../wire/subjects.js";
 import type { Snapshots } from "../files/snapshots.js";
 
@@ -45,20 +46,13 @@ export class StreamFollower {
   #running: Promise<void> | undefined;
   #hasResumed = false;
   #closed = false;
-  #isNotified = false;
+  /** How far the next run must read: 0 if none is due, and Infinity for the end that `end` reports. */
+  #wanted = 0;
 
   constructor(options: FollowOptions) {
     this.#options = options;
     this.#subscription = options.connection.subscribe(storedSubject(options.filter), {
-      callback: () => {
-        if (++this.#idleHints > maxIdleHints) return;
-        this.#notify();
-        clearTimeout(this.#recheck);
-        this.#recheck = setTimeout(() => {
-          this.#idleHints = 0;
-          this.#notify();
-        }, lagMs).unref();
-      },
+      callback: (error, hint) => this.#takeHint(error === null ? hintedSeq(hint.data) : undefined),
     });
     linkOf(options.connection)?.onReconnect(() => this.#notify());
     this.#stopPolling = every(pollMs, () => this.#notify());
@@ -76,7 +70,10 @@ export class StreamFollower {
    */
   async catchUp(): Promise<void> {
     // A read in progress may have fetched the last sequence number before the caller's message was stored.
+    this.#wanted = Infinity;
     await this.#running?.catch(() => undefined);
+    // A run that has begun meanwhile reads to the end.
+    if (this.#running === undefined) this.#wanted = Infinity;
     await this.#run();
   }
 
@@ -89,9 +86,21 @@ export class StreamFollower {
     await this.#options.snapshots?.close();
   }
 
-  #notify(): void {
+  /** A false number costs one more request, or has the effect of a lost hint. */
+  #takeHint(seq: number = Infinity): void {
+    if (seq <= this.#applied || ++this.#idleHints > maxIdleHints) return;
+    this.#notify(seq);
+    clearTimeout(this.#recheck);
+    this.#recheck = setTimeout(() => {
+      const hasSkipped = this.#idleHints > maxIdleHints;
+      this.#idleHints = 0;
+      if (hasSkipped || seq > this.#applied) this.#notify();
+    }, lagMs).unref();
+  }
+
+  #notify(seq: number = Infinity): void {
     if (this.#closed) return;
-    this.#isNotified = true;
+    this.#wanted = Math.max(this.#wanted, seq);
     this.#run().catch((error: unknown) => {
       const { log, stream } = this.#options;
       if (!this.#closed)
@@ -103,23 +112,34 @@ export class StreamFollower {
   }
 
   #run(): Promise<void> {
-    if (this.#running === undefined) this.#isNotified = false;
     this.#running ??= this.#advance().finally(() => {
       this.#running = undefined;
       // A hint may announce a message after the end that was fetched. A new run reads it, so that hints cannot hold up `catchUp`.
-      if (this.#isNotified) this.#notify();
+      if (this.#wanted > this.#applied) this.#notify(this.#wanted);
     });
     return this.#running;
   }
 
   async #advance(): Promise<void> {
-    const { reader, stream, filter, apply, log, snapshots } = this.#options;
+    const { reader, stream, snapshots } = this.#options;
+    const hinted = this.#hasResumed ? this.#wanted : Infinity;
+    this.#wanted = 0;
+    // Asking for the stream's end would double the requests of every member for every event.
+    if (hinted > this.#applied && hinted < Infinity)
+      await this.#applyAll(await reader.peek(stream, this.#applied + 1, hinted));
+    if (hinted > this.#applied) await this.#readToEnd();
+    else this.#idleHints = 0;
+    snapshots?.saveIfDue();
+  }
+
+  async #readToEnd(): Promise<void> {
+    const { reader, stream, filter, snapshots } = this.#options;
     const fromAnyReplica = (): Promise<number> => reader.lastSeq(stream, filter, this.#applied);
     if (snapshots !== undefined && !this.#hasResumed) this.#applied = await snapshots.resume();
     const isFirst = !this.#hasResumed;
     this.#hasResumed = true;
-    for (;;) {
-      this.#isNotified = false;
+    // A later message has its own hint. Only the first read is long enough to be outdated when it ends.
+    do {
       const end = await (this.#options.end ?? fromAnyReplica)();
       if (end < this.#applied) {
         throw new HsmError(
@@ -128,26 +148,28 @@ export class StreamFollower {
         );
       }
       const last = Math.max(end, reader.reached(stream));
-      if (last === this.#applied) break;
-      for await (const entry of reader.replay(stream, this.#applied + 1, last)) {
-        if (this.#closed) throw new HsmError("ERR_ABORTED", `no longer following ${stream}`);
-        try {
-          if ("junk" in entry) throw entry.junk;
-          snapshots?.note(entry.message);
-          await apply(entry.message);
-        } catch (error) {
-          log.warn(
-            { event: "message-ignored", stream, seq: entry.seq, error: describeError(error) },
-            "message ignored",
-          );
-        }
-        this.#applied = entry.seq;
-      }
+      if (last === this.#applied) return;
+      await this.#applyAll(reader.replay(stream, this.#applied + 1, last));
       this.#applied = last;
       this.#idleHints = 0;
-      // A later message has its own hint. Only the first read is long enough to be outdated when it ends.
-      if (!isFirst) break;
+    } while (isFirst);
+  }
+
+  async #applyAll(entries: Iterable<Entry> | AsyncIterable<Entry>): Promise<void> {
+    const { stream, apply, log, snapshots } = this.#options;
+    for await (const entry of entries) {
+      if (this.#closed) throw new HsmError("ERR_ABORTED", `no longer following ${stream}`);
+      try {
+        if ("junk" in entry) throw entry.junk;
+        snapshots?.note(entry.message);
+        await apply(entry.message);
+      } catch (error) {
+        log.warn(
+          { event: "message-ignored", stream, seq: entry.seq, error: describeError(error) },
+          "message ignored",
+        );
+      }
+      this.#applied = entry.seq;
     }
-    snapshots?.saveIfDue();
   }
 }

@@ -1,5 +1,5 @@
 /**
- * @module Hints tell readers that a stream has a new entry. A hint has no content and proves nothing: it only makes
+ * @module Hints tell readers that a stream has a new entry, and its sequence number. A hint proves nothing: it only makes
  * readers look before their next poll. The streams' own `republish` would do the same, but lets one malformed header
  * block crash nats-server.
  */
@@ -10,6 +10,12 @@ const awaited = /^thsm\.v1\.(key\.(?!receipt$)|audit\.blame\.|audit\.operator\.[
 
 export function hintFor(subject: string): string | undefined {
   return awaited.test(subject) ? storedSubject(subject) : undefined;
+}
+
+/** Undefined for a hint without a sequence number, as releases up to 0.5.0 and `republish` send it. */
+export function hintedSeq(payload: Uint8Array): number | undefined {
+  const text = payload.length < 16 ? String.fromCharCode(...payload) : "";
+  return /^[1-9]\d*$/.test(text) ? Number(text) : undefined;
 }
 
 /** The server.conf of an earlier release permits no hints, and its streams need none. Nor does it permit a daemon's pulses. */

@@ -327,7 +327,8 @@ export class Publisher {
     this.#waiting.delete(id);
     waiting?.resolve({ seq });
     const hint = waiting && this.#sendsHints ? hintFor(waiting.message.subject) : undefined;
-    if (hint !== undefined && isConnected(this.#connection)) this.#connection.publish(hint);
+    if (hint !== undefined && isConnected(this.#connection))
+      this.#connection.publish(hint, String(seq));
   }
 
   /** Fails with the most recent refusal. */

@@ -211,10 +211,19 @@ export class StreamReader {
     }
   }
 
+  /** The entries from `from` towards `to` that one request returns without a gap. Never fails, and never retries. */
+  async peek(stream: StreamName, from: number, to: number): Promise<Entry[]> {
+    const found = await this.#batch(stream, from, Math.min(to, from + keyBatchSize - 1));
+    const entries: Entry[] = [];
+    for (let entry; (entry = found.get(from + entries.length));) entries.push(entry);
+    return entries;
+  }
+
   /** The batch is only an optimisation: `at` fetches each entry that it does not return. */
   async #range(stream: StreamName, first: number, last: number): Promise<Pending[]> {
     const isBatch = first < last && this.#getsBatches !== false;
     const found = isBatch ? await this.#batch(stream, first, last) : undefined;
+    if (found !== undefined) this.#noteBatch(found.size);
     const range: Pending[] = [];
     for (let seq = first; seq <= last; seq++) {
       const pending = found?.get(seq) ?? this.at(stream, seq);
@@ -230,12 +239,11 @@ export class StreamReader {
     const batch = last - first + 1;
     const found = new Map<number, Entry>();
     let answers = 0;
-    const query = JSON.stringify({ seq: first, batch });
+    const query = JSON.stringify(batch > 1 ? { seq: first, batch } : { seq: first });
     await this.#requests.gather(`$JS.API.DIRECT.GET.${stream}`, query, (answer) => {
       const seq = addEntry(found, stream, answer);
       return seq !== undefined && seq < last && ++answers < batch;
     });
-    this.#noteBatch(found.size);
     return found;
   }
 
