@@ -211,18 +211,18 @@ export class Connection {
   }
 
   /** Applies the concurrency limits per application and per user, so that neither can starve the others. */
-  async #runLimited(request: Request, run: Call, application: Application): Promise<Uint8Array> {
+  #runLimited(request: Request, run: Call, application: Application): Promise<Uint8Array> {
     const { limiter, user } = application;
     const deadline = performance.now() + Math.min(Math.max(request.timeoutMs, 1), maxTimeoutMs);
     const leftMs = (): number => Math.max(Math.round(deadline - performance.now()), 1);
     if (limiter.isFull) application.noteLimit("maxCallsPerApplication");
-    return await limiter.run(leftMs(), async () => {
+    return limiter.run(leftMs(), () => {
       if (user.limiter.isFull) application.noteLimit("maxCallsPerUser");
-      return await user.limiter.run(leftMs(), async () => {
+      return user.limiter.run(leftMs(), () => {
         // The caller disconnected while queued: free the slot.
         if (this.#socket.destroyed)
           throw new HsmError("ERR_ABORTED", "the application disconnected");
-        return await run(this.#context(application, leftMs()));
+        return run(this.#context(application, leftMs()));
       });
     });
   }

@@ -90,7 +90,7 @@ export class ObjectDirectory {
     const { client, options } = context;
     // Knot answers no query until it has tried to sign each zone.
     const brief = { ...options, timeoutMs: Math.min(options.timeoutMs ?? briefMs, briefMs) };
-    const catalog = await this.#follow(client, brief);
+    const catalog = this.#catalog ?? (await this.#follow(client, brief));
     const isPrivate = (handle & 1n) === 1n;
     if (!isPrivate) await this.#followStored(client, brief);
     for (const { id } of visible(this.#index, context, token, ["pair", handle >> 1n])) {

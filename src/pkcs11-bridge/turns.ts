@@ -21,7 +21,8 @@ export class CallLimiter {
 
   /** Runs `act` when a slot is free. @throws CkrError DEVICE_MEMORY if none is free in time */
   async run<T>(timeoutMs: number, act: () => Promise<T>): Promise<T> {
-    await this.#take(timeoutMs);
+    if (this.isFull) await this.#wait(timeoutMs);
+    else this.#taken++;
     try {
       return await act();
     } finally {
@@ -29,12 +30,8 @@ export class CallLimiter {
     }
   }
 
-  async #take(timeoutMs: number): Promise<void> {
-    if (!this.isFull) {
-      this.#taken++;
-      return;
-    }
-    await new Promise<void>((resolve, reject) => {
+  #wait(timeoutMs: number): Promise<void> {
+    return new Promise<void>((resolve, reject) => {
       const timer = setTimeout(() => {
         this.#waiting.delete(go);
         const text = `timed out after ${timeoutMs} ms behind ${this.#limit} other calls in progress`;

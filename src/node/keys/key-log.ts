@@ -201,16 +201,17 @@ export class KeyLog {
     const file = await open(this.#path, "a+", 0o600);
     try {
       const { size } = await file.stat();
+      const isAsLeft = size === this.#size && this.#failure === undefined;
       const start = (this.#size = Math.min(this.#size ?? size, size));
       // The bytes after `start` can only come from a failed write of this process.
       if (this.#failure !== undefined && size > start) await file.truncate(start);
       const last = Buffer.from("\n");
-      if (start > 0) await file.read(last, 0, 1, start - 1);
+      if (start > 0 && !isAsLeft) await file.read(last, 0, 1, start - 1);
       // A crash may have left half a line.
       await file.appendFile(last.toString() === "\n" ? lines : `\n${lines}`);
       await file.datasync();
       if (start === 0) await syncDirectory(dirname(this.#path));
-      this.#size = (await file.stat()).size;
+      this.#size = isAsLeft ? size + Buffer.byteLength(lines) : (await file.stat()).size;
     } finally {
       await file.close();
     }

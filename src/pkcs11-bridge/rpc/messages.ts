@@ -103,5 +103,10 @@ export function encodeReply(
   code: number,
   body: Uint8Array = emptyBody,
 ): Buffer {
-  return new Writer().u32(id).u8(replyKinds[kind]).u32(code).fixed(body).finish();
+  const reply = Buffer.allocUnsafe(9 + body.length);
+  reply.writeUInt32BE(id);
+  reply.writeUInt8(replyKinds[kind], 4);
+  reply.writeUInt32BE(code, 5);
+  reply.set(body, 9);
+  return reply;
 }

@@ -10,7 +10,8 @@
  * signature. A party in no such quorum is then a culprit. With fewer answers it is only a suspect.
  */
 import { InvalidSignatureShareError } from "../../errors.js";
-import { bytesToNumber, concatBytes, modulo, numberToBytes, splitBytes } from "../math/bytes.js";
+import { asBuffer, toHex } from "../../util/encoding.js";
+import { concatBytes, modulo, splitBytes } from "../math/bytes.js";
 import { ascending } from "../../util/threshold.js";
 import { subsets } from "../math/subsets.js";
 import type { SignedBatch } from "./arithmetic.js";
@@ -40,10 +41,12 @@ export function parseEcdsaAnswer(
   if (!Number.isInteger(index) || index < 1 || index > parties) {
     throw new InvalidSignatureShareError([], `party ${index} is not in 1…${parties}`);
   }
-  const [r = 0n, denominator = 0n, numerator = 0n] = [0, 1, 2].map((i) =>
-    bytesToNumber(bytes.subarray(i * numberLength, (i + 1) * numberLength)),
-  );
-  const isInRange = [r, denominator, numerator].every((number) => number < order);
+  // One conversion to text costs a third of three, and the client parses k answers for each input.
+  const hex = toHex(bytes);
+  const numberAt = (i: number): bigint =>
+    BigInt(`0x0${hex.slice(2 * i * numberLength, 2 * (i + 1) * numberLength)}`);
+  const [r, denominator, numerator] = [numberAt(0), numberAt(1), numberAt(2)];
+  const isInRange = r < order && denominator < order && numerator < order;
   if (bytes.length === 3 * numberLength && isInRange && r !== 0n) {
     return { index, r, denominator, numerator };
   }
@@ -91,14 +94,15 @@ function unverified(
 ): SignedBatch {
   const { order, numberLength } = group.curve;
   for (const message of messages) requireMessage(group.curve, message);
-  const weights = new Map<string, readonly bigint[]>();
+  let known = { parties: [] as readonly number[], weights: [] as readonly bigint[] };
   const weightsOf = (parties: readonly number[]): readonly bigint[] => {
-    const known = weights.get(String(parties));
-    if (known !== undefined) return known;
     // The common denominator of the Lagrange coefficients cancels in v/w.
-    const { coefficients } = interpolation(parties, 0);
-    weights.set(String(parties), coefficients);
-    return coefficients;
+    if (
+      parties.length !== known.parties.length ||
+      parties.some((one, i) => one !== known.parties[i])
+    )
+      known = { parties, weights: interpolation(parties, 0).coefficients };
+    return known.weights;
   };
   const fractions = messages.map((_, input) => {
     const some = answers[input] ?? [];
@@ -118,14 +122,16 @@ function unverified(
     fractions.map(({ denominator }) => denominator),
     order,
   );
-  const halves = fractions.flatMap(({ r, numerator }, i) => [
-    r,
-    (numerator * (inverted[i] ?? 0n)) % order,
-  ]);
+  const hexOf = (half: bigint): string => half.toString(16).padStart(2 * numberLength, "0");
+  const signatures = new Uint8Array(2 * numberLength * fractions.length);
+  const texts = fractions.map(
+    ({ r, numerator }, i) => hexOf(r) + hexOf((numerator * (inverted[i] ?? 0n)) % order),
+  );
+  asBuffer(signatures).write(texts.join(""), "hex");
   return {
     publicKey: group.publicKey,
     messages: concatBytes(messages),
-    signatures: concatBytes(halves.map((half) => numberToBytes(half, numberLength))),
+    signatures,
   };
 }
 
