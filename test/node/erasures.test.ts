@@ -55,6 +55,26 @@ describe("a node's erasure of its share of a key", () => {
     await node.pass(1);
   }
 
+  it("relies on a share that it reads once while the key is proposed, and again at the activation", async () => {
+    const { load } = KeyStore.prototype;
+    let reads = 0;
+    KeyStore.prototype.load = function (wanted) {
+      reads++;
+      return load.call(this, wanted);
+    };
+    try {
+      const node = await start([proposed, accepted[0]!]);
+      const atStart = reads;
+      for (const one of accepted.slice(1)) await node.hear(one);
+      expect([atStart > 0, reads]).to.deep.equal([true, atStart]);
+      writeFileSync(sharePath(dataDir, key), "damaged");
+      await node.hear(activated);
+      expect((await ActiveDealings.open(dataDir)).has(proposal)).to.equal(false);
+    } finally {
+      KeyStore.prototype.load = load;
+    }
+  });
+
   it("waits for the deletion delay, which continues after a restart", async () => {
     const node = await start(active, delay);
     await node.hear(destroyed);

@@ -40,6 +40,8 @@ export class Dealings {
   readonly #options: DealingsOptions;
   readonly #intake: ShareIntake;
   readonly #events: KeyEventPublisher;
+  /** The proposed dealings whose file this process has decrypted. */
+  readonly #opened = new WeakSet<KeyEntry>();
 
   constructor(options: DealingsOptions) {
     this.#options = options;
@@ -61,7 +63,7 @@ export class Dealings {
 
   /** Takes one action for a dealing that is open or in use. Returns whether another may follow. */
   async #act(entry: KeyEntry): Promise<boolean> {
-    const { store, vault, active } = this.#options;
+    const { store, active } = this.#options;
     const { binding, dealing } = entry;
     if (dealing.absent.includes(this.#options.node)) return false;
     if (!store.has(binding)) {
@@ -74,7 +76,7 @@ export class Dealings {
       else if (!this.#intake.isPrepared(entry)) await this.#prepare(entry);
       return false;
     }
-    if (!active.has(binding.proposal) && !(await vault.holds(binding))) {
+    if (!active.has(binding.proposal) && !(await this.#holds(entry))) {
       if (entry.state === "proposed" && entry.isAuthorised && !entry.hasPublished("reject")) {
         await this.#events.reject(entry, takenKeyId);
       }
@@ -90,6 +92,14 @@ export class Dealings {
     // `Erasures` has recorded on disk that the dealing is active, or does so in the step that the activation queued.
     else if (isConfirmable(dealing) && active.has(binding.proposal)) await this.#confirm(entry);
     return false;
+  }
+
+  /** Each node's acceptance causes another step, which need not read the file again. The activation does. */
+  async #holds(entry: KeyEntry): Promise<boolean> {
+    if (entry.state === "proposed" && this.#opened.has(entry)) return true;
+    const holds = await this.#options.vault.holds(entry.binding);
+    if (holds) this.#opened.add(entry);
+    return holds;
   }
 
   async #accept(entry: KeyEntry): Promise<boolean> {
