@@ -38,7 +38,7 @@ export function auditorOf(flags: Pick<SourceFlags, "auditor" | "dir">): {
   if (configFile === undefined) {
     throw new HsmError(
       "ERR_INVALID_CONFIG",
-      "specify which audit log to read: --as auditor.toml, or --dir for a development cluster",
+      "specify which audit log to read: --as auditor.toml, or THSM_DIR for a development cluster",
     );
   }
   return { configFile, dir };
