@@ -16,6 +16,10 @@ export class Pace {
   #ticks = 0;
   #hurriedUntil = hurriedTicks;
 
+  get isHurried(): boolean {
+    return this.#ticks < this.#hurriedUntil;
+  }
+
   /** Makes the tasks run at the next ticks. Call it after a change, and for as long as a step is due. */
   hurry(): void {
     this.#hurriedUntil = this.#ticks + hurriedTicks;

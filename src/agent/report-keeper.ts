@@ -17,6 +17,8 @@ import type { LocalFiles } from "./local-files.js";
 const pauseMs = 500;
 
 export class ReportKeeper {
+  /** When a member has last asked for the reports, as status does before it listens to the agents. */
+  askedAtMs: number = -Infinity;
   readonly #files: LocalFiles;
   readonly #reports = new Map<string, OpenedReport>();
   /** By subject, during a pause: the work that follows it. */
@@ -54,6 +56,7 @@ export class ReportKeeper {
     };
     on(report, (name, signed) => this.#take(signed, name));
     on(ask, (name) => {
+      this.askedAtMs = performance.now();
       if (!connection.isClosed())
         relayReports(
           connection,

@@ -44,6 +44,8 @@ import type { ReportKeeper } from "./report-keeper.js";
 
 const slowCheckMs = 15_000;
 const silenceMs = 5000;
+/** Status listens to the heartbeats for at most this long after it has asked for the reports. */
+const statusMs = 4000;
 /** Longer than most elections of a stream's leader. */
 const graceMs = 5000;
 /** A recovered stream can have an unread roster at a position that was read before. */
@@ -310,8 +312,16 @@ function whenFullWarning({ config }: Loaded, peers: readonly AgentBeat[]): strin
 
 function heartbeatOf(context: AgentContext, connection: NatsConnection): () => void {
   const lastChange = new LastChange();
+  let sentMs = -Infinity;
   return () => {
-    const { files, loaded, warnings, suspended } = context;
+    const { files, loaded, warnings, suspended, changes, reports } = context;
+    const nowMs = performance.now();
+    const isAwaited =
+      changes.isHurried || warnings.all.length > 0 || nowMs < reports.askedAtMs + statusMs;
+    // At rest, it omits the heartbeat between two whole seconds, when no other member wakes the servers.
+    const isBetween = Math.round(Date.now() / agentBeatMs) % 2 === 1;
+    if (!isAwaited && isBetween && nowMs < sentMs + 1.5 * agentBeatMs) return;
+    sentMs = nowMs;
     const { config } = files;
     const roster = loaded?.roster ?? "";
     const beat: AgentBeat = {
@@ -325,7 +335,7 @@ function heartbeatOf(context: AgentContext, connection: NatsConnection): () => v
       whenFull: modeOf(config),
       retention: config.retention,
       suspended: suspended?.own ?? [],
-      unchangedMs: lastChange.observe(connection.info?.server_id ?? "", roster, performance.now()),
+      unchangedMs: lastChange.observe(connection.info?.server_id ?? "", roster, nowMs),
       warnings: warnings.all,
       ...context.replica?.(),
     };

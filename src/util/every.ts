@@ -1,10 +1,13 @@
-/** @module Periodic timers that wake a process together. Waking costs an idle process more than most of its periodic work. */
+/**
+ * @module Periodic timers that fire together, in all processes of a cluster. Waking costs an idle process more than most of its
+ * periodic work, and a NATS server that gets the members' heartbeats together wakes once for all of them.
+ */
 
 const gridMs = 1000;
 
 /**
- * As `setInterval`, but each call moves to the nearest whole second of the monotonic clock, or to the nearest multiple of a
- * shorter interval. Returns the function that stops the timer.
+ * As `setInterval`, but each call moves to the nearest whole second of the wall clock, or to the nearest multiple of a
+ * shorter interval. A step of the clock moves one call by at most half a second. Returns the function that stops the timer.
  */
 export function every(
   intervalMs: number,
@@ -27,6 +30,6 @@ export function every(
 
 /** The wait of about `intervalMs` after which `every` calls. */
 export function untilGrid(intervalMs: number): number {
-  const [nowMs, stepMs] = [performance.now(), Math.min(intervalMs, gridMs)];
-  return Math.ceil(Math.round((nowMs + intervalMs) / stepMs) * stepMs - nowMs);
+  const [nowMs, stepMs] = [Date.now(), Math.min(intervalMs, gridMs)];
+  return Math.round((nowMs + intervalMs) / stepMs) * stepMs - nowMs;
 }

@@ -8,7 +8,9 @@ import { statSync } from "node:fs";
 export function stampOf(path: string): string {
   try {
     const found = statSync(path, { throwIfNoEntry: false });
-    return found === undefined ? "" : `${found.ino} ${found.size} ${found.ctimeMs}`;
+    return found === undefined
+      ? ""
+      : `${found.ino} ${found.size} ${found.ctimeMs} ${found.mode} ${found.uid}`;
   } catch {
     return "";
   }

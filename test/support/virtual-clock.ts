@@ -35,7 +35,8 @@ export class VirtualClock {
   install(): void {
     this.elapsedMs = 0;
     // A whole second, so that sums of virtual times are exact, and `every` fires at the same times in each run.
-    const [date, monotonic] = [Date.now(), 1000 * Math.ceil(performance.now() / 1000)];
+    const date = 1000 * Math.ceil(Date.now() / 1000);
+    const monotonic = 1000 * Math.ceil(performance.now() / 1000);
     const start =
       (repeats: boolean) =>
       (callback: (...args: unknown[]) => void, ms = 0, ...args: unknown[]): Timer =>

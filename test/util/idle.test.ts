@@ -5,9 +5,11 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import { every } from "../../src/util/every.js";
 import { StampedRead } from "../../src/util/file-stamp.js";
+import { replacements } from "../support/replace.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 
 describe("periodic timers", () => {
+  const replace = replacements();
   const clock = new VirtualClock();
 
   it("fire at the same moments although they were started at different times, until they are stopped", async () => {
@@ -22,6 +24,17 @@ describe("periodic timers", () => {
     for (const stop of stops) stop();
     await clock.advance(5000);
     expect(times).to.deep.equal([500, 1000, 1000, 1500, 2000, 2000, 2000]);
+  });
+
+  it("fire at the same moments in processes that were started at different times", async () => {
+    clock.install();
+    const wallClock = Date.now;
+    replace.value(Date, "now", () => wallClock() + 300);
+    const times: number[] = [];
+    const stop = every(1000, () => times.push(Date.now() % 1000));
+    await clock.advance(3000);
+    stop();
+    expect(times).to.deep.equal([0, 0, 0]);
   });
 });
 

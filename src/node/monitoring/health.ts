@@ -63,6 +63,7 @@ export class Health {
   #logged: ReadonlySet<string> = new Set();
   #overdue: readonly string[] = [];
   #checkedMs = -Infinity;
+  #members: { readonly of: Cluster["roster"]; readonly report: MembersReport } | undefined;
   #guards: { fault: string | undefined; dueMs: number } = { fault: undefined, dueMs: 0 };
 
   constructor(parts: HealthParts) {
@@ -71,9 +72,13 @@ export class Health {
   }
 
   get report(): NodeHealthReport {
-    const { lag } = this.#parts.path;
+    const { path, cluster } = this.#parts;
+    const { lag } = path;
+    // Only a roster changes the members of a running node.
+    if (this.#members === undefined || this.#members.of !== cluster.roster)
+      this.#members = { of: cluster.roster, report: membersReport(cluster) };
     return {
-      ...membersReport(this.#parts.cluster),
+      ...this.#members.report,
       lifetimeMs: this.#parts.maxRequestLifetimeMs,
       ...(lag === undefined ? {} : ({ lag } satisfies Fields<NodeReport>)),
       ...this.#gaps.gaps,
@@ -189,7 +194,9 @@ export class Health {
   }
 }
 
-function membersReport(cluster: Cluster): Pick<NodeHealthReport, "cluster" | "roster" | "grants"> {
+type MembersReport = Pick<NodeHealthReport, "cluster" | "roster" | "grants">;
+
+function membersReport(cluster: Cluster): MembersReport {
   const [grants, { roster }] = [grantsOf(cluster), cluster];
   return {
     cluster: clusterDigest(cluster),

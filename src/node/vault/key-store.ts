@@ -16,6 +16,7 @@ import {
   writeSecretFile,
 } from "../../identity/secret-file.js";
 import { mkdir, rename } from "../../process/files.js";
+import { stampOf } from "../../util/file-stamp.js";
 import { settleConversion } from "./conversion.js";
 import { hashOf, newSecret, SecretFile, secretLost, secretName } from "./node-secret.js";
 import { canFetch } from "./sealing-key.js";
@@ -151,11 +152,8 @@ export class KeyStore {
   }
 
   /** Changes whenever the share's file is written, replaced, removed, or gets another owner or mode. */
-  async stampOf(share: DealingId): Promise<string> {
-    return await stat(this.#path(share)).then(
-      ({ ino, size, ctimeMs, mode, uid }) => [ino, size, ctimeMs, mode, uid].join(" "),
-      () => "",
-    );
+  stampOf(share: DealingId): Promise<string> {
+    return Promise.resolve(stampOf(this.#path(share)));
   }
 
   /** Checks what can be checked without the share's binding. @throws as `load` */

@@ -13,6 +13,7 @@ import {
 import type { Msg, NatsConnection, Subscription } from "nats";
 import { describeError, HsmError, reasonOf } from "../../errors.js";
 import type { Logger } from "../../log.js";
+import { every } from "../../util/every.js";
 import { assembleMessage, type StoredMessage } from "../wire/envelope.js";
 import { hidesStream, signatureOf } from "../connection/headers.js";
 import type { Entry } from "./replies.js";
@@ -83,8 +84,8 @@ export async function consume(options: ConsumeOptions): Promise<void> {
       // It may have fired while the consumer was looked up.
       if (signal.aborted) stop();
       if (isOptional) void stopIfGone(messages);
-      const timer = setInterval(() => followClock(messages), heartbeatMs).unref();
-      const failure = await messages.closed().finally(() => clearInterval(timer));
+      const stopTimer = every(heartbeatMs, () => followClock(messages));
+      const failure = await messages.closed().finally(stopTimer);
       signal.removeEventListener("abort", stop);
       if (failure instanceof Error) throw failure;
     } catch (error) {

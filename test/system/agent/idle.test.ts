@@ -5,12 +5,14 @@ import { expect } from "chai";
 import { listOverHttp } from "../../../src/agent/connection-list.js";
 import { installAgent } from "../../../src/deployment/agent-files.js";
 import { streamFolder } from "../../../src/deployment/server-store.js";
+import { onAgentBeat } from "../../../src/streams/channels/agent-beats.js";
+import { askForReports } from "../../../src/streams/channels/report-relay.js";
 import { keySubject } from "../../../src/streams/wire/subjects.js";
 import { AgentCluster } from "../../support/agents.js";
 import { reservePort } from "../../support/ports.js";
 
-/** Two heartbeats and one list of connections each second, and a list of the closed ones. A busy agent sends 18 a second. */
-const mostInTwoSeconds = 9;
+/** One heartbeat and one list of connections each second, and a list of the closed ones. A busy agent sends 18 a second. */
+const mostInTwoSeconds = 7;
 /** Two turns, each with a request for the rosters, the renewals and the stream's end, and the reading of the event. */
 const mostForKeyEvent = 8;
 /** A resting agent polls every 15 s, and `rest` returns up to 2 s after a poll. */
@@ -70,14 +72,40 @@ describe("an idle agent", function () {
 describe("an agent beside two others", function () {
   this.timeout(180_000);
   const site = new AgentCluster({ servers: 3 });
+  let ports: number[];
   after(() => site.close());
 
-  it("runs only the tasks that read THSM_KEY after a key event", async () => {
+  before(async () => {
     await site.install();
-    const ports = await Promise.all(site.servers.map(() => reservePort()));
+    ports = await Promise.all(site.servers.map(() => reservePort()));
     for (const [i, name] of site.servers.entries())
       await installAgent(site.at(name), { ...site.settings.get(name)!, monitorPort: ports[i]! });
     await site.start();
+  });
+
+  it("sends one heartbeat a second at rest, and two while status listens", async () => {
+    const operator = await site.connect("op", 1);
+    let beats = 0;
+    onAgentBeat(operator, ({ server }) => (beats += Number(server === "s1")));
+    const beatsInThreeSeconds = async (): Promise<number> => {
+      const before = beats;
+      await sleep(3000);
+      return beats - before;
+    };
+    await site.until("few heartbeats", async () => [2, 3, 4].includes(await beatsInThreeSeconds()));
+    await site.until("more heartbeats", async () => {
+      await askForReports(
+        operator,
+        "op",
+        3,
+        () => undefined,
+        () => undefined,
+      );
+      return (await beatsInThreeSeconds()) >= 5;
+    });
+  });
+
+  it("runs only the tasks that read THSM_KEY after a key event", async () => {
     const operator = await site.connect("op", 1);
     const sent = async (): Promise<number> =>
       ((await listOverHttp(ports[0])) ?? []).reduce((sum, one) => sum + (one.in_msgs ?? 0), 0);
