@@ -45,11 +45,11 @@ export class Broker {
   beforeStoring: ((message: SignedMessage) => void) | undefined;
   /** Sees each event and core message. If it returns true, the message arrives only when it calls `pass`. */
   intercept: ((payload: Uint8Array, pass: () => void) => boolean) | undefined;
-  readonly #clock: Clock;
+  readonly clock: Clock;
   #inFlight: (() => void)[] = [];
 
   constructor(clock: Clock) {
-    this.#clock = clock;
+    this.clock = clock;
     this.main = { created: clock.time(), messages: [] };
   }
 
@@ -77,11 +77,11 @@ export class Broker {
   }
 
   append({ messages }: Store, message: SignedMessage): void {
-    messages.push({ ...message, seq: messages.length + 1, time: this.#clock.time() });
+    messages.push({ ...message, seq: messages.length + 1, time: this.clock.time() });
   }
 
   deal(message: SignedMessage): StoredMessage {
-    const stored = { ...message, stream: streamNames.deals, seq: 1, time: this.#clock.time() };
+    const stored = { ...message, stream: streamNames.deals, seq: 1, time: this.clock.time() };
     this.deals.set(message.subject, stored);
     return stored;
   }

@@ -33,6 +33,16 @@ export class Clock {
     this.#timers.delete(timer);
   }
 
+  /** Runs `act`, and then the timers that it has started, as if their waits were too short to simulate. */
+  hurry(act: () => void): void {
+    const before = new Set(this.#timers);
+    act();
+    for (const timer of [...this.#timers].filter((one) => !before.has(one))) {
+      this.#timers.delete(timer);
+      timer.run();
+    }
+  }
+
   jump(ms: number): void {
     this.elapsedMs += ms;
     for (const timer of [...this.#timers].filter(({ dueMs }) => dueMs <= this.elapsedMs)) {

@@ -83,7 +83,8 @@ export class Link implements Listener {
 
   ring(): void {
     this.#rungAt = this.#broker.endFor(this.member);
-    this.#receive({ subject: bell, data: Buffer.from(String(this.#rungAt)) });
+    const data = Buffer.from(String(this.#rungAt));
+    this.#broker.clock.hurry(() => this.#receive({ subject: bell, data }));
   }
 
   close(): void {

@@ -16,8 +16,10 @@ import type { Snapshots } from "../files/snapshots.js";
 const pollMs = 5000;
 /** A replica may receive a message slightly later than its hint. */
 const lagMs = 100;
-/** After this many hints without a new message, further ones wait for the read that follows after `lagMs`. */
-const maxIdleHints = 4;
+/** Each node publishes an event for a step of a change. One read serves those that come together. */
+const gatherMs = 10;
+/** The same after a hint whose number the stream has not reached. It bounds the requests that a flood of hints causes. */
+const doubtMs = 40;
 
 export interface FollowOptions {
   readonly connection: NatsConnection;
@@ -42,7 +44,11 @@ export class StreamFollower {
   readonly #stopPolling: () => void;
   #recheck: NodeJS.Timeout | undefined;
   #applied = 0;
-  #idleHints = 0;
+  /** The highest number in the hints that are being gathered. */
+  #hinted = 0;
+  #gathering: NodeJS.Timeout | undefined;
+  /** The same in those that were gathered last. */
+  #lastHinted = 0;
   #running: Promise<void> | undefined;
   #hasResumed = false;
   #closed = false;
@@ -81,6 +87,7 @@ export class StreamFollower {
   async close(): Promise<void> {
     this.#closed = true;
     this.#stopPolling();
+    clearTimeout(this.#gathering);
     clearTimeout(this.#recheck);
     this.#subscription.unsubscribe();
     await this.#options.snapshots?.close();
@@ -88,14 +95,19 @@ export class StreamFollower {
 
   /** A false number costs one more request, or has the effect of a lost hint. */
   #takeHint(seq: number = Infinity): void {
-    if (seq <= this.#applied || ++this.#idleHints > maxIdleHints) return;
+    if (seq <= this.#applied) return;
+    this.#hinted = Math.max(this.#hinted, seq);
+    const waitMs = this.#lastHinted > this.#applied ? doubtMs : gatherMs;
+    this.#gathering ??= setTimeout(() => this.#readHinted(), waitMs).unref();
+  }
+
+  #readHinted(): void {
+    const seq = this.#hinted;
+    [this.#hinted, this.#lastHinted, this.#gathering] = [0, seq, undefined];
+    if (seq <= this.#applied) return;
     this.#notify(seq);
     clearTimeout(this.#recheck);
-    this.#recheck = setTimeout(() => {
-      const hasSkipped = this.#idleHints > maxIdleHints;
-      this.#idleHints = 0;
-      if (hasSkipped || seq > this.#applied) this.#notify();
-    }, lagMs).unref();
+    this.#recheck = setTimeout(() => seq > this.#applied && this.#notify(), lagMs).unref();
   }
 
   #notify(seq: number = Infinity): void {
@@ -128,7 +140,6 @@ export class StreamFollower {
     if (hinted > this.#applied && hinted < Infinity)
       await this.#applyAll(await reader.peek(stream, this.#applied + 1, hinted));
     if (hinted > this.#applied) await this.#readToEnd();
-    else this.#idleHints = 0;
     snapshots?.saveIfDue();
   }
 
@@ -151,7 +162,6 @@ export class StreamFollower {
       if (last === this.#applied) return;
       await this.#applyAll(reader.replay(stream, this.#applied + 1, last));
       this.#applied = last;
-      this.#idleHints = 0;
     } while (isFirst);
   }
 
