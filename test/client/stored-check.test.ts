@@ -124,6 +124,14 @@ describe("the client's check that the signature shares it used are in the audit 
     expect(looked).to.have.lengthOf(20 * perSecond);
   });
 
+  it("checks a share that is used after an idle time", async () => {
+    for (let burst = 1; burst <= 2; burst++) {
+      store(use("n1", 1));
+      await outage(5);
+      expect(looked).to.have.lengthOf(burst);
+    }
+  });
+
   it("checks only a sample of the shares while the signing rate is high", async () => {
     await storeAndLook(use("n1", 1000));
     looked.length = 0;

@@ -73,7 +73,9 @@ export class StoredCheck {
   readonly #due = new Set<PendingCheck>();
   /** One message may have the shares for several keys. */
   readonly #watched = new WeakSet<SignedMessage>();
-  readonly #timer: NodeJS.Timeout;
+  /** It runs only while a check is due, so that it does not wake an idle process. */
+  #timer: NodeJS.Timeout | undefined;
+  #isClosed = false;
   #checking: Promise<void> | undefined;
   /** The number of shares used in this second and in the previous one. */
   #used = { count: 0, before: 0, untilMs: 0 };
@@ -98,8 +100,6 @@ export class StoredCheck {
     this.#book = book;
     this.#log = log;
     this.#now = now;
-    this.#timer = setInterval(() => this.#sweep(), sweepMs);
-    this.#timer.unref();
   }
 
   /** Registers a share that was used. `slot` is the slot of its request, and `subjects` are those of the quorum's shares. */
@@ -136,6 +136,7 @@ export class StoredCheck {
 
   #schedule(used: Pick<PendingCheck, keyof WatchedShare | "slot" | "charge">): void {
     this.#due.add({ ...used, checkAtMs: used.seenMs + firstCheckMs, tries: 0, isMissing: false });
+    if (!this.#isClosed) this.#timer ??= setInterval(() => this.#sweep(), sweepMs).unref();
   }
 
   #remember(used: WatchedShare): void {
@@ -170,11 +171,14 @@ export class StoredCheck {
   }
 
   close(): void {
+    this.#isClosed = true;
     clearInterval(this.#timer);
   }
 
   #sweep(): void {
-    if (this.#due.size > 0) void this.#check();
+    if (this.#due.size > 0) return void this.#check();
+    clearInterval(this.#timer);
+    this.#timer = undefined;
   }
 
   #check(): Promise<void> {

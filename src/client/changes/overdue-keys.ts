@@ -4,6 +4,7 @@
  */
 import type { KeyRecord } from "../../keys/key-record.js";
 import { expiryOf } from "../../keys/change.js";
+import { every } from "../../util/every.js";
 import type { Bus } from "../bus.js";
 import { publishCancellation } from "../keys/decisions.js";
 
@@ -24,12 +25,11 @@ export class OverdueKeys {
   /** Key ID → when this process first saw another client's proposal expired, by the monotonic clock. */
   readonly #seenMs = new Map<string, number>();
   readonly #triedMs = new Map<string, number>();
-  readonly #timer: NodeJS.Timeout;
+  readonly close: () => void;
 
   constructor(options: OverdueOptions) {
     this.#options = options;
-    this.#timer = setInterval(() => void this.sweep(), sweepMs);
-    this.#timer.unref();
+    this.close = every(sweepMs, () => void this.sweep());
   }
 
   /** Abandons overdue proposals if the identity is unlocked. Never rejects. */
@@ -48,10 +48,6 @@ export class OverdueKeys {
       this.#triedMs.set(record.keyId, now);
       await publishCancellation(bus, client, "generation", record, expiredReason);
     }
-  }
-
-  close(): void {
-    clearInterval(this.#timer);
   }
 
   #isOverdue(record: KeyRecord, now: number): boolean {

@@ -7,6 +7,7 @@ import { isOverdue } from "../../keys/change.js";
 import { needsResharing } from "../../keys/dealing.js";
 import { openJoints } from "../../keys/joint.js";
 import { openRefreshes } from "../../keys/refresh.js";
+import { every } from "../../util/every.js";
 import type { Bus } from "../bus.js";
 import { publishDecision, type KeyDecision } from "../keys/decisions.js";
 
@@ -15,19 +16,14 @@ const pollMs = 1000;
 export class ChangeWatcher {
   readonly #bus: Bus;
   readonly #client: string;
-  readonly #timer: NodeJS.Timeout;
+  readonly close: () => void;
   /** The decisions that were published or attempted, as `hash type`. */
   readonly #published = new Set<string>();
 
   constructor(bus: Bus, client: string) {
     this.#bus = bus;
     this.#client = client;
-    this.#timer = setInterval(() => void this.#poll(), pollMs);
-    this.#timer.unref();
-  }
-
-  close(): void {
-    clearInterval(this.#timer);
+    this.close = every(pollMs, () => void this.#poll());
   }
 
   async #poll(): Promise<void> {

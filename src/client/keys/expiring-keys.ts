@@ -4,6 +4,7 @@
  */
 import { describeError } from "../../errors.js";
 import type { StoredKey } from "../../keys/key-table.js";
+import { every } from "../../util/every.js";
 import type { Bus } from "../bus.js";
 import { decideDestruction } from "./decisions.js";
 
@@ -19,17 +20,12 @@ export class ExpiringKeys {
   readonly #bus: Bus;
   readonly #client: string;
   readonly #triedMs = new Map<string, number>();
-  readonly #timer: NodeJS.Timeout;
+  readonly close: () => void;
 
   constructor(bus: Bus, client: string) {
     this.#bus = bus;
     this.#client = client;
-    this.#timer = setInterval(() => void this.#sweep(), sweepMs);
-    this.#timer.unref();
-  }
-
-  close(): void {
-    clearInterval(this.#timer);
+    this.close = every(sweepMs, () => void this.#sweep());
   }
 
   /** Does nothing while the identity is locked. Never rejects. */

@@ -7,6 +7,7 @@ import type { Cluster } from "../../identity/cluster.js";
 import { Counts } from "../../metrics/measures.js";
 import type { Heartbeat, CapabilityAnnouncement } from "../../streams/wire/beats.js";
 import { AdaptiveTimeout, maxAdaptiveTimeoutMs, waitLimitMs } from "../../util/adaptive-timeout.js";
+import { every } from "../../util/every.js";
 import { listenForHeartbeats } from "../../streams/channels/heartbeats.js";
 import type { AnswerKind } from "../../streams/wire/shares.js";
 import type { NodeCapability } from "../../streams/wire/capabilities.js";
@@ -96,7 +97,7 @@ export class NodeHealth {
   readonly #responseTimeout = new AdaptiveTimeout();
   readonly #avoided = new Set<string>();
   readonly #subscription: Subscription;
-  readonly #timer: NodeJS.Timeout;
+  readonly #stopTicking: () => void;
   readonly #now: () => number;
   #hasAnyHeartbeat = false;
   /** Ticks since the first heartbeat. */
@@ -112,7 +113,7 @@ export class NodeHealth {
     this.disputes = new Disputes(now);
     this.#followMembers(cluster);
     // If this process was suspended or busy, only one tick passes, however long that took.
-    this.#timer = setInterval(() => {
+    this.#stopTicking = every(tickMs, () => {
       this.#followMembers(cluster);
       for (const state of this.#states.values()) {
         state.silence += 1;
@@ -120,8 +121,7 @@ export class NodeHealth {
         state.heardMs = Math.min(state.heardMs, Date.now());
       }
       if (this.#hasAnyHeartbeat) this.#listened += 1;
-    }, tickMs);
-    this.#timer.unref();
+    });
     this.#subscription = listenForHeartbeats(
       cluster,
       connection,
@@ -295,7 +295,7 @@ export class NodeHealth {
   }
 
   close(): void {
-    clearInterval(this.#timer);
+    this.#stopTicking();
     this.#subscription.unsubscribe();
   }
 
