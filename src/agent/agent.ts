@@ -39,7 +39,7 @@ export async function runAgent(
   const context: AgentContext = { files, warnings, log, reports, changes, keys, traffic };
   const signs = new Signs(context);
   const tick = (): void => {
-    if (warnings.all.length > 0) changes.hurry();
+    if (warnings.all.length > 0) for (const pace of [changes, keys]) pace.hurry();
     const changed = signs.ofChanges;
     changes.tick(changed);
     keys.tick(changed, signs.ofKeys);

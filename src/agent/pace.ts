@@ -1,8 +1,10 @@
-/** @module How often the agent's tasks run: every second after a change or a failure, once after new entries, and rarely while nothing happens. */
+/** @module How often the agent's tasks run: every second after a change or a failure, twice after new entries, and rarely while nothing happens. */
 
 export const tickMs = 1000;
 /** Longer than a task waits before it acts on what it has found. */
 const hurriedTicks = 8;
+/** The first pass may have asked a replica that lags. */
+const entryTicks = 2;
 /** Finds the changes that show no sign. */
 const restingTicks = 15;
 
@@ -25,18 +27,18 @@ export class Pace {
     this.#hurriedUntil = this.#ticks + hurriedTicks;
   }
 
-  /** Makes the tasks run at the next tick. */
-  again(): void {
-    this.#hurriedUntil = Math.max(this.#hurriedUntil, this.#ticks + 1);
+  /** Makes the tasks run at the next `ticks` ticks. */
+  again(ticks: number = 1): void {
+    this.#hurriedUntil = Math.max(this.#hurriedUntil, this.#ticks + ticks);
   }
 
   /**
    * Call this every second. The tasks hurry if `signs` differs from that of the previous call. If only `entries` does, they
-   * run once, because one pass reads all that a stream has stored.
+   * run only twice, because one pass reads all that a stream has stored.
    */
   tick(signs: string, entries: string = ""): void {
     if (signs !== this.#signs) this.hurry();
-    if (entries !== this.#entries) this.again();
+    if (entries !== this.#entries) this.again(entryTicks);
     [this.#signs, this.#entries] = [signs, entries];
     const isTurn = ++this.#ticks <= this.#hurriedUntil || this.#ticks % restingTicks === 0;
     if (isTurn) this.turn++;
@@ -62,7 +64,7 @@ export class Pace {
     while (!signal.aborted) {
       const { turn } = this;
       const hasFailed = !(await work());
-      // Slow work may have missed the only turn that followed a new entry.
+      // Slow work may have missed the turns that followed a new entry.
       await this.next(signal, hasFailed || this.turn !== turn);
     }
   }

@@ -232,7 +232,7 @@ async function tasksOf(
         if (watch.isSuspect) context.changes.hurry();
       },
     ],
-    "hand over the leadership of THSM_KEY": () => watch.handOver(),
+    "hand over the leadership of THSM_KEY": [context.keys, () => watch.handOver()],
     "compare its counters with the other servers'": [
       context.traffic,
       async () => {

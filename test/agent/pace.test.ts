@@ -36,8 +36,8 @@ describe("an agent's periodic task", () => {
     expect([await runsIn(1, "new"), await runsIn(13, "new")]).to.deep.equal([1, 7]);
   });
 
-  it("runs once after a new entry", async () => {
-    expect([await runsIn(1, "", "new"), await runsIn(13, "", "new")]).to.deep.equal([1, 0]);
+  it("runs twice after a new entry, because the first run may have asked a replica that lags", async () => {
+    expect([await runsIn(1, "", "new"), await runsIn(13, "", "new")]).to.deep.equal([1, 1]);
   });
 
   it("runs again if an entry has arrived while it ran", async () => {

@@ -117,8 +117,8 @@ describe("the agent's check of the files in which NATS stores THSM_KEY", functio
       block.subarray(0, endOf(9)),
       block.subarray(0, endOf(12) + 3),
       block.subarray(0, endOf(20)),
-      // An old record changes.
-      changedAt(endOf(3) - 1).subarray(0, endOf(20)),
+      // An old record changes while new ones arrive.
+      changedAt(endOf(3) - 1),
       block.subarray(0, endOf(30)),
       block,
     ]) {
@@ -126,21 +126,6 @@ describe("the agent's check of the files in which NATS stores THSM_KEY", functio
       expect(await reader.read()).to.deep.equal(await read(bytes));
     }
   });
-
-  for (const when of ["within a minute", "when it is asked to"]) {
-    it(`reads only what was appended, and finds damage in front of that ${when}`, async () => {
-      const reader = new CopyReader(await folderWith(block.subarray(0, endOf(20))));
-      // The first scrub is that of the second file.
-      await writeFile(blockPath(reader.folder, 2), "");
-      await reader.read();
-      await folderWith(changedAt(endOf(3) - 1), reader.folder);
-      expect(await reader.read()).to.deep.equal(await read(block));
-      const laterMs = performance.now() + 60_000;
-      if (when === "within a minute") replace.value(performance, "now", () => laterMs);
-      const { fault } = await reader.read(when !== "within a minute");
-      expect(fault).to.equal(`1.blk is corrupt at byte ${endOf(2)}`);
-    });
-  }
 
   it("detects at once that the last entries are recorded as deleted", async () => {
     const folder = await folderWith(block.subarray(0, endOf(6)));

@@ -1,11 +1,6 @@
-/**
- * @module Summarises this server's copy of THSM_KEY. After the first pass, it reads what was appended or changed. Once a minute, it
- * reads all of each file that has grown, and one more file.
- */
-import { createReadStream } from "node:fs";
+/** @module Summarises this server's copy of THSM_KEY. After the first pass, it reads the changed files, and one more per minute. */
 import { readFile, stat } from "node:fs/promises";
 import { constants } from "node:os";
-import { buffer } from "node:stream/consumers";
 import { crc32 } from "node:zlib";
 import { codeOf } from "../../errors.js";
 import { blockIndexes, blockPath, parseBlock } from "./blocks.js";
@@ -37,8 +32,6 @@ interface Part extends Pick<Copy, "runs" | "fault" | "isReadable"> {
   readonly end: number;
   /** The bytes that were read, if they had no fault. */
   readonly intact?: { readonly length: number; readonly crc: number };
-  /** Whether the last read has skipped the bytes that were known. */
-  readonly isExtended?: boolean;
 }
 
 export class CopyReader {
@@ -50,11 +43,9 @@ export class CopyReader {
     this.folder = folder;
   }
 
-  /** With `isThorough`, it reads all of each file that has grown, without waiting for the minute. @throws what reading throws */
-  async read(isThorough: boolean = false): Promise<Copy> {
-    const all = await this.#allParts(isThorough).catch((error: unknown) => [
-      unreadable("msgs", error),
-    ]);
+  /** @throws what reading throws */
+  async read(): Promise<Copy> {
+    const all = await this.#allParts().catch((error: unknown) => [unreadable("msgs", error)]);
     const runs = joined(all.flatMap((part) => part.runs));
     const last = runs.at(-1)?.[1] ?? 0;
     const sum = all.reduce((total, part) => total + part.sum, 0n);
@@ -71,36 +62,28 @@ export class CopyReader {
     };
   }
 
-  async #allParts(isThorough: boolean): Promise<Part[]> {
+  async #allParts(): Promise<Part[]> {
     const nowMs = performance.now();
     const indexes = await blockIndexes(this.folder);
     const isScrub = nowMs >= this.#scrubbed.atMs + scrubMs;
     if (isScrub) this.#scrubbed = { turn: this.#scrubbed.turn + 1, atMs: nowMs };
     const scrubbed = isScrub ? indexes[this.#scrubbed.turn % indexes.length] : undefined;
     const parts = new Map<number, Part>();
-    for (const index of indexes)
-      parts.set(index, await this.#part(index, isThorough || isScrub, index === scrubbed));
+    for (const index of indexes) parts.set(index, await this.#part(index, index === scrubbed));
     this.#parts = parts;
     return [...parts.values()];
   }
 
-  async #part(index: number, isThorough: boolean, isScrubbed: boolean): Promise<Part> {
+  async #part(index: number, isScrubbed: boolean): Promise<Part> {
     const [path, known] = [blockPath(this.folder, index), this.#parts.get(index)];
     let stamp = "";
     try {
       const { ino, size, ctimeMs } = await stat(path);
       stamp = [ino, size, ctimeMs].join();
-      const isDue = isScrubbed || (isThorough && known?.isExtended === true);
-      if (known?.stamp === stamp && !isDue) return known;
+      if (known?.stamp === stamp && !isScrubbed) return known;
       const { length = Infinity, crc } = known?.intact ?? {};
-      // The server only appends, so any other change gets a full read at once.
-      if (!isThorough && known?.stamp.startsWith(`${ino},`) && size > length) {
-        const tail = await buffer(createReadStream(path, { start: length, end: size - 1 }));
-        const part = await extend(known, tail, index);
-        if (part.fault === undefined) return { ...part, stamp, isExtended: true };
-      }
       const bytes = await readFile(path);
-      // Only new records need the server's slow checksum.
+      // Every byte is read and compared, but only new records need the server's slow checksum.
       const isSame = bytes.length >= length && crc32(bytes.subarray(0, length)) === crc;
       const rest = isSame ? bytes.subarray(length) : bytes;
       return { ...(await extend(isSame ? known : undefined, rest, index)), stamp };

@@ -95,7 +95,7 @@ export class ReplicaWatch {
     }
     const startMs = performance.now();
     if (startMs < this.#nextReadMs) return;
-    const copy = (this.copy = await this.reader.read(this.isSuspect).catch((error: unknown) => {
+    const copy = (this.copy = await this.reader.read().catch((error: unknown) => {
       this.copy = undefined;
       throw error;
     }));

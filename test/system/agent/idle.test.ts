@@ -13,8 +13,8 @@ import { reservePort } from "../../support/ports.js";
 
 /** One heartbeat and one list of connections each second, and a list of the closed ones. A busy agent sends 18 a second. */
 const mostInTwoSeconds = 7;
-/** Two turns, each with a request for the rosters, the renewals and the stream's end, and the reading of the event. */
-const mostForKeyEvent = 8;
+/** Three turns, each with a request for the rosters, the renewals and the stream's end, and the reading of the event. */
+const mostForKeyEvent = 11;
 /** A resting agent polls every 15 s, and `rest` returns up to 2 s after a poll. */
 const noticeMs = 12_000;
 
