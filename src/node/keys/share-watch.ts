@@ -2,6 +2,7 @@
  * @module Verifies this node's share files at start and while it runs, so that damage shows before the next restart.
  * Each pass does a bounded amount of work, and continues where the last one ended. It only reads and reports: no finding changes what the node signs or erases.
  */
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { describeError } from "../../errors.js";
 import type { Logger } from "../../log.js";
 import type { Vault, ShareIndex } from "../vault/index.js";
@@ -78,6 +79,8 @@ export class ShareWatch {
   async #verifyAll(entries: readonly KeyEntry[], mayReread: boolean): Promise<boolean> {
     const [due, news] = [[...new Set(entries)], [false]];
     for (let at = 0; at < due.length; at += filesAtOnce) {
+      // A stamp blocks the thread, and heartbeats and answers must continue on a slow disk.
+      if (at > 0) await nextTurn();
       const some = due.slice(at, at + filesAtOnce);
       news.push(...(await Promise.all(some.map((one) => this.#verify(one, mayReread)))));
     }
