@@ -61,8 +61,8 @@ export class Link implements Listener {
         }),
       peek: (_stream: string, first: number, last: number) => {
         if (!this.isOpen) return never();
-        const end = Math.min(last, broker.endFor(member));
-        return Promise.resolve(this.isConnected ? this.#replay(first, end) : []);
+        const hasAll = this.isConnected && last <= broker.endFor(member);
+        return Promise.resolve(hasAll ? this.#replay(first, last) : []);
       },
       replay: (_stream: string, first: number, last: number) => this.#replay(first, last),
     } as unknown as StreamReader;

@@ -144,7 +144,8 @@ export const quorumScenarios: Readonly<Record<string, Plan>> = {
     await reshare(world, world.nodeNames, ["n1", "n2", "n4", "n5"], ["n4", "n5"]);
     requireHolders(world, "n1,n2,n3", "secrecy");
     approve(world, "n3", redealsOf(recordOf(world)!)[0]!.hash);
-    await seconds(world, 3);
+    // The approval, the resharing and the erasure take more than nine hops.
+    await seconds(world, 4);
     requireHolders(world, "n1,n2,n3,n4,n5", "recovery");
     requireNoStrayShare(world, []);
   }),

@@ -89,7 +89,7 @@ describe("the notifications that tell a stream's readers of newly stored message
     const applied: number[] = [];
     let [alice, node]: NatsConnection[] = [];
     let follower: StreamFollower;
-    let [ends, count] = [0, 0];
+    let [ends, count, leaderEnd] = [0, 0, Infinity];
     let held: Promise<void> | undefined;
 
     /** Stores an event, and sends the hint only if `isHinted`. Returns its sequence number. */
@@ -106,10 +106,11 @@ describe("the notifications that tell a stream's readers of newly stored message
       [alice, node] = [await cluster.connect("alice"), await cluster.connect("n1")];
     });
     beforeEach(async () => {
+      leaderEnd = Infinity;
       const reader = new StreamReader(node!);
       const end = async (): Promise<number> => {
         ends++;
-        return (await reader.state("THSM_KEY"))!.last;
+        return Math.min(leaderEnd, (await reader.state("THSM_KEY"))!.last);
       };
       const common = { stream: "THSM_KEY", filter: allKeys, log: silentLogger } as const;
       const apply = ({ seq }: { seq: number }) => (applied.push(seq), held);
@@ -140,6 +141,15 @@ describe("the notifications that tell a stream's readers of newly stored message
         expect(node!.stats().outMsgs - before).to.be.below(20);
       });
     }
+
+    it("do not make it read beyond the leader's end with a number that is too high", async () => {
+      leaderEnd = follower.applied;
+      const seq = await store(false);
+      alice!.publish(subject, `${seq + 1}`);
+      await eventually("the request for the end", () => ends > 0);
+      await follower.catchUp();
+      expect(applied).to.deep.equal([]);
+    });
 
     it("do not stand in for the stream's end when it must catch up", async () => {
       let release = (): void => {};

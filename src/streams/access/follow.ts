@@ -47,8 +47,8 @@ export class StreamFollower {
   /** The highest number in the hints that are being gathered. */
   #hinted = 0;
   #gathering: NodeJS.Timeout | undefined;
-  /** The same in those that were gathered last. */
-  #lastHinted = 0;
+  /** The same in the earlier hints, until the recheck. */
+  #awaited = 0;
   #running: Promise<void> | undefined;
   #hasResumed = false;
   #closed = false;
@@ -97,17 +97,21 @@ export class StreamFollower {
   #takeHint(seq: number = Infinity): void {
     if (seq <= this.#applied) return;
     this.#hinted = Math.max(this.#hinted, seq);
-    const waitMs = this.#lastHinted > this.#applied ? doubtMs : gatherMs;
+    const waitMs = this.#awaited > this.#applied ? doubtMs : gatherMs;
     this.#gathering ??= setTimeout(() => this.#readHinted(), waitMs).unref();
   }
 
   #readHinted(): void {
     const seq = this.#hinted;
-    [this.#hinted, this.#lastHinted, this.#gathering] = [0, seq, undefined];
+    [this.#hinted, this.#gathering] = [0, undefined];
     if (seq <= this.#applied) return;
+    this.#awaited = Math.max(this.#awaited, seq);
     this.#notify(seq);
     clearTimeout(this.#recheck);
-    this.#recheck = setTimeout(() => seq > this.#applied && this.#notify(), lagMs).unref();
+    this.#recheck = setTimeout(() => {
+      if (this.#awaited > this.#applied) this.#notify();
+      this.#awaited = 0;
+    }, lagMs).unref();
   }
 
   #notify(seq: number = Infinity): void {

@@ -211,12 +211,16 @@ export class StreamReader {
     }
   }
 
-  /** The entries from `from` towards `to` that one request returns without a gap. Never fails, and never retries. */
+  /**
+   * The entries from `from` to `to` if one request returns them all, and otherwise none. A guess of `to` that is too high
+   * therefore shows nothing that only one replica has. Never fails, and never retries.
+   */
   async peek(stream: StreamName, from: number, to: number): Promise<Entry[]> {
-    const found = await this.#batch(stream, from, Math.min(to, from + keyBatchSize - 1));
+    if (to >= from + keyBatchSize) return [];
+    const found = await this.#batch(stream, from, to);
     const entries: Entry[] = [];
     for (let entry; (entry = found.get(from + entries.length));) entries.push(entry);
-    return entries;
+    return entries.at(-1)?.seq === to ? entries : [];
   }
 
   /** The batch is only an optimisation: `at` fetches each entry that it does not return. */
