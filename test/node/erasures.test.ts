@@ -56,7 +56,7 @@ describe("a node's erasure of its share of a key", () => {
   }
 
   it("relies on a share that it reads once while the key is proposed, and again at the activation", async () => {
-    const { load } = KeyStore.prototype;
+    const load = Reflect.get(KeyStore.prototype, "load");
     let reads = 0;
     KeyStore.prototype.load = function (wanted) {
       reads++;

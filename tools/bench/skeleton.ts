@@ -7,7 +7,7 @@ import { fileURLToPath } from "node:url";
 import { Authority, createTlsKey } from "../../src/deployment/tls.js";
 import { findNatsServer } from "../../src/procedures/dev/programs.js";
 import { reservePorts } from "../../test/support/ports.js";
-import type { Build } from "../faults/build.js";
+import { ownBuild, serverCommandOf, type Build } from "../faults/build.js";
 import { serverEnv } from "../faults/cluster.js";
 import { nodeNames, serverNames } from "../faults/hosts.js";
 import { temporaryDir } from "./bench-cluster.js";
@@ -64,7 +64,8 @@ export class Skeleton {
       const file = join(this.#dir, `${name}.conf`);
       await writeFile(file, JSON.stringify(config, undefined, 2));
       const env = { ...process.env, ...serverEnv };
-      this.#adopt("NATS", spawn(findNatsServer(), ["-c", file], { env, stdio: "inherit" }));
+      const [program, ...parameters] = serverCommandOf(ownBuild, findNatsServer(), "-c", file);
+      this.#adopt("NATS", spawn(program, parameters, { env, stdio: "inherit" }));
     }
     return addresses;
   }

@@ -14,7 +14,7 @@ import { compile } from "../../test/support/compile.js";
 import { eventually } from "../../test/support/eventually.js";
 import { run, type Outcome } from "../../test/support/run.js";
 import type { KeyType } from "../bench/sign-load.js";
-import { commandOf, installerOf, ownBuild, type Build } from "./build.js";
+import { commandOf, serverCommandOf, installerOf, ownBuild, type Build } from "./build.js";
 import { CallLog, type Call } from "./calls.js";
 import { agentNames, agentOf, auditorHost, clientHost, nodeNames, serverNames } from "./hosts.js";
 import { configureAgent, monitorPortsOf, pin, type ClusterOptions } from "./install.js";
@@ -160,7 +160,8 @@ export class FaultCluster {
     const { natsServer, archiveSeconds } = this.#options;
     for (const name of serverNames) {
       const config = this.#path("cluster", name, "server.conf");
-      this.#add(name, name, [natsServer, "-c", config], 1000, serverEnv);
+      const server = serverCommandOf(this.#build, natsServer, "-c", config);
+      this.#add(name, name, server, 1000, serverEnv);
       const agent = this.#configured("thsm-agent", name, "agent.toml");
       this.#add(agentOf(name), name, agent, 5000, { THSM_NATS_SERVER: natsServer });
     }

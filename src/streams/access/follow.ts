@@ -153,8 +153,7 @@ export class StreamFollower {
     if (snapshots !== undefined && !this.#hasResumed) this.#applied = await snapshots.resume();
     const isFirst = !this.#hasResumed;
     this.#hasResumed = true;
-    // A later message has its own hint. Only the first read is long enough to be outdated when it ends.
-    do {
+    for (;;) {
       const end = await (this.#options.end ?? fromAnyReplica)();
       if (end < this.#applied) {
         throw new HsmError(
@@ -166,7 +165,9 @@ export class StreamFollower {
       if (last === this.#applied) return;
       await this.#applyAll(reader.replay(stream, this.#applied + 1, last));
       this.#applied = last;
-    } while (isFirst);
+      // A later message has its own hint. Only the first read is long enough to be outdated when it ends.
+      if (!isFirst) return;
+    }
   }
 
   async #applyAll(entries: Iterable<Entry> | AsyncIterable<Entry>): Promise<void> {
