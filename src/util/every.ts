@@ -1,6 +1,7 @@
 /**
  * @module Periodic timers that fire together, in all processes of a cluster. Waking costs an idle process more than most of its
  * periodic work, and a NATS server that gets the members' heartbeats together wakes once for all of them.
+ * Do not use them for an event that only one of several members needs to publish: all would publish it at once.
  */
 
 const gridMs = 1000;

@@ -4,7 +4,6 @@
  */
 import type { KeyRecord } from "../../keys/key-record.js";
 import { expiryOf } from "../../keys/change.js";
-import { every } from "../../util/every.js";
 import type { Bus } from "../bus.js";
 import { publishCancellation } from "../keys/decisions.js";
 
@@ -25,11 +24,12 @@ export class OverdueKeys {
   /** Key ID → when this process first saw another client's proposal expired, by the monotonic clock. */
   readonly #seenMs = new Map<string, number>();
   readonly #triedMs = new Map<string, number>();
-  readonly close: () => void;
+  readonly #timer: NodeJS.Timeout;
 
   constructor(options: OverdueOptions) {
     this.#options = options;
-    this.close = every(sweepMs, () => void this.sweep());
+    this.#timer = setInterval(() => void this.sweep(), sweepMs);
+    this.#timer.unref();
   }
 
   /** Abandons overdue proposals if the identity is unlocked. Never rejects. */
@@ -48,6 +48,10 @@ export class OverdueKeys {
       this.#triedMs.set(record.keyId, now);
       await publishCancellation(bus, client, "generation", record, expiredReason);
     }
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
   }
 
   #isOverdue(record: KeyRecord, now: number): boolean {

@@ -7,7 +7,6 @@ import { isOverdue } from "../../keys/change.js";
 import { needsResharing } from "../../keys/dealing.js";
 import { openJoints } from "../../keys/joint.js";
 import { openRefreshes } from "../../keys/refresh.js";
-import { every } from "../../util/every.js";
 import type { Bus } from "../bus.js";
 import { publishDecision, type KeyDecision } from "../keys/decisions.js";
 
@@ -16,14 +15,19 @@ const pollMs = 1000;
 export class ChangeWatcher {
   readonly #bus: Bus;
   readonly #client: string;
-  readonly close: () => void;
+  readonly #timer: NodeJS.Timeout;
   /** The decisions that were published or attempted, as `hash type`. */
   readonly #published = new Set<string>();
 
   constructor(bus: Bus, client: string) {
     this.#bus = bus;
     this.#client = client;
-    this.close = every(pollMs, () => void this.#poll());
+    this.#timer = setInterval(() => void this.#poll(), pollMs);
+    this.#timer.unref();
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
   }
 
   async #poll(): Promise<void> {

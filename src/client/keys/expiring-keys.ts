@@ -4,7 +4,6 @@
  */
 import { describeError } from "../../errors.js";
 import type { StoredKey } from "../../keys/key-table.js";
-import { every } from "../../util/every.js";
 import type { Bus } from "../bus.js";
 import { decideDestruction } from "./decisions.js";
 
@@ -20,12 +19,17 @@ export class ExpiringKeys {
   readonly #bus: Bus;
   readonly #client: string;
   readonly #triedMs = new Map<string, number>();
-  readonly close: () => void;
+  readonly #timer: NodeJS.Timeout;
 
   constructor(bus: Bus, client: string) {
     this.#bus = bus;
     this.#client = client;
-    this.close = every(sweepMs, () => void this.#sweep());
+    this.#timer = setInterval(() => void this.#sweep(), sweepMs);
+    this.#timer.unref();
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
   }
 
   /** Does nothing while the identity is locked. Never rejects. */
