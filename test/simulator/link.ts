@@ -83,7 +83,9 @@ export class Link implements Listener {
 
   ring(): void {
     this.#rungAt = this.#broker.endFor(this.member);
-    const data = Buffer.from(String(this.#rungAt));
+    // Some hints have no number, as from release 0.5.0, and some have one that is too high.
+    const falseHints = ["", String(this.#rungAt + 1)];
+    const data = Buffer.from(falseHints[this.#rungAt % 7] ?? String(this.#rungAt));
     this.#broker.clock.hurry(() => this.#receive({ subject: bell, data }));
   }
 

@@ -93,7 +93,7 @@ export class StreamFollower {
     await this.#options.snapshots?.close();
   }
 
-  /** A false number costs one more request, or has the effect of a lost hint. */
+  /** A false number cannot make it skip or reorder entries. At worst, it reads an entry that the leader has lost. */
   #takeHint(seq: number = Infinity): void {
     if (seq <= this.#applied) return;
     this.#hinted = Math.max(this.#hinted, seq);
