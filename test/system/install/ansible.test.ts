@@ -36,6 +36,19 @@ needs(bootableHosts(), installed("go"), installed("gpg")).describe(
 
     const isHealthy = (): Promise<void> => site.until("aud", "thsm status || ! sleep 5");
 
+    step("change no host if the inventory has a mistake", async () => {
+      for (const [setting, text] of [
+        ["thsm_name=hsm", "The name hsm is invalid, is reserved, or occurs twice"],
+        ["thsm_server_name=nats.1 --limit n1.example.net", "The name nats.1 is invalid"],
+        [`'{"thsm_custodians": []}'`, "needs the custodians' public files"],
+        [`'{"thsm_custodians": ["/root/dora.toml"]}'`, "cannot read /root/dora.toml"],
+      ]) {
+        const run = await site.play("install", `-e ${setting}`);
+        expect(run.text).to.include(text);
+        expect([run.code, Math.max(...Object.values(run.changes))], run.text).to.deep.equal([2, 0]);
+      }
+    });
+
     step("refuse to create a cluster if they run on only a part of the inventory", async () => {
       const { text } = await succeeds("install", "-vvv --limit n1.example.net,admin.example.net");
       expect(text).to.include("NOT JOINED");

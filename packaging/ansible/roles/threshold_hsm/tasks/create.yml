@@ -1,9 +1,3 @@
-- name: Require the custodians' public files
-  ansible.builtin.assert:
-    that: thsm_custodians | length > 0
-    fail_msg: List the custodians' public files in thsm_custodians. Without custodians, no key has a backup.
-    quiet: true
-
 - name: Create the owner of the cluster's directory
   ansible.builtin.user:
     name: "{{ thsm_admin }}"

@@ -1,5 +1,5 @@
-- name: Configure apt
-  ansible.builtin.import_tasks: repository.yml
+- name: Check the settings
+  ansible.builtin.import_tasks: settings.yml
 
 - name: Find the roles that have joined
   ansible.builtin.stat:
@@ -12,6 +12,12 @@
 - name: Leave alone a host that has joined
   ansible.builtin.set_fact:
     thsm_is_new: "{{ thsm_roles != [] and thsm_configured.results | selectattr('stat.exists') | list == [] }}"
+
+- name: Check the inventory
+  ansible.builtin.import_tasks: check.yml
+
+- name: Configure apt
+  ansible.builtin.import_tasks: repository.yml
 
 # Only update.yml upgrades, because it takes one machine at a time.
 - name: Install the packages
