@@ -63,6 +63,7 @@ endif
 	install -D -m 644 -t "$(DESTDIR)$(DOC)/examples/knot" packaging/examples/knot/*
 	install -D -m 644 -t "$(DESTDIR)$(DOC)/monitoring" packaging/monitoring/*
 	install -D -m 644 -t "$(DESTDIR)$(PREFIX)/share/man/man1" dist/share/man/man1/*
+	install -D -m 644 -t "$(DESTDIR)$(PREFIX)/share/man/man5" dist/share/man/man5/*
 	install -D -m 644 -t "$(DESTDIR)$(PREFIX)/share/man/man8" dist/share/man/man8/*
 	install -D -m 644 -t "$(DESTDIR)$(PREFIX)/share/bash-completion/completions" dist/share/bash-completion/*/thsm
 	install -D -m 644 -t "$(DESTDIR)$(ZSH_COMPLETIONS)" dist/share/zsh/*/_thsm
@@ -85,7 +86,7 @@ uninstall:
 	rm -f "$(DESTDIR)$(PREFIX)"/lib/sysusers.d/threshold-hsm{,-nats}.conf
 	rm -f "$(DESTDIR)$(UNITDIR)"/{nats-server,knot}.service.d/threshold-hsm.conf
 	rm -f $(COMMANDS:%="$(DESTDIR)$(PREFIX)/bin/%")
-	rm -f "$(DESTDIR)$(PREFIX)"/share/man/man[18]/thsm{,-*}.[18]
+	rm -f "$(DESTDIR)$(PREFIX)"/share/man/man[158]/thsm{,-*}.[158]
 	rm -f "$(DESTDIR)$(PREFIX)/share/bash-completion/completions/thsm" "$(DESTDIR)$(ZSH_COMPLETIONS)/_thsm"
 	rm -f $(foreach unit,$(notdir $(wildcard packaging/systemd/*)),"$(DESTDIR)$(UNITDIR)/$(unit)")
 

@@ -64,7 +64,7 @@ function part(name, inputs, outputs, build) {
   fs.writeFileSync(recordFile, JSON.stringify(records));
 }
 
-const sources = filesIn("src", "test", "tools");
+const sources = filesIn("src", "test", "tools", "docs/reference");
 const hashOfSources = (pattern) => hashOf(sources.filter((file) => pattern.test(file)));
 
 const emitted = /\.(js|d\.ts)(\.map)?$/;
@@ -94,7 +94,7 @@ part("native", native, libraries, () => {
 const bundled = () =>
   filesIn("dist/programs", "dist/test-programs").filter((file) => !file.endsWith("/VERSION"));
 const programs = `${code} ${native} ${hashOf(["bin/bundle.js"])}`;
-const manual = hashOfSources(/^(src|tools\/manual)\/.*\.ts$/);
+const manual = hashOfSources(/^(src|tools\/manual)\/.*\.ts$|\/configuration\.md$/);
 // The first bundling also copies libsodium, which the library needs.
 if (process.argv.includes("--no-programs") && records.programs !== undefined) {
   if (records.programs.inputs !== programs) remove(...bundled(), "dist/node-inputs.json");

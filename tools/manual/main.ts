@@ -4,7 +4,8 @@ import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { allOf, readCommands, readDaemons } from "./commands.js";
 import { bashCompletion, zshCompletion } from "./completion.js";
-import { commandPage, daemonPage, pageNameOf } from "./man.js";
+import { readConfigurationFiles } from "./configuration.js";
+import { commandPage, daemonPage, filePage, pageNameOf } from "./man.js";
 
 const share = fileURLToPath(new URL("../../share", import.meta.url));
 const program = await readCommands();
@@ -13,6 +14,7 @@ const files = new Map([
   ["zsh/vendor-completions/_thsm", zshCompletion(program)],
 ]);
 for (const one of allOf(program)) files.set(`man/man1/${pageNameOf(one)}.1`, commandPage(one));
+for (const one of readConfigurationFiles()) files.set(`man/man5/thsm-${one.name}.5`, filePage(one));
 for (const one of readDaemons()) files.set(`man/man8/${one.name}.8`, daemonPage(one));
 
 await rm(share, { recursive: true, force: true });

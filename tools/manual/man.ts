@@ -1,5 +1,6 @@
 /** @module Man pages, in the macros of man(7). They have no date or version, so that a build is reproducible. */
 import type { CommandInfo, DaemonInfo, Parameter } from "./commands.js";
+import type { FileInfo } from "./configuration.js";
 
 const manual = "The manual is in /usr/share/doc/threshold-hsm/docs/.";
 
@@ -29,6 +30,16 @@ export function commandPage(command: CommandInfo): string {
 export function daemonPage({ name, description, help }: DaemonInfo): string {
   return page(name, 8, description, {
     DESCRIPTION: verbatim(help.trimEnd()),
+    "SEE ALSO": ["\\fBthsm\\fR(1).", escaped(manual)],
+  });
+}
+
+export function filePage({ name, blocks, rules }: FileInfo): string {
+  return page(`thsm-${name}`, 5, `the configuration file ${name} of Threshold HSM`, {
+    DESCRIPTION: blocks.flatMap((block) =>
+      typeof block === "string" ? paragraph(block) : block.flatMap(item),
+    ),
+    NOTES: rules.flatMap(paragraph),
     "SEE ALSO": ["\\fBthsm\\fR(1).", escaped(manual)],
   });
 }

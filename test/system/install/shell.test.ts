@@ -63,7 +63,7 @@ describe("the shell completions and man pages", () => {
     });
   }
 
-  it("have a man page for each command and daemon, which groff formats without a warning", async () => {
+  it("have a man page for each command, daemon and configuration file, which groff formats without a warning", async () => {
     const pages = (await readdir(join(share, "man"), { recursive: true })).filter((one) =>
       /\.\d$/.test(one),
     );
@@ -71,12 +71,18 @@ describe("the shell completions and man pages", () => {
     expect(pages).to.have.members([
       ...commands.map(({ path }) => `man1/${path.replaceAll(" ", "-")}.1`),
       ...["node", "agent", "pkcs11d"].map((daemon) => `man8/thsm-${daemon}.8`),
+      ..."client zones pkcs11d node auditor operator agent accounting provisioner cluster"
+        .split(" ")
+        .map((name) => `man5/thsm-${name}.toml.5`),
+      "man5/thsm-pkcs11.conf.5",
     ]);
     const files = pages.map((page) => join(share, "man", page));
     const { stdout, text } = await succeed("groff", ["-man", "-ww", "-Tutf8", "-P-cbou", ...files]);
     expect(text).to.not.match(/troff:|an\.tmac:/);
     expect(stdout.toString())
       .to.include("thsm backup restore --rehearse --exchange /media/stick \\\n")
-      .and.include("'thsm enroll'");
+      .and.include("'thsm enroll'")
+      .and.match(/keygen-timeout\s+timeout of key generation, in seconds. Default: 600. Range: 1\s/)
+      .and.match(/The section \[keys\] sets the terms on which the nodes generate a key:/);
   });
 });
