@@ -33,6 +33,7 @@ import { LastChange } from "./last-change.js";
 import { LeaderPlacer } from "./leader-placer.js";
 import type { LocalFiles } from "./local-files.js";
 import type { Pace } from "./pace.js";
+import { UnstableLink } from "./unstable-link.js";
 import { ReplicaRepair } from "./replica/repair.js";
 import { ReplicaWatch } from "./replica/watch.js";
 import { RequestConsumers } from "./request-consumers.js";
@@ -167,16 +168,19 @@ async function tasksOf(
   const keeper = new StreamKeeper(connection, manager, files.path("createStreams"), log);
   context.streams = keeper;
   const heard = new Map<number, { beat: AgentBeat; at: number }>();
-  onAgentBeat(connection, (beat) => {
-    const { hosts, host } = files.config;
-    if ((hosts[beat.index] ?? host) !== host)
-      heard.set(beat.index, { beat, at: performance.now() });
-  });
   const livePeers = (): AgentBeat[] =>
     [...heard.values()].flatMap(({ beat, at }) =>
       performance.now() - at < silenceMs ? [beat] : [],
     );
   context.livePeers = livePeers;
+  const link = new UnstableLink({ connection, server: config.name, peers: livePeers, log });
+  void connection.closed().then(every(agentBeatMs, () => link.tick()));
+  onAgentBeat(connection, (beat) => {
+    const { hosts, host } = files.config;
+    if ((hosts[beat.index] ?? host) === host) return;
+    heard.set(beat.index, { beat, at: performance.now() });
+    void link.hear();
+  });
   const placer = new LeaderPlacer(connection, log);
   const consumers = new RequestConsumers({ connection, manager, cluster, log });
   const replica = {

@@ -274,6 +274,13 @@ export const schedule: readonly Fault[] = [
     inject: (world) => flap(world, "nats-2"),
   },
   {
+    name: "flap-leader",
+    what: "the link of the server that leads the requests comes and goes, 20 s",
+    needsNetwork: true,
+    promised: election,
+    inject: async (world) => flap(world, await world.leader()),
+  },
+  {
     name: "delay-10",
     what: "10 ms between sites and back",
     seconds: 12,
