@@ -3,13 +3,14 @@
  * returns within its election timeout, so a link that comes and goes would otherwise stop signing for as long as it does so.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import type { StreamState } from "@nats-io/jetstream";
+import type { StreamInfo } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
 import type { Logger } from "../log.js";
 import type { AgentBeat } from "../streams/channels/agent-beats.js";
 import { isConnected } from "../streams/connection/connection.js";
 import { streamNames } from "../streams/wire/subjects.js";
-import { countersIn } from "./replica/counters.js";
+import { limitSlack } from "./replica/counter-verdict.js";
+import { countersIn, countersOf, type Counters } from "./replica/counters.js";
 import { leaderInfo, stepDown } from "./replica/leadership.js";
 
 const stream = streamNames.requests;
@@ -20,8 +21,8 @@ const attempts = 20;
 const retryMs = 100;
 /** An overloaded server also seems cut off, and must not cause one election after another. */
 const pauseMs = 60_000;
-/** An agent needs this long to confirm the damage of a server that has restarted. */
-const checkedMs = 30_000;
+/** A restarted server catches up, and its agent then needs 30 s to confirm that its copy is short. */
+const checkedMs = 60_000;
 
 export interface LinkOptions {
   readonly connection: NatsConnection;
@@ -54,38 +55,43 @@ export class UnstableLink {
     await (this.#handing ??= this.#handOver().finally(() => (this.#handing = undefined)));
   }
 
-  /** NATS may refuse a step-down, so only the next answer shows whether it has worked. */
+  /** NATS may refuse a step-down, so only a later answer shows whether it has worked. */
   async #handOver(): Promise<void> {
-    const { connection, server, peers, log } = this.#options;
-    for (let [attempt, hasAsked] = [0, false]; attempt < attempts; attempt++) {
-      const { cluster, config, state } = (await leaderInfo(connection, stream)) ?? {};
-      if (cluster?.leader !== server || state === undefined) {
-        if (hasAsked) this.#handedMs = performance.now();
-        return;
-      }
-      // As in leader-placer.ts: a replica that has missed such a trim must not lead.
-      if (config?.deny_purge === true && state.first_seq > 1) return;
-      const { replicas = [] } = cluster;
-      // With one other server left, the unstable link may be that server's.
-      const areFit = replicas.every(({ name }) =>
-        peers().some((peer) => peer.server === name && isFit(peer, state)),
-      );
-      if (areFit && (await stepDown(connection, stream, replicas).catch(() => true))) {
-        if (!hasAsked)
-          log.warn(
-            { event: "leader-was-cut-off", stream },
-            "this server was cut off from the others, and hands over the leadership of a stream",
-          );
-        hasAsked = true;
-      }
+    const { connection, server, log } = this.#options;
+    let [hasAsked, isLeader] = [false, true];
+    for (let attempt = 0; attempt < attempts; attempt++) {
+      const info = (await leaderInfo(connection, stream)) ?? {};
+      const { leader = "", replicas = [] } = info.cluster ?? {};
+      isLeader = leader === server;
+      // Without a leader, NATS is already electing one.
+      if (!isLeader && (leader !== "" || !hasAsked)) break;
+      if (isLeader && this.#areOthersFit(info))
+        hasAsked = (await stepDown(connection, stream, replicas).catch(() => true)) || hasAsked;
       await delay(retryMs, undefined, { ref: false });
     }
+    if (!hasAsked || isLeader) return;
+    this.#handedMs = performance.now();
+    log.warn(
+      { event: "leader-was-cut-off", stream },
+      "this server was cut off from the others, and hands over the leadership of a stream",
+    );
+  }
+
+  /** With one other server left, the unstable link may be that server's. */
+  #areOthersFit({ cluster, config, state }: Partial<StreamInfo>): boolean {
+    // As in leader-placer.ts: a replica that has missed such a trim must not lead.
+    if (state === undefined || (config?.deny_purge === true && state.first_seq > 1)) return false;
+    const peers = this.#options.peers();
+    return (cluster?.replicas ?? []).every(({ name }) =>
+      peers.some((peer) => peer.server === name && isFit(peer, countersOf(state))),
+    );
   }
 }
 
 /** If the others were down instead of cut off, this server may have the only complete copy. */
-function isFit({ unchangedMs, damage, counters }: AgentBeat, own: StreamState): boolean {
+function isFit({ unchangedMs, damage, counters }: AgentBeat, own: Counters): boolean {
   const { first = Infinity, missing = Infinity } = countersIn(counters, stream) ?? {};
-  const isComplete = first <= own.first_seq && missing <= (own.num_deleted ?? 0);
+  const isComplete =
+    first <= own.first + (own.first > 1 ? limitSlack : 0) && missing <= own.missing;
   return isComplete && damage === undefined && unchangedMs >= checkedMs;
 }

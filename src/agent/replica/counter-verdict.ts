@@ -8,7 +8,7 @@ import { confirmMs, stallMs } from "./verdict.js";
 /** A peer that hears of a doubt counts again within two seconds. One that rests needs up to 15. */
 const recountMs = 10_000;
 /** Each server applies a new limit at its own moment, and removes one entry for each that arrives until then. The difference outlasts the limit. */
-const limitSlack = 1000;
+export const limitSlack = 1000;
 
 export interface CounterObservation {
   readonly own: Counters;
