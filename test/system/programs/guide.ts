@@ -94,7 +94,7 @@ export class Guide {
     const section = this.#text.split(/^###? /m).find((one) => one.startsWith(`${title}\n`));
     if (section === undefined) throw new Error(`the guide has no section "${title}"`);
     const commands: string[] = [];
-    for (const [, block = ""] of section.matchAll(/^```\w+\n(.*?)^```$/gms)) {
+    for (const [, block = ""] of section.matchAll(/^```(?!mermaid)\w+\n(.*?)^```$/gms)) {
       const path = fileLine.exec(block)?.[1];
       if (path === undefined) commands.push(block);
       else await this.#write(resolve(this.#dir, path), block);
