@@ -9,6 +9,7 @@ import { canChooseLeader } from "../streams/connection/server-versions.js";
 import { parseSubject, sharesTo, streamNames } from "../streams/wire/subjects.js";
 import { listConnections } from "./connection-list.js";
 import { initialPlacement, planLeader, type Observation } from "./leader-plan.js";
+import { mayHaveDiverged } from "./replica/leadership.js";
 
 const stream = streamNames.requests;
 const timeout = 5000;
@@ -63,7 +64,7 @@ export class LeaderPlacer {
       leader: cluster?.leader ?? "",
       followers: cluster?.replicas ?? [],
       roundTripMs,
-      mayHaveDiverged: config.deny_purge && state.first_seq > 1,
+      mayHaveDiverged: mayHaveDiverged({ config, state }),
       isRequestLocal: isSampled ? await this.#isSenderAt(server, state.last_seq) : undefined,
     };
   }

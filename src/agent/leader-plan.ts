@@ -12,7 +12,6 @@ export interface Observation {
   readonly followers: readonly Pick<PeerInfo, "name" | "current" | "offline" | "active" | "lag">[];
   /** To the leader. */
   readonly roundTripMs: number;
-  /** Replicas can differ unnoticed after a trim without a purge. Such a replica may stop signing when it leads. */
   readonly mayHaveDiverged: boolean;
   /** Whether the newest request's sender is connected to this server. Undefined without a new request, or if the leader is near. */
   readonly isRequestLocal: boolean | undefined;

@@ -174,12 +174,12 @@ async function tasksOf(
     );
   context.livePeers = livePeers;
   const link = new UnstableLink({ connection, server: config.name, peers: livePeers, log });
-  void connection.closed().then(every(agentBeatMs, () => link.tick()));
+  void connection.closed().then(every(agentBeatMs, () => void link.tick()));
   onAgentBeat(connection, (beat) => {
     const { hosts, host } = files.config;
     if ((hosts[beat.index] ?? host) === host) return;
     heard.set(beat.index, { beat, at: performance.now() });
-    void link.hear();
+    link.hear();
   });
   const placer = new LeaderPlacer(connection, log);
   const consumers = new RequestConsumers({ connection, manager, cluster, log });

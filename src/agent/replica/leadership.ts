@@ -35,7 +35,12 @@ export async function leadershipOf(
   };
 }
 
-/** Returns whether one of `successors` keeps up, so that it has asked the leader to step down. */
+/** Replicas can differ unnoticed after a trim without a purge. Such a replica may stop signing when it leads. */
+export function mayHaveDiverged({ config, state }: Pick<StreamInfo, "config" | "state">): boolean {
+  return config.deny_purge && state.first_seq > 1;
+}
+
+/** Returns whether the leader has stepped down. It is asked only if one of `successors` keeps up. */
 export async function stepDown(
   connection: NatsConnection,
   stream: string,
@@ -47,6 +52,6 @@ export async function stepDown(
   if (next === undefined) return false;
   const choice = JSON.stringify({ placement: { preferred: next.name } });
   const canChoose = canChooseLeader(connection.info?.version ?? "");
-  await connection.request(stepDownOf(stream), canChoose ? choice : "", { timeout });
-  return true;
+  const reply = await connection.request(stepDownOf(stream), canChoose ? choice : "", { timeout });
+  return reply.json<{ error?: unknown }>().error === undefined;
 }
