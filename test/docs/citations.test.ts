@@ -37,7 +37,7 @@ describe("the pages that cite tests", () => {
   it("cover every section of the threat model that promises something", () => {
     const promised = [...read("docs/security/threat-model.md").matchAll(/^## (.+)$/gm)]
       .map(([, title]) => title)
-      .filter((title) => title !== "Out of scope");
+      .filter((title) => title !== "Summary" && title !== "Out of scope");
     const covered = readSections().filter(({ claims }) => claims.length > 0);
     expect(covered.map(({ title }) => title)).to.include.members(promised);
   });

@@ -47,10 +47,8 @@ describe("the commands in the manual", () => {
       (file) => file.endsWith(".md") && !exempt.test(file),
     );
     const found = pages.flatMap((page) =>
-      // The first line of a statement only looks like a command. One upgrade step exists only for older clusters.
-      invocations(
-        readFileSync(page, "utf8").replaceAll(/thsm statement 1|^\| `dealerless` .*/gm, ""),
-      ).map((one) => ({
+      // The first line of a statement only looks like a command.
+      invocations(readFileSync(page, "utf8").replaceAll("thsm statement 1", "")).map((one) => ({
         page,
         one,
       })),

@@ -4,7 +4,7 @@ import { features } from "../../src/deployment/features.js";
 import { packageFolder } from "../../src/package.js";
 import { expectTables, tableOf } from "./tables.js";
 
-describe("docs/install/upgrade.md", () => {
+describe("docs/reference/compatibility.md", () => {
   it("lists every feature that thsm cluster upgrade turns on", async () => {
     const rows = features
       .filter(({ steps }) => steps.length > 0)
@@ -14,7 +14,7 @@ describe("docs/install/upgrade.md", () => {
         weakens ? `${effect}; **but ${weakens}**` : effect,
         steps.map((step) => `On ${describeHosts(step.on)}, ${describeStep(step, "`")}.`).join(" "),
       ]);
-    await expectTables(join(packageFolder, "docs/install/upgrade.md"), {
+    await expectTables(join(packageFolder, "docs/reference/compatibility.md"), {
       features: tableOf(["Feature", "Earliest release afterwards", "Effect", "Steps"], rows),
     });
   });

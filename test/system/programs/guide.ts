@@ -12,6 +12,8 @@ import type { TestCluster } from "../../support/dev-cluster.js";
 import type { Machine } from "./machine.js";
 
 const docs = fileURLToPath(new URL("../../../../docs", import.meta.url));
+/** The last one has the sections that only the tests need. */
+const folders = ["guides", "keys", "../test/system/programs/steps"].map((one) => join(docs, one));
 /** The first line of a block that is a file: a comment with its path and nothing else. */
 const fileLine = /^(?:#|\/\/|<!--) ([\w./-]+)(?: -->)?\n/;
 
@@ -45,8 +47,9 @@ export class Guide {
     this.#machine = machine;
     this.#dir = cluster.path("work", workName);
     mkdirSync(this.#dir, { recursive: true });
-    const guide = join(docs, "guides", `${name}.md`);
-    const text = readFileSync(existsSync(guide) ? guide : join(docs, "keys", `${name}.md`), "utf8");
+    const text = [...new Set(folders.map((folder) => join(folder, `${name}.md`)))]
+      .flatMap((page) => (existsSync(page) ? readFileSync(page, "utf8") : []))
+      .join("\n");
     const own = new Map(Object.entries({ "12345678": cluster.pin, ...changes }));
     // All at once: a free port may contain, or be, the example of another.
     this.#text = text.replace(

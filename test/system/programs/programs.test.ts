@@ -293,6 +293,7 @@ UsePAM no
     const step = rowsOf(procedure());
 
     step("Java SunPKCS11", java, "generates RSA and P-256 keys, signs and verifies", async () => {
+      await guide("other").follow("Configure the provider");
       const text = await guide("other").follow("Generate a key, sign and verify");
       expect(text).to.contain("SHA256withRSA true").and.to.contain("SHA512withRSA true");
       expect(text).to.contain("SHA256withECDSA true").and.to.contain("SHA512withECDSA true");

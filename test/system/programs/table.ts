@@ -1,4 +1,4 @@
-/** @module The table of docs/guides/README.md: one row for each program, which all tests of that program must confirm. */
+/** @module The table of docs/reference/platforms.md: one row for each program, which all tests of that program must confirm. */
 import { expect } from "chai";
 import { readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
@@ -6,7 +6,7 @@ import { run } from "../../support/run.js";
 import type { Step } from "../../support/steps.js";
 import { findProgram } from "../../../src/process/find-program.js";
 
-const file = fileURLToPath(new URL("../../../../docs/guides/README.md", import.meta.url));
+const file = fileURLToPath(new URL("../../../../docs/reference/platforms.md", import.meta.url));
 
 type Version = () => Promise<string>;
 
@@ -45,7 +45,9 @@ export function rowsOf(declare: Step): Row {
       // Versions may differ from machine to machine.
       for (const name of program.split(", ")) {
         const cells = rowOf(readFileSync(file, "utf8"), name).split("|");
-        expect(cells[4]?.trim(), `the result of ${name} in docs/guides/README.md`).to.equal(result);
+        expect(cells[4]?.trim(), `the result of ${name} in docs/reference/platforms.md`).to.equal(
+          result,
+        );
       }
     });
 }
@@ -54,7 +56,7 @@ export const row: Row = rowsOf((title, body) => void it(title, body));
 
 function rowOf(text: string, program: string): string {
   const line = text.split("\n").find((one) => one.startsWith(`| [${program}](`));
-  return line ?? expect.fail(`docs/guides/README.md has no row for ${program}`);
+  return line ?? expect.fail(`docs/reference/platforms.md has no row for ${program}`);
 }
 
 async function update(program: string, release: string, result: string): Promise<void> {
