@@ -3,7 +3,10 @@
  * three servers of 2.9.10, one in twenty gets right behind an acknowledgement finds nothing.
  */
 import { expect } from "chai";
-import { headers, type NatsConnection } from "nats";
+import type { StreamInfo } from "@nats-io/jetstream";
+import { headers, type Msg, type NatsConnection } from "nats";
+import { entryHash, isContinuedBy } from "../../src/streams/topics/receipts.js";
+import type { Archived } from "../../src/streams/wire/receipt-event.js";
 import { silentLogger } from "../../src/log.js";
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";
 import { StreamFollower } from "../../src/streams/access/follow.js";
@@ -63,6 +66,46 @@ describe("reading a stream from a NATS server whose replica lags", () => {
       publishIt(subject, JSON.stringify(shown), options);
     };
   }
+
+  describe("the stream's state, while such a server answers in place of the leader,", () => {
+    /** The next `answers` infos lack the last message, and have this `cluster`. */
+    function answerStale(answers: number, raft: object): void {
+      const subscribe = connection.subscribe.bind(connection);
+      const alter = (reply: Msg): Msg => {
+        if (!reply.string().includes("stream_info_response") || answers-- <= 0) return reply;
+        const info = { ...reply.json<StreamInfo>(), cluster: raft };
+        info.state.last_seq -= 1;
+        return Object.assign(reply, { json: () => info });
+      };
+      connection.subscribe = (subject, options) =>
+        subscribe(subject, {
+          ...options,
+          callback: (error, reply) => options?.callback?.(error, error ? reply : alter(reply)),
+        });
+    }
+    const followers = (...seconds: number[]) => seconds.map((one) => ({ active: one * 1e9 }));
+
+    for (const [name, raft] of [
+      ["knows no leader", { replicas: followers(1, 1) }],
+      ["leads, but hears no follower", { leader: "s1", replicas: followers(5, 0) }],
+    ] as const) {
+      it(`is no rollback if that server ${name}`, async () => {
+        const last = await publish(2);
+        const hash = entryHash(await reader.at(stream, last));
+        answerStale(2, raft);
+        const receipt = { streams: [`${stream} 1 ${last} ${hash}`] } as unknown as Archived;
+        expect(await isContinuedBy(new StreamReader(connection), receipt, stream)).to.equal(true);
+      });
+    }
+
+    it("counts if that server leads a majority, or if the caller accepts any replica", async () => {
+      const last = await publish(2);
+      answerStale(1, { leader: "s1", replicas: followers(5, 1) });
+      expect((await new StreamReader(connection).state(stream))?.last).to.equal(last - 1);
+      answerStale(1, {});
+      expect((await new StreamReader(connection).state(stream, "any"))?.last).to.equal(last - 1);
+    });
+  });
 
   it("finds a message that this server does not have yet", async () => {
     const last = await publish(3);

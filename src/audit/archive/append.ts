@@ -13,7 +13,12 @@ import { syncDirectory } from "../../identity/secret-file.js";
 import { signClusterEvent } from "../../streams/wire/cluster-events.js";
 import { chainStart } from "../../streams/wire/envelope.js";
 import type { Entry, StreamReader } from "../../streams/access/read.js";
-import { divergedStream, entryHash, type Receipts } from "../../streams/topics/receipts.js";
+import {
+  divergedStream,
+  entryHash,
+  rangeOf,
+  type Receipts,
+} from "../../streams/topics/receipts.js";
 import { keptStreams, type KeptStream } from "../../streams/wire/subjects.js";
 import type { VerifyProgress } from "../checks/audit-items.js";
 import { evictionsAfter, lastEvicted } from "../history/evictions.js";
@@ -138,9 +143,15 @@ async function newEntries(
   const live = liveHistory(connection, true);
   const ends = await live.bounds();
   const bounds = byStream((stream) => ({ ...ends[stream] }));
+  const before = archive.segments.at(-1)?.receipt;
   // THSM_KEY comes last, because the others may reveal damage.
   for (const stream of diverged ? [] : keptStreams.toReversed()) {
     const { first, last } = ends[stream];
+    // A segment that ends earlier than its predecessor would hide that one's last entries.
+    if (before !== undefined && last < rangeOf(before, stream).last) {
+      const text = `NATS reports an outdated end of ${stream}: repeat the command`;
+      throw new HsmError("ERR_CONFLICT", text);
+    }
     // Every segment has a part of THSM_KEY. That stream keeps its entries, so the weekly audit finds damage in time.
     const trusted = stream === "THSM_KEY" && archive.faults === 0 ? intactUpTo : 0;
     // The receipt names each stream's last entry, so the segment has it even if it is not new.

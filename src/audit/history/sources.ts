@@ -2,10 +2,12 @@
  * @module The interface for reading an audit log, and its implementation for live streams. `ndjson.ts` reads
  * exports.
  */
+import { setTimeout as delay } from "node:timers/promises";
 import { jetstreamManager } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
 import { evicts, rotatedStreams } from "../../streams/layout/eviction.js";
 import { StreamReader, type Entry } from "../../streams/access/read.js";
+import { mayLag } from "../../streams/access/replies.js";
 import type { Archived } from "../../streams/wire/receipt-event.js";
 import {
   allAudit,
@@ -112,6 +114,8 @@ export function liveHistory(connection: NatsConnection, isTrimmed: boolean = fal
 }
 
 const entriesPerRange = 1024;
+/** A lagging replica's end looks like a rollback. After this wait for a leader it is used anyway, so that a lone server can be exported. */
+const electionMs = 10_000;
 
 /** Skips what has been trimmed since the bounds were read, because the search for each missing entry takes many requests. */
 async function* replayRemaining(
@@ -121,7 +125,7 @@ async function* replayRemaining(
   last: number,
 ): AsyncGenerator<Entry> {
   for (let next = from; next <= last; next += entriesPerRange) {
-    next = Math.max(next, (await reader.state(stream))?.first ?? 0);
+    next = Math.max(next, (await reader.state(stream, "any"))?.first ?? 0);
     yield* reader.replay(stream, next, Math.min(last, next + entriesPerRange - 1));
   }
 }
@@ -133,8 +137,9 @@ async function findBounds(
 ): Promise<HistoryBounds> {
   // Read the ends twice. Whatever a message within the first bounds depends on was stored before it, and so is
   // within the second bounds. The exception is a share that the client received while NATS could not store it.
-  const settled = await readEnds(connection, reader);
-  const last = await readEnds(connection, reader);
+  const deadline = performance.now() + electionMs;
+  const settled = await readEnds(connection, reader, deadline);
+  const last = await readEnds(connection, reader, deadline);
   for (const stream of rotatedStreams) {
     const { first, isEvicting } = last[stream];
     if (isEvicting === true) evicting.set(stream, { last: first - 1, overtakenFrom: first });
@@ -149,8 +154,12 @@ async function findBounds(
 
 type Ends = Record<KeptStream, { first: number; last: number; isEvicting?: boolean }>;
 
-async function readEnds(connection: NatsConnection, reader: StreamReader): Promise<Ends> {
-  const of = (stream: KeptStream) => endsOf(connection, reader, stream);
+async function readEnds(
+  connection: NatsConnection,
+  reader: StreamReader,
+  deadline: number,
+): Promise<Ends> {
+  const of = (stream: KeptStream) => endsOf(connection, reader, stream, deadline);
   return {
     THSM_KEY: await of("THSM_KEY"),
     THSM_REQ: await of("THSM_REQ"),
@@ -163,10 +172,16 @@ async function endsOf(
   connection: NatsConnection,
   reader: StreamReader,
   stream: KeptStream,
+  deadline: number,
 ): Promise<Ends[KeptStream]> {
   try {
     const manager = await jetstreamManager(connection, { checkAPI: false, timeout: 5000 });
-    const { state, config } = await manager.streams.info(stream);
+    let info = await manager.streams.info(stream);
+    while (mayLag(info) && performance.now() < deadline) {
+      await delay(250);
+      info = await manager.streams.info(stream);
+    }
+    const { state, config } = info;
     return {
       first: Math.max(1, state.first_seq),
       last: state.last_seq,

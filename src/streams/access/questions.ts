@@ -90,10 +90,15 @@ export class JetStreamRequests {
   }
 
   /**
-   * Returns the server's reply, retrying after silence and transient errors.
+   * Returns the server's reply, retrying after silence, transient errors, and replies that are `isStale`.
    * @throws HsmError `ERR_BROKER` if the login lacks permission, `ERR_BROKER_UNREACHABLE`
    */
-  async request(subject: string, payload: string, leaderRequests?: LeaderRequests): Promise<Msg> {
+  async request(
+    subject: string,
+    payload: string,
+    leaderRequests?: LeaderRequests,
+    isStale?: (reply: Msg) => boolean,
+  ): Promise<Msg> {
     const deadline = performance.now() + deadlineMs;
     const [stream = subject] = /THSM_[A-Z]+/.exec(subject) ?? [];
     const lacksResponder = missingResponderCheck(this.#connection);
@@ -101,12 +106,14 @@ export class JetStreamRequests {
       leaderRequests?.sent();
       const reply = await this.#attempt(subject, payload);
       if (reply === "denied") throw new ReadDenied(subject);
-      if (reply !== "silence" && !isTransient(reply)) {
+      const hasNoLeader = reply !== "silence" && isStale?.(reply) === true;
+      if (reply !== "silence" && !isTransient(reply) && !hasNoLeader) {
         noteRefusal(this.#connection, stream);
         if (leaderRequests !== undefined && !isLeaderless(reply)) leaderRequests.answered();
         return reply;
       }
-      if (reply !== "silence") noteRefusal(this.#connection, stream, reply);
+      if (reply !== "silence")
+        noteRefusal(this.#connection, stream, hasNoLeader ? "no-leader" : reply);
       else if (subject.startsWith("$JS.API.DIRECT.") && lacksResponder())
         noteRefusal(this.#connection, stream, "no-responder");
       if (performance.now() >= deadline || this.#connection.isClosed()) {

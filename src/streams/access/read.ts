@@ -11,6 +11,7 @@ import { JetStreamRequests } from "./questions.js";
 import {
   entryOf,
   isFound,
+  isStaleInfo,
   parseState,
   sequenceOf,
   type Entry,
@@ -177,14 +178,19 @@ export class StreamReader {
   }
 
   /**
-   * The state according to the stream's leader. Undefined if the stream does not exist.
+   * The state according to the stream's leader. Undefined if the stream does not exist. During an election, a lagging replica answers
+   * too, and its state looks like a rollback. This waits for the leader, unless `source` accepts any replica.
    * @throws HsmError `ERR_BROKER`, also if the login lacks permission, and `ERR_BROKER_UNREACHABLE`
    */
-  async state(stream: StreamName): Promise<StreamState | undefined> {
+  async state(
+    stream: StreamName,
+    source: "leader" | "any" = "leader",
+  ): Promise<StreamState | undefined> {
     const reply = await this.#requests.request(
       `$JS.API.STREAM.INFO.${stream}`,
       "",
       this.#leaderRequests,
+      source === "leader" ? isStaleInfo : undefined,
     );
     const state = parseState(reply);
     if (state === "none") return undefined;

@@ -10,7 +10,7 @@ import { reportsMissingStreams } from "../connection/server-versions.js";
 const latest = new WeakMap<NatsConnection, Map<string, string>>();
 const noResponders = 503;
 
-type Refusal = Msg | "no-responder";
+type Refusal = Msg | "no-responder" | "no-leader";
 
 /** `reply` is a transient refusal. Without one, the stream has answered. */
 export function noteRefusal(connection: NatsConnection, stream: string, reply?: Refusal): void {
@@ -55,6 +55,8 @@ export function missingResponderCheck(connection: NatsConnection): () => boolean
 }
 
 function causeOf(connection: NatsConnection, stream: string, reply: Refusal): string {
+  if (reply === "no-leader")
+    return `the stream ${stream} has no leader until most NATS servers run and reach each other`;
   if (reply === "no-responder" || reply.headers?.code === noResponders) {
     return isStandalone(connection)
       ? `the stream ${stream} does not exist: mount or put back the store of the NATS server (docs/repair/recovery.md). On a new cluster, run thsm cluster provision or, with a roster, thsm join on the server`

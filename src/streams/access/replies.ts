@@ -1,9 +1,10 @@
 /** @module Parses the server's replies to direct gets and stream info requests. */
-import type { StreamConfig } from "@nats-io/jetstream";
+import type { StreamConfig, StreamInfo } from "@nats-io/jetstream";
 import type { Msg } from "nats";
 import { HsmError } from "../../errors.js";
 import { assembleMessage, type StoredMessage } from "../wire/envelope.js";
 import { evicts } from "../layout/eviction.js";
+import { isHeard } from "../layout/replicas.js";
 import type { StreamUsage } from "../layout/stream-usage.js";
 import { parseSubject, type StreamName } from "../wire/subjects.js";
 import { signatureOf } from "../connection/headers.js";
@@ -54,6 +55,23 @@ export function isLeaderless(reply: Msg): boolean {
   try {
     const { cluster } = reply.json<{ cluster?: { leader?: string } }>();
     return cluster !== undefined && !cluster.leader;
+  } catch {
+    return false;
+  }
+}
+
+/**
+ * Whether a stream's info may lack entries that the cluster has stored. Besides a server without a leader, that applies to a leader that
+ * hears no follower: the others may have replaced it, and it notices that only after 10 to 20 s.
+ */
+export function mayLag({ cluster }: Partial<StreamInfo>): boolean {
+  const { leader, replicas = [] } = cluster ?? {};
+  return cluster !== undefined && (!leader || (replicas.length > 0 && !replicas.some(isHeard)));
+}
+
+export function isStaleInfo(reply: Msg): boolean {
+  try {
+    return mayLag(reply.json<StreamInfo>());
   } catch {
     return false;
   }

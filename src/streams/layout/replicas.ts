@@ -9,11 +9,12 @@ const maxLag = 100;
  * Whether the replica lacks at most the entries that are in transit. NATS's own field `current` cannot tell: under load,
  * nats-server 2.15 clears it for whichever follower was not part of the last quorum.
  */
-export function keepsUp({
-  offline,
-  active,
-  lag,
-}: Pick<PeerInfo, "offline" | "active" | "lag">): boolean {
-  // NATS omits a lag of 0, and reports an `active` of 0 for a follower that has never answered.
-  return !offline && active > 0 && active < maxSilenceNanos && (lag ?? 0) <= maxLag;
+export function keepsUp(replica: Pick<PeerInfo, "offline" | "active" | "lag">): boolean {
+  // NATS omits a lag of 0.
+  return !replica.offline && isHeard(replica) && (replica.lag ?? 0) <= maxLag;
+}
+
+export function isHeard({ active }: Pick<PeerInfo, "active">): boolean {
+  // NATS reports 0 for a follower that has never answered.
+  return active > 0 && active < maxSilenceNanos;
 }
