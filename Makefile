@@ -3,6 +3,7 @@
 # There are three parts, as in the Debian packages:
 #   install-module                 the PKCS#11 module with its p11-kit and AppArmor files
 #   install-programs [NODE=FILE]   the programs, which run on a copy of FILE, or else on the Node.js in the PATH
+#                    [SITE=DIR]    with the manual, also the output of `npm run site`
 #   install-nats NATS_SERVER=FILE  a copy of FILE, and the units of a NATS server; not a part of `install`
 PREFIX ?= /usr/local
 SYSCONFDIR ?= /etc
@@ -20,10 +21,13 @@ COMMANDS := thsm thsm-node thsm-pkcs11d thsm-agent
 NATS_UNITS := packaging/systemd/thsm-nats.service packaging/systemd/thsm-agent.service
 # npm exports NODE. Only a value on the command line counts.
 NODE :=
+SITE :=
 
 install_units = for unit in $(1); do \
 	  sed 's|/usr/|$(PREFIX)/|g' "$$unit" | install -D -m 644 /dev/stdin "$(DESTDIR)$(UNITDIR)/$${unit\#\#*/}" || exit 1; \
 	done
+
+install_tree = find "$(1)" -type f -printf '%P\0' | xargs -0 -I {} install -D -m 644 "$(1)/{}" "$(DESTDIR)$(2)/{}"
 
 SHELL := /bin/bash -o pipefail
 
@@ -70,6 +74,10 @@ endif
 	for page in LICENSE *.md docs/*.md docs/*/* nats/* compose/README.md test/*.md test/*/README.md tools/README.md; do \
 	  install -D -m 644 "$$page" "$(DESTDIR)$(DOC)/$$page" || exit 1; \
 	done
+	$(call install_tree,dist/share/doc/threshold-hsm,$(DOC))
+ifneq ($(SITE),)
+	$(call install_tree,$(SITE),$(DOC)/html)
+endif
 
 install-nats:
 	@[ -n "$(NATS_SERVER)" ] || { echo "specify the nats-server to install: NATS_SERVER=FILE" >&2; exit 1; }

@@ -5,7 +5,7 @@
  */
 import { execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
-import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 
@@ -60,20 +60,22 @@ function natsServer(program) {
   };
 }
 
-/** Returns the package's version, and the directory of its programs. */
+/** Returns the package's version, and the directory of its programs, to which the paths of `readers` are relative. */
 function unpack(file, dir) {
   if (file.endsWith(".deb")) {
     output("dpkg-deb", "--extract", file, dir);
     const version = output("dpkg-deb", "--field", file, "Version");
     return { version, root: join(dir, "usr/lib/threshold-hsm") };
   }
-  output("tar", "-xzf", file, "-C", dir, "package/dist/programs");
-  const root = join(dir, "package");
+  const root = join(dir, "usr/lib/threshold-hsm");
+  mkdirSync(root, { recursive: true });
+  output("tar", "-xzf", file, "-C", root, "--strip-components=1", "package/dist/programs");
   return { version: readFileSync(join(root, "dist/programs/VERSION"), "utf8").trim(), root };
 }
 
 const readers = {
   "dist/programs/BUNDLED.json": npmPackages,
+  "../../share/doc/threshold-hsm/html/assets/BUNDLED.json": npmPackages,
   "bin/node": nodeJs,
   "bin/nats-server": natsServer,
 };

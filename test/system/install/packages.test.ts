@@ -110,7 +110,8 @@ describe("the project's package", function () {
     // sodium-native is a development dependency whose binaries we ship.
     for (const name of ["openssl", "stdlib", "golang.org/x/crypto", "pino", "sodium-native"])
       expect(contents).to.include(`\n${name} `);
-    expect(contents).not.to.include("mocha");
+    expect(contents).to.include("\nminisearch ").and.to.include("\n@mermaid-js/tiny ");
+    expect(contents).not.to.include("mocha").and.not.to.include("eleventy");
     expect((await run(build, [join(dir, "out")])).text).to.include("is not empty");
   });
 

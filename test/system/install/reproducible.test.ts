@@ -62,7 +62,7 @@ describe("a reproducible build", function () {
     async () => {
       const sums = await shell(`copy() {
           mkdir -p "$1/.tools"; git -C "$0" ls-files -z | tar -c -C "$0" --null -T - | tar -x --no-same-permissions -C "$1"
-          cp -a "$0/node_modules" "$1"; ln -s "$0/.tools/node" "$1/.tools"
+          cp -a "$0/node_modules" "$1"; ln -s "$0"/.tools/{node,site} "$1/.tools"
         }
         (copy one; cd one; ln -s "$0/.tools/packaged" .tools; node bin/build.js; packaging/build-deb) >&2
         (umask 077; export TZ=Asia/Tokyo; copy "other site/clone"; cd "other site/clone"
