@@ -1,5 +1,10 @@
 /** @module A cluster on the simulated hosts of tools/hosts, installed as docs/install/install.md and docs/keys/backup.md describe. */
-import { execFileSync, spawnSync } from "node:child_process";
+import {
+  execFileSync,
+  spawn,
+  spawnSync,
+  type ChildProcessWithoutNullStreams,
+} from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -42,6 +47,8 @@ zone:
 const complaint = /^(WARNING|exit code|note:(?! a destroyed key can be revived for 7 days))/;
 const tpmSocket = "/run/test-tpm";
 const tpmDevice = `swtpm:path=${tpmSocket}`;
+/** Makes a shell use the software TPM of `addTpm`. */
+export const useTpm: string = `export SYSTEMD_TPM2_DEVICE=${tpmDevice} TPM2TOOLS_TCTI=${tpmDevice}`;
 const timeoutMs = 1_800_000;
 
 export function bootableHosts(): Need {
@@ -88,6 +95,11 @@ export class Hosts {
 
   on(host: string, script: string): Promise<string> {
     return this.tool("run", host, "bash", "-ec", script);
+  }
+
+  /** Starts a program whose input stays open. It ends with its host, at the latest. */
+  start(host: string, ...command: string[]): ChildProcessWithoutNullStreams {
+    return spawn("tools/hosts", ["run", host, ...command], { cwd, env: this.#env });
   }
 
   /** Copies files and folders of this checkout into a new directory of a host. */
@@ -185,10 +197,7 @@ export class Hosts {
   }
 
   onTpmHost(host: string, script: string): Promise<string> {
-    return this.on(
-      host,
-      `export SYSTEMD_TPM2_DEVICE=${tpmDevice} TPM2TOOLS_TCTI=${tpmDevice}; ${script}`,
-    );
+    return this.on(host, `${useTpm}; ${script}`);
   }
 
   async configureKnot(): Promise<void> {
