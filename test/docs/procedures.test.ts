@@ -1,0 +1,85 @@
+/** @module Keeps "Untested procedures" in docs/reference/platforms.md in step with the pages and test/system/procedures. */
+import { readdirSync, readFileSync } from "node:fs";
+import { expect } from "chai";
+import { Section, sectionsIn } from "../support/manual.js";
+
+/** The pages with numbered steps, and their sections whose `thsm` commands change no key, signer or member, or are only mentioned. */
+const pages: Readonly<Record<string, readonly string[]>> = {
+  "install/install": ["Check the result"],
+  "install/upgrade": [],
+  "keys/backup": ["Other files to back up"],
+  "keys/keys": ["Choose an operation"],
+  "operate/credentials": ["Warnings"],
+  "operate/members": ["Reboot or patch a machine"],
+  "operate/sealing": [],
+  "operate/servers": [],
+  "operate/storage": [
+    "When a stream is full",
+    "Stream capacity",
+    "Size the key stream",
+    "Delete old journal files",
+  ],
+  "repair/incidents": ["A KSK has signed something unknown", "List the unexplained signatures"],
+  "repair/recovery": ["If the command refuses"],
+  "repair/troubleshooting": [
+    "First steps",
+    "Errors in applications",
+    "A NATS server does not sync",
+    "An agent is down or behind",
+    "A node refuses to sign",
+    "A full stream",
+    "A full disk",
+    "A node without checkpoints",
+  ],
+};
+
+const sectionsOf = (page: string): Map<string, string> =>
+  sectionsIn(readFileSync(`docs/${page}.md`, "utf8"));
+
+function followed(): string[] {
+  const folder = "test/system/procedures";
+  return readdirSync(folder).flatMap((file) =>
+    [
+      ...readFileSync(`${folder}/${file}`, "utf8").matchAll(/\.section\(\s*"(.+?)",\s*"(.+?)"/g),
+    ].map(([, page, title]) => `${page}: ${title}`),
+  );
+}
+
+/** A link with the section's title lists all of that section. Any other text describes a variant. */
+function listed(): string[] {
+  const list = sectionsOf("reference/platforms").get("Untested procedures") ?? "";
+  return [...list.matchAll(/\[([^\]]+)\]\(\.\.\/([\w/-]+)\.md#/g)].map(
+    ([, text, page]) => `${page}: ${text}`,
+  );
+}
+
+describe("the list of untested procedures", () => {
+  it("has every section with a thsm command that no test follows", () => {
+    const known = new Set([...followed(), ...listed()]);
+    const missing = Object.entries(pages).flatMap(([page, exempt]) =>
+      [...sectionsOf(page)]
+        .filter(
+          ([title, text]) => !exempt.includes(title) && new Section(title, text).omitted.length > 0,
+        )
+        .map(([title]) => `${page}: ${title}`)
+        .filter((name) => !known.has(name)),
+    );
+    expect(missing).to.deep.equal([]);
+  });
+
+  it("has no section that a test follows", () => {
+    expect(listed()).to.have.length.above(20);
+    expect(followed().filter((name) => listed().includes(name))).to.deep.equal([]);
+  });
+
+  it("relies only on sections that exist", () => {
+    const exempt = Object.entries(pages).flatMap(([page, titles]) =>
+      titles.map((title) => `${page}: ${title}`),
+    );
+    const missing = [...followed(), ...exempt].filter((name) => {
+      const [page = "", title = ""] = name.split(": ");
+      return !sectionsOf(page).has(title);
+    });
+    expect(missing).to.deep.equal([]);
+  });
+});
