@@ -116,6 +116,27 @@ describe("thsm doctor's check of running services", () => {
     expect(warningsOf(run).join()).not.to.include("restart-needed");
   });
 
+  it("names the units that need a restart in a field, unless another fault makes that unsafe", () => {
+    const run = new DoctorRun();
+    const needsRestart = (program: Service["program"], unit?: string): void => {
+      const service = { program, configFile: put("service.toml"), unit, running: [{ pid: 1 }] };
+      const fix = applyCommand(service as unknown as Service, currentUser())!;
+      run.report("RESTART_NEEDED", `${program} ${unit}`, fix);
+    };
+    needsRestart("thsm-node", "thsm-node@node");
+    needsRestart("thsm-pkcs11d", "thsm-pkcs11d");
+    needsRestart("thsm-node");
+    run.report("RESTART_NEEDED", "knot", "systemctl restart knot.service");
+    expect(run.findings.map(({ units }) => units)).to.deep.equal([
+      ["thsm-node@node.service"],
+      ["thsm-pkcs11d.socket", "thsm-pkcs11d.service"],
+      [],
+      ["knot.service"],
+    ]);
+    run.report("PIN_LOCKED", "locked", "unlock");
+    expect(run.findings.map(({ units }) => units)).to.deep.equal([[], [], [], [], undefined]);
+  });
+
   it("advises restarting a node, but not a DNSSEC signer, while too few nodes can sign", () => {
     const run = new DoctorRun();
     run.of("signer").report("KNOT_ZONE", "late", "systemctl restart knot");

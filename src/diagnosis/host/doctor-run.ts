@@ -12,6 +12,7 @@ import {
   comment,
   copy,
   effectOf,
+  restartedUnits,
   restarts,
   type Fix,
 } from "./fix-commands.js";
@@ -22,6 +23,8 @@ export interface DoctorFinding {
   readonly text: string;
   /** The suggested command. */
   readonly command: string;
+  /** Only with `RESTART_NEEDED`: the systemd units that the command restarts. It is empty while a restart is unsafe. */
+  readonly units?: readonly string[];
 }
 
 /** A report has only the fixed text of the finding's code, unless the text is tagged with `publicly`. */
@@ -102,11 +105,15 @@ export class DoctorRun {
   /** Each finding appears once, even if several members are affected. */
   get findings(): readonly DoctorFinding[] {
     const all = [...this.#shared.entries.values()];
-    return all.map((entry) => ({
-      code: entry.code,
-      text: entry.text,
-      command: commandOf(safeFix(entry, all)),
-    }));
+    return all.map((entry) => {
+      const fix = safeFix(entry, all);
+      return {
+        code: entry.code,
+        text: entry.text,
+        command: commandOf(fix),
+        ...(entry.code === "RESTART_NEEDED" && { units: restartedUnits(fix) }),
+      };
+    });
   }
 
   /** Status has a note of its own on an old server, which not everybody can upgrade. */

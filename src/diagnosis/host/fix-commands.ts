@@ -34,6 +34,14 @@ export function restarts(fix: Fix): boolean {
   return command.includes("systemctl restart ");
 }
 
+/** The full names of the units that `fix` restarts. A comment restarts none. */
+export function restartedUnits(fix: Fix): string[] {
+  const [command = ""] = commandOf(fix).split(commentMark);
+  return Array.from(command.matchAll(/systemctl restart((?: [\w@.-]+)+)/g))
+    .flatMap(([, units = ""]) => units.trim().split(" "))
+    .map((unit) => (/\.(service|socket)$/.test(unit) ? unit : `${unit}.service`));
+}
+
 /** A command that only inspects a path stays what it is. */
 export function rewriting(fix: Fix): Fix {
   return typeof fix === "string" ? { command: fix, effect: "rewrites" } : fix;
