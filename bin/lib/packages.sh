@@ -3,7 +3,7 @@
 # These groups also work from .tools/system. The programs of the others look for their files in /usr.
 unpackable='build quickstart tests'
 # The tests of these groups skip themselves where the distribution has no such package.
-optional='opendnssec browser softhsm cross arm64'
+optional='opendnssec browser softhsm cross arm64 ansible'
 # Lists those packages, so that apt is asked only once.
 unavailable=.tools/unavailable-on-$distribution
 
