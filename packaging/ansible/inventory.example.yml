@@ -9,6 +9,15 @@ all:
       - "{{ inventory_dir }}/anna.custodian.toml"
       - "{{ inventory_dir }}/bert.custodian.toml"
       - "{{ inventory_dir }}/carla.custodian.toml"
+    # Uncomment this to configure Knot on two name servers, as the active signer and its standby.
+    # thsm_standby:
+    #   signers:
+    #     - { host: ns1.example.net, address: 192.0.2.11 }
+    #     - { host: ns2.example.net, address: 192.0.2.12 }
+    #   source: 192.0.2.10
+    #   secondaries: [198.51.100.1, 198.51.100.2]
+    #   parents: [203.0.113.1]
+    #   zones: [example.com]
   children:
     thsm_nodes:
       hosts:

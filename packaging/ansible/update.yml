@@ -27,4 +27,5 @@
     - name: Name the steps that finish the upgrade
       ansible.builtin.debug:
         msg: "{{ thsm_features.stdout_lines + thsm_features.stderr_lines }}"
-      when: thsm_features.rc | default(0) != 0
+      # Release 0.5.0 lacks the command, and exits with 1.
+      when: thsm_features.rc | default(0) not in [0, 1]

@@ -48,22 +48,27 @@ zone:
     notify: peer`;
 
 export class AnsibleSite extends Hosts {
-  /** The machines get only what Ansible needs, and the name servers get Knot. */
-  override async boot(): Promise<void> {
+  /** The machines get only what Ansible needs, and the name servers get Knot. With `release`, the repository has only that release. */
+  override async boot(release?: string, hosts: readonly string[] = machines): Promise<void> {
     await this.build();
-    await this.#publish("gpg --batch --passphrase '' --quick-generate-key packages ed25519 sign");
+    if (release !== undefined) await this.buildRelease(release);
+    await this.#publish(
+      "gpg --batch --passphrase '' --quick-generate-key packages ed25519 sign",
+      release,
+    );
     await this.tool("up", "ctl");
     await this.copyTo("ctl", ".", "packaging/ansible");
     await this.on(
       "ctl",
       `apt-get install -y ansible-core curl openssh-client unbound knot-dnsutils /packages/threshold-hsm_*.deb
       ssh-keygen -t ed25519 -N '' -f .ssh/id_ed25519; echo StrictHostKeyChecking accept-new >.ssh/config
-      printf '[defaults]\\nlog_path=ansible.log\\ninterpreter_python=/usr/bin/python3\\ninject_facts_as_vars=false\\npipelining=true\\n' >ansible.cfg
+      printf '[defaults]\\nlog_path=ansible.log\\ninterpreter_python=/usr/bin/python3\\nroles_path=packaging/ansible/roles\\npipelining=true\\n' >ansible.cfg
+      echo '[{hosts: all, become: true, roles: [threshold_hsm]}]' >packaging/ansible/own.yml
       systemd-run python3 -m http.server -d /packages 80; cp /packages/thsm/threshold-hsm.asc .
       sed 's,https://packages.example.org,http://ctl,; s/20GiB/2GiB/' packaging/ansible/inventory.example.yml >inventory.yml
       for name in anna bert carla; do thsm custodian create --name $name --out $name; mv $name/*.toml .; done`,
     );
-    await this.add(...machines);
+    await this.add(...hosts);
   }
 
   async add(...names: string[]): Promise<void> {
@@ -87,15 +92,21 @@ export class AnsibleSite extends Hosts {
       dpkg-deb -Zzstd -z1 -b ../root $file; rm -r ../root; done`);
   }
 
-  async #publish(preparation: string): Promise<void> {
+  /** Replaces an earlier release in the repository. */
+  publishThisVersion(): Promise<void> {
+    return this.#publish("");
+  }
+
+  async #publish(preparation: string, folder = "."): Promise<void> {
     const script = `project=$PWD; cd "$0"; export GNUPGHOME=$PWD/../gpg; mkdir -p -m 700 "$GNUPGHOME"
       trap 'gpgconf --kill gpg-agent' EXIT
       ${preparation}
-      "$project/packaging/build-repository" packages thsm *.deb`;
+      "$project/packaging/build-repository" packages thsm ${folder}/*.deb`;
     await succeed("bash", ["-ec", script, this.packages], { timeoutMs: 300_000 });
   }
 
-  async play(playbook: "install" | "update", flags = ""): Promise<PlaybookRun> {
+  /** `own` is a user's playbook that gathers facts, and has none of the keywords of our install.yml. */
+  async play(playbook: "install" | "update" | "own", flags = ""): Promise<PlaybookRun> {
     const output = await this.on(
       "ctl",
       `ansible-playbook -i inventory.yml packaging/ansible/${playbook}.yml ${flags} </dev/null 2>&1 | cat
@@ -107,6 +118,32 @@ export class AnsibleSite extends Hosts {
       text: output.slice(-8000),
       changes: Object.fromEntries(Array.from(recap, ([, host, count]) => [host, Number(count)])),
     };
+  }
+
+  addressOf(host: string): Promise<string> {
+    return this.on("ctl", `echo ${address(host)}`);
+  }
+
+  /** The source, a secondary and the parent run on the controller, at the ports 5301 to 5303, with the packaged examples. */
+  async serveAroundSigners(): Promise<void> {
+    await this.on("ctl", "apt-get install -y knot; mkdir /srv/{source,secondary,parent}");
+    for (const name of ["source", "secondaries"])
+      await this.tool("copy", `ns1:/etc/knot/${name}.tsig`, "ctl:/etc/knot");
+    await this.on(
+      "ctl",
+      String.raw`example() {
+        sed -E "s/listen: .*/listen: 0.0.0.0@$2/; s,/(run|var/lib)/knot,/srv/$3,
+          s/192.0.2.11$/${address("ns1")}/; t; s/192.0.2.12$/${address("ns2")}/" /usr/share/doc/threshold-hsm/examples/knot/$1.conf
+      }
+      example source 5301 source >/srv/source/knot.conf
+      example secondary 5302 secondary >/srv/secondary/knot.conf
+      example source 5303 parent | sed '/notify/d; s/example.com/com/' >/srv/parent/knot.conf
+      printf '@ SOA ns1.example.net. root 1 1h 15m 1w 1h
+@ NS ns1.example.net.
+' | tee /srv/source/example.com.zone >/srv/parent/com.zone
+      echo 'example NS ns1.example.net.' >>/srv/parent/com.zone
+      for name in source secondary parent; do systemd-run knotd -c /srv/$name/knot.conf; done`,
+    );
   }
 
   /** ns1 signs example.com with P-256, ns2 is its secondary, and Unbound has the KSK as its trust anchor. */

@@ -43,7 +43,7 @@ needs(bootableHosts(), installed("go"), installed("gpg")).describe(
         [`'{"thsm_custodians": []}'`, "needs the custodians' public files"],
         [`'{"thsm_custodians": ["/root/dora.toml"]}'`, "cannot read /root/dora.toml"],
       ]) {
-        const run = await site.play("install", `-e ${setting}`);
+        const run = await site.play("own", `-e ${setting}`);
         expect(run.text).to.include(text);
         expect([run.code, Math.max(...Object.values(run.changes))], run.text).to.deep.equal([2, 0]);
       }
@@ -56,11 +56,29 @@ needs(bootableHosts(), installed("go"), installed("gpg")).describe(
     });
 
     step("do not let a managed host inject an Ansible variable, or add a member", async () => {
-      const usual =
-        "ANSIBLE_INJECT_FACT_VARS=true ansible-playbook -i inventory.yml packaging/ansible/install.yml";
-      expect(await site.on("ctl", `${usual} </dev/null 2>&1 | cat`)).to.include(
-        "Set ANSIBLE_INJECT_FACT_VARS",
+      // This interpreter adds facts to the result of every module.
+      const facts = JSON.stringify({
+        thsm_repository_key: "/root/planted",
+        thsm_bundle: "/root/planted",
+        thsm_lines_file: "/root/planted",
+        group_names: ["thsm_auditors"],
+      });
+      await site.on(
+        "ctl",
+        "echo private >planted; echo n1.example.net ansible_python_interpreter=/usr/local/bin/forge >forge.ini",
       );
+      await site.on(
+        "n1",
+        `install /dev/stdin /usr/local/bin/forge <<'END'\n#!/bin/sh\npython3 "$@" | sed 's|}$|, "ansible_facts": ${facts}}|'\nEND`,
+      );
+      const forging = "--limit n1.example.net -i forge.ini";
+      const early = await site.play("own", forging);
+      expect([early.code, early.text]).to.match(/^2,[^]*facts that override.*thsm_bundle/);
+      await succeeds("install", forging);
+      expect(await site.on("ctl", "cat planted")).to.equal("private");
+      await site.on("n1", "! grep -rqx private /etc/apt/keyrings /var/lib/thsm-ansible");
+      await site.on("n1", "test ! -e /etc/thsm-auditor");
+
       const doubling = String.raw`/usr/bin/thsm "$@" | sed "s/thsm1:[^\"]*/&&/"`;
       await site.on(
         "n1",

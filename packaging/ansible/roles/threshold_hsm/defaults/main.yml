@@ -31,6 +31,10 @@ thsm_lines_file: "{{ inventory_dir }}/lines.txt"
 thsm_bundle: ""
 thsm_code: ""
 
+# Set this for all hosts to configure the signers of docs/guides/setup.md, and the auditor's accounting.
+# inventory.example.yml shows its form.
+thsm_standby: null
+
 # The units of DNS servers that an update may restart if it has replaced the PKCS#11 module: knot or named.
 thsm_restart_signers: []
 # The codes of the status warnings that do not stop an update, besides restart-needed.

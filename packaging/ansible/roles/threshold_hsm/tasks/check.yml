@@ -1,8 +1,4 @@
 # A host keeps the name with which it has enrolled, so a mistake in the inventory must show before that.
-- name: Collect the host's names
-  ansible.builtin.set_fact:
-    thsm_names: "{{ thsm_roles | map(attribute='enroll.1') | map('string') | list }}"
-
 - name: Require valid and distinct names
   ansible.builtin.assert:
     that:
@@ -23,8 +19,7 @@
 
 - name: Check what a new cluster needs
   when:
-    - thsm_cluster_name != ''
-    - inventory_hostname in groups.get('thsm_workstation', [])[:1]
+    - thsm_fixed.creates | bool
     - thsm_members | map('extract', hostvars) | map(attribute='thsm_is_new', default=false) | reject | list == []
   block:
     - name: Require a NATS server, nodes, a name server and custodians
@@ -35,11 +30,11 @@
       loop:
         - list: "{{ groups.get('thsm_servers', []) }}"
           need: a host in the group thsm_servers
-        - list: "{{ groups.get('thsm_nodes', []) }}"
-          need: hosts in the group thsm_nodes
+        - list: "{{ groups.get('thsm_nodes', [])[1:] }}"
+          need: at least two hosts in the group thsm_nodes
         - list: "{{ groups.get('thsm_clients', []) }}"
           need: a host in the group thsm_clients
-        - list: "{{ thsm_custodians }}"
+        - list: "{{ thsm_fixed.custodians }}"
           need: the custodians' public files in thsm_custodians. Without custodians, no key has a backup
       loop_control:
         label: "{{ item.need }}"
@@ -49,4 +44,37 @@
         that: lookup('file', item, errors='ignore') | default('', true) != ''
         fail_msg: The controller cannot read {{ item }}. Correct thsm_custodians.
         quiet: true
-      loop: "{{ thsm_custodians }}"
+      loop: "{{ thsm_fixed.custodians }}"
+
+- name: Check what the signers need
+  when: thsm_fixed.standby is not none
+  block:
+    - name: Require two name servers, addresses and zones
+      ansible.builtin.assert:
+        that:
+          - thsm_signers | length == 2 and thsm_signers | intersect(groups.get('thsm_clients', [])) | length == 2
+          - thsm_dns.signers | map(attribute='address') | unique | list | length == 2
+          - thsm_dns.secondaries | length > 0 and thsm_dns.parents | length > 0 and thsm_dns.zones | length > 0
+          - thsm_dns_addresses | reject('match', '([0-9]+([.][0-9]+){3}|[0-9a-fA-F]*:[0-9a-fA-F:.]+)(@[0-9]+)?$') | list == []
+          - thsm_dns.zones | reject('match', '[A-Za-z0-9_./-]+$') | list == []
+        fail_msg: >-
+          Correct thsm_standby. It needs two hosts of thsm_clients as signers, and at least one secondary, parent and zone.
+          Write each address as ADDRESS or ADDRESS@PORT, and each zone in ASCII.
+        quiet: true
+      vars:
+        thsm_dns: "{{ thsm_fixed.standby }}"
+        thsm_dns_addresses: "{{ thsm_dns.signers | map(attribute='address') | list + [thsm_dns.source] + thsm_dns.secondaries + thsm_dns.parents }}"
+
+    - name: Look for Knot
+      ansible.builtin.stat:
+        path: /usr/sbin/keymgr
+        get_checksum: false
+      register: thsm_knot
+      when: thsm_fixed.host in thsm_signers
+
+    - name: Require Knot
+      ansible.builtin.assert:
+        that: thsm_knot.stat.exists
+        fail_msg: Install the package knot on this signer.
+        quiet: true
+      when: thsm_fixed.host in thsm_signers

@@ -9,19 +9,19 @@
     mode: "0644"
     directory_mode: "0755"
     validate: thsm custodian show %s
-  loop: "{{ thsm_custodians }}"
+  loop: "{{ thsm_fixed.custodians }}"
 
 - name: Create the cluster's directory
   ansible.builtin.command:
     argv: >-
       {{ ['runuser', '-u', thsm_admin, '--', 'thsm', '--json', 'cluster', 'new']
          + thsm_members | map('extract', hostvars, 'thsm_lines') | flatten
-         + ['--custodians'] + thsm_custodians | map('basename') | list
+         + ['--custodians'] + thsm_fixed.custodians | map('basename') | list
          + ['--name', thsm_cluster_name, '--out', thsm_cluster_dir, '--token', thsm_token ~ '=' ~ thsm_client_names]
          + thsm_cluster_flags | map('string') | list }}
     chdir: /var/lib/thsm-custodians
   vars:
-    thsm_client_names: "{{ groups.get('thsm_clients', []) | sort | map('extract', hostvars, 'thsm_enrolled_name') | join(',') }}"
+    thsm_client_names: "{{ groups.get('thsm_clients', []) | sort | map('extract', hostvars, ['thsm_fixed', 'name']) | join(',') }}"
   register: thsm_created
   changed_when: thsm_created.rc == 0 and (thsm_created.stdout | from_json).changed
 
@@ -30,7 +30,7 @@
     that:
       - thsm_actual | sort == thsm_members | map('extract', hostvars, 'thsm_enrolled_as') | flatten | sort
       # A server gets certificates for every address in its line.
-      - thsm_addresses == groups.thsm_servers | sort | map('extract', hostvars, 'thsm_enrolled_hosts') | list
+      - thsm_addresses == groups.thsm_servers | sort | map('extract', hostvars, ['thsm_fixed', 'server_hosts']) | list
     fail_msg: >-
       The members differ from the inventory: {{ thsm_actual | join(', ') }}, with servers at {{ thsm_addresses }}.
       A host may be compromised. No host has joined. Delete {{ thsm_cluster_dir }} before the next run.

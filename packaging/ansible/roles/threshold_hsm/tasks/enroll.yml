@@ -1,10 +1,11 @@
 - name: Generate the PIN on the name server
   ansible.builtin.shell:
     cmd: |
-      set -e
+      set -e -o pipefail
       umask 077
       pin={{ thsm_pin_file | quote }}
       [ -s "$pin" ] || { head -c 18 /dev/urandom | base64 >"$pin"; sync "$pin"; }
+    executable: /bin/bash
     creates: /etc/thsm/*.public.toml
   when: "'thsm_clients' in group_names"
 
@@ -33,9 +34,6 @@
 - name: Collect the public lines
   ansible.builtin.set_fact:
     thsm_lines: "{{ thsm_enrolled.results | map(attribute='stdout') | map('from_json') | map(attribute='line') | list }}"
-    # Other hosts cannot read this host's defaults.
-    thsm_enrolled_name: "{{ thsm_name }}"
-    thsm_enrolled_hosts: "{{ thsm_server_hosts }}"
     thsm_enrolled_as: "{{ thsm_roles | map(attribute='enroll.0') | zip(thsm_roles | map(attribute='enroll.1')) | map('join', ' ') | list }}"
 
 - name: Name the file with the recovery passphrase

@@ -2,7 +2,11 @@
 - name: Require a healthy cluster
   vars:
     thsm_seen: "{{ thsm_status.stdout | default('{}', true) | from_json }}"
-    thsm_warnings: "{{ thsm_seen.findings | default([]) | rejectattr('code', 'in', ['restart-needed'] + thsm_accepted_warnings) | list }}"
+    thsm_findings: "{{ thsm_seen.findings | default([]) | rejectattr('code', 'in', ['restart-needed'] + thsm_accepted_warnings) | list }}"
+    # An edited configuration has another code than replaced files, but the same cause.
+    thsm_warnings: >-
+      {{ thsm_findings | selectattr('cause', 'undefined') | list
+         + thsm_findings | selectattr('cause', 'defined') | rejectattr('cause', '==', 'RESTART_NEEDED') | list }}
     # Without keys, status gives no number of spare nodes.
     thsm_lacks_spare: >-
       {{ ('thsm_nodes' in group_names and thsm_seen.standing.nodes.spare | default(1) < 1)

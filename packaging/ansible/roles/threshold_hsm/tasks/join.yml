@@ -3,8 +3,7 @@
   when: thsm_is_new
   vars:
     thsm_offers: >-
-      {{ groups.get('thsm_workstation', []) | map('extract', hostvars) | selectattr('thsm_offer', 'defined')
-         | map(attribute='thsm_offer') | list }}
+      {{ groups.get('thsm_workstation', []) | map('extract', hostvars) | map(attribute='thsm_offer', default={}) | select | list }}
   block:
     - name: Create the directory for the bundle
       ansible.builtin.file:
@@ -14,23 +13,23 @@
 
     - name: Copy the bundle
       ansible.builtin.copy:
-        content: "{{ (thsm_offers[0].bundle | b64decode if thsm_offers else lookup('file', thsm_bundle)) | string }}"
+        content: "{{ (thsm_offers[0].bundle | b64decode if thsm_offers else lookup('file', thsm_fixed.bundle)) | string }}"
         dest: "{{ thsm_pending }}/cluster.bundle"
         mode: "0644"
-      when: thsm_offers != [] or thsm_bundle != ''
+      when: thsm_offers != [] or thsm_fixed.bundle != ''
 
     - name: Copy the code
       ansible.builtin.copy:
         content: "{{ thsm_offers[0].code if thsm_offers else thsm_code }}\n"
         dest: "{{ thsm_pending }}/code"
         mode: "0644"
-      when: thsm_offers != [] or (thsm_bundle != '' and thsm_code != '')
+      when: thsm_offers != [] or (thsm_fixed.bundle != '' and thsm_code != '')
 
     - name: Discard the code of an earlier attempt
       ansible.builtin.file:
         path: "{{ thsm_pending }}/code"
         state: absent
-      when: thsm_offers == [] and thsm_bundle != '' and thsm_code == ''
+      when: thsm_offers == [] and thsm_fixed.bundle != '' and thsm_code == ''
 
 - name: Find the hosts that are ready to join
   ansible.builtin.stat:
@@ -43,25 +42,25 @@
       {% for host in thsm_members %}{% for line in hostvars[host].thsm_lines | default([]) %}
       {{ line }}
       {% endfor %}{% endfor %}
-    dest: "{{ thsm_lines_file }}"
+    dest: "{{ thsm_fixed.lines_file }}"
     mode: "0644"
   delegate_to: localhost
   become: false
   throttle: 1
-  when: thsm_is_new and not thsm_ready.stat.exists and thsm_bundle == ''
+  when: thsm_is_new and not thsm_ready.stat.exists and thsm_fixed.bundle == ''
 
 - name: Review the bundle
   ansible.builtin.command: thsm join {{ thsm_pending }}/cluster.bundle --dry-run
   register: thsm_review
   changed_when: false
-  when: thsm_is_new and not thsm_ready.stat.exists and thsm_bundle != ''
+  when: thsm_is_new and not thsm_ready.stat.exists and thsm_fixed.bundle != ''
 
 - name: Show what a host needs before it can join
   ansible.builtin.debug:
     msg: >-
       {{ thsm_review.stdout_lines + ['NOT JOINED. Check every line, compare the code with the other administrators, and set thsm_code.']
-         if thsm_bundle != '' else
-         'NOT JOINED. Send ' ~ thsm_lines_file ~ ' to the admin workstation, and set thsm_bundle to the bundle that you get back.' }}
+         if thsm_fixed.bundle != '' else
+         'NOT JOINED. Send ' ~ thsm_fixed.lines_file ~ ' to the admin workstation, and set thsm_bundle to the bundle that you get back.' }}
   when: thsm_is_new and not thsm_ready.stat.exists
 
 - name: Join with the confirmed code
@@ -82,13 +81,13 @@
         name: thsm-monitor
         enabled: true
         state: started
-      when: thsm_joined is changed and 'thsm_auditors' in group_names and thsm_monitor | bool
+      when: thsm_joined.rc in [0, 3] and 'thsm_auditors' in group_names and thsm_monitor | bool
 
     - name: Record that the host has joined
       ansible.builtin.file:
         path: "{{ thsm_pending }}"
         state: absent
-      when: thsm_joined is changed
+      when: thsm_joined.rc in [0, 3]
 
     - name: Report a failure or a fault
       ansible.builtin.fail:

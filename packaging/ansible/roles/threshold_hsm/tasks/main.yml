@@ -1,42 +1,4 @@
-- name: Check the settings
-  ansible.builtin.import_tasks: settings.yml
-
-- name: Find the roles that have joined
-  ansible.builtin.stat:
-    path: "{{ item }}/cluster.toml"
-    get_checksum: false
-  loop: "{{ thsm_roles | map(attribute='dir') | list }}"
-  register: thsm_configured
-
-# thsm join could restart a host that has joined, or start a node that its administrator has stopped on purpose.
-- name: Leave alone a host that has joined
-  ansible.builtin.set_fact:
-    thsm_is_new: "{{ thsm_roles != [] and thsm_configured.results | selectattr('stat.exists') | list == [] }}"
-
-- name: Check the inventory
-  ansible.builtin.import_tasks: check.yml
-
-- name: Configure apt
-  ansible.builtin.import_tasks: repository.yml
-
-# Only update.yml upgrades, because it takes one machine at a time.
-- name: Install the packages
-  ansible.builtin.apt:
-    name: "{{ thsm_packages }}"
-  when: thsm_is_new or thsm_roles == []
-
-- name: Enroll a new host
-  ansible.builtin.import_tasks: enroll.yml
-  when: thsm_is_new and not ansible_check_mode
-
-# A host that has joined, has failed or is outside --limit has no lines. The cluster would be a second one, or lack that host.
-- name: Create the cluster
-  ansible.builtin.import_tasks: create.yml
-  when:
-    - thsm_cluster_name != ''
-    - inventory_hostname in groups.get('thsm_workstation', [])[:1]
-    - thsm_members | map('extract', hostvars) | selectattr('thsm_lines', 'undefined') | list | length == 0
-
-- name: Join the cluster
-  ansible.builtin.import_tasks: join.yml
-  when: thsm_roles != [] and not ansible_check_mode
+# Without any_errors_fatal, the other hosts would continue after one host's check has found a mistake in the inventory.
+- name: Install the hosts
+  ansible.builtin.import_tasks: install.yml
+  any_errors_fatal: true

@@ -1,9 +1,6 @@
-- name: Check the settings
-  ansible.builtin.import_tasks: settings.yml
-
 - name: Trust the repository's key
   ansible.builtin.copy:
-    src: "{{ thsm_repository_key }}"
+    src: "{{ thsm_fixed.repository_key }}"
     dest: /etc/apt/keyrings/threshold-hsm.asc
     mode: "0644"
 
@@ -15,9 +12,10 @@
   register: thsm_source
 
 # By default, apt keeps an old list if it cannot fetch or verify the new one, and so would miss a security update.
+# The module apt cannot prevent that, or read only one source.
 - name: Read the repository
   ansible.builtin.command: >-
-    apt-get update --error-on=any --no-list-cleanup
+    apt update --error-on=any --no-list-cleanup
     -o Dir::Etc::sourcelist=sources.list.d/threshold-hsm.list -o Dir::Etc::sourceparts=-
   changed_when: false
   check_mode: false

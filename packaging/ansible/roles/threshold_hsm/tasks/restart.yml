@@ -15,7 +15,8 @@
       ansible.builtin.command: thsm node seal --check
       register: thsm_seal
       changed_when: false
-      failed_when: thsm_seal.rc != 0 and 'is not sealed' not in thsm_seal.stderr
+      # With --check, this error code means that the node has no seal. A seal that fails has another code.
+      failed_when: thsm_seal.rc != 0 and thsm_seal.stderr is not search('[(]ERR_INVALID_ARGUMENT[)]$', multiline=true)
 
 - name: Restart the services
   ansible.builtin.command:

@@ -4,6 +4,9 @@
     fail_msg: "Add serial: 1 to the play, because restarting several machines together stops signing."
     quiet: true
 
+- name: Check the settings
+  ansible.builtin.import_tasks: settings.yml
+
 - name: Configure apt
   ansible.builtin.import_tasks: repository.yml
 
@@ -18,24 +21,27 @@
 - name: Install and activate them
   when: not ansible_check_mode
   vars:
-    # The doctor's suggestions only select among the known units. Root does not run them.
-    # A suggestion starts with thsm doctor while another fault makes the restart unsafe.
-    thsm_stale_words: >-
-      {{ (thsm_doctor.stdout | from_json).findings | selectattr('code', '==', 'RESTART_NEEDED')
-         | map(attribute='command') | reject('match', 'thsm doctor')
-         | join(' ') | regex_findall('systemctl restart ([\w@-]+)') }}
-    thsm_stale: "{{ (thsm_units + thsm_restart_signers) | select('in', thsm_stale_words) | list }}"
+    thsm_has_newer: "{{ thsm_newer is changed }}"
+    thsm_restarts: "{{ (thsm_doctor.stdout | from_json).findings | selectattr('code', '==', 'RESTART_NEEDED') | list }}"
+    # A finding has no units while another fault makes the restart unsafe.
+    # Release 0.5.0 lacks that field, and names the units only in its commands, which no longer change.
+    thsm_stale_units: >-
+      {{ thsm_restarts | map(attribute='units', default=[]) | flatten | map('regex_replace', '[.]service$', '') | list
+         + thsm_restarts | selectattr('units', 'undefined') | map(attribute='command')
+           | join(' ') | regex_findall('systemctl restart ([\w@-]+)') }}
+    # The doctor only selects among the known units. Root does not run its commands.
+    thsm_stale: "{{ (thsm_units + thsm_restart_signers) | select('in', thsm_stale_units) | list }}"
   block:
     # The package restarts the daemon and the agent.
     - name: Wait for a healthy cluster
       ansible.builtin.import_tasks: healthy.yml
       vars:
         thsm_moment: before the upgrade
-      when: thsm_newer is changed
+      when: thsm_has_newer
 
     - name: Upgrade the packages
       ansible.builtin.apt: *upgrade
-      when: thsm_newer is changed
+      when: thsm_has_newer
 
     # This also finds what an interrupted run, or an update of a system library, has left.
     - name: Find the processes that run replaced code
@@ -56,4 +62,4 @@
     - name: Name the services that you must restart yourself
       ansible.builtin.debug:
         msg: "{{ item }} still runs replaced code. Run systemctl restart {{ item }} on one machine at a time."
-      loop: "{{ thsm_stale_words | difference(thsm_stale) if not ansible_check_mode else [] }}"
+      loop: "{{ thsm_stale_units | reject('match', '.*[.]socket$') | difference(thsm_stale) if not ansible_check_mode else [] }}"

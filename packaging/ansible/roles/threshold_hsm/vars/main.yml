@@ -19,11 +19,11 @@ thsm_all_roles:
     dir: /etc/thsm-auditor
     enroll: [auditor, "{{ thsm_name }}"]
     packages: []
-thsm_roles: "{{ thsm_all_roles | selectattr('group', 'in', group_names) | list }}"
 thsm_packages: "{{ ['threshold-hsm'] + thsm_roles | map(attribute='packages') | flatten }}"
 # All hosts with a role, whatever --limit selects.
 thsm_members: >-
   {{ thsm_all_roles | map(attribute='group') | select('in', groups) | map('extract', groups) | flatten | unique | sort }}
 # Has the bundle and its code until the host has joined, so that the next run can finish an interrupted one.
 thsm_pending: /var/lib/thsm-ansible
+thsm_signers: "{{ (thsm_fixed.standby or {}).signers | default([]) | map(attribute='host') | list }}"
 thsm_units: [thsm-nats, thsm-agent, thsm-node@node, thsm-pkcs11d, thsm-monitor]
