@@ -89,18 +89,22 @@ export async function watchConnection(
   log: Logger,
   onFailure: (error: HsmError) => void,
 ): Promise<void> {
+  /** After a power cut, the streams may get their leaders much later. They may also have lost messages then. */
+  const needsRepeat = (error: unknown): boolean => {
+    if (error instanceof HsmError && error.code === "ERR_JOURNAL") {
+      onFailure(error);
+      return false;
+    }
+    log.warn(
+      { event: "cannot-compare-the-streams-with-the-journal", error: describeError(error) },
+      "cannot compare the streams with the journal",
+    );
+    return error instanceof HsmError && error.code === "ERR_BROKER_UNREACHABLE";
+  };
   for await (const status of connection.status()) {
     if (status.type !== "reconnect") continue;
-    try {
-      await afterReconnect();
-    } catch (error) {
-      if (error instanceof HsmError && error.code === "ERR_JOURNAL") onFailure(error);
-      else
-        log.warn(
-          { event: "cannot-compare-the-streams-with-the-journal", error: describeError(error) },
-          "cannot compare the streams with the journal",
-        );
-    }
+    while (!connection.isClosed() && (await afterReconnect().then(() => false, needsRepeat)))
+      await delay(1000, undefined, { ref: false });
   }
   onFailure(new HsmError("ERR_BROKER_UNREACHABLE", "the connection to NATS was closed"));
 }

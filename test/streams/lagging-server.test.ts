@@ -12,6 +12,7 @@ import type { StoredMessage } from "../../src/streams/wire/envelope.js";
 import { StreamFollower } from "../../src/streams/access/follow.js";
 import { Publisher } from "../../src/streams/access/publish.js";
 import { StreamReader, type Entry } from "../../src/streams/access/read.js";
+import { mayLag } from "../../src/streams/access/replies.js";
 import { allKeys, streamNames } from "../../src/streams/wire/subjects.js";
 import { startCluster, type TestCluster } from "../support/cluster.js";
 import { eventually } from "../support/eventually.js";
@@ -97,6 +98,13 @@ describe("reading a stream from a NATS server whose replica lags", () => {
         expect(await isContinuedBy(new StreamReader(connection), receipt, stream)).to.equal(true);
       });
     }
+
+    it("counts while the other replicas have not joined yet", () => {
+      const replicas = [{ active: 0, current: false, pending: true }];
+      expect(mayLag({ cluster: { leader: "s1", replicas } } as unknown as StreamInfo)).to.equal(
+        false,
+      );
+    });
 
     it("counts if that server leads a majority, or if the caller accepts any replica", async () => {
       const last = await publish(2);

@@ -35,6 +35,8 @@ import { saveCheckpoint } from "./saved-checkpoints.js";
 const dailyMs = dayMs - hourMs / 2;
 /** A segment is also due when the entries that are not archived take this fraction of a stream's capacity. */
 const dueFraction = 0.15;
+/** A new history cannot be undone. A former leader that returns passes for the leader until it hears of its successor. */
+const confirmMs = 4000;
 /** A run that has nothing to do looks only at this many segments. */
 const watchedSegments = 32;
 
@@ -175,7 +177,8 @@ async function run(archiver: Archiver, options: ArchiveRunOptions): Promise<Arch
   const { isForced = false, threads = 1, handOverMs = 30_000, onProgress } = options;
   const { archive } = archiver;
   const time = new Date().toISOString();
-  const diverged = await hasDiverged(archiver);
+  const diverged =
+    (await hasDiverged(archiver)) && (await delay(confirmMs).then(() => hasDiverged(archiver)));
   if (diverged || isForced || (await hasChanged(archive))) await forgetLastAudit(archive.directory);
   const last = await readLastAudit(archive.directory);
   const writer = { ...archiver, intactUpTo: last?.faults === 0 ? last.segment : 0 };

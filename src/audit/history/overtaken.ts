@@ -20,7 +20,7 @@ export function unlessOvertaken(
       let next = Math.max(from, first);
       const requireUntrimmed = async (): Promise<void> => {
         if (next <= lastEvicted(stream, live.evictions?.())) return;
-        if (((await reader.state(stream))?.first ?? 0) <= next) return;
+        if (((await reader.state(stream, "any"))?.first ?? 0) <= next) return;
         throw new HsmError(
           "ERR_CONFLICT",
           `${stream} was trimmed while this command read it: repeat the command`,

@@ -21,9 +21,9 @@ export async function* replayEvicting(
   evicted: Evicted,
 ): AsyncGenerator<Entry> {
   let oldest = 0;
-  // A replica may lag, so only the leader's state shows that an entry is evicted.
+  // A replica may lag, so only the stream's start shows that an entry is evicted.
   const isEvicted = async (seq: number): Promise<boolean> => {
-    if (seq >= oldest) oldest = (await reader.state(stream))?.first ?? 0;
+    if (seq >= oldest) oldest = (await reader.state(stream, "any"))?.first ?? 0;
     if (seq < oldest) evicted.last = Math.max(evicted.last, Math.min(oldest - 1, last));
     return seq < oldest;
   };

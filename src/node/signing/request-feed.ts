@@ -196,7 +196,7 @@ export class RequestFeed {
     const { reader, isOver, signal } = this.#options;
     if (!gap.isStarted) {
       gap.isStarted = true;
-      const { first = 1, last = 0 } = (await reader.state(streamNames.requests)) ?? {};
+      const { first = 1, last = 0 } = (await reader.state(streamNames.requests, "any")) ?? {};
       // A server without a leader answers from its own replica, which may lag.
       if (last < gap.to && (gap.failures ?? 0) < maxFailures)
         throw new HsmError("ERR_BROKER", "NATS does not have the missed requests yet");

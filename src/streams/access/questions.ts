@@ -21,6 +21,8 @@ const deadlineMs = 10_000;
  */
 const electionMs = 100;
 const maxElectionMs = 500;
+/** A server that has lost only its link to the leader answers too, and may be nearer. */
+const leaderGraceMs = 500;
 
 /** The server's permissions do not allow this login to send requests to the subject. */
 export class ReadDenied extends HsmError {
@@ -104,7 +106,7 @@ export class JetStreamRequests {
     const lacksResponder = missingResponderCheck(this.#connection);
     for (let attempt = 1; ; attempt++) {
       leaderRequests?.sent();
-      const reply = await this.#attempt(subject, payload);
+      const reply = await this.#attempt(subject, payload, isStale);
       if (reply === "denied") throw new ReadDenied(subject);
       const hasNoLeader = reply !== "silence" && isStale?.(reply) === true;
       if (reply !== "silence" && !isTransient(reply) && !hasNoLeader) {
@@ -125,12 +127,14 @@ export class JetStreamRequests {
     }
   }
 
-  #attempt(subject: string, payload: string): Promise<Reply> {
+  #attempt(subject: string, payload: string, isStale?: (reply: Msg) => boolean): Promise<Reply> {
     return new Promise((resolve) => {
       const id = (++this.#count).toString(36);
       let hedge: NodeJS.Timeout | undefined;
+      let grace: NodeJS.Timeout | undefined;
       let sentMs = 0;
       const settle = (reply: Reply): void => {
+        clearTimeout(grace);
         clearTimeout(timer);
         clearTimeout(hedge);
         if (reply !== "silence")
@@ -148,7 +152,11 @@ export class JetStreamRequests {
         if (this.#send(id, subject, payload)) hedge = setTimeout(() => send(2 * nextMs), nextMs);
         else settle("silence");
       };
-      this.#open.set(id, { subject, settle });
+      const receive = (reply: Reply): void => {
+        if (typeof reply === "string" || isStale?.(reply) !== true) settle(reply);
+        else grace ??= setTimeout(settle, leaderGraceMs, reply);
+      };
+      this.#open.set(id, { subject, settle: receive });
       send(this.#hedgeMs);
     });
   }

@@ -65,8 +65,12 @@ export function isLeaderless(reply: Msg): boolean {
  * hears no follower: the others may have replaced it, and it notices that only after 10 to 20 s.
  */
 export function mayLag({ cluster }: Partial<StreamInfo>): boolean {
-  const { leader, replicas = [] } = cluster ?? {};
-  return cluster !== undefined && (!leader || (replicas.length > 0 && !replicas.some(isHeard)));
+  if (cluster === undefined) return false;
+  // While a stream grows to three replicas, its leader commits alone.
+  const voters = (cluster.replicas ?? []).filter((one) => !("pending" in one && one.pending));
+  // NATS also reports 0 for a follower that has answered while the info was compiled.
+  const hasMajority = voters.some((one) => isHeard(one) || (one.active === 0 && one.current));
+  return !cluster.leader || (voters.length > 0 && !hasMajority);
 }
 
 export function isStaleInfo(reply: Msg): boolean {
