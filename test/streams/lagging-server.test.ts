@@ -5,6 +5,7 @@
 import { expect } from "chai";
 import type { StreamInfo } from "@nats-io/jetstream";
 import { headers, type Msg, type NatsConnection } from "nats";
+import { liveHistory } from "../../src/audit/history/sources.js";
 import { entryHash, isContinuedBy } from "../../src/streams/topics/receipts.js";
 import type { Archived } from "../../src/streams/wire/receipt-event.js";
 import { silentLogger } from "../../src/log.js";
@@ -98,6 +99,28 @@ describe("reading a stream from a NATS server whose replica lags", () => {
         expect(await isContinuedBy(new StreamReader(connection), receipt, stream)).to.equal(true);
       });
     }
+
+    it("is the leader's in an audit, although that server always answers first", async () => {
+      const last = await publish(2);
+      const stale = (reply: Msg): Msg => {
+        const info = { ...reply.json<StreamInfo>(), cluster: {} };
+        info.state.last_seq -= 1;
+        const data = Buffer.from(JSON.stringify(info));
+        return { subject: reply.subject, data, json: () => info } as unknown as Msg;
+      };
+      const request = connection.request.bind(connection);
+      connection.request = async (...all) => stale(await request(...all));
+      const subscribe = connection.subscribe.bind(connection);
+      connection.subscribe = (subject, options) =>
+        subscribe(subject, {
+          ...options,
+          callback(error, reply) {
+            if (!error) void options?.callback?.(error, stale(reply));
+            void options?.callback?.(error, reply);
+          },
+        });
+      expect((await liveHistory(connection).bounds())[stream].last).to.equal(last);
+    });
 
     it("counts while the other replicas have not joined yet", () => {
       const replicas = [{ active: 0, current: false, pending: true }];

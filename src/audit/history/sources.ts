@@ -2,12 +2,10 @@
  * @module The interface for reading an audit log, and its implementation for live streams. `ndjson.ts` reads
  * exports.
  */
-import { setTimeout as delay } from "node:timers/promises";
 import { jetstreamManager } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
 import { evicts, rotatedStreams } from "../../streams/layout/eviction.js";
 import { StreamReader, type Entry } from "../../streams/access/read.js";
-import { mayLag } from "../../streams/access/replies.js";
 import type { Archived } from "../../streams/wire/receipt-event.js";
 import {
   allAudit,
@@ -174,14 +172,17 @@ async function endsOf(
   stream: KeptStream,
   deadline: number,
 ): Promise<Ends[KeptStream]> {
+  const led =
+    performance.now() < deadline ? await reader.state(stream).catch(() => undefined) : undefined;
+  if (led !== undefined)
+    return {
+      first: Math.max(1, led.first),
+      last: led.last,
+      isEvicting: led.usage?.evicts === true,
+    };
   try {
     const manager = await jetstreamManager(connection, { checkAPI: false, timeout: 5000 });
-    let info = await manager.streams.info(stream);
-    while (mayLag(info) && performance.now() < deadline) {
-      await delay(250);
-      info = await manager.streams.info(stream);
-    }
-    const { state, config } = info;
+    const { state, config } = await manager.streams.info(stream);
     return {
       first: Math.max(1, state.first_seq),
       last: state.last_seq,

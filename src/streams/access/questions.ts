@@ -137,7 +137,8 @@ export class JetStreamRequests {
         clearTimeout(grace);
         clearTimeout(timer);
         clearTimeout(hedge);
-        if (reply !== "silence")
+        // The wait for a leader is no response time, and would delay later hedges.
+        if (reply !== "silence" && grace === undefined)
           this.#averageMs += (performance.now() - sentMs - this.#averageMs) / 16;
         this.#open.delete(id);
         resolve(reply);
