@@ -4,7 +4,7 @@ import { describeResult, type RosterResult } from "../procedures/roster/change.j
 import { rebuildWorkstation, refreshBundle } from "../procedures/roster/rebuild.js";
 import { print, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
-import { workstationFlag } from "./workstation-flag.js";
+import { actingOnWorkstation, workstationFlag } from "./workstation-flag.js";
 
 export function addBundleCommands(program: Command, cluster: Command): void {
   const show = (result: RosterResult): void =>
@@ -33,7 +33,7 @@ Example:
 ${exitCodes}`,
     )
     .action(async (files: string[], flags: { dir: string; for?: string }) =>
-      show(await refreshBundle(flags.dir, files, flags.for)),
+      show(await refreshBundle(actingOnWorkstation(flags.dir), files, flags.for)),
     );
   cluster
     .command("rebuild")

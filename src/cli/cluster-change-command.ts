@@ -14,7 +14,7 @@ import {
 import { print, type GlobalOptions } from "./context.js";
 import { custodiansOption, custodianThresholdOption } from "./keys-flags.js";
 import { parseList, integerBetween, parseToken } from "./parse.js";
-import { workstationFlag } from "./workstation-flag.js";
+import { actingOnWorkstation, workstationFlag } from "./workstation-flag.js";
 import { durationOption } from "./spellings.js";
 import { parseBytes } from "./bytes.js";
 
@@ -143,6 +143,7 @@ a machine or a key has yet to follow it.`,
     )
     .action(async (files: string[], flags: ChangeRequest, command: Command) => {
       const options = program.opts<GlobalOptions>();
+      actingOnWorkstation(flags.dir);
       const result = await applyChange(files, flags, givenFlags(command));
       if (!("roster" in result)) return print(options, result, describeSteps(result));
       print(options, result, describeResult(result));

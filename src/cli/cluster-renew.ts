@@ -4,7 +4,7 @@ import { renewCertificates, type Renewal } from "../procedures/cluster/renew.js"
 import { printMessage } from "../process/terminal.js";
 import { print, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
-import { workstationFlag } from "./workstation-flag.js";
+import { actingOnWorkstation, workstationFlag } from "./workstation-flag.js";
 
 export function addRenewCommand(cluster: Command, program: Command): void {
   cluster
@@ -29,7 +29,7 @@ Example:
 ${exitCodes}`,
     )
     .action(async ({ dir, due }: { dir: string; due?: boolean }) => {
-      const { warnings, ...renewal } = await renewCertificates(dir, due);
+      const { warnings, ...renewal } = await renewCertificates(actingOnWorkstation(dir), due);
       print(program.opts<GlobalOptions>(), renewal, describe(renewal));
       for (const text of warnings) printMessage(`warning: ${text}`);
     });

@@ -1,6 +1,8 @@
 /** @module The flag --dir of the commands for the admin workstation. */
 import { Option } from "commander";
-import { findWorkstation } from "../deployment/find-workstation.js";
+import { findWorkstation, operatorIn } from "../deployment/find-workstation.js";
+import { actingFor } from "../process/service-user.js";
+import { ownerOf } from "../process/trust.js";
 
 /** Required only if the directory cannot be found. */
 export function workstationFlag(): Option {
@@ -10,4 +12,11 @@ export function workstationFlag(): Option {
     "the cluster directory, including ca/ (default: the current one, ./cluster, or the one that the renewal timer uses)",
   ).makeOptionMandatory();
   return found === undefined ? flag : flag.default(found);
+}
+
+/** Root becomes the owner of the cluster's directory, if that user also has the operator's keys. Returns `dir`. */
+export function actingOnWorkstation(dir: string): string {
+  const operator = operatorIn(dir);
+  if (operator !== undefined && (ownerOf([dir])?.uid ?? 0) !== 0) actingFor(operator);
+  return dir;
 }

@@ -14,11 +14,15 @@ export function findWorkstation(): string | undefined {
 /** The installed operator.toml, or that of an operator whose keys are in the cluster's directory. */
 export function ownOperator(): string | undefined {
   const dir = findWorkstation();
-  const folders = dir === undefined ? [] : foldersIn(dir);
-  const own = folders.find((folder) =>
+  return installedConfig("operator") ?? (dir && operatorIn(dir));
+}
+
+/** The operator.toml of an operator whose keys are in the cluster's directory. */
+export function operatorIn(dir: string): string | undefined {
+  const own = foldersIn(dir).find((folder) =>
     ["operator.toml", "login.nk"].every((name) => existsSync(join(folder, name))),
   );
-  return installedConfig("operator") ?? (own && join(own, "operator.toml"));
+  return own && join(own, "operator.toml");
 }
 
 /** A user may be able to enter the directory, and not to list it. */

@@ -161,7 +161,10 @@ needs(...machine).describe("the Debian packages, on simulated hosts with systemd
       await hosts.on("admin", `systemctl start ${renewalUnit}.service`);
       const files = Object.entries({ n1: "/etc/thsm/cert.pem", nats: "/etc/nats/tls/server.crt" });
       for (const [host, file] of files) await hosts.on(host, `cp ${file} before`);
-      await hosts.asAdmin("thsm cluster renew --dir my-cluster");
+      // Root acts as the owner of the cluster's directory.
+      await hosts.on("admin", "thsm cluster renew");
+      expect(await hosts.on("admin", "thsm cluster bundle 2>&1")).not.to.include("warning");
+      expect(await hosts.on("admin", "find ~ada/my-cluster ! -user ada")).to.equal("");
       for (const [host, file] of files) await hosts.until(host, `! cmp ${file} before`);
       await expectSilence();
     },
@@ -342,7 +345,8 @@ needs(...machine, slow, releasedBuild(previousRelease)).describe(
       await hosts.started();
       await hosts.sign();
       await hosts.report();
-      await hosts.asAdmin("thsm cluster upgrade --yes");
+      // The manual and the Ansible role work as root.
+      await hosts.on("admin", "thsm cluster upgrade --yes");
       for (const node of nodes) {
         const script = "thsm node move-identity; thsm cluster upgrade; ls /etc/thsm";
         expect(await hosts.on(node, script)).to.not.match(/identity\.json|login\.nk|key\.pem/);
