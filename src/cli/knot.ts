@@ -4,7 +4,7 @@ import { dirname } from "node:path";
 import { Option, type Command } from "commander";
 import { HsmError, reasonOf } from "../errors.js";
 import type { TokenKey } from "../knot/fit.js";
-import { problemsIn, readReport, watchUnit } from "../knot/report.js";
+import { dsGuide, problemsIn, readReport, watchUnit } from "../knot/report.js";
 import { Signer, type KnotPaths } from "../knot/signer.js";
 import { Takeover, type TakeoverResult } from "../knot/takeover.js";
 import { Watch } from "../knot/watch.js";
@@ -187,8 +187,11 @@ async function showStatus(options: GlobalOptions, flags: KnotPaths): Promise<voi
   const rows = zones.map(({ zone, role, serial, publishedSerial, rollovers, problem }) =>
     [zone, role, serial, publishedSerial, rollovers, problem].map((cell) => `${cell ?? "-"}`),
   );
+  const awaited = zones.flatMap(({ awaitedDs }) => (awaitedDs ? `    ${oneLine(awaitedDs)}` : []));
   const lines = [
     ...alignColumns([["ZONE", "ROLE", "SERIAL", "PUBLISHED", "ROLLOVERS", "PROBLEM"], ...rows]),
+    ...(awaited.length > 0 ? [`KSK rollovers wait for these records (${dsGuide}):`] : []),
+    ...awaited,
     ...problems.map((one) => `problem: ${oneLine(one)}`),
     `checked ${Math.round((Date.now() - timeMs) / 1000)} s ago`,
   ];

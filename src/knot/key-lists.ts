@@ -50,6 +50,15 @@ export class ListedKey {
   @IsInt() @Min(0) remove: number = 0;
 }
 
+/** The KSK that is ready to replace another one, and only lacks its DS record at the parent. */
+export function submittedKsk(keys: readonly ListedKey[], now: number): ListedKey | undefined {
+  const ksks = keys.filter(
+    (key) => key.ksk && !key.isPublicOnly && key.retire_active + key.retire + key.remove === 0,
+  );
+  if (ksks.every(({ active }) => active === 0)) return undefined;
+  return ksks.find(({ ready, active }) => ready > 0 && ready <= now && active === 0);
+}
+
 export class KeyList {
   @IsString() zone!: string;
   /** The serial with which the list's author took the zone over. Its parity names that signer. */

@@ -19,6 +19,9 @@ export class ZoneReport {
   @IsOptional() @IsInt() publishedSerial?: number | undefined;
   @IsIn(rollovers) rollovers!: (typeof rollovers)[number];
   @IsOptional() @IsString() problem?: string | undefined;
+  /** The DS record that the parent must publish before a KSK rollover can continue, and since when. */
+  @IsOptional() @IsString() awaitedDs?: string | undefined;
+  @IsOptional() @IsInt() awaitedSinceMs?: number | undefined;
 }
 
 export class Report {
@@ -30,6 +33,8 @@ export class Report {
   @IsArray() zones!: readonly ZoneReport[];
   @IsArray() @IsString({ each: true }) problems!: readonly string[];
 }
+
+export const dsGuide = "docs/guides/knot.md, “Confirm the new DS record”";
 
 export function problemsIn({ zones, problems }: Pick<Report, "zones" | "problems">): string[] {
   return [

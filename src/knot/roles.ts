@@ -4,12 +4,13 @@
  * Only a takeover gives a signer a published zone. The secondaries then show who has it, because one signer's serials are
  * even and the other's are odd. A signer rolls keys only while the secondaries serve its own serials.
  */
+import { dnskeyIn, dsOf } from "../dns/dnskey.js";
 import { reasonOf } from "../errors.js";
 import { stampOf } from "../util/file-stamp.js";
 import { isAuthentic, misfitOf, signersOf, withRestartedWaits } from "./fit.js";
 import { Flow } from "./flow.js";
 import { follow } from "./follow.js";
-import { isSame, type ListedKey } from "./key-lists.js";
+import { isSame, submittedKsk, type ListedKey } from "./key-lists.js";
 import type { Report, ZoneReport } from "./report.js";
 import { isAfter, latestOf, serialAfter, takeoverLead } from "./serials.js";
 import { secondariesGroup, type Zone } from "./setup.js";
@@ -92,6 +93,8 @@ export class Roles {
     await attempt("change Knot's running configuration", configure(survey, verdicts, paused));
     const zones = Array.from(verdicts, ([{ name, policy }, { role, problem }]): ZoneReport => {
       const rollovers = paused.has(policy.id) ? "paused" : "automatic";
+      const keys = role === "active" ? state.lists.get(name)?.keys : undefined;
+      const ksk = submittedKsk(keys ?? [], survey.time);
       return {
         zone: name,
         role,
@@ -99,6 +102,8 @@ export class Roles {
         publishedSerial: newestOf(survey.published(name).versions)?.serial,
         rollovers: policy.isAutomatic ? rollovers : "manual",
         problem,
+        awaitedDs: ksk && dsOf(name, dnskeyIn(Buffer.from(ksk.dnskey, "base64"))),
+        awaitedSinceMs: ksk && 1000 * ksk.ready,
       };
     });
     if (state.lists.size > 0 && !survey.sourceSerials.has(setup.peerZone))

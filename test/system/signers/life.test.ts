@@ -35,7 +35,7 @@ needs(newerKnot).describe(
       step(
         "stays valid while the new signers sign in parallel, and the old signer still serves the zone",
         async () => {
-          await startShadow();
+          await startShadow(onCall);
           dns.onValid = async () => await onCall?.expectQuiet(dns);
           const { signer1 } = dns.servers;
           const compare = (): Promise<string> =>
@@ -62,7 +62,14 @@ needs(newerKnot).describe(
 
       step("stays valid through rollovers of the ZSK and the KSK", async () => {
         await dns.roll("ZSK");
-        await dns.roll("KSK");
+        const awaited: Record<string, string | undefined> = {};
+        await dns.roll("KSK", async (name) => {
+          awaited[name] = (await dns.reportOf(dns.active)).zones[0]?.awaitedDs;
+        });
+        const ds = await dns.active.shell("keymgr example.com ds | head -n 1");
+        expect(awaited["ready"]?.toLowerCase()).to.equal(ds.trim().toLowerCase());
+        for (const name of ["published", "confirmed", "removed"])
+          expect(awaited[name], name).to.equal(undefined);
         await dns.inStep();
         const query = `kdig -y $(head -n 1 /etc/knot/secondaries.tsig | cut -c 3-) @127.0.0.1 +time=20 example.com`;
         expect(await dns.standby.shell(`${query} SOA -p ${dns.standby.port}`)).to.include(
@@ -201,7 +208,7 @@ needs(newerKnot).describe(
     }
 
     /** The old signer is a Knot with key files, whose serials are dates. */
-    async function startShadow(): Promise<void> {
+    async function startShadow(onCall?: OnCall): Promise<void> {
       dns = await Reference.create(cluster);
       const { old, source, signer1 } = dns.servers;
       await old.shell(`cat >/etc/knot/knot.conf <<END
@@ -224,6 +231,10 @@ END`);
       await dns.check();
       await dns.boot(signer1);
       await signer1.guide("setup").follow("Pause the rollovers");
+      if (onCall !== undefined) {
+        await dns.reportOf(signer1);
+        expect(await onCall.report(dns)).to.have.nested.property("[0].cause", "no-keys");
+      }
       await signer1.guide("shadow").follow("Start the shadow signer");
     }
 

@@ -322,11 +322,12 @@ export class Reference {
     };
   }
 
-  async roll(role: "KSK" | "ZSK"): Promise<void> {
+  async roll(role: "KSK" | "ZSK", afterStep?: (name: string) => Promise<void>): Promise<void> {
     const [old] = await this.tags(role);
-    for (const step of Object.values(this.stepsOf(role))) {
+    for (const [name, step] of Object.entries(this.stepsOf(role))) {
       await step();
       await this.update();
+      await afterStep?.(name);
     }
     expect(await this.tags(role))
       .to.have.length(1)

@@ -1,5 +1,6 @@
 /** @module The roles and problems of one of two signers, as `thsm-knot-watch.service` has found them. */
 import {
+  dsGuide,
   patienceMs,
   problemsIn,
   readReport,
@@ -8,6 +9,7 @@ import {
 } from "../../../knot/report.js";
 import { directoryIn, keyZones, secondariesGroup } from "../../../knot/setup.js";
 import { asOwner } from "../../../process/users.js";
+import { dayMs } from "../../../util/durations.js";
 import { listText } from "../../../util/key-groups.js";
 import type { Knot } from "../token/applications.js";
 import type { DoctorRun } from "../doctor-run.js";
@@ -29,6 +31,14 @@ export async function checkPair(
     run.reportRisk("KNOT_ZONE", text, `systemctl status ${watchUnit}`);
   } else if (report.timeMs - (report.troubledSinceMs ?? Infinity) >= patienceMs) {
     const text = publicly`thsm knot status has shown a problem for ten minutes or more: ${listText(problemsIn(report), 3)}`;
+    run.reportRisk("KNOT_ZONE", text, "thsm knot status");
+  }
+  // Knot starts the rollover by itself, and only its log asks for the DS record.
+  const waiting = report?.zones.flatMap(({ zone, awaitedSinceMs = Infinity }) =>
+    report.timeMs - awaitedSinceMs >= dayMs ? zone : [],
+  );
+  if (waiting?.length) {
+    const text = publicly`the KSK rollover of ${listText(waiting, 3)} has waited a day or more for the parent's new DS record: see ${dsGuide}`;
     run.reportRisk("KNOT_ZONE", text, "thsm knot status");
   }
   return new Map(report?.zones.map((one) => [one.zone, one]));
