@@ -92,13 +92,19 @@ async function upgrade(options: GlobalOptions, flags: UpgradeFlags): Promise<voi
       obstacle,
     })),
   );
-  const text = results.map(({ host, open }) => describeOpen(host, open)).join("\n\n");
+  const isDone = steps.every(({ state }) => state === "unknown");
+  const text = [
+    ...results.map(({ host, open }) => describeOpen(host, open)),
+    ...(isDone
+      ? ["This host has no step left. You are done when every host prints this line."]
+      : []),
+  ].join("\n\n");
   print(
     options,
     { version: 1, changed, steps },
     flags.skip ? `${text}\nNot checked, because of --skip: ${flags.skip.join(", ")}` : text,
   );
-  if (steps.some(({ state }) => state !== "unknown")) process.exitCode = 3;
+  if (!isDone) process.exitCode = 3;
 }
 
 async function confirmed(

@@ -55,7 +55,10 @@ export function reportOf(
 ): KskReport {
   const { checkedMs, findings = [], zones = {} } = state ?? {};
   const checked = checkedMs === undefined ? undefined : new Date(checkedMs).toISOString();
-  const text = `no request has been checked ${checked === undefined ? "yet" : `since ${checked}`}: see systemctl status thsm-monitor`;
+  const text =
+    checked === undefined
+      ? "no request has been checked yet: the service reads a new accounting.toml within a minute. After that, see systemctl status thsm-monitor"
+      : `no request has been checked since ${checked}: see systemctl status thsm-monitor`;
   const stopped = toFinding({
     code: "AUDIT_KSK_UNCHECKED",
     stream: "THSM_REQ",

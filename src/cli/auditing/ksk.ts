@@ -4,6 +4,7 @@ import { formatFinding, readKskReport, type KskReport } from "../../audit/index.
 import { HsmError } from "../../errors.js";
 import { auditorOf, type SourceFlags } from "../../procedures/auditing/history.js";
 import { actingFor } from "../../process/service-user.js";
+import { counted } from "../../reports/format.js";
 import { oneLine } from "../../util/one-line.js";
 import { print, type GlobalOptions } from "../context.js";
 import { findingsExitCode } from "../exit-codes.js";
@@ -53,8 +54,8 @@ function linesOf({ checked, findings, zones }: KskReport): string[] {
       ...(silent.length === 0 ? [] : [`${zone} is not served by ${silent.join(", ")}`]),
     ]),
     ...findings.map((one) => `${shortId(one)} ${formatFinding(one)}`),
-    `${findings.length} findings${checked === undefined ? "" : ` in the requests until ${checked}`}`,
-    ...(findings.length === 0
+    `${counted(findings.length, "finding")}${checked === undefined ? "" : ` in the requests until ${checked}`}`,
+    ...(findings.every(({ code }) => code === "AUDIT_KSK_UNCHECKED")
       ? []
       : ["Follow docs/repair/incidents.md, “A KSK has signed something unknown”."]),
   ];
