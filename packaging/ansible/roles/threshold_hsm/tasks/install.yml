@@ -40,6 +40,7 @@
   ansible.builtin.import_tasks: join.yml
   when: thsm_roles != [] and not ansible_check_mode
 
+# An import would print its skipped tasks after the message NOT JOINED.
 - name: Set up the signers and the accounting
-  ansible.builtin.import_tasks: standby.yml
+  ansible.builtin.include_tasks: standby.yml
   when: thsm_signers != [] and not ansible_check_mode
