@@ -28,8 +28,17 @@ export async function follow(survey: Survey, zone: string): Promise<boolean> {
   }
   const hasChanged = await kasp.replace(zone, present, list.keys);
   // Also without a change, because an earlier process may have been killed here.
-  // A load from the journal would not restore the source's serial, which a lost database also held.
-  await control.run(served.has(zone) ? "zone-keys-load" : "zone-retransfer", zone);
+  if (served.has(zone)) await control.run("zone-keys-load", zone);
+  else await load(survey, zone);
   state.lists.set(zone, list);
   return hasChanged;
+}
+
+/** Knot may still be loading the zone. A new transfer makes it sign everything again, and empties the journal that an investigation needs. */
+async function load({ kasp, control }: Survey, zone: string): Promise<void> {
+  const retransfer = (): Promise<string> => control.run("zone-retransfer", zone);
+  // A load from the journal would not restore the source's serial, which a lost database also held.
+  if ((await kasp.sourceSerial(zone)) === undefined) await retransfer();
+  // This load follows a running one, and signs with the new keys. Knot before 3.4.8 refuses it for an expired zone.
+  else await control.run("zone-reload", zone).catch(retransfer);
 }

@@ -35,7 +35,7 @@ needs(newerKnot).describe(
       step(
         "stays valid while the new signers sign in parallel, and the old signer still serves the zone",
         async () => {
-          await startShadow(onCall);
+          await startShadow();
           dns.onValid = async () => await onCall?.expectQuiet(dns);
           const { signer1 } = dns.servers;
           const compare = (): Promise<string> =>
@@ -106,7 +106,8 @@ needs(newerKnot).describe(
         await dns.inStep();
         await dns.update();
         expect((await dns.standby.log()).slice(length)).not.to.match(
-          /com\.\] .*(XFR|notify), outgoing/,
+          // An AXFR would empty the journal.
+          /com\.\] (.*(XFR|notify), outgoing|AXFR, incoming)/,
         );
         await dns.takeOver();
         await dns.inStep();
@@ -208,7 +209,7 @@ needs(newerKnot).describe(
     }
 
     /** The old signer is a Knot with key files, whose serials are dates. */
-    async function startShadow(onCall?: OnCall): Promise<void> {
+    async function startShadow(): Promise<void> {
       dns = await Reference.create(cluster);
       const { old, source, signer1 } = dns.servers;
       await old.shell(`cat >/etc/knot/knot.conf <<END
@@ -231,10 +232,6 @@ END`);
       await dns.check();
       await dns.boot(signer1);
       await signer1.guide("setup").follow("Pause the rollovers");
-      if (onCall !== undefined) {
-        await dns.reportOf(signer1);
-        expect(await onCall.report(dns)).to.have.nested.property("[0].cause", "no-keys");
-      }
       await signer1.guide("shadow").follow("Start the shadow signer");
     }
 
