@@ -4,7 +4,7 @@ import { dirname } from "node:path";
 import { Option, type Command } from "commander";
 import { HsmError, reasonOf } from "../errors.js";
 import type { TokenKey } from "../knot/fit.js";
-import { dsGuide, problemsIn, readReport, watchUnit } from "../knot/report.js";
+import { problemsIn, readReport, watchUnit } from "../knot/report.js";
 import { Signer, type KnotPaths } from "../knot/signer.js";
 import { Takeover, type TakeoverResult } from "../knot/takeover.js";
 import { Watch } from "../knot/watch.js";
@@ -29,6 +29,9 @@ interface TakeoverFlags extends KnotPaths {
   readonly force?: readonly string[];
   readonly wait: number;
 }
+
+const awaitedHeading =
+  "KSK rollovers wait for these records (docs/guides/knot.md, “Confirm the new DS record”):";
 
 export function addKnotCommands(program: Command): void {
   const group = program
@@ -190,7 +193,7 @@ async function showStatus(options: GlobalOptions, flags: KnotPaths): Promise<voi
   const awaited = zones.flatMap(({ awaitedDs }) => (awaitedDs ? `    ${oneLine(awaitedDs)}` : []));
   const lines = [
     ...alignColumns([["ZONE", "ROLE", "SERIAL", "PUBLISHED", "ROLLOVERS", "PROBLEM"], ...rows]),
-    ...(awaited.length > 0 ? [`KSK rollovers wait for these records (${dsGuide}):`] : []),
+    ...(awaited.length > 0 ? [awaitedHeading] : []),
     ...awaited,
     ...problems.map((one) => `problem: ${oneLine(one)}`),
     `checked ${Math.round((Date.now() - timeMs) / 1000)} s ago`,

@@ -13,6 +13,8 @@ const lasting: readonly WarningCode[] = [
   "certificate-ends",
   "agent-warning",
   "knot-setup",
+  "ds-awaited",
+  "ksk-finding",
   "keys-run-out",
 ];
 const bootSeconds = 180;

@@ -283,6 +283,16 @@ export const faultTable = {
     replaces: ["key-destroyed"],
   },
   "knot-fault foreign-key": { doctor: "KNOT_ZONE", remedy: "listDestroyed" },
+  "ds-awaited": {
+    meaning: "A KSK rollover has waited a day or more for the parent's new DS record.",
+    urgency: "ticket",
+    onHost: "other",
+  },
+  "ksk-finding": {
+    meaning: "The accounting for KSKs has an open finding.",
+    urgency: "ticket",
+    onHost: "other",
+  },
   "knot-setup": {
     meaning:
       "Knot's setup has a risk that does not stop signing, or a zone with an offline KSK has no SKR yet.",
@@ -635,6 +645,12 @@ export const faultTable = {
       "A node refuses to sign because the streams have changed, or a client has reported the node as a culprit or suspect.",
     advice:
       "Follow docs/repair/incidents.md, “The audit log was altered” or docs/repair/incidents.md, “A misbehaving node”.",
+  },
+  KSK_FINDING: {
+    meaning: "The auditor cannot account for a use of a KSK, or its accounting has stopped.",
+    advice: "Run `thsm audit ksk` on the auditor, and follow its advice.",
+    warning: "ksk-finding",
+    isRisk: true,
   },
   SOCKET_WRONG: {
     meaning: "`pkcs11.conf` names a different socket than the one that the daemon listens on.",

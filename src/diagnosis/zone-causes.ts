@@ -119,7 +119,6 @@ export const zoneCauses = {
   ],
   loading: ["pending", "is being loaded and signed for the first time"],
   "no-skr": ["pending", "awaits its first SKR"],
-  "no-keys": ["pending", "has no keys yet: generate them, or run thsm knot takeover"],
   stopped: ["pending", "has never been served, because Knot is not running"],
 } as const;
 

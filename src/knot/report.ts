@@ -34,8 +34,6 @@ export class Report {
   @IsArray() @IsString({ each: true }) problems!: readonly string[];
 }
 
-export const dsGuide = "docs/guides/knot.md, “Confirm the new DS record”";
-
 export function problemsIn({ zones, problems }: Pick<Report, "zones" | "problems">): string[] {
   return [
     ...problems,

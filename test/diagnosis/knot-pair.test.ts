@@ -30,11 +30,13 @@ describe("a KSK rollover that waits for the parent", () => {
     const settings = { section: () => ({ has: () => true }), get: () => storage };
     const knot = { settings, user: currentUser(), running: {} } as unknown as Knot;
     await checkPair(run.of("signer"), knot);
-    return run.warnings.map(({ text }) => text);
+    return run.warnings.map(({ warning, text }) => `${warning} ${text}`);
   }
 
   it("is reported after a day", async () => {
     expect(await warningsAfter(23)).to.deep.equal([]);
-    expect((await warningsAfter(25)).join()).to.match(/^the KSK rollover of a\.test\. has waited/);
+    expect((await warningsAfter(25)).join()).to.match(
+      /^ds-awaited the KSK rollover of a\.test has waited/,
+    );
   });
 });

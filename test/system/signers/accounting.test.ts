@@ -180,8 +180,11 @@ for (const algorithm of ["P-256", "RSA"]) {
         expect(
           (await cluster.thsm("audit", "list", "--session", finding!.session!)).text,
         ).to.include("pkcs11-tool");
+        const doctor = async (): Promise<string> => (await cluster.thsm("doctor", auditor)).text;
+        expect(await doctor()).to.match(/KSK_FINDING .*AUDIT_KSK_UNEXPLAINED/);
         await acknowledge("AUDIT_KSK_UNEXPLAINED");
         expect(await findings()).to.deep.equal([]);
+        expect(await doctor()).not.to.include("KSK_FINDING");
       });
 
       step("reports the loss of its own state", async () => {

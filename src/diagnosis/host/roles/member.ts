@@ -15,6 +15,7 @@ import { IsPath, readConfig, readText } from "../../../identity/settings-file.js
 import { readLogin } from "../../../streams/connection/login.js";
 import { IsInt, IsOptional, IsString } from "../../../validation/validators.js";
 import { keptBackupsOf } from "../../../members/member.js";
+import { checkAccounting } from "./accounting.js";
 import { noteCopies } from "./backups.js";
 import { checkCertificates } from "../files/certificates.js";
 import {
@@ -129,6 +130,8 @@ export async function readMember(
       await run.passes(directory, () => asOwner(owner, () => checkSpace(run, directory)));
     if (login && kept) await noteCopies(run, { name: login.name, owner }, kept);
   }
+  if (login?.role === "auditor")
+    await run.passes("the accounting for KSKs", () => checkAccounting(run, owner, path));
   // A member with a fault in its files may still be able to report it.
   const role =
     login?.role ??

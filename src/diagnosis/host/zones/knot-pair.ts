@@ -1,6 +1,5 @@
 /** @module The roles and problems of one of two signers, as `thsm-knot-watch.service` has found them. */
 import {
-  dsGuide,
   patienceMs,
   problemsIn,
   readReport,
@@ -38,8 +37,8 @@ export async function checkPair(
     report.timeMs - awaitedSinceMs >= dayMs ? zone : [],
   );
   if (waiting?.length) {
-    const text = publicly`the KSK rollover of ${listText(waiting, 3)} has waited a day or more for the parent's new DS record: see ${dsGuide}`;
-    run.reportRisk("KNOT_ZONE", text, "thsm knot status");
+    const text = publicly`the KSK rollover of ${run.facts.named(waiting)} has waited a day or more for the parent's new DS record: see docs/guides/knot.md, “Confirm the new DS record”`;
+    run.reportAs("ds-awaited", "KNOT_ZONE", text, "thsm knot status");
   }
   return new Map(report?.zones.map((one) => [one.zone, one]));
 }

@@ -131,16 +131,13 @@ export async function askKnot(
     const listing = keystores.length > 0 ? listings.get(name) : undefined;
     if (!isSigned) return [name, { listing, isRelayed: true }];
     const keys = isOnToken ? "token" : keystores.length === 0 ? "elsewhere" : undefined;
+    const hint = waiting.has(name) ? "no-skr" : running === undefined ? "stopped" : hintOf(zone);
     const isOffline = policy.get("offline-ksk") === "on";
     const refreshMs = 1000 * Number(policy.get("rrsig-refresh") ?? 0) || undefined;
     const part = {
       rolls: policy.get("manual") !== "on",
       ...(pair && pairedZone(knot, name, pair.get(name), saved.get(name))),
     };
-    // The reference setup generates no key before its first takeover.
-    const lacksKeys = part.role === "shadow" && !isLoaded(zone) && !listing?.keys.length;
-    const own = running === undefined ? "stopped" : lacksKeys ? "no-keys" : hintOf(zone);
-    const hint = waiting.has(name) ? "no-skr" : own;
     return [
       name,
       {

@@ -17,7 +17,7 @@ export interface SignedZone {
   /** Another signer makes the RRSIGs of the DNSKEY RRset, at its own times. */
   readonly isOffline?: boolean;
   readonly hint?:
-    | Extract<ZoneCause, "stalled" | "loading" | "no-skr" | "no-keys" | "stopped" | "unchecked">
+    | Extract<ZoneCause, "stalled" | "loading" | "no-skr" | "stopped" | "unchecked">
     | undefined;
   readonly role?: SignerRole | undefined;
   /** It starts rollovers by itself. */

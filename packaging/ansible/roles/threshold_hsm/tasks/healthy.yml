@@ -2,7 +2,9 @@
 - name: Require a healthy cluster
   vars:
     thsm_seen: "{{ thsm_status.stdout | default('{}', true) | from_json }}"
-    thsm_findings: "{{ thsm_seen.findings | default([]) | rejectattr('code', 'in', ['restart-needed'] + thsm_accepted_warnings) | list }}"
+    # These make no restart unsafe, and the last two can last for days.
+    thsm_harmless: [restart-needed, ds-awaited, ksk-finding]
+    thsm_findings: "{{ thsm_seen.findings | default([]) | rejectattr('code', 'in', thsm_harmless + thsm_accepted_warnings) | list }}"
     # An edited configuration has another code than replaced files, but the same cause.
     thsm_warnings: >-
       {{ thsm_findings | selectattr('cause', 'undefined') | list
