@@ -107,7 +107,7 @@ export class Roles {
       };
     });
     if (state.lists.size > 0 && !survey.sourceSerials.has(setup.peerZone))
-      problems.push(silentPeer);
+      problems.push(zones.some(({ role }) => role === "standby") ? silentActive : silentPeer);
     return { report: { timeMs, stamp, zones, problems: [...setup.faults, ...problems] }, survey };
   }
 
@@ -279,6 +279,7 @@ async function addedAmong(
 }
 
 export const silentPeer = "the other signer does not answer";
+const silentActive = `${silentPeer}. If it is down, no updates are published until you run thsm knot takeover on this standby`;
 const notLoaded = "Knot has not loaded the zone: see Knot's log";
 const noAnswer = "no secondary answers this signer's queries over TCP";
 

@@ -280,7 +280,7 @@ export class Takeover {
       this.#obstacles = [
         ...pending,
         ...problems
-          .filter((one) => one !== silentPeer)
+          .filter((one) => !one.startsWith(silentPeer))
           .map((reason) => ({ reason, remedy: readLog })),
       ];
       if (this.#obstacles.length === 0 || performance.now() > endMs) {

@@ -162,7 +162,10 @@ export class Applications {
     user.sockets++;
     this.#sockets++;
     if (application.sockets === 1 && !isProbe(hello))
-      application.log.info({ event: "application-connected" }, "application connected");
+      application.log.info(
+        { event: "application-connected", uid: user.uid },
+        "application connected",
+      );
     return application;
   }
 
