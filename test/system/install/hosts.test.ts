@@ -248,7 +248,7 @@ needs(...machine).describe("the Debian packages, on simulated hosts with systemd
       await hosts.on(
         "n1",
         `mkdir /etc/systemd/system/thsm-node@node.service.d; cd $_
-      printf '[Service]\\nMemoryDenyWriteExecute=yes\\n' >more.conf; systemctl daemon-reload`,
+      printf '[Service]\\nNice=1\\n' >more.conf; systemctl daemon-reload`,
       );
       // The first segment may have no request. Its file then has 20 bytes, and gzip ignores added zeros.
       await hosts.on("aud", "truncate -s 10 /var/lib/thsm-archive/000001/THSM_REQ.ndjson.gz");
