@@ -24,8 +24,8 @@ always produces the same bytes. To resume an interrupted export, run the same
 command again. manifest.json is written last and marks the export as complete.
 
 Example:
-  thsm audit export --compress /archive/2026-11-22
-  thsm audit verify --offline /archive/2026-11-22
+  thsm audit export --compress /var/tmp/audit-2026-11-22
+  thsm audit verify --offline /var/tmp/audit-2026-11-22
 
 Exit codes:
   0  the export is complete
