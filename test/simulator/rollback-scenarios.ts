@@ -224,6 +224,8 @@ async function restore(world: World): Promise<void> {
   };
   world.command(alice, () => new Dealer(world, alice, record.keyId).redeal(record, move));
   await seconds(world, 2);
+  // A restore that is still in progress must not pass for a refused one.
+  await world.run();
 }
 
 async function eraseUnrecorded(world: World): Promise<void> {
