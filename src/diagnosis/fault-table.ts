@@ -291,7 +291,7 @@ export const faultTable = {
   "ksk-finding": {
     meaning: "The accounting for KSKs has an open finding.",
     urgency: "ticket",
-    onHost: "other",
+    onHost: "endangers",
   },
   "knot-setup": {
     meaning:

@@ -93,6 +93,15 @@ describe("thsm status on a name server", function () {
     expect(await after(new HsmError("ERR_INVALID_ARGUMENT", "none"))).to.deep.equal([]);
   });
 
+  it("keeps a finding of the accounting for KSKs on a host that has not joined", async () => {
+    const own = await checkOwnHost(at("client/client.toml"), true, async (...settings) => {
+      const run = await examine(...settings);
+      run.report("KSK_FINDING", "the accounting for KSKs has open findings", "thsm audit ksk");
+      return run;
+    });
+    expect(own.flatMap(findingsIn).map(({ code }) => code)).to.deep.equal(["ksk-finding"]);
+  });
+
   it("has no finding when all is well, without a daemon, or for an operator", async () => {
     expect(await codes()).to.deep.equal([]);
     answer = Buffer.alloc(0);

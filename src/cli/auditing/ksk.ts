@@ -44,7 +44,7 @@ Exit codes:
     });
 }
 
-function linesOf({ checked, findings, zones }: KskReport): string[] {
+export function linesOf({ checked, findings, zones }: KskReport): string[] {
   return [
     ...zones.flatMap(({ zone, silent, keys }) => [
       ...keys.map(
@@ -55,7 +55,8 @@ function linesOf({ checked, findings, zones }: KskReport): string[] {
     ]),
     ...findings.map((one) => `${shortId(one)} ${formatFinding(one)}`),
     `${counted(findings.length, "finding")}${checked === undefined ? "" : ` in the requests until ${checked}`}`,
-    ...(findings.every(({ code }) => code === "AUDIT_KSK_UNCHECKED")
+    // A stopped service or an unseen zone concerns no request, so there is nothing to investigate.
+    ...(findings.every(({ code, seq }) => code === "AUDIT_KSK_UNCHECKED" && seq.length === 0)
       ? []
       : ["Follow docs/repair/incidents.md, “A KSK has signed something unknown”."]),
   ];
