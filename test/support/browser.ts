@@ -83,12 +83,20 @@ export class Browser {
     }
     await this.send("Page.navigate", { url });
     // The reply comes when the page starts to arrive, and a script can read a partly parsed page.
-    const isLoaded = 'location.href !== "about:blank" && document.readyState === "complete"';
-    await eventually(
-      "the page has loaded",
-      async () => (await this.evaluate(isLoaded)) === true,
-      120_000,
-    );
+    await this.until('location.href !== "about:blank" && document.readyState === "complete"');
+  }
+
+  /** A redirect or a form can replace the page during an evaluation. The condition then applies to the new page. */
+  async until(condition: string): Promise<void> {
+    const isMet = (): Promise<boolean> =>
+      this.evaluate(condition).then(
+        (value) => value === true,
+        (error: Error) => {
+          if (/target navigated|execution context/i.test(error.message)) return false;
+          throw error;
+        },
+      );
+    await eventually(condition, isMet, 120_000);
   }
 
   async evaluate(expression: string): Promise<unknown> {

@@ -39,11 +39,11 @@ needs(slow, need(chromium !== undefined, "Chromium")).describe("the manual's sit
   // A request that leaves file:// is refused, and so causes a complaint.
   afterEach(() => expect(browser.complaints.splice(0)).to.deep.equal([]));
 
-  const until = (condition: string): Promise<unknown> =>
-    eventually(condition, async () => (await browser.evaluate(condition)) === true, 60_000);
   async function open(page: string, endsAt = page): Promise<void> {
     await browser.open(`${pathToFileURL(dir).href}/${page}`);
-    await until(`location.href.endsWith("/${endsAt}") && document.readyState === "complete"`);
+    await browser.until(
+      `location.href.endsWith("/${endsAt}") && document.readyState === "complete"`,
+    );
   }
 
   it("finds the section that answers a question", async () => {
@@ -52,7 +52,7 @@ needs(slow, need(chromium !== undefined, "Chromium")).describe("the manual's sit
       await browser.evaluate(
         `document.forms[0].q.value = ${JSON.stringify(question)}; document.forms[0].submit()`,
       );
-      await until('document.querySelector("#results a") !== null');
+      await browser.until('document.querySelector("#results a") !== null');
       const links = '[...document.querySelectorAll("#results a")].slice(0, 5).join("\\n")';
       expect(await browser.evaluate(links), question).to.include(answer);
     }
@@ -67,7 +67,7 @@ needs(slow, need(chromium !== undefined, "Chromium")).describe("the manual's sit
     expect(pages).to.include("docs/start/concepts.html");
     for (const page of pages) {
       await open(page);
-      await until(
+      await browser.until(
         '!document.querySelector(".language-mermaid") && !!document.querySelector("figure svg")',
       );
     }
