@@ -2,6 +2,7 @@
 import { HsmError } from "../errors.js";
 import { has, signersOf, tagsOf } from "./fit.js";
 import { isNewer } from "./key-lists.js";
+import { isAfter } from "./serials.js";
 import type { Survey } from "./signer.js";
 import { newestOf } from "./versions.js";
 
@@ -29,16 +30,19 @@ export async function follow(survey: Survey, zone: string): Promise<boolean> {
   const hasChanged = await kasp.replace(zone, present, list.keys);
   // Also without a change, because an earlier process may have been killed here.
   if (served.has(zone)) await control.run("zone-keys-load", zone);
-  else await load(survey, zone);
+  else await load(survey, zone, present.length > 0);
   state.lists.set(zone, list);
   return hasChanged;
 }
 
 /** Knot may still be loading the zone. A new transfer makes it sign everything again, and empties the journal that an investigation needs. */
-async function load({ kasp, control }: Survey, zone: string): Promise<void> {
+async function load(survey: Survey, zone: string, hadKeys: boolean): Promise<void> {
+  const { kasp, control, sourceSerials } = survey;
   const retransfer = (): Promise<string> => control.run("zone-retransfer", zone);
-  // A load from the journal would not restore the source's serial, which a lost database also held.
-  if ((await kasp.sourceSerial(zone)) === undefined) await retransfer();
+  const [signed, offered] = [await kasp.sourceSerial(zone), sourceSerials.get(zone)];
+  // With a new database, Knot stores the signed zone's serial as the source's, and would then miss updates.
+  if (!hadKeys || signed === undefined || offered === undefined || isAfter(signed, offered))
+    await retransfer();
   // This load follows a running one, and signs with the new keys. Knot before 3.4.8 refuses it for an expired zone.
   else await control.run("zone-reload", zone).catch(retransfer);
 }
