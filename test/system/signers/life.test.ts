@@ -63,10 +63,11 @@ needs(newerKnot).describe(
       step("stays valid through rollovers of the ZSK and the KSK", async () => {
         await dns.roll("ZSK");
         const awaited: Record<string, string | undefined> = {};
+        let ds = "";
         await dns.roll("KSK", async (name) => {
+          if (name === "ready") ds = `example.com. DS ${await dns.waitingDs()}`;
           awaited[name] = (await dns.reportOf(dns.active)).zones[0]?.awaitedDs;
         });
-        const ds = await dns.active.shell("keymgr example.com ds | head -n 1");
         expect(awaited["ready"]?.toLowerCase()).to.equal(ds.trim().toLowerCase());
         for (const name of ["published", "confirmed", "removed"])
           expect(awaited[name], name).to.equal(undefined);
