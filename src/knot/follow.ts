@@ -2,7 +2,6 @@
 import { HsmError } from "../errors.js";
 import { has, signersOf, tagsOf } from "./fit.js";
 import { isNewer } from "./key-lists.js";
-import { isAfter } from "./serials.js";
 import type { Survey } from "./signer.js";
 import { newestOf } from "./versions.js";
 
@@ -27,22 +26,21 @@ export async function follow(survey: Survey, zone: string): Promise<boolean> {
     const text = `the other signer's list was not applied, because it lacks key ${tagsOf(needed)}, which signs the published zone`;
     throw new HsmError("ERR_CONFLICT", text);
   }
+  const isIntact =
+    present.length > 0 && own?.keys.every(({ dnskey }) => has(present, dnskey)) === true;
   const hasChanged = await kasp.replace(zone, present, list.keys);
   // Also without a change, because an earlier process may have been killed here.
   if (served.has(zone)) await control.run("zone-keys-load", zone);
-  else await load(survey, zone, present.length > 0);
+  else await load(survey, zone, isIntact);
   state.lists.set(zone, list);
   return hasChanged;
 }
 
 /** Knot may still be loading the zone. A new transfer makes it sign everything again, and empties the journal that an investigation needs. */
-async function load(survey: Survey, zone: string, hadKeys: boolean): Promise<void> {
-  const { kasp, control, sourceSerials } = survey;
+async function load({ control }: Survey, zone: string, isIntact: boolean): Promise<void> {
   const retransfer = (): Promise<string> => control.run("zone-retransfer", zone);
-  const [signed, offered] = [await kasp.sourceSerial(zone), sourceSerials.get(zone)];
   // With a new database, Knot stores the signed zone's serial as the source's, and would then miss updates.
-  if (!hadKeys || signed === undefined || offered === undefined || isAfter(signed, offered))
-    await retransfer();
+  if (!isIntact) await retransfer();
   // This load follows a running one, and signs with the new keys. Knot before 3.4.8 refuses it for an expired zone.
   else await control.run("zone-reload", zone).catch(retransfer);
 }

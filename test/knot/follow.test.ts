@@ -4,22 +4,16 @@ import { follow } from "../../src/knot/follow.js";
 import type { Survey } from "../../src/knot/signer.js";
 
 describe("a signer that gets new keys while Knot does not serve the zone", () => {
-  async function commandsWith(changes: object = {}): Promise<string[]> {
-    const { signed, offered, present, refused } = {
-      signed: 7,
-      offered: 8,
-      present: [{}],
-      refused: "",
-      ...changes,
-    };
+  const keys = ["aa", "bb"].map((id) => ({ id, dnskey: id }));
+
+  async function commandsWith(present: object[], refused = ""): Promise<string[]> {
     const commands: string[] = [];
     const survey = {
-      state: { lists: new Map() },
-      copies: new Map([["a.", { zone: "a.", since: 2, revision: 1, keys: [] }]]),
+      state: { lists: new Map([["a.", { zone: "a.", since: 1, revision: 1, keys }]]) },
+      copies: new Map([["a.", { zone: "a.", since: 2, revision: 1, keys }]]),
       served: new Map(),
-      sourceSerials: new Map([["a.", offered]]),
       published: () => ({ versions: [], isAnswered: true }),
-      kasp: { list: () => present, replace: () => true, sourceSerial: () => signed },
+      kasp: { list: () => present, replace: () => true },
       control: {
         run: (command: string) =>
           commands.push(command) && command === refused
@@ -32,24 +26,16 @@ describe("a signer that gets new keys while Knot does not serve the zone", () =>
   }
 
   it("keeps the zone's journal", async () => {
-    expect(await commandsWith()).to.deep.equal(["zone-reload"]);
-    expect(await commandsWith({ offered: 7 })).to.deep.equal(["zone-reload"]);
+    expect(await commandsWith(keys)).to.deep.equal(["zone-reload"]);
   });
 
-  it("transfers the zone again if the stored serial may not be the source's", async () => {
-    for (const one of [
-      { present: [] },
-      { signed: undefined },
-      { signed: 9 },
-      { offered: undefined },
-    ])
-      expect(await commandsWith(one), Object.entries(one).join()).to.deep.equal([
-        "zone-retransfer",
-      ]);
+  it("transfers the zone again if its database is lost, also after an interrupted repair", async () => {
+    expect(await commandsWith([])).to.deep.equal(["zone-retransfer"]);
+    expect(await commandsWith(keys.slice(1))).to.deep.equal(["zone-retransfer"]);
   });
 
   it("transfers the zone again if it has expired", async () => {
-    expect(await commandsWith({ refused: "zone-reload" })).to.deep.equal([
+    expect(await commandsWith(keys, "zone-reload")).to.deep.equal([
       "zone-reload",
       "zone-retransfer",
     ]);
