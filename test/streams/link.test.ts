@@ -201,12 +201,14 @@ describe("a member's connection to one of three NATS servers", function () {
         const info = { ...JSON.parse(packet.payload.toString()), cluster: { name: "zones" } };
         return [{ ...packet, payload: Buffer.from(JSON.stringify(info)) }];
       };
-      const reader = new StreamReader(connection);
+      // The reader waits for a leader's answer, which only another server gives.
+      const state = new StreamReader(connection).state("THSM_KEY");
       for (let ms = 0; ms < 3000; ms += 500) {
-        await reader.state("THSM_KEY");
+        await connection.flush();
         await clock.advance(500);
       }
       await clock.until("another server", () => present() !== undefined && isConnected(connection));
+      await pastShortWaits(state);
     } finally {
       isolated.close();
     }
