@@ -15,6 +15,7 @@ import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import { readCluster } from "../../../src/identity/cluster.js";
 import { FrameReader } from "../../../src/pkcs11-bridge/rpc/framing.js";
 import { sharedConsumer } from "../../../src/streams/layout/settings.js";
+import { verifyMessage } from "../../../src/streams/wire/envelope.js";
 import { succeed, type Outcome } from "../../support/run.js";
 import { Chance, seed } from "../../support/random.js";
 import { nodeProgram, TestCluster } from "../../support/dev-cluster.js";
@@ -143,10 +144,20 @@ describe(`a cluster that is flooded with invalid messages (THSM_SEED=${seed})`, 
   /** Answers of nodes that hold a share, which nobody but this test may cause. */
   async function sharesGiven(): Promise<Set<unknown>> {
     const history = await readHistory(cluster);
-    const given = history
-      .map(bodyOf)
-      .filter(({ shares, n }) => shares !== undefined && n !== undefined);
-    return new Set(given.map(({ request }) => request));
+    const members = await readCluster(join(cluster.dir, "provisioner/cluster.toml"));
+    const given = new Set<unknown>();
+    for (const message of history) {
+      const { shares, n, request } = bodyOf(message);
+      if (shares === undefined || n === undefined) continue;
+      try {
+        verifyMessage(members, message);
+        given.add(request);
+      } catch {
+        // The stream also stores the intruder's altered copies of answers.
+      }
+    }
+    expect(given.size, "authentic answers").to.be.above(0);
+    return given;
   }
 
   async function expectUnharmed(before: unknown): Promise<void> {
