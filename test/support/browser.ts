@@ -83,11 +83,12 @@ export class Browser {
     }
     await this.send("Page.navigate", { url });
     // The reply comes when the page starts to arrive, and a script can read a partly parsed page.
-    await this.until('location.href !== "about:blank" && document.readyState === "complete"');
+    const isLoaded = 'location.href !== "about:blank" && document.readyState === "complete"';
+    await this.until(isLoaded, 120_000);
   }
 
   /** A redirect or a form can replace the page during an evaluation. The condition then applies to the new page. */
-  async until(condition: string): Promise<void> {
+  async until(condition: string, timeoutMs: number = 60_000): Promise<void> {
     const isMet = (): Promise<boolean> =>
       this.evaluate(condition).then(
         (value) => value === true,
@@ -96,7 +97,7 @@ export class Browser {
           throw error;
         },
       );
-    await eventually(condition, isMet, 120_000);
+    await eventually(condition, isMet, timeoutMs);
   }
 
   async evaluate(expression: string): Promise<unknown> {
