@@ -160,12 +160,17 @@ needs(...machine).describe("the Debian packages, on simulated hosts with systemd
     async () => {
       await hosts.on("admin", `systemctl start ${renewalUnit}.service`);
       const files = Object.entries({ n1: "/etc/thsm/cert.pem", nats: "/etc/nats/tls/server.crt" });
-      for (const [host, file] of files) await hosts.on(host, `cp ${file} before`);
-      // Root acts as the owner of the cluster's directory.
-      await hosts.on("admin", "thsm cluster renew");
+      for (const renew of [
+        () => hosts.asAdmin("thsm cluster renew --dir my-cluster"),
+        // Root acts as the owner of the cluster's directory.
+        () => hosts.on("admin", "thsm cluster renew"),
+      ]) {
+        for (const [host, file] of files) await hosts.on(host, `cp ${file} before`);
+        await renew();
+        for (const [host, file] of files) await hosts.until(host, `! cmp ${file} before`);
+      }
       expect(await hosts.on("admin", "thsm cluster bundle 2>&1")).not.to.include("warning");
       expect(await hosts.on("admin", "find ~ada/my-cluster ! -user ada")).to.equal("");
-      for (const [host, file] of files) await hosts.until(host, `! cmp ${file} before`);
       await expectSilence();
     },
   );
@@ -347,6 +352,7 @@ needs(...machine, slow, releasedBuild(previousRelease)).describe(
       await hosts.report();
       // The manual and the Ansible role work as root.
       await hosts.on("admin", "thsm cluster upgrade --yes");
+      await hosts.asAdmin("thsm cluster upgrade --yes");
       for (const node of nodes) {
         const script = "thsm node move-identity; thsm cluster upgrade; ls /etc/thsm";
         expect(await hosts.on(node, script)).to.not.match(/identity\.json|login\.nk|key\.pem/);
