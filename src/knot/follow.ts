@@ -1,7 +1,7 @@
 /** @module Applies the other signer's list of keys to this signer's database. */
 import { HsmError } from "../errors.js";
 import { has, signersOf, tagsOf } from "./fit.js";
-import { isNewer } from "./key-lists.js";
+import { isNewer, type ListedKey } from "./key-lists.js";
 import type { Survey } from "./signer.js";
 import { newestOf } from "./versions.js";
 
@@ -26,21 +26,22 @@ export async function follow(survey: Survey, zone: string): Promise<boolean> {
     const text = `the other signer's list was not applied, because it lacks key ${tagsOf(needed)}, which signs the published zone`;
     throw new HsmError("ERR_CONFLICT", text);
   }
-  const isIntact =
-    present.length > 0 && own?.keys.every(({ dnskey }) => has(present, dnskey)) === true;
-  const hasChanged = await kasp.replace(zone, present, list.keys);
+  // The signing keys come last, because the check above takes them as the sign of a finished repair.
+  const rankOf = ({ dnskey }: ListedKey): number => Number(signers.includes(dnskey));
+  const ordered = list.keys.toSorted((one, other) => rankOf(one) - rankOf(other));
+  const hasChanged = await kasp.replace(zone, present, ordered);
   // Also without a change, because an earlier process may have been killed here.
   if (served.has(zone)) await control.run("zone-keys-load", zone);
-  else await load(survey, zone, isIntact);
+  else await load(survey, zone, present.length > 0);
   state.lists.set(zone, list);
   return hasChanged;
 }
 
 /** Knot may still be loading the zone. A new transfer makes it sign everything again, and empties the journal that an investigation needs. */
-async function load({ control }: Survey, zone: string, isIntact: boolean): Promise<void> {
+async function load({ control }: Survey, zone: string, hadKeys: boolean): Promise<void> {
   const retransfer = (): Promise<string> => control.run("zone-retransfer", zone);
-  // With a new database, Knot stores the signed zone's serial as the source's, and would then miss updates.
-  if (!isIntact) await retransfer();
+  // A new database lacks the source's serial that belongs to the journal.
+  if (!hadKeys) await retransfer();
   // This load follows a running one, and signs with the new keys. Knot before 3.4.8 refuses it for an expired zone.
   else await control.run("zone-reload", zone).catch(retransfer);
 }

@@ -19,10 +19,13 @@ export function tagOf(dnskey: string): number {
 export class Kasp {
   readonly #setup: Setup;
   readonly #configFile: string;
+  readonly #offered: ReadonlyMap<string, number>;
 
-  constructor(setup: Setup, configFile: string) {
+  /** `offered` has the serials of the zones whose source answers. */
+  constructor(setup: Setup, configFile: string, offered: ReadonlyMap<string, number>) {
     this.#setup = setup;
     this.#configFile = configFile;
+    this.#offered = offered;
   }
 
   /** `known` saves a process for each of its keys. */
@@ -73,6 +76,7 @@ export class Kasp {
         (one) =>
           one.id === key.id && one.dnskey === key.dnskey && one.isPublicOnly === key.isPublicOnly,
       );
+    if (present.length === 0) await this.#awaitTransfer(zone);
     // Imports need the token, and so come before any key is retired.
     for (const key of changed.filter((one) => !isPresent(one))) await this.#import(zone, key);
     await this.#keep(zone, present);
@@ -88,6 +92,16 @@ export class Kasp {
     }
     for (const { id } of surplus) await this.#forget(zone, id);
     return true;
+  }
+
+  /**
+   * Stores a serial far before the source's, so that Knot's next refresh transfers the whole zone. With a new database,
+   * Knot would store its journal's signed serial as the source's as soon as it has keys, and then miss every update.
+   */
+  async #awaitTransfer(zone: string): Promise<void> {
+    const offered = this.#offered.get(zone);
+    const earlier = offered === undefined ? 0 : (offered - 2 ** 30) >>> 0;
+    await this.#keymgr(zone, "master-serial", String(earlier));
   }
 
   async #import(zone: string, key: ListedKey): Promise<void> {

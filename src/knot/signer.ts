@@ -99,7 +99,7 @@ export class Signer {
       setup,
       state,
       control,
-      kasp: new Kasp(setup, this.configFile),
+      kasp: new Kasp(setup, this.configFile, sourceSerials),
       kaspStamp: stampOf(join(setup.kasp, "data.mdb")),
       transactions,
       served,

@@ -25,13 +25,13 @@ describe("a signer that gets new keys while Knot does not serve the zone", () =>
     return commands;
   }
 
-  it("keeps the zone's journal", async () => {
+  it("keeps the zone's journal, also if the operator has deleted a key", async () => {
     expect(await commandsWith(keys)).to.deep.equal(["zone-reload"]);
+    expect(await commandsWith(keys.slice(1))).to.deep.equal(["zone-reload"]);
   });
 
-  it("transfers the zone again if its database is lost, also after an interrupted repair", async () => {
+  it("transfers the zone again if its database is lost", async () => {
     expect(await commandsWith([])).to.deep.equal(["zone-retransfer"]);
-    expect(await commandsWith(keys.slice(1))).to.deep.equal(["zone-retransfer"]);
   });
 
   it("transfers the zone again if it has expired", async () => {
@@ -40,4 +40,35 @@ describe("a signer that gets new keys while Knot does not serve the zone", () =>
       "zone-retransfer",
     ]);
   });
+});
+
+describe("a signer that rebuilds its lost database from its own list", () => {
+  const keys = ["ksk", "zsk", "retired"].map((id) => ({ id, dnskey: id }));
+  const published = { serial: 1, keySigners: ["ksk"], zoneSigners: ["zsk"] };
+
+  for (const limit of keys.keys()) {
+    it(`restores every key, although it is killed after ${limit} of the imports`, async () => {
+      const present: object[] = [];
+      const round = (imports: number): Promise<boolean> => {
+        const replace = (_: string, before: object[], wanted: object[]): boolean => {
+          const missing = wanted.filter((key) => !before.includes(key));
+          present.push(...missing.slice(0, imports));
+          if (missing.length > imports) throw new Error("killed");
+          return true;
+        };
+        const survey = {
+          state: { lists: new Map([["a.", { zone: "a.", since: 1, revision: 1, keys }]]) },
+          copies: new Map(),
+          served: new Map(),
+          published: () => ({ versions: [published], isAnswered: true }),
+          kasp: { list: () => [...present], replace },
+          control: { run: () => Promise.resolve("OK") },
+        };
+        return follow(survey as unknown as Survey, "a.");
+      };
+      expect(await round(limit).catch(String)).to.equal("Error: killed");
+      await round(Infinity);
+      expect(present).to.have.members(keys);
+    });
+  }
 });

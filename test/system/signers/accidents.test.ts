@@ -84,6 +84,20 @@ needs(newerKnot).describe("an active and a standby Knot signer", function () {
       expect(await dns.tags("ZSK", signer)).to.deep.equal(tags);
   });
 
+  it("fetch the source's updates after Knot has loaded its journal with a rebuilt KASP database", async () => {
+    const { active, servers } = dns;
+    await Promise.all([active.kill(), servers.source.kill()]);
+    await active.shell("rm -r /var/lib/knot/keys");
+    await dns.boot(active);
+    await until(
+      "Knot has loaded the journal",
+      async () => (await active.attempt("knotc -b zone-reload example.com")).code === 0,
+    );
+    await servers.source.start();
+    await dns.update();
+    await dns.inStep();
+  });
+
   it("resume signing from the secondaries' zone data and the token's keys after both signers lose their disks", async () => {
     await dns.follow("knot", "Roll the KSK");
     for (const signer of [dns.active, dns.standby]) {
