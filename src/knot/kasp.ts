@@ -10,6 +10,7 @@ import { HsmError } from "../errors.js";
 import { open, writeFile } from "../process/files.js";
 import { runTool, textOf } from "./control.js";
 import { isSame, keyWith, timerNames, type ListedKey } from "./key-lists.js";
+import { unknownSerial } from "./serials.js";
 import type { Setup } from "./setup.js";
 
 export function tagOf(dnskey: string): number {
@@ -95,12 +96,12 @@ export class Kasp {
   }
 
   /**
-   * Stores a serial far before the source's, so that Knot's next refresh transfers the whole zone. With a new database,
-   * Knot would store its journal's signed serial as the source's as soon as it has keys, and then miss every update.
+   * Stores a serial far before the source's, so that Knot's next refresh transfers the whole zone. With a new database, even
+   * a failed load makes Knot store its journal's signed serial as the source's. Knot would then miss every update.
    */
   async #awaitTransfer(zone: string): Promise<void> {
     const offered = this.#offered.get(zone);
-    const earlier = offered === undefined ? 0 : (offered - 2 ** 30) >>> 0;
+    const earlier = offered === undefined ? unknownSerial : (offered - 2 ** 30) >>> 0;
     await this.#keymgr(zone, "master-serial", String(earlier));
   }
 

@@ -12,7 +12,7 @@ import { Flow } from "./flow.js";
 import { follow } from "./follow.js";
 import { isSame, submittedKsk, type ListedKey } from "./key-lists.js";
 import type { Report, ZoneReport } from "./report.js";
-import { isAfter, latestOf, serialAfter, takeoverLead } from "./serials.js";
+import { hasReached, isAfter, latestOf, serialAfter, takeoverLead } from "./serials.js";
 import { secondariesGroup, type Zone } from "./setup.js";
 import type { Signer, Survey } from "./signer.js";
 import { delegationsOf, newestOf, type Version } from "./versions.js";
@@ -176,12 +176,13 @@ export class Roles {
     // Until the secondaries accept a takeover, the other signer rolls on. After a restore, its list is the newer one.
     const mayBeOutdated = !isAccepted || (!isFed && (!served || isBehind || misfit));
     // The comparisons below decide whether a list that cannot be applied matters.
-    if (mayBeOutdated && (await follow(survey, name).catch(() => false)))
-      return waiting("Knot is loading newer keys");
+    const followed = mayBeOutdated && (await follow(survey, name).catch(reasonOf));
+    if (followed === true) return waiting("Knot is loading newer keys");
     const absent = this.#lastPublished.get(name)?.filter(({ server }) => silent.includes(server));
     this.#lastPublished.set(name, [...authentic, ...(absent ?? [])]);
     keys = await this.#restartWaits(survey, zone, keys);
     if (!isAnswered) return waiting(noAnswer);
+    if (served === undefined && typeof followed === "string") return waiting(followed);
     if (newest !== undefined && authentic.length === 0 && isAccepted)
       return waiting(`${newest.server} serves a zone that none of this signer's keys has signed`);
     if (served === undefined) return { ...waiting(notLoaded), ...(isAdded && { role: "new" }) };
@@ -254,7 +255,7 @@ async function hasCaughtUp(
 ): Promise<boolean> {
   const [signed, offered] = [await kasp.sourceSerial(zone), sourceSerials.get(zone)];
   if (signed === undefined || offered === undefined) return false;
-  if (!isAfter(offered, signed)) return served.keys.every((key) => published.keys.includes(key));
+  if (hasReached(signed, offered)) return served.keys.every((key) => published.keys.includes(key));
   await control.run("zone-refresh", zone);
   return false;
 }

@@ -16,7 +16,7 @@ import {
   type KeyList,
 } from "../../src/knot/key-lists.js";
 import { keyObstacle } from "../../src/knot/obstacles.js";
-import { serialAfter } from "../../src/knot/serials.js";
+import { hasReached, serialAfter, unknownSerial } from "../../src/knot/serials.js";
 import type { Zone } from "../../src/knot/setup.js";
 import { State } from "../../src/knot/state.js";
 import type { Version } from "../../src/knot/versions.js";
@@ -161,5 +161,16 @@ describe("the packages' examples for Knot", () => {
     expect(shown).to.have.members(
       readdirSync(folder).map((name) => readFileSync(join(folder, name), "utf8")),
     );
+  });
+});
+
+describe("the source's serial that Knot has stored", () => {
+  it("shows current data if it is not before the source's", () => {
+    expect([9, 10, 11].map((signed) => hasReached(signed, 10))).to.deep.equal([false, true, true]);
+  });
+
+  it("shows no current data after a repair without the source, in either half of the range", () => {
+    for (const offered of [10, 2 ** 31 + 10])
+      expect(hasReached(unknownSerial, offered)).to.equal(false);
   });
 });

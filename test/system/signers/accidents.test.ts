@@ -98,6 +98,16 @@ needs(newerKnot).describe("an active and a standby Knot signer", function () {
     await dns.inStep();
   });
 
+  it("report why a lost KASP database cannot be rebuilt", async () => {
+    const { active } = dns;
+    await active.kill();
+    await active.shell(
+      `cd /var/lib/knot; rm -r keys; sed -Ei 's/"id":"[0-9a-f]{8}/"id":"00000000/' thsm/state.json`,
+    );
+    await dns.boot(active);
+    await problem(active, "the import of key");
+  });
+
   it("resume signing from the secondaries' zone data and the token's keys after both signers lose their disks", async () => {
     await dns.follow("knot", "Roll the KSK");
     for (const signer of [dns.active, dns.standby]) {
