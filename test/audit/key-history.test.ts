@@ -113,6 +113,55 @@ describe("the audit of a key's life cycle: a key", () => {
     }
   });
 
+  describe("that is destroyed while a client changes it", () => {
+    const [note, finding] = ["AUDIT_KEY_EVENT_REPEATED", "AUDIT_KEY_EVENT_ILLEGAL"];
+    const refresh = (history: HistoryBuilder, more = {}) =>
+      history.clientKeyEvent("refresh-proposed", {
+        dealers: [1, 2],
+        expires: history.time(60_000),
+        ...more,
+      });
+
+    async function codesOf(late: (history: HistoryBuilder) => unknown): Promise<string[]> {
+      const { findings } = await keyed(({ history, session }) => {
+        history.makeKey(session);
+        history.closeSession(session);
+        history.clientKeyEvent("destroyed", {});
+        late(history);
+      });
+      return findings.map(({ code }) => code);
+    }
+
+    it("causes only a note for a new label, or for a request and its cancellation", async () => {
+      expect(
+        await codesOf((history) => history.clientKeyEvent("relabelled", { label: "new" })),
+      ).to.deep.equal([note]);
+      const codes = await codesOf((history) =>
+        history.clientKeyEvent("refresh-ended", { proposal: refresh(history).hash, reason: "no" }),
+      );
+      expect(codes).to.deep.equal([note, note]);
+    });
+
+    const unexplained: Record<string, (history: HistoryBuilder) => unknown> = {
+      "the client may not use the token": (history) => refresh(history, { client: "bind" }),
+      "the request is dated a minute later": (history) =>
+        refresh(history, { time: history.time(61_000) }),
+      "the request was held back": (history) => refresh(history, { time: history.time(-61_000) }),
+      "the request is backdated": (history) => {
+        history.pause(61_000);
+        refresh(history, { time: history.time(-61_000) });
+      },
+      "the client wanted to keep the key": (history) => history.clientKeyEvent("kept", {}),
+      "the client cancels an unknown request": (history) =>
+        history.clientKeyEvent("refresh-ended", { proposal: "a".repeat(64), reason: "no" }),
+    };
+    for (const [what, late] of Object.entries(unexplained)) {
+      it(`causes a finding if ${what}`, async () => {
+        expect(await codesOf(late)).to.deep.equal([finding]);
+      });
+    }
+  });
+
   it("may not sign with earlier shares that were erased", async () => {
     const { codes } = await keyed(({ history, session }) => {
       history.makeKey(session);

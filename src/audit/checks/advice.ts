@@ -277,7 +277,10 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
     "A key was activated without a recorded test signature.",
     "Do not use the key until you have verified a signature from it. Ask the administrator of the client that dealt the key.",
   ),
-  AUDIT_KEY_EVENT_REPEATED: of("An event in a key's life cycle repeats an earlier one.", nothing),
+  AUDIT_KEY_EVENT_REPEATED: of(
+    "An event in a key's life cycle repeats an earlier one, or came just after the key's destruction.",
+    nothing,
+  ),
   AUDIT_SHARES_RELEASED_UNUSED: of(
     "A redeal was not completed, although nodes had given enough shares to a client, or sub-shares to the new nodes.",
     "Find out who ran the redeal and why it ended. If it was not authorised, treat the key as compromised.",

@@ -37,6 +37,7 @@ import { thresholdKeyOf } from "../../keys/threshold-key.js";
 import type { Read } from "./admit.js";
 import type { FindingCode, Reporter } from "./findings.js";
 import { GuardHistory } from "./guard-history.js";
+import { LateEvents } from "./late-events.js";
 import type { RosterTracker } from "../../keys/roster-tracker.js";
 
 type Activation = Read<StepEvent<"activate">>;
@@ -66,6 +67,7 @@ export class KeyHistory {
   readonly #pruned = new Map<string, string>();
   readonly #guards = new Map<string, GuardHistory>();
   readonly #seen = new Set<string>();
+  readonly #late = new LateEvents((client, token) => this.mayUse(client, token));
 
   constructor(cluster: Cluster, report: Reporter) {
     this.#cluster = cluster;
@@ -144,9 +146,15 @@ export class KeyHistory {
     const after = this.#lives.judge(body, message.hash);
     if (after === undefined) return isRepeat ? "repeat" : "new";
     const wrong = isRefusal(after) ? after.reason : this.#take(event, before, after);
-    if (before !== undefined && !isRefusal(after)) this.#reportUnusedShares(event, before, after);
+    if (before !== undefined && !isRefusal(after)) {
+      this.#reportUnusedShares(event, before, after);
+      this.#late.see(event, before, after);
+    }
     if (isRepeat) return "repeat";
-    if (wrong !== undefined) {
+    if (before !== undefined && isRefusal(after) && this.#late.explain(event, before)) {
+      const what = "which had no effect, because the key had just been destroyed";
+      this.#reportFinding("AUDIT_KEY_EVENT_REPEATED", event, what);
+    } else if (wrong !== undefined) {
       this.#reportFinding("AUDIT_KEY_EVENT_ILLEGAL", event, `but the event is invalid: ${wrong}`);
     } else if (body.type === "proposed" && !isKnownScheme(body)) {
       const { algorithm, scheme } = body;
