@@ -112,6 +112,8 @@ for (const algorithm of ["P-256", "RSA"]) {
         async () => {
           await dns.follow("knot", "Roll the ZSK");
           await dns.wait(rolloverStep);
+          // A takeover needs a report from after the clock's jump.
+          await dns.reportOf(dns.standby);
           await dns.active.kill();
           await dns.takeOver();
           await dns.boot(dns.standby);

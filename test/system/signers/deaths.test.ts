@@ -79,6 +79,8 @@ needs(newerKnot).describe(
         );
         await dns.active.kill();
         dns.clock.advanceTo(dns.clock.now + 3 * hour);
+        // Until its next round, the service seems to have been silent for these hours.
+        await dns.reportOf(dns.standby);
         await dns.judge();
         if (isReboot) await dns.boot(dns.active);
         else await dns.takeOver().then(bootFormer);
