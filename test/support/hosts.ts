@@ -234,10 +234,12 @@ export class Hosts {
 
   /** Runs what the timers would run within a minute. A run that is in progress may have seen an earlier state. */
   async report(hosts: readonly string[] = allHosts): Promise<void> {
-    await this.on(
-      "aud",
-      "systemctl is-failed -q thsm-archive || exit 0; systemctl start thsm-archive",
-    );
+    if (hosts.includes("aud")) {
+      await this.on(
+        "aud",
+        "systemctl is-failed -q thsm-archive || exit 0; systemctl start thsm-archive",
+      );
+    }
     await Promise.all(hosts.map((host) => this.on(host, "systemctl restart thsm-report")));
   }
 
