@@ -286,7 +286,7 @@ export class HistoryBuilder {
     const proposal = isRecord ? {} : { proposal: this.#proposal };
     const common = { version: 1, type, key, client: "knot", ...proposal, time: this.time() };
     const body = { ...common, ...fields };
-    return this.store(body.client, "THSM_KEY", { kind: "key", key }, body);
+    return this.store(body.client, "THSM_KEY", { kind: "key", key: body.key }, body);
   }
 
   nodeKeyEvent(node: string, type: string, fields: object = {}): void {

@@ -122,6 +122,16 @@ describe("the audit of a key's life cycle: a key", () => {
         ...more,
       });
 
+    const move = (history: HistoryBuilder, type: string, more = {}) =>
+      history.clientKeyEvent(type, {
+        threshold: 2,
+        parties: history.nodes,
+        identities: history.nodes.map((node) => history.identity(node).publicKey.text),
+        reason: "another node",
+        expires: history.time(60_000),
+        ...more,
+      });
+
     async function codesOf(late: (history: HistoryBuilder) => unknown): Promise<string[]> {
       const { findings } = await keyed(({ history, session }) => {
         history.makeKey(session);
@@ -142,6 +152,44 @@ describe("the audit of a key's life cycle: a key", () => {
       expect(codes).to.deep.equal([note, note]);
     });
 
+    it("causes only a note for a move to other nodes and its cancellation", async () => {
+      const codes = await codesOf((history) => {
+        const { hash } = move(history, "reshare-proposed");
+        history.clientKeyEvent("redeal-ended", { proposal: hash, reason: "no" });
+      });
+      expect(codes).to.deep.equal([note, note]);
+    });
+
+    it("causes a finding for a restore, but not for a redeal", async () => {
+      const redeal = (more: object) =>
+        codesOf((history) =>
+          move(history, "redeal-wished", { sealingKey: "A".repeat(43), ...more }),
+        );
+      expect(await redeal({})).to.deep.equal([note]);
+      expect(await redeal({ restores: "a".repeat(64) })).to.deep.equal([finding]);
+    });
+
+    for (const [what, type, more] of [
+      ["of another kind", "redeal-ended", {}],
+      ["by another client", "refresh-ended", { client: "bind" }],
+    ] as const) {
+      it(`causes a finding for a cancellation ${what}`, async () => {
+        const codes = await codesOf((history) =>
+          history.clientKeyEvent(type, { proposal: refresh(history).hash, reason: "no", ...more }),
+        );
+        expect(codes).to.have.members([note, finding]);
+      });
+    }
+
+    it("causes a finding for a cancellation that names another key", async () => {
+      const codes = await codesOf((history) => {
+        const [key, { hash }] = ["f".repeat(32), refresh(history)];
+        history.propose({ key, label: "another key", id: "02" });
+        history.clientKeyEvent("refresh-ended", { key, proposal: hash, reason: "no" });
+      });
+      expect(codes).to.have.members([note, finding]);
+    });
+
     const unexplained: Record<string, (history: HistoryBuilder) => unknown> = {
       "the client may not use the token": (history) => refresh(history, { client: "bind" }),
       "the request is dated a minute later": (history) =>
@@ -151,6 +199,10 @@ describe("the audit of a key's life cycle: a key", () => {
         history.pause(61_000);
         refresh(history, { time: history.time(-61_000) });
       },
+      "the request names an unknown dealing": (history) =>
+        refresh(history, { proposal: "a".repeat(64) }),
+      "the new label names an unknown proposal": (history) =>
+        history.clientKeyEvent("relabelled", { label: "new", proposal: "a".repeat(64) }),
       "the client wanted to keep the key": (history) => history.clientKeyEvent("kept", {}),
       "the client cancels an unknown request": (history) =>
         history.clientKeyEvent("refresh-ended", { proposal: "a".repeat(64), reason: "no" }),

@@ -271,7 +271,7 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
   ),
   AUDIT_KEY_EVENT_ILLEGAL: of(
     "An event in a key's life cycle is out of order, comes from an unauthorised member, or has impossible values.",
-    "The event has no effect. If the events of several nodes are reported, an earlier event was removed from `THSM_KEY`: follow docs/repair/incidents.md, “The audit log was altered”. Otherwise investigate the sender.",
+    "The event has no effect. If the key was destroyed and you still need it, run `thsm key keep` before its deletion delay ends. If the events of several nodes are reported, an earlier event was removed from `THSM_KEY`: follow docs/repair/incidents.md, “The audit log was altered”. Otherwise investigate the sender.",
   ),
   AUDIT_KEY_UNTESTED: of(
     "A key was activated without a recorded test signature.",

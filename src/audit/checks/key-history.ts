@@ -151,7 +151,7 @@ export class KeyHistory {
       this.#late.see(event, before, after);
     }
     if (isRepeat) return "repeat";
-    if (before !== undefined && isRefusal(after) && this.#late.explain(event, before)) {
+    if (before !== undefined && isRefusal(after) && this.#late.takeRefused(event, before)) {
       const what = "which had no effect, because the key had just been destroyed";
       this.#reportFinding("AUDIT_KEY_EVENT_REPEATED", event, what);
     } else if (wrong !== undefined) {
