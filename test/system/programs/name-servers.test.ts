@@ -459,11 +459,12 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
     async function signZone(title: string, zone: string): Promise<string> {
       await follow(title);
       const signed = `/var/lib/opendnssec/signed/${zone}`;
-      await until(
-        "the zone is signed",
-        async () => (await machine.run("test", ["-s", signed])).code === 0,
-        120_000,
-      );
+      // The enforcer does not wait for a key's generation, so the first file can have only one of the two keys.
+      const hasBothKeys = async (): Promise<boolean> => {
+        const { text } = await machine.run("cat", [signed]);
+        return /RRSIG\s+DNSKEY/.test(text) && /RRSIG\s+SOA/.test(text);
+      };
+      await until("the KSK and the ZSK have signed the zone", hasBothKeys, 120_000);
       return await guide("opendnssec", { "example.com": zone }).follow("Verify the signed zone");
     }
     step("OpenDNSSEC", opendnssec, "signs a zone with its enforcer and signer", async () => {
