@@ -5,6 +5,7 @@
 import { hash } from "node:crypto";
 import { formatStatement } from "../ceremony/statement-text.js";
 import type { GuardStatement, Statement } from "../ceremony/statement.js";
+import { unlessRefused } from "../errors.js";
 import type { StepEvent } from "../streams/wire/keys.js";
 import type { KeyRecord } from "./key-record.js";
 import type { GuardRecord } from "./statement-record.js";
@@ -15,7 +16,8 @@ export function changesOnlyNodes({ statements }: KeyRecord, next: GuardStatement
   const { authority, guard, nonce, nodes, move } = next;
   if (before?.action !== "guard" || authority !== "approvers" || move === undefined) return false;
   const moved = { ...before, authority, guard, nonce, nodes, move };
-  return formatStatement(moved) === formatStatement(next);
+  // The earlier threshold may be invalid for the new nodes.
+  return unlessRefused(() => formatStatement(moved)) === formatStatement(next);
 }
 
 /** This guard id, and the earlier ones whose `sign` statements count under it. */

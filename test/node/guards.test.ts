@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { statementId } from "../../src/ceremony/statement-text.js";
 import { validFor } from "../../src/client/keys/decisions.js";
 import { guardGaps } from "../../src/keys/guard-record.js";
+import { holdersOf } from "../../src/keys/guard-terms.js";
 import { failure } from "../support/errors.js";
 import { sshSignerOf } from "../support/ssh-signer.js";
 import { redealsOf } from "../../src/keys/key-record.js";
@@ -460,6 +461,22 @@ describe("nodes that enforce KSK guards", function () {
         await people.veto(early);
         expect(people.receipts("statement-closed", early)).to.deep.equal(nodes);
         expect(people.signers(early)).to.deep.equal([]);
+      });
+
+      it("move the key to a number of nodes that its present threshold does not fit, and then accept a veto", async () => {
+        for (const [parties, threshold, dealers] of [
+          [nodes, 3, [1, 2]],
+          [["n1", "n2"], 2, [1, 2, 3]],
+        ] as const) {
+          await allow(parties, holdersOf(cluster, rig.record, { parties, threshold }));
+          const redeal = await rig.request(nodes, { threshold }, parties);
+          await rig.complete([...dealers], { ...guarded(), redeal });
+          expect(rig.record.dealing).to.deep.include({ parties, threshold });
+        }
+        const text = await people.submit(people.signText());
+        expect(people.signers(text)).to.deep.equal(["n1", "n2"]);
+        await people.veto(text);
+        expect(people.signers(text)).to.deep.equal([]);
       });
 
       it("return the key to the earlier holders if a new holder dies before it confirms its share", async () => {

@@ -54,6 +54,7 @@ const regressions = {
   "a rollback took a key's lock, or left a receipt that did not count": [
     3_001_468, 3_001_700, 3_001_829,
   ],
+  "nodes confirmed no move that the guard's earlier threshold did not fit": [5_567_372],
 };
 
 /** `long` is `SLOW=1`. */

@@ -334,7 +334,7 @@ export const mutations: Readonly<Record<string, Mutation>> = {
   "approvals outlive only a change of nodes": one(
     3_000_031,
     "keys/guard-succession.js",
-    "formatStatement(moved) === formatStatement(next)",
+    "unlessRefused(() => formatStatement(moved)) === formatStatement(next)",
     "true",
   ),
   "hostile nodes cannot reject a guard alone": one(
