@@ -1,6 +1,7 @@
 import { expect } from "chai";
 import { rename, rm } from "node:fs/promises";
 import { join } from "node:path";
+import { approvalNamespace } from "../../src/ceremony/ssh-signature.js";
 import { statementId } from "../../src/ceremony/statement-text.js";
 import { validFor } from "../../src/client/keys/decisions.js";
 import { guardGaps } from "../../src/keys/guard-record.js";
@@ -14,7 +15,7 @@ import { memoryCluster } from "./memory-cluster.js";
 import { progressOf } from "../../src/client/guard/progress.js";
 import { draftMove } from "../../src/client/guard/draft.js";
 import { findingsOfGuards } from "../../src/diagnosis/cluster/guards.js";
-import { deliverVeto, requireNotEnded } from "../../src/client/guard/deliver.js";
+import { deliverApprovals, deliverVeto, requireNotEnded } from "../../src/client/guard/deliver.js";
 
 const [a1, a2, a3] = approvers;
 const { cluster } = memoryCluster();
@@ -477,6 +478,21 @@ describe("nodes that enforce KSK guards", function () {
         expect(people.signers(text)).to.deep.equal(["n1", "n2"]);
         await people.veto(text);
         expect(people.signers(text)).to.deep.equal([]);
+      });
+
+      it("get no such guard from a client until every new holder has announced that it supports one", async () => {
+        const all = holdersOf(cluster, rig.record, { parties: nodes, threshold: 3 });
+        await allow(nodes, all);
+        const text = people.guardText({ move: { lost: [] } }, ["n1", "n2"]);
+        const approvals = approvers.map((one) => one.sign(text, approvalNamespace));
+        const asked: unknown[] = [];
+        const health = { haveEnough: (...need: unknown[]) => void asked.push(need) };
+        const context = { cluster, client: "alice", bus: { health } } as never;
+        await failure(
+          deliverApprovals(context, rig.record, { text, approvals }, false, AbortSignal.abort()),
+          "ERR_ABORTED",
+        );
+        expect(asked).to.deep.equal([["guarded-resizing", ["n1", "n2"], 2]]);
       });
 
       it("return the key to the earlier holders if a new holder dies before it confirms its share", async () => {

@@ -1,6 +1,7 @@
 /** @module Publishes approvals, vetoes and reports of SKRs. It applies the rules first, because an audit reports every event that they refuse. */
 import { approvalNamespace, sshSigner, vetoNamespace } from "../../ceremony/ssh-signature.js";
 import { parseStatement, statementId } from "../../ceremony/statement-text.js";
+import type { GuardStatement, Statement } from "../../ceremony/statement.js";
 import { HsmError } from "../../errors.js";
 import { holderNames } from "../../keys/dealing.js";
 import {
@@ -15,6 +16,7 @@ import { deliverStatement } from "../../keys/guard.js";
 import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
 import { isRefusal } from "../../keys/refusal.js";
 import { formatVersion } from "../../streams/wire/fields.js";
+import { isValidThreshold } from "../../util/threshold.js";
 import type { ApprovedStatement, VetoedStatement } from "../api.js";
 import { requireCapability } from "../capabilities.js";
 import type { ChangeContext } from "../changes/driver.js";
@@ -52,10 +54,23 @@ export async function deliverApprovals(
     const need = { capability: "guard", what: "a first guard" } as const;
     await requireCapability(context.bus.health, need, { nodes, count: nodes.length }, { signal });
   }
+  if (present !== undefined && isResizing(present, statement)) {
+    const nodes = statement.nodes.map(({ name }) => name);
+    const need = {
+      capability: "guarded-resizing",
+      what: "a move to this number of nodes",
+    } as const;
+    await requireCapability(context.bus.health, need, { nodes, count: nodes.length }, { signal });
+  }
   // It comes first, so that no failure leaves a statement that status would count as signed.
   if (statement.action === "sign" && reportsSkr)
     await decide(context, record, { type: "skr-expected", statement: id }, signal);
   await publish(context, record, delivery, signal);
+}
+
+/** Under such a guard, nodes of release 0.5.0 would ignore every veto. */
+function isResizing({ threshold }: GuardStatement, next: Statement): next is GuardStatement {
+  return next.action === "guard" && !isValidThreshold(threshold, next.nodes.length);
 }
 
 /** @throws HsmError as `HsmClient.reportSkr` */

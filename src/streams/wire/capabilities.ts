@@ -26,6 +26,8 @@ export const capabilities = [
   "multi-key",
   /** It takes ECDSA nonce points only with a tag that proves their sender's share. */
   "round-tags",
+  /** It accepts vetoes after a guarded key's move to nodes that the earlier threshold does not fit. */
+  "guarded-resizing",
 ] as const;
 
 export type NodeCapability = (typeof capabilities)[number];

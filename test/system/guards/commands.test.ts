@@ -260,6 +260,14 @@ describe("the thsm commands that manage a KSK's guard", function () {
     },
   );
 
+  step("move the guarded key to fewer nodes than its present threshold", async () => {
+    await thsm(2, "key redeal ksk --nodes n1,n2 --threshold 2 --dir m3");
+    await approve("m3", "ann", "ben");
+    await thsm(0, "statement submit m3");
+    expect(await currentKey(client, key)).to.deep.include({ parties: ["n1", "n2"], threshold: 2 });
+    await signs("q4");
+  });
+
   step(
     "leave a record of all changes to the guarded key, which thsm status and the audit show",
     async () => {
