@@ -483,16 +483,37 @@ describe("nodes that enforce KSK guards", function () {
       it("get no such guard from a client until every new holder has announced that it supports one", async () => {
         const all = holdersOf(cluster, rig.record, { parties: nodes, threshold: 3 });
         await allow(nodes, all);
-        const text = people.guardText({ move: { lost: [] } }, ["n1", "n2"]);
-        const approvals = approvers.map((one) => one.sign(text, approvalNamespace));
-        const asked: unknown[] = [];
-        const health = { haveEnough: (...need: unknown[]) => void asked.push(need) };
-        const context = { cluster, client: "alice", bus: { health } } as never;
-        await failure(
-          deliverApprovals(context, rig.record, { text, approvals }, false, AbortSignal.abort()),
-          "ERR_ABORTED",
-        );
-        expect(asked).to.deep.equal([["guarded-resizing", ["n1", "n2"], 2]]);
+        const published = new Error("the client starts to publish");
+        const deliver = (upgraded: string[], terms: object): Promise<unknown> => {
+          const text = people.guardText({ move: { lost: [] }, ...terms }, ["n1", "n2"]);
+          const approvals = approvers.map((one) => one.sign(text, approvalNamespace));
+          // `haveEnough` ignores silent nodes.
+          const health = {
+            haveEnough: () => true,
+            has: (name: string, node: string) =>
+              name === "guarded-resizing" && upgraded.includes(node),
+          };
+          const requireMayDecide = (): never => {
+            throw published;
+          };
+          const bus = { health, keys: { requireMayDecide } };
+          const context = { cluster, client: "alice", bus } as never;
+          return deliverApprovals(
+            context,
+            rig.record,
+            { text, approvals },
+            false,
+            AbortSignal.abort(),
+          );
+        };
+        await failure(deliver(["n1", "n3"], {}), "ERR_ABORTED");
+        for (const [upgraded, terms] of [
+          [["n1", "n2"], {}],
+          [[], { authority: "administrators" }],
+        ] as const)
+          expect(await deliver([...upgraded], terms).catch((error: unknown) => error)).to.equal(
+            published,
+          );
       });
 
       it("return the key to the earlier holders if a new holder dies before it confirms its share", async () => {

@@ -60,7 +60,10 @@ export async function deliverApprovals(
       capability: "guarded-resizing",
       what: "a move to this number of nodes",
     } as const;
-    await requireCapability(context.bus.health, need, { nodes, count: nodes.length }, { signal });
+    // A silent node does not count, because it may return with release 0.5.0.
+    const haveEnough = (): boolean =>
+      nodes.every((one) => context.bus.health.has(need.capability, one));
+    await requireCapability({ haveEnough }, need, { nodes, count: nodes.length }, { signal });
   }
   // It comes first, so that no failure leaves a statement that status would count as signed.
   if (statement.action === "sign" && reportsSkr)
@@ -70,7 +73,8 @@ export async function deliverApprovals(
 
 /** Under such a guard, nodes of release 0.5.0 would ignore every veto. */
 function isResizing({ threshold }: GuardStatement, next: Statement): next is GuardStatement {
-  return next.action === "guard" && !isValidThreshold(threshold, next.nodes.length);
+  if (next.action !== "guard" || next.authority !== "approvers") return false;
+  return next.move !== undefined && !isValidThreshold(threshold, next.nodes.length);
 }
 
 /** @throws HsmError as `HsmClient.reportSkr` */
