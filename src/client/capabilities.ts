@@ -1,7 +1,8 @@
-/** @module Holds back a guard or a key with limits until enough nodes have announced that they enforce it. */
+/** @module Holds back an operation until the nodes have announced that they support it. */
 import { setTimeout as delay } from "node:timers/promises";
 import { HsmError } from "../errors.js";
 import type { NodeCapability } from "../streams/wire/capabilities.js";
+import { awaitHeartbeats } from "./changes/waiting.js";
 import type { NodeHealth } from "./signing/node-health.js";
 
 /** Nodes of release 0.4.0 announce their capabilities only every five seconds. */
@@ -31,6 +32,25 @@ export async function requireCapability(
     if (Date.now() >= untilMs) throw unmetNeed(need, count);
     await delay(pollMs);
   }
+}
+
+/**
+ * Waits until each of the nodes has announced the capability. A silent node does not count, because it may return with
+ * an earlier release.
+ * @throws HsmError `ERR_UNSUPPORTED_MECHANISM`; as `awaitHeartbeats`
+ */
+export async function requireOfEach(
+  health: Pick<NodeHealth, "has">,
+  { capability, what }: Need,
+  nodes: readonly string[],
+  signal: AbortSignal,
+  waitMs: number = longestWaitMs,
+): Promise<void> {
+  const lacking = (): string[] => nodes.filter((node) => !health.has(capability, node));
+  await awaitHeartbeats(() => lacking().length === 0, waitMs, signal);
+  if (lacking().length === 0) return;
+  const text = `${what} needs nodes of this version, so nothing was changed: start or upgrade ${lacking().join(", ")}`;
+  throw new HsmError("ERR_UNSUPPORTED_MECHANISM", text);
 }
 
 function unmetNeed({ what }: Need, count: number): HsmError {

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { requireCapability } from "../../src/client/capabilities.js";
+import { requireCapability, requireOfEach } from "../../src/client/capabilities.js";
 import { HsmError } from "../../src/errors.js";
 
 describe("a client's request for a guard or signing limit, which the nodes must enforce,", () => {
@@ -18,5 +18,13 @@ describe("a client's request for a guard or signing limit, which the nodes must 
     const error: unknown = await waiting.catch((caught: unknown) => caught);
     expect(error).to.be.instanceOf(HsmError).and.include({ code: "ERR_UNSUPPORTED_MECHANISM" });
     expect(String(error)).to.contain("upgrade all nodes");
+  });
+
+  it("names the nodes that lack a feature which each node needs", async () => {
+    const health = { has: (_name: string, node: string) => node === "n2" };
+    const waiting = requireOfEach(health, need, quorum.nodes, new AbortController().signal, 0);
+    const error: unknown = await waiting.catch((caught: unknown) => caught);
+    expect(error).to.be.instanceOf(HsmError).and.include({ code: "ERR_UNSUPPORTED_MECHANISM" });
+    expect(String(error)).to.match(/start or upgrade n1, n3$/);
   });
 });

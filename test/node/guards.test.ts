@@ -446,6 +446,16 @@ describe("nodes that enforce KSK guards", function () {
         await allow(parties);
         await rig.complete([1, 2], { ...guarded(), redeal: await rig.request(nodes, {}, parties) });
       };
+      const resize = async (
+        parties: readonly string[],
+        threshold: number,
+        dealers: number[],
+      ): Promise<void> => {
+        await allow(parties, holdersOf(cluster, rig.record, { parties, threshold }));
+        const redeal = await rig.request(nodes, { threshold }, parties);
+        await rig.complete(dealers, { ...guarded(), redeal });
+        expect(rig.record.dealing).to.deep.include({ parties, threshold });
+      };
 
       it("still honour earlier approvals of statements, submitted or not, and earlier vetoes", async () => {
         const [early, late, vetoed] = [people.signText(), people.signText(), people.signText()];
@@ -465,55 +475,67 @@ describe("nodes that enforce KSK guards", function () {
       });
 
       it("move the key to a number of nodes that its present threshold does not fit, and then accept a veto", async () => {
-        for (const [parties, threshold, dealers] of [
-          [nodes, 3, [1, 2]],
-          [["n1", "n2"], 2, [1, 2, 3]],
-        ] as const) {
-          await allow(parties, holdersOf(cluster, rig.record, { parties, threshold }));
-          const redeal = await rig.request(nodes, { threshold }, parties);
-          await rig.complete([...dealers], { ...guarded(), redeal });
-          expect(rig.record.dealing).to.deep.include({ parties, threshold });
-        }
+        await resize(nodes, 3, [1, 2]);
+        await resize(["n1", "n2"], 2, [1, 2, 3]);
         const text = await people.submit(people.signText());
         expect(people.signers(text)).to.deep.equal(["n1", "n2"]);
         await people.veto(text);
         expect(people.signers(text)).to.deep.equal([]);
       });
 
-      it("get no such guard from a client until every new holder has announced that it supports one", async () => {
-        const all = holdersOf(cluster, rig.record, { parties: nodes, threshold: 3 });
-        await allow(nodes, all);
+      /** Whether a client publishes this move while only the `upgraded` nodes announce `guarded-resizing`. */
+      const isPublished = async (
+        parties: readonly string[],
+        upgraded: string[],
+        terms: object = {},
+      ): Promise<boolean> => {
         const published = new Error("the client starts to publish");
-        const deliver = (upgraded: string[], terms: object): Promise<unknown> => {
-          const text = people.guardText({ move: { lost: [] }, ...terms }, ["n1", "n2"]);
-          const approvals = approvers.map((one) => one.sign(text, approvalNamespace));
-          // `haveEnough` ignores silent nodes.
-          const health = {
-            haveEnough: () => true,
-            has: (name: string, node: string) =>
-              name === "guarded-resizing" && upgraded.includes(node),
-          };
-          const requireMayDecide = (): never => {
-            throw published;
-          };
-          const bus = { health, keys: { requireMayDecide } };
-          const context = { cluster, client: "alice", bus } as never;
-          return deliverApprovals(
-            context,
-            rig.record,
-            { text, approvals },
-            false,
-            AbortSignal.abort(),
-          );
+        const text = people.guardText({ move: { lost: [] }, ...terms }, parties);
+        const approvals = approvers.map((one) => one.sign(text, approvalNamespace));
+        const health = {
+          has: (name: string, node: string) =>
+            name === "guarded-resizing" && upgraded.includes(node),
         };
-        await failure(deliver(["n1", "n3"], {}), "ERR_ABORTED");
-        for (const [upgraded, terms] of [
-          [["n1", "n2"], {}],
-          [[], { authority: "administrators" }],
-        ] as const)
-          expect(await deliver([...upgraded], terms).catch((error: unknown) => error)).to.equal(
-            published,
-          );
+        const requireMayDecide = (): never => {
+          throw published;
+        };
+        const context = {
+          cluster,
+          client: "alice",
+          bus: { health, keys: { requireMayDecide } },
+        } as never;
+        const error = await deliverApprovals(
+          context,
+          rig.record,
+          { text, approvals },
+          false,
+          AbortSignal.abort(),
+        ).catch((thrown: unknown) => thrown);
+        if (error !== published) expect(error).to.have.property("code", "ERR_ABORTED");
+        return error === published;
+      };
+
+      it("get no such guard from a client until every new holder has announced that it supports one", async () => {
+        expect(await isPublished(["n1", "n2"], [])).to.equal(true);
+        await allow(nodes, holdersOf(cluster, rig.record, { parties: nodes, threshold: 3 }));
+        expect(await isPublished(["n1", "n2"], ["n1", "n3"])).to.equal(false);
+        expect(await isPublished(["n1", "n2"], ["n1", "n2"])).to.equal(true);
+        expect(await isPublished(["n1", "n2"], [], { authority: "administrators" })).to.equal(true);
+      });
+
+      it("get no later guard that only adds a node until that node has announced the same", async () => {
+        await resize(nodes, 3, [1, 2]);
+        await resize(["n1", "n2"], 2, [1, 2, 3]);
+        for (const round of ["directly after the resizing", "one guard later"]) {
+          expect(await isPublished(nodes, ["n1", "n2"]), round).to.equal(false);
+          expect(await isPublished(nodes, ["n3"]), round).to.equal(true);
+          await move(["n1", "n2"]);
+        }
+        const all = holdersOf(cluster, rig.record, { parties: nodes, threshold: 3 });
+        expect(await isPublished(nodes, [], all), "other terms change too").to.equal(true);
+        await move(nodes);
+        await allow(["n1", "n2"]);
+        expect(await isPublished(nodes, []), "a return to earlier holders").to.equal(true);
       });
 
       it("return the key to the earlier holders if a new holder dies before it confirms its share", async () => {

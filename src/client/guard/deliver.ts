@@ -1,7 +1,6 @@
 /** @module Publishes approvals, vetoes and reports of SKRs. It applies the rules first, because an audit reports every event that they refuse. */
 import { approvalNamespace, sshSigner, vetoNamespace } from "../../ceremony/ssh-signature.js";
 import { parseStatement, statementId } from "../../ceremony/statement-text.js";
-import type { GuardStatement, Statement } from "../../ceremony/statement.js";
 import { HsmError } from "../../errors.js";
 import { holderNames } from "../../keys/dealing.js";
 import {
@@ -11,14 +10,13 @@ import {
   statementWith,
   vetoOf,
 } from "../../keys/guard-record.js";
-import { isOutdated } from "../../keys/guard-succession.js";
+import { isOutdated, nodesNeedingResizing } from "../../keys/guard-succession.js";
 import { deliverStatement } from "../../keys/guard.js";
 import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
 import { isRefusal } from "../../keys/refusal.js";
 import { formatVersion } from "../../streams/wire/fields.js";
-import { isValidThreshold } from "../../util/threshold.js";
 import type { ApprovedStatement, VetoedStatement } from "../api.js";
-import { requireCapability } from "../capabilities.js";
+import { requireCapability, requireOfEach } from "../capabilities.js";
 import type { ChangeContext } from "../changes/driver.js";
 import { publishDecision, type KeyDecision } from "../keys/decisions.js";
 import { requireBackupIfAtRisk } from "./draft.js";
@@ -54,27 +52,14 @@ export async function deliverApprovals(
     const need = { capability: "guard", what: "a first guard" } as const;
     await requireCapability(context.bus.health, need, { nodes, count: nodes.length }, { signal });
   }
-  if (present !== undefined && isResizing(present, statement)) {
-    const nodes = statement.nodes.map(({ name }) => name);
-    const need = {
-      capability: "guarded-resizing",
-      what: "a move to this number of nodes",
-    } as const;
-    // A silent node does not count, because it may return with release 0.5.0.
-    const haveEnough = (): boolean =>
-      nodes.every((one) => context.bus.health.has(need.capability, one));
-    await requireCapability({ haveEnough }, need, { nodes, count: nodes.length }, { signal });
+  if (statement.action === "guard") {
+    const need = { capability: "guarded-resizing", what: "this move" } as const;
+    await requireOfEach(context.bus.health, need, nodesNeedingResizing(record, statement), signal);
   }
   // It comes first, so that no failure leaves a statement that status would count as signed.
   if (statement.action === "sign" && reportsSkr)
     await decide(context, record, { type: "skr-expected", statement: id }, signal);
   await publish(context, record, delivery, signal);
-}
-
-/** Under such a guard, nodes of release 0.5.0 would ignore every veto. */
-function isResizing({ threshold }: GuardStatement, next: Statement): next is GuardStatement {
-  if (next.action !== "guard" || next.authority !== "approvers") return false;
-  return next.move !== undefined && !isValidThreshold(threshold, next.nodes.length);
 }
 
 /** @throws HsmError as `HsmClient.reportSkr` */

@@ -1,11 +1,9 @@
 /** @module Turns round tags on for a cluster, and puts the requirement into new ECDSA dealings. */
 import { isEcdsa } from "../../dns/ecdsa-curves.js";
-import { HsmError } from "../../errors.js";
 import { signClusterEvent } from "../../streams/wire/cluster-events.js";
 import type { Bus } from "../bus.js";
-import { awaitHeartbeats } from "../changes/waiting.js";
+import { requireOfEach } from "../capabilities.js";
 
-/** Nodes announce their capabilities every five seconds. */
 const waitMs = 15_000;
 
 /** The field for the record of a new dealing. It depends on no heartbeat, because an identity key signs those. */
@@ -22,13 +20,13 @@ export async function turnTagsOn(bus: Bus, client: string, signal: AbortSignal):
   const { keys, health, cluster } = bus;
   if (keys.areTagsOn) return;
   // A node of release 0.4.0 would refuse its share of every later ECDSA key.
-  const lacking = (): string[] =>
-    cluster.parties.flatMap(({ name }) => (health.has("round-tags", name) ? [] : name));
-  await awaitHeartbeats(() => lacking().length === 0, waitMs, signal);
-  if (lacking().length > 0) {
-    const text = `round tags need this version on all nodes, so nothing was changed: start or upgrade ${lacking().join(", ")}`;
-    throw new HsmError("ERR_UNSUPPORTED_MECHANISM", text);
-  }
+  const nodes = cluster.parties.map(({ name }) => name);
+  await requireOfEach(
+    health,
+    { capability: "round-tags", what: "requiring round tags" },
+    nodes,
+    signal,
+  );
   const event = signClusterEvent(bus.identity.require(), { type: "tags-required", client });
   await bus.publisher.publish(event, { signal });
   await keys.catchUp();
