@@ -222,11 +222,15 @@ async function caughtUp(
   const rrsigs = (): RegExpExecArray[] => [
     ...answers.matchAll(/IN\s+RRSIG\s+(\w+) \d+ \d+ \d+ (\d+) \d+ (\d+)/g),
   ];
+  let nextStepMs = Infinity;
   await until("the server has caught up", async () => {
     // If an import coincides with signing, BIND postpones that by up to ten minutes, which must pass on its clock.
-    if (server.said.includes("no available SKR bundle", readOf.get(server))) {
+    // BIND sets its timer from the time at which a key event began, so a step during that event does not count.
+    const isPostponed = server.said.includes("no available SKR bundle", readOf.get(server));
+    if (isPostponed || performance.now() > nextStepMs) {
       readOf.set(server, server.said.length);
       clock.advanceTo(clock.now + 601);
+      nextStepMs = performance.now() + 20_000;
     }
     answers = await dig(port, ...questions);
     const served = [...answers.matchAll(/IN\s+C?DNSKEY\s+\d+ 3 \d+ (\S+)/g)].map(
