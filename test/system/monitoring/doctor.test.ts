@@ -16,6 +16,7 @@ import {
   writeFile,
 } from "node:fs/promises";
 import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
 import { expect } from "chai";
 import { createUser } from "@nats-io/nkeys";
 import { examine, type DoctorOptions } from "../../../src/diagnosis/host/examine.js";
@@ -371,6 +372,8 @@ describe("thsm doctor", function () {
       for (const lock of locks) await rm(join(folder, "data", lock));
       await startNode(site, "twin", folder);
     });
+    // Doctor listens for about a second, and a new process sends its first regular heartbeat up to 1.5 s after its start.
+    await delay(1500);
     const cure = /^systemctl disable --now thsm-node@/;
     await expectFinding("NODE_TWICE", cure, doctor([site.at("operator")]));
     await Promise.all(["twin", "n1", "n2"].map((name) => site.processes.kill(name)));
