@@ -187,7 +187,7 @@ describe("nonces of elliptic keys", function () {
     const delivered = new Map<string, Packet>();
     const inboxes = new Map<Link, string>();
     const said: string[] = [];
-    const requests = kinds.map((kind) => requestFor(kind));
+    const requests: SignRequest[] = [];
     proxy.tap = (packet, link) => {
       watch.see(packet);
       const { way, subject, reply, payload, sid } = packet;
@@ -199,6 +199,14 @@ describe("nonces of elliptic keys", function () {
       delivered.set(subject, packet);
       inboxes.set(link, sid);
     };
+    // A node that has just started may read a request from the stream, which does not show its inbox.
+    const untilPushed = (): Promise<unknown> =>
+      eventually("a request that NATS pushes to n1", async () => {
+        await ask(requestFor(kinds[1]));
+        return inboxes.size > 0;
+      });
+    await untilPushed();
+    requests.push(...kinds.map((kind) => requestFor(kind)));
     await Promise.all(requests.map(ask));
     const before = new Set(said);
     expect(before.size).to.equal(2);
@@ -208,8 +216,7 @@ describe("nonces of elliptic keys", function () {
         await nodes.get("n1")?.kill();
         inboxes.clear();
         await run("n1");
-        // Shows where the node wants its requests now.
-        await ask(requestFor(kinds[1]));
+        await untilPushed();
       }
       const [[link, sid] = []] = inboxes;
       if (link === undefined || sid === undefined) throw new Error("n1 is not there");
