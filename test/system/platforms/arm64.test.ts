@@ -84,20 +84,26 @@ needs(slow, ...tools).describe("the C code on arm64", function () {
       process.execPath = ${JSON.stringify(launcher)};
       export const mochaHooks = { beforeAll() { stretchTimeouts(this.test.parent, 10); } };`;
     writeFileSync(bench.path("emulated.js"), hooks);
-    const files = ["native/native", "scheme/arithmetic", "identity/process-lock"];
-    const { code, text } = await run(
-      launcher,
-      [
-        ..."node_modules/.bin/mocha --fail-zero --timeout 60000 --require ./emulated.js".split(" "),
-        ...files.map((name) => `dist/test/${name}.test.js`),
-      ],
-      {
-        cwd: bench.directory,
-        env: { ...process.env, SLOW: "", THSM_TEST_TIER: "gate" },
-        timeoutMs,
-      },
-    );
-    expect(code, text).to.equal(0);
-    expect(text).to.not.include("Cannot find any files");
+    const expectPassing = async (files: string[], more: object = {}): Promise<void> => {
+      const { code, text } = await run(
+        launcher,
+        [
+          ..."node_modules/.bin/mocha --fail-zero --timeout 60000 --require ./emulated.js".split(
+            " ",
+          ),
+          ...files.map((name) => `dist/test/${name}.test.js`),
+        ],
+        {
+          cwd: bench.directory,
+          env: { ...process.env, SLOW: "", THSM_TEST_TIER: "gate", ...more },
+          timeoutMs,
+        },
+      );
+      expect(code, text).to.equal(0);
+      expect(text).to.not.include("Cannot find any files");
+    };
+    await expectPassing(["native/native", "scheme/arithmetic"]);
+    // A lock names its process's start time from /proc, where qemu reports that of the thread which reads the file.
+    await expectPassing(["identity/process-lock"], { UV_THREADPOOL_SIZE: "1" });
   });
 });
