@@ -12,6 +12,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { codeOf, ErrorWithLog, HsmError, type HsmErrorCode } from "../../errors.js";
 import { mkdir, rm, writeFile, requireMayWrite } from "../../process/files.js";
+import { startTimeIfRunning } from "../../process/start-time.js";
 
 const stopMs = 8000;
 
@@ -156,13 +157,10 @@ function signal(pid: number, name: NodeJS.Signals): void {
   }
 }
 
-/** Returns undefined if the process has exited or is a zombie. */
+/** Returns undefined if the process has exited. */
 async function startTimeOf(pid: number): Promise<string | undefined> {
   try {
-    const stat = await readFile(`/proc/${pid}/stat`, "utf8");
-    // The program's name, in parentheses, may contain anything.
-    const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-    return fields[0] === "Z" ? undefined : fields[19];
+    return startTimeIfRunning(await readFile(`/proc/${pid}/stat`, "utf8"));
   } catch {
     return undefined;
   }

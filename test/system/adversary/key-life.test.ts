@@ -141,9 +141,11 @@ describe(`a key's life cycle, with a process killed at ${isSlow ? "each" : `some
         let wrong: string | undefined;
         const isSettled = async (): Promise<boolean> =>
           (wrong = await disorder(key, crash)) === undefined;
-        await until("a consistent state", isSettled, responseTimeoutMs).catch((cause: unknown) => {
-          throw new Error(wrong, { cause });
-        });
+        await until("a consistent state", isSettled, responseTimeoutMs).catch(
+          async (cause: unknown) => {
+            throw new Error([wrong, ...(await stage.logEnds(nodes))].join("\n"), { cause });
+          },
+        );
         if (!wasServerKilled) {
           const why = "the sealed shares may have expired instead of being deleted";
           expect(Date.now() - beganMs, why).to.be.at.most(responseTimeoutMs);

@@ -214,6 +214,17 @@ export class Stage {
     return this.#lives.get(key);
   }
 
+  /** For a failure's report: whether each process runs, and what it logged last. */
+  logEnds(names: readonly string[]): Promise<string[]> {
+    const { processes } = this.cluster;
+    return Promise.all(
+      names.map(async (name) => {
+        const state = (await processes.find(name)) === undefined ? "has exited" : "runs";
+        return `${name} ${state}:\n${await processes.logEnd(name)}`;
+      }),
+    );
+  }
+
   /** Whatever a node has in its data directory. */
   filesOf(node: string): string[] {
     const data = join(this.cluster.dir, "nodes", node, "data");
