@@ -15,7 +15,6 @@ import { join } from "node:path";
 import { codeOf, HsmError, reasonOf, withDetail } from "../errors.js";
 import { tryLock } from "../native/kernel.js";
 import { link, open, rename, rm, unlink } from "../process/files.js";
-import { startTimeIfRunning } from "../process/start-time.js";
 import { isMissing } from "./secret-file.js";
 
 export type Release = () => Promise<void>;
@@ -173,8 +172,12 @@ async function describeProcess(pid: number): Promise<string> {
     if (codeOf(error) !== "EPERM") return "";
   }
   try {
-    const started = startTimeIfRunning(await readFile(`/proc/${pid}/stat`, "utf8"));
-    if (started === undefined) return "";
+    const stat = await readFile(`/proc/${pid}/stat`, "utf8");
+    // The fields behind the command's closing parenthesis; the start time is number 22 of all.
+    const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
+    // A zombie holds no locks.
+    if (fields[0] === "Z" || fields[0] === "X") return "";
+    const started = fields[19] ?? "";
     const boot = await readFile("/proc/sys/kernel/random/boot_id", "utf8");
     return `${pid} ${started} ${boot.trim()}`;
   } catch {

@@ -109,7 +109,6 @@ describe("the lock of a data directory", () => {
       "native/kernel.js",
       "process/conceal.js",
       "process/files.js",
-      "process/start-time.js",
       "process/trust.js",
       "process/users.js",
       "util/small-file.js",

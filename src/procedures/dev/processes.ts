@@ -12,7 +12,6 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { codeOf, ErrorWithLog, HsmError, type HsmErrorCode } from "../../errors.js";
 import { mkdir, rm, writeFile, requireMayWrite } from "../../process/files.js";
-import { startTimeIfRunning } from "../../process/start-time.js";
 
 const stopMs = 8000;
 
@@ -34,8 +33,11 @@ interface ProcessRecord {
 export class Processes {
   readonly #records: string;
   readonly #logs: string;
+  readonly #killMs: number;
 
-  constructor(dir: string) {
+  /** `killMs` limits the wait for a process to exit after SIGKILL. */
+  constructor(dir: string, killMs: number = 60_000) {
+    this.#killMs = killMs;
     this.#records = join(dir, "run");
     this.#logs = join(dir, "log");
   }
@@ -85,23 +87,25 @@ export class Processes {
     const pid = await this.find(name);
     if (pid !== undefined) {
       signal(pid, "SIGTERM");
-      const deadline = Date.now() + stopMs;
-      while ((await this.find(name)) !== undefined) {
-        if (Date.now() > deadline) signal(pid, "SIGKILL");
-        await sleep(20);
-      }
+      if (!(await this.#exitsWithin(name, stopMs))) await this.kill(name);
     }
     await rm(join(this.#records, `${name}.json`), { force: true });
     return pid !== undefined;
   }
 
-  /** Sends SIGKILL to simulate a crash. Returns false if the process was not running. */
+  /**
+   * Sends SIGKILL to simulate a crash. Returns false if the process was not running.
+   * @throws HsmError `ERR_DEADLINE` if the process does not exit
+   */
   async kill(name: string): Promise<boolean> {
     const pid = await this.find(name);
     if (pid === undefined) return false;
     signal(pid, "SIGKILL");
-    while ((await this.find(name)) !== undefined) await sleep(10);
-    return true;
+    if (await this.#exitsWithin(name, this.#killMs)) return true;
+    throw new HsmError(
+      "ERR_DEADLINE",
+      `${name} (process ${pid}) did not exit within ${this.#killMs / 1000} s of SIGKILL. Detach any debugger from it, check the disk, and try again`,
+    );
   }
 
   /** Returns the names of all processes that were started and not stopped, including those that have exited. */
@@ -129,6 +133,15 @@ export class Processes {
           "ERR_INVALID_CONFIG",
           `${what} did not start; the last lines of ${file} are:\n${end}`,
         );
+  }
+
+  async #exitsWithin(name: string, limitMs: number): Promise<boolean> {
+    const deadline = performance.now() + limitMs;
+    while ((await this.find(name)) !== undefined) {
+      if (performance.now() > deadline) return false;
+      await sleep(10);
+    }
+    return true;
   }
 
   async #read(name: string): Promise<ProcessRecord | undefined> {
@@ -160,7 +173,13 @@ function signal(pid: number, name: NodeJS.Signals): void {
 /** Returns undefined if the process has exited. */
 async function startTimeOf(pid: number): Promise<string | undefined> {
   try {
-    return startTimeIfRunning(await readFile(`/proc/${pid}/stat`, "utf8"));
+    const stat = await readFile(`/proc/${pid}/stat`, "utf8");
+    // The program's name, in parentheses, may contain anything. The next field is number 3 in proc(5).
+    const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
+    const [state, threads, startTime] = [fields[0], Number(fields[17]), fields[19]];
+    // The state is that of the main thread, which SIGKILL ends at once. Another thread may still wait for the disk,
+    // and the process keeps its locks and ports until that thread ends.
+    return (state === "Z" || state === "X") && threads <= 1 ? undefined : startTime;
   } catch {
     return undefined;
   }

@@ -37,13 +37,19 @@ describe("a process whose main thread has ended before another thread", () => {
     expect(await processes.find("n1")).to.equal(undefined);
   });
 
-  it("keeps its lock, and is named as a process of this machine", async () => {
+  // The dead threads of a process count until its debugger detaches.
+  it("does not keep a lock whose flock is free", async () => {
     const boot = (await readFile("/proc/sys/kernel/random/boot_id", "utf8")).trim();
     await writeFile(join(dir, "lock.1"), `${pid} ${startTime} ${boot}\n`);
-    const { message } = await failure(lockDirectory(dir), "ERR_CONFLICT");
-    expect(message).to.include(`is in use by process ${pid}:`);
-    await processes.kill("n1");
     const release = await lockDirectory(dir);
+    expect(await readFile(join(dir, "lock.2"), "utf8")).to.match(new RegExp(`^${process.pid} `));
     await release();
+  });
+
+  it("is reported if it never exits after SIGKILL", async () => {
+    const stuck = new Processes(dir, 50);
+    stuck.find = async () => pid;
+    const { message } = await failure(stuck.kill("n1"), "ERR_DEADLINE");
+    expect(message).to.include(`n1 (process ${pid}) did not exit`);
   });
 });
