@@ -3,6 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { lockDirectory } from "../../src/identity/process-lock.js";
+import { takeDown } from "../../src/procedures/dev/cluster.js";
 import { Processes } from "../../src/procedures/dev/processes.js";
 import { compile } from "../support/compile.js";
 import { failure } from "../support/errors.js";
@@ -51,5 +52,14 @@ describe("a process whose main thread has ended before another thread", () => {
     stuck.find = async () => pid;
     const { message } = await failure(stuck.kill("n1"), "ERR_DEADLINE");
     expect(message).to.include(`n1 (process ${pid}) did not exit`);
+  });
+
+  it("does not keep the other processes running when its cluster is taken down", async () => {
+    await processes.start({ name: "nats", command: "sleep", args: ["60"] });
+    const stuck = new Processes(dir, 50);
+    stuck.find = async (name) => (name === "n1" ? pid : await processes.find(name));
+    await failure(takeDown(dir, stuck), "ERR_DEADLINE");
+    expect(await processes.find("nats")).to.equal(undefined);
+    expect(await processes.known()).to.deep.equal(["n1"]);
   });
 });

@@ -91,20 +91,29 @@ export async function bringUpOrNothing(options: DevOptions): Promise<DevEnvironm
   try {
     return await bringUp(options);
   } catch (error) {
-    await takeDown(options.dir);
+    // The cause of the failed start matters more than a process that does not exit.
+    await takeDown(options.dir).catch(() => undefined);
     throw error;
   }
 }
 
-/** Stops everything that was started below the directory; keeps its files. */
-export async function takeDown(dir: string): Promise<string[]> {
-  const processes = new Processes(resolve(dir));
+/**
+ * Stops everything that was started below the directory; keeps its files.
+ * @throws HsmError `ERR_DEADLINE` if a process does not exit. The others are stopped first.
+ */
+export async function takeDown(
+  dir: string,
+  processes: Processes = new Processes(resolve(dir)),
+): Promise<string[]> {
   const names = await processes.known();
   // The daemon must still close its sessions, and the agent may have to finish a trim.
   const others = names.filter((name) => name !== "pkcs11d" && name !== "nats");
+  const stops: Promise<boolean>[] = [];
   for (const stage of [["pkcs11d"], others, ["nats"]]) {
-    await Promise.all(stage.map((name) => processes.stop(name)));
+    stops.push(...stage.map((name) => processes.stop(name)));
+    await Promise.allSettled(stops);
   }
+  await Promise.all(stops);
   return names;
 }
 
