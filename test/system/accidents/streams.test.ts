@@ -131,7 +131,9 @@ describe("damaged replicas on one of three NATS servers", function () {
   async function connectTo(server: number): Promise<void> {
     for (const name of ["op", "alice", "n1"]) {
       await members.get(name)?.close();
-      members.set(name, await site.connect(name, server));
+      // A starting server shows its counters on the monitoring port before it listens for clients.
+      const login = () => site.connect(name, server).catch(() => undefined);
+      members.set(name, await site.until(`the login of ${name}`, login));
     }
   }
 
