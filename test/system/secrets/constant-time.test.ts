@@ -184,14 +184,53 @@ describe("the native addon for elliptic-curve arithmetic", function () {
 
   it("does not leak the leading zeros of a P-256 nonce share through timing", () => {
     // Without a leak, a score of 6 has a probability of 2·10^-9, however busy the machine is.
-    for (const zeros of [4, 8]) expect(timingScore(arithmeticOf(p256), zeros)).to.be.below(6);
-    if (runsAll) expect(timingScore(referenceArithmetic(p256), 4)).to.be.above(6);
+    const significant = 6;
+    const addon = [4, 8].map((zeros) => new TimingSample(arithmeticOf(p256), zeros));
+    const control = new TimingSample(referenceArithmetic(p256), 4);
+    // The reference leaks about 100 ns. A noisy machine needs more pairs to show such a leak, so
+    // all samples grow until the control shows it. The addon's score never decides their size.
+    const needsMore = (): boolean =>
+      runsAll && control.score <= significant && control.pairs < 600_000;
+    do {
+      for (const sample of runsAll ? [...addon, control] : addon) sample.measure(30_000);
+    } while (needsMore());
+    for (const { score, pairs } of addon)
+      expect(score, `the addon's score after ${pairs} pairs`).to.be.below(significant);
+    if (runsAll)
+      expect(control.score, `the control's score after ${control.pairs} pairs`).to.be.above(
+        significant,
+      );
   });
 });
 
-/** A sign test over pairs of fresh scalars in random order. One has leading zero bits, and the other has its top bit set. */
-function timingScore(secrets: SecretArithmetic, zeros: number): number {
-  const pairs = 30_000;
+/** A sign test over all pairs that have been measured. */
+class TimingSample {
+  pairs = 0;
+  #sum = 0;
+  #unequal = 0;
+  readonly #secrets: SecretArithmetic;
+  readonly #zeros: number;
+
+  constructor(secrets: SecretArithmetic, zeros: number) {
+    this.#secrets = secrets;
+    this.#zeros = zeros;
+  }
+
+  measure(pairs: number): void {
+    for (const sign of timingSigns(this.#secrets, this.#zeros, pairs)) {
+      this.#sum += sign;
+      this.#unequal += Math.abs(sign);
+    }
+    this.pairs += pairs;
+  }
+
+  get score(): number {
+    return Math.abs(this.#sum) / Math.sqrt(this.#unequal);
+  }
+}
+
+/** Times pairs of fresh scalars in random order. One has leading zero bits, and the other has its top bit set. */
+function timingSigns(secrets: SecretArithmetic, zeros: number, pairs: number): number[] {
   const scalars = randomFillSync(new Uint8Array(2 * pairs * 32));
   const shorter = Array.from({ length: pairs }, (_, pair) => 2 * pair + chance.below(2));
   for (const i of shorter) {
@@ -204,6 +243,5 @@ function timingScore(secrets: SecretArithmetic, zeros: number): number {
     secrets.multiplyBase(scalar);
     return Number(process.hrtime.bigint() - began);
   });
-  const signs = shorter.map((i) => Math.sign(must(times[i]) - must(times[i ^ 1]))).filter(Boolean);
-  return Math.abs(signs.reduce((sum, sign) => sum + sign)) / Math.sqrt(signs.length);
+  return shorter.map((i) => Math.sign(must(times[i]) - must(times[i ^ 1])));
 }
