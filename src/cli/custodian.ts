@@ -5,7 +5,6 @@
  * @module
  */
 import { existsSync } from "node:fs";
-import { dirname, resolve } from "node:path";
 import { Option, type Command } from "commander";
 import type { CustodianKey } from "../custodians/custodian-key.js";
 import {
@@ -95,7 +94,10 @@ function addCreate(command: Command, options: () => GlobalOptions): void {
       "output directory, preferably on removable media that the custodian keeps",
       ".",
     )
-    .option("--passphrase-out <file>", "write the passphrase to a new file (default: print it)")
+    .option(
+      "--passphrase-out <file>",
+      "write the passphrase to a new file outside --out (default: print it)",
+    )
     .addOption(new Option("--code-out <file>").conflicts("passphraseOut"))
     .addHelpText(
       "after",
@@ -129,17 +131,10 @@ ${exitCodes}`,
           "--quiet would hide the passphrase: specify --passphrase-out",
         );
       }
-      if (/\.custodian\.(key|toml)$/i.test(codeOut ?? "")) {
-        const text = `the custodian's own files could replace ${codeOut}: choose another name for the passphrase`;
-        throw new HsmError("ERR_INVALID_ARGUMENT", text);
-      }
-      if (codeOut !== undefined && dirname(resolve(codeOut)) === resolve(out))
-        printWarning(
-          `${codeOut} is beside the key file, so whoever obtains that directory can use the key: move the passphrase elsewhere`,
-        );
       // Save the passphrase first, so that a failure leaves no key file without it.
       const { code, ...created } = await withPassphraseFile(
         codeOut,
+        out,
         (save) => createCustodian(out, name, save),
         () => existsSync(custodianKeyFile(out, name)),
       );

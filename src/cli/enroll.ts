@@ -3,10 +3,11 @@
  *
  * @module
  */
-import { Argument, type Command } from "commander";
+import { Argument, Option, type Command } from "commander";
 import { printMessage, printWarning } from "../process/terminal.js";
 import {
   type IdentityOptions,
+  defaultPinFile,
   existingIdentity,
   generateIdentity,
   type CreatedIdentity,
@@ -34,7 +35,7 @@ export function addEnrollCommand(program: Command): void {
 Run this as root on the host that will use the keys, once for each of its roles.
 A member gets an identity key, which signs its messages, a NATS login key and a
 TLS key. A NATS server gets only TLS keys. A client's identity key is encrypted
-with the PIN, and also with a recovery passphrase in case the PIN is forgotten.
+with a generated PIN, and with a recovery passphrase in case the PIN is lost.
 A node's private keys go to its data directory, which you must mount first.
 
 Only the line leaves this host. It has no secret. Send it to the admin
@@ -63,7 +64,13 @@ export function withIdentityFlags(command: Command): Command {
       "--state <dir>",
       "nodes only: the data directory, which gets the private keys (default: /var/lib/thsm; with another --out, the keys stay in that directory)",
     )
-    .option("--pin-source <file>", "clients only: read the PIN from this file (default: prompt)")
+    .option("--pin-source <file>", "clients only: read your own PIN from this file")
+    .addOption(
+      new Option(
+        "--pin-out <file>",
+        `clients only: write the generated PIN to a new file, or to /dev/tty (default: ${defaultPinFile}; with another --out, prompt for a PIN)`,
+      ).conflicts("pinSource"),
+    )
     .option(
       "--recovery-out <file>",
       "clients only: write the recovery passphrase to a new file (default: print it)",
@@ -82,9 +89,9 @@ export async function enroll(
 ): Promise<void> {
   const existing = flags.line === true ? await existingIdentity(flags) : undefined;
   if (existing !== undefined) {
-    if ((flags.pinSource ?? flags.recoveryOut) !== undefined)
+    if ((flags.pinSource ?? flags.pinOut ?? flags.recoveryOut) !== undefined)
       printWarning(
-        "the identity exists, so --pin-source and --recovery-out have no effect. To set another PIN, run thsm pin change",
+        "the identity exists, so the flags for its secrets have no effect. To set another PIN, run thsm pin change",
       );
   } else if (flags.role === "client" && flags.recoveryOut === undefined && options.quiet === true) {
     printMessage(
@@ -101,7 +108,8 @@ recovery ${term} (shown only once; do not store it on this host): ${created.reco
     created.identity === undefined
       ? ""
       : `\nidentity, as approvals and restore requests show it: ${created.identity}`;
-  const text = `public part: ${created.publicPart}\nfingerprint: ${created.fingerprint}${approvals}${code}`;
+  const pin = created.pinFile === undefined ? "" : `\nthe PIN was written to ${created.pinFile}`;
+  const text = `public part: ${created.publicPart}\nfingerprint: ${created.fingerprint}${approvals}${pin}${code}`;
   if (flags.line !== true) return print(options, created, text);
   // Only the line goes to stdout, so that the recovery passphrase is not sent along with it.
   const line = partLine(await readPart(created.publicPart));
@@ -112,6 +120,7 @@ recovery ${term} (shown only once; do not store it on this host): ${created.reco
 
 /** @throws as `generateIdentity` */
 export async function createIdentity(options: IdentityOptions): Promise<CreatedIdentity> {
-  const otherwise = "a client's PIN is needed: specify --pin-source, or run this on a terminal";
+  const otherwise =
+    "a client's PIN is needed: specify --pin-out or --pin-source, or run this on a terminal";
   return await generateIdentity(options, () => readNewPin(options.pinSource, otherwise));
 }

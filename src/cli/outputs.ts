@@ -4,7 +4,6 @@ import { basename, resolve } from "node:path";
 import type { Command } from "commander";
 import { HsmError } from "../errors.js";
 import { beforeLeavingRoot } from "../process/service-user.js";
-import { printWarning } from "../process/terminal.js";
 import { stampOf } from "../util/file-stamp.js";
 import { beginningOf } from "../util/small-file.js";
 import { startRootWriter } from "./root-writer.js";
@@ -19,7 +18,7 @@ const secrets: Readonly<Record<string, RegExp>> = {
   "a key share": /^THSMKS/,
   "a node's secret": /"salt":\s*"[\w-]+",\s*"sealed":/,
   "a key's backup": /^\s*\{[^{]*"thsm-key-backup"/,
-  "a passphrase": /^\w{5}(-\w{5}){5}\s*$/,
+  "a passphrase or PIN": /^\w{5}(-\w{5}){3,5}\s*$/,
 };
 
 function secretIn(file: string, text: string): string | undefined {
@@ -28,7 +27,7 @@ function secretIn(file: string, text: string): string | undefined {
   return Object.entries(secrets).find(([, form]) => form.test(text))?.[0];
 }
 
-/** @throws HsmError `ERR_CONFLICT` if an output would replace a secret */
+/** @throws HsmError `ERR_CONFLICT` if an output would replace a secret or an input */
 export async function prepareOutputs(_: Command, action: Command): Promise<void> {
   const files: string[] = [];
   const inputs = [...action.args];
@@ -43,13 +42,12 @@ export async function prepareOutputs(_: Command, action: Command): Promise<void>
   }
   for (const file of files) {
     const text = await beginningOf(file);
-    const secret = secretIn(file, text);
-    if (secret !== undefined) {
-      const reason = `${file} holds ${secret}, and was not overwritten: specify another output file`;
+    const isInput = text !== "" && inputs.some((input) => stampOf(input) === stampOf(file));
+    const held = secretIn(file, text) ?? (isInput && "an input of this command");
+    if (held !== false) {
+      const reason = `${file} holds ${held}, and was not overwritten: specify another output file`;
       throw new HsmError("ERR_CONFLICT", reason);
     }
-    if (text !== "" && inputs.some((input) => stampOf(input) === stampOf(file)))
-      printWarning(`${file} is also an input of this command, and the output replaces it`);
   }
   const given: unknown = action.getOptionValue("exchange");
   const exchange = typeof given === "string" ? resolve(given) : "";

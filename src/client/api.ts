@@ -843,7 +843,7 @@ export interface HsmClient {
    */
   pinState(): Promise<PinState>;
   /**
-   * Changes the PIN to `newPin` (4 to 255 bytes). The client need not be unlocked. Returns a new
+   * Changes the PIN to `newPin` (16 to 255 bytes). The client need not be unlocked. Returns a new
    * ticket, and invalidates all earlier ones.
    * @throws HsmError as `unlock`; `ERR_INVALID_ARGUMENT` if the new PIN is not valid
    */

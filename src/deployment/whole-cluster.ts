@@ -2,10 +2,9 @@
  * @module Generates the keys of a whole cluster on one machine, for `thsm init` and `thsm dev`. In production,
  * each participant generates its own with `thsm enroll`.
  */
-import { randomInt } from "node:crypto";
 import { join } from "node:path";
 import type { PinProtection } from "../identity/identity-file.js";
-import { newRecoveryCode } from "../identity/recovery-code.js";
+import { newPin, newRecoveryCode } from "../identity/recovery-code.js";
 import type { ClusterPlan } from "./cluster-plan.js";
 import { createMember, type MemberPlan } from "./member-files.js";
 import type { PublicPart } from "./public-part.js";
@@ -33,10 +32,7 @@ export async function createAllMembers({
   token,
   ...plan
 }: WholeClusterPlan): Promise<AllMembers> {
-  const protection = {
-    pin: String(randomInt(10_000_000, 100_000_000)),
-    recoveryCode: newRecoveryCode(),
-  };
+  const protection = { pin: newPin(), recoveryCode: newRecoveryCode() };
   const wanted: Pick<MemberPlan, "role" | "name" | "hosts" | "protection">[] = [
     ...Array.from({ length: parties }, (_, i) => ({ role: "node" as const, name: `n${i + 1}` })),
     { role: "client", name: clientName, protection },

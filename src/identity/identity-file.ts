@@ -252,12 +252,13 @@ export function requirePin(pin: string): void {
   if (size < minPinBytes || size > maxPinBytes || /\p{Cc}/u.test(pin)) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `a PIN must be ${minPinBytes} to ${maxPinBytes} bytes long and contain no control characters`,
+      `a new PIN must be ${minPinBytes} to ${maxPinBytes} bytes long and contain no control characters: generate one with openssl rand -base64 18`,
     );
   }
 }
 
-const minPinBytes = 4;
+/** Whoever has a copy of the file can guess without a limit. Shorter PINs of earlier releases still open it. */
+const minPinBytes = 16;
 /** Some PKCS#11 applications pass far fewer. */
 const maxPinBytes = 255;
 

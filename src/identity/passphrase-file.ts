@@ -4,21 +4,23 @@
  */
 import { constants, type Stats } from "node:fs";
 import { stat } from "node:fs/promises";
-import { dirname } from "node:path";
+import { dirname, join } from "node:path";
 import { HsmError } from "../errors.js";
 import { open, requireMayWrite, truncate, unlink } from "../process/files.js";
-import { statOf } from "../process/trust.js";
+import { resolvePath, statOf } from "../process/trust.js";
 import { syncDirectory } from "./secret-file.js";
 
 export type SavePassphrase = (passphrase: string) => Promise<void>;
 
 /**
  * Checks `path`, and then runs `create`, which saves its passphrase once. Without a path, saving does nothing.
+ * `opens` is the directory of what the passphrase decrypts.
  * If `create` fails, the passphrase is removed, so that the command can be repeated. It stays if `isInUse`.
- * @throws HsmError `ERR_CONFLICT` if the file has content, `ERR_UNTRUSTED_FILE`
+ * @throws HsmError `ERR_CONFLICT` if the file has content, `ERR_INVALID_ARGUMENT`, `ERR_UNTRUSTED_FILE`
  */
 export async function withPassphraseFile<T>(
   path: string | undefined,
+  opens: string,
   create: (save: SavePassphrase) => Promise<T>,
   isInUse: () => boolean = () => false,
 ): Promise<T> {
@@ -28,6 +30,7 @@ export async function withPassphraseFile<T>(
     return await create(to(process.stdout));
   if (/^\/(dev\/stderr|(dev|proc\/self)\/fd\/2)$/.test(path))
     return await create(to(process.stderr));
+  requireApart(path, opens);
   await requireUsable(path);
   let undo: (() => Promise<void>) | undefined;
   const save: SavePassphrase = async (passphrase) => {
@@ -68,12 +71,23 @@ function to(stream: NodeJS.WriteStream): SavePassphrase {
     });
 }
 
+function requireApart(path: string, opens: string): void {
+  const { real, found } = resolvePath(path);
+  // A device or a pipe stores nothing.
+  if (found?.isFile() === false || real.startsWith("/proc/")) return;
+  // Backups and etckeeper take /etc as a whole.
+  const dir = join(resolvePath(opens).real, "/").replace(/^\/etc\/.*/, "/etc/");
+  if (!real.startsWith(dir)) return;
+  const text = `a copy of ${dir} would have both ${path} and what it opens: specify a file outside that directory`;
+  throw new HsmError("ERR_INVALID_ARGUMENT", text);
+}
+
 /** Returns the directory entry, which may be a link. */
 async function requireUsable(path: string): Promise<Stats | undefined> {
   requireMayWrite(path);
   const target = await stat(path).catch(() => undefined);
   if (target !== undefined && (target.isFile() ? target.size > 0 : target.isBlockDevice())) {
-    const text = `${path} is not empty and was not overwritten, because it may hold a passphrase that you still need: specify a new file, or move this one away`;
+    const text = `${path} is not empty and was not overwritten, because it may hold a secret that you still need: specify a new file, or move this one away`;
     throw new HsmError("ERR_CONFLICT", text);
   }
   const entry = statOf(path);

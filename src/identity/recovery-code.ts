@@ -19,6 +19,11 @@ export function newRecoveryCode(): string {
   return letters.join("").replace(/(.{5})(?=.)/g, "$1-");
 }
 
+/** Secret; 100 bits, in fewer than the 32 bytes at which BIND fails. */
+export function newPin(): string {
+  return newRecoveryCode().slice(0, 23);
+}
+
 /**
  * Normalises case, separators and look-alike characters.
  * @throws HsmError `ERR_WRONG_PIN` if the text is not a well-formed recovery passphrase

@@ -6,7 +6,7 @@ import { HsmError } from "../errors.js";
 import { identityFingerprint } from "../identity/approvals.js";
 import { requirePin, type PinProtection } from "../identity/identity-file.js";
 import { withPassphraseFile, type SavePassphrase } from "../identity/passphrase-file.js";
-import { newRecoveryCode } from "../identity/recovery-code.js";
+import { newPin, newRecoveryCode } from "../identity/recovery-code.js";
 import { requireSafeDirectory, writeFileDurably } from "../identity/secret-file.js";
 import { fillDirectory } from "../deployment/new-directory.js";
 import { chmod, chown, mkdir, rm, writeFile } from "../process/files.js";
@@ -31,6 +31,7 @@ export interface IdentityOptions {
   /** The host will run `thsm join`. */
   readonly line?: boolean;
   readonly pinSource?: string;
+  readonly pinOut?: string;
   readonly recoveryOut?: string;
   readonly host?: readonly string[];
 }
@@ -43,9 +44,14 @@ export interface CreatedIdentity {
   readonly fingerprint: string;
   /** Members only: the fingerprint of the identity key alone, which approvals and restore requests show. */
   readonly identity?: string;
+  /** Where a generated PIN was written. */
+  readonly pinFile?: string;
   /** Clients only. Absent if the code was written to a file. */
   readonly recoveryCode?: string;
 }
+
+/** Outside /etc, which has the identity that the PIN opens. */
+export const defaultPinFile = "/var/lib/thsm.pin";
 
 const privateFiles = ["identity.json", "login.nk", "key.pem"];
 
@@ -54,32 +60,47 @@ export async function generateIdentity(
   flags: IdentityOptions,
   readPin: () => Promise<string>,
 ): Promise<CreatedIdentity> {
-  const { role, host: hosts, recoveryOut } = flags;
+  const { role, host: hosts, pinSource, recoveryOut } = flags;
   if ((role === "server") !== (hosts !== undefined)) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
       "--host is required for the role server, and not allowed with other roles",
     );
   }
-  if (role !== "client" && (flags.pinSource ?? recoveryOut) !== undefined) {
+  if (role !== "client" && (pinSource ?? flags.pinOut ?? recoveryOut) !== undefined) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `--pin-source and --recovery-out are only for clients: the role ${role} has no PIN`,
+      `--pin-source, --pin-out and --recovery-out are only for clients: the role ${role} has no PIN`,
     );
   }
   if (role !== "node" && flags.state !== undefined)
     throw new HsmError("ERR_INVALID_ARGUMENT", "--state is only for nodes");
-  return await withPassphraseFile(recoveryOut, (save) => writeIdentity(flags, readPin, save));
+  const dir = resolve(flags.out ?? layouts[role].dir);
+  const isInstalled = role === "client" && flags.line === true && dir === layouts.client.dir;
+  const pinFile =
+    flags.pinOut ?? (isInstalled && pinSource === undefined ? defaultPinFile : undefined);
+  return await withPassphraseFile(recoveryOut, dir, (saveCode) =>
+    withPassphraseFile(pinFile, dir, async (savePin) => {
+      if (pinFile === undefined) return await writeIdentity(flags, dir, readPin, saveCode);
+      const generate = async (): Promise<string> => {
+        const pin = newPin();
+        // The PIN is saved first, so that a crash leaves no identity without it.
+        await savePin(pin);
+        return pin;
+      };
+      return { ...(await writeIdentity(flags, dir, generate, saveCode)), pinFile };
+    }),
+  );
 }
 
 async function writeIdentity(
   flags: IdentityOptions,
+  dir: string,
   readPin: () => Promise<string>,
   save: SavePassphrase,
 ): Promise<CreatedIdentity> {
   const { role, name, host: hosts, recoveryOut } = flags;
   const protection = role === "client" ? newProtection(await readPin()) : undefined;
-  const dir = resolve(flags.out ?? layouts[role].dir);
   const publicPart = join(dir, `${name}.public.toml`);
   const state = stateOf(flags, dir);
   let fingerprint = "";

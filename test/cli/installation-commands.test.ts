@@ -121,13 +121,6 @@ describe("the thsm commands that install a cluster", function () {
     }
   });
 
-  it("warn of a passphrase beside the custodian's key file", async () => {
-    const create = (name: string, paper: string): Promise<Outcome> =>
-      thsm(`custodian create --name ${name} --out . --passphrase-out ${paper}`);
-    expect((await create("bert", "bert.paper")).text).to.include("is beside the key file");
-    expect((await create("carla", "anna/paper")).text).to.not.include("is beside the key file");
-  });
-
   it("leave no keys in a node's data directory if its enrolment fails", async () => {
     // The public file's name is too long only in this directory.
     const deep = at(Array.from({ length: 40 }, () => "d".repeat(100)).join("/"));
@@ -144,7 +137,10 @@ describe("the thsm commands that install a cluster", function () {
     for (const file of [...secrets, "secret", "sealed", "anna/anna.custodian.key", "paper"])
       await expectFailure(`custodian approve request --key k --out ${file}`, "ERR_CONFLICT");
     await expectFailure("--config none sign --key k -o paper mail", "holds a passphrase");
-    await expectFailure("--config none sign --key k -o ./mail mail", "is also an input");
+    await expectFailure(
+      "--config none sign --key k -o ./mail mail",
+      "holds an input of this command",
+    );
     expect((await thsm("--config none sign --key k -o mail pin")).text).not.to.include("mail");
   });
 

@@ -18,7 +18,7 @@ describe("a cluster's directory without plan.toml", function () {
   it("makes cluster renew fail with recovery steps, after which renewal uses the existing CA and warns if that CA expires first", async () => {
     const at = (...names: string[]): string => join(dir, ...names);
     const parts: string[] = [];
-    await writeFile(at("pin"), "12345678", { mode: 0o600 });
+    await writeFile(at("pin"), "48291673-59302784", { mode: 0o600 });
     for (const [role, name, ...more] of [
       ["node", "n1"],
       ["node", "n2"],

@@ -14,6 +14,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { HsmError } from "../../src/errors.js";
+import { readIdentityFile } from "../../src/identity/identity-file.js";
 import { withPassphraseFile, type SavePassphrase } from "../../src/identity/passphrase-file.js";
 import { programOf } from "../support/agents.js";
 import { failure } from "../support/errors.js";
@@ -43,7 +44,7 @@ describe("the output file for a newly generated passphrase", function () {
 
   beforeEach(() => {
     dir = mkdtempSync(join(tmpdir(), "thsm-passphrase-"));
-    writeFileSync(at("pin"), "12345678", { mode: 0o600 });
+    writeFileSync(at("pin"), "48291673-59302784", { mode: 0o600 });
   });
   afterEach(() => rmSync(dir, { recursive: true }));
 
@@ -94,7 +95,7 @@ describe("the output file for a newly generated passphrase", function () {
 
   it("is kept after the command fails if the passphrase is already in use", async () => {
     await failure(
-      withPassphraseFile(at("paper"), saveAndFail, () => true),
+      withPassphraseFile(at("paper"), at("new"), saveAndFail, () => true),
       "ERR_ABORTED",
     );
     expect(paper()).to.equal("new\n");
@@ -106,7 +107,7 @@ describe("the output file for a newly generated passphrase", function () {
       symlinkSync("paper", at("link"));
       lchownSync(at(foreign), 54_321, 54_321);
       await failure(
-        withPassphraseFile(at("link"), (save) => save("new")),
+        withPassphraseFile(at("link"), at("new"), (save) => save("new")),
         "ERR_UNTRUSTED_FILE",
       );
       expect(paper()).to.equal("");
@@ -116,6 +117,9 @@ describe("the output file for a newly generated passphrase", function () {
   for (const [what, file, error, first] of [
     ["the key file", "new/anna.custodian.key", "ERR_INVALID_ARGUMENT"],
     ["the public file", "new/anna.custodian.toml", "ERR_INVALID_ARGUMENT"],
+    ["beside the key file", "new/paper", "ERR_INVALID_ARGUMENT", "mkdir new;"],
+    ["below the key file", "new/a/paper", "ERR_INVALID_ARGUMENT", "mkdir -p new/a;"],
+    ["beside it through a link", "a/paper", "ERR_INVALID_ARGUMENT", "mkdir new; ln -s new a;"],
     ["a link to a readable file", "link", "ERR_UNTRUSTED_FILE", "umask 022; : >a; ln -s a link;"],
   ]) {
     it(`must not be ${what}`, async () => {
@@ -124,8 +128,40 @@ describe("the output file for a newly generated passphrase", function () {
     });
   }
 
+  it("must not be anywhere in /etc, if that has what it opens", async () => {
+    await failure(
+      withPassphraseFile("/etc/absent/pin", "/etc/thsm", saveAndFail),
+      "ERR_INVALID_ARGUMENT",
+    );
+  });
+
+  it("gets a generated PIN, which opens the identity, and which no output shows", async () => {
+    const line = "enroll client ns1 --out new --pin-out";
+    for (const refused of [
+      "new/pin",
+      "paper --recovery-out new/code",
+      "paper --recovery-out paper",
+    ]) {
+      expect((await thsm(`${line} ${refused}`)).code, refused).to.equal(2);
+      expect([existsSync(at("paper")), existsSync(at("new"))]).to.deep.equal([false, false]);
+    }
+    const { code, text } = await thsm(`--json ${line} paper`);
+    expect(code, text).to.equal(0);
+    const pin = paper().trim();
+    expect(pin).to.match(passphrase).and.to.have.length(23);
+    expect(text).to.not.include(pin);
+    expect(statSync(at("paper")).mode & 0o777).to.equal(0o600);
+    await (await readIdentityFile(at("new/identity.json"))).open(pin);
+  });
+
+  it("is not written for a PIN that is short enough to guess", async () => {
+    writeFileSync(at("pin"), "x".repeat(15));
+    expect((await thsm(`${enroll} paper`)).text).to.include("ERR_INVALID_ARGUMENT");
+    expect([existsSync(at("paper")), existsSync(at("new"))]).to.deep.equal([false, false]);
+  });
+
   it("is left untouched if another command writes the file meanwhile", async () => {
-    const late = withPassphraseFile(at("paper"), (save) => {
+    const late = withPassphraseFile(at("paper"), at("new"), (save) => {
       writeFileSync(at("paper"), "other");
       return save("new");
     });

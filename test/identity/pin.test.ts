@@ -17,6 +17,8 @@ import { leaksIn } from "../support/needles.js";
 
 const child = fileURLToPath(new URL("./pin-child.js", import.meta.url));
 
+const longPin = "5678".repeat(4);
+
 describe("a client's PIN", function () {
   this.timeout(60_000);
   let dir: string;
@@ -72,7 +74,7 @@ describe("a client's PIN", function () {
     for (const pin of ["0000", "0001", "0002"]) await failure(lock.open(pin), "ERR_WRONG_PIN");
     const error = await failure(lock.open("1234"), "ERR_PIN_LOCKED");
     expect(error.message).to.include("thsm pin unlock");
-    await failure(lock.changePin("1234", "5678"), "ERR_PIN_LOCKED");
+    await failure(lock.changePin("1234", longPin), "ERR_PIN_LOCKED");
     expect(lock.isOpen).to.equal(false);
     // Whoever was logged in before goes on.
     await lock.openWithTicket(ticket);
@@ -88,7 +90,7 @@ describe("a client's PIN", function () {
       expect((error as WrongPinError).attemptsLeft).to.equal(2);
       if (i > 0) expect(error.message).to.include("not counted again; 2 attempts are left");
     }
-    await failure(lock.changePin("0000", "5678"), "ERR_WRONG_PIN");
+    await failure(lock.changePin("0000", longPin), "ERR_WRONG_PIN");
     expect(await lock.pinState()).to.deep.equal({ wrong: 1, left: 2 });
     await failure(lock.open("0001"), "ERR_WRONG_PIN");
     expect(await lock.pinState()).to.deep.equal({ wrong: 2, left: 1 });
@@ -195,15 +197,15 @@ describe("a client's PIN", function () {
     const daemon = await lockOf();
     const old = await daemon.open("1234");
     daemon.close();
-    await failure(lock.changePin("0000", "5678"), "ERR_WRONG_PIN");
-    for (const none of ["", "123", "12\n345", "x".repeat(256)]) {
+    await failure(lock.changePin("0000", longPin), "ERR_WRONG_PIN");
+    for (const none of ["", "x".repeat(15), `${longPin}\n345`, "x".repeat(256)]) {
       await failure(lock.changePin("1234", none), "ERR_INVALID_ARGUMENT");
     }
-    const ticket = await lock.changePin("1234", "päss 5678");
+    const ticket = await lock.changePin("1234", "päss 5678 of 16");
     await failure(daemon.openWithTicket(old), "ERR_WRONG_PIN");
     await failure(daemon.open("1234"), "ERR_WRONG_PIN");
     await daemon.openWithTicket(ticket);
-    await daemon.open("päss 5678");
+    await daemon.open("päss 5678 of 16");
     expect(daemon.require().publicKey.keyId).to.equal(daemon.keyId);
     const files = (await readdir(dir)).filter((name) => !name.includes(".lock"));
     expect(files.toSorted()).to.deep.equal(["identity.json", "identity.json.attempts"]);
@@ -215,7 +217,7 @@ describe("a client's PIN", function () {
     await rename(identityFile, long);
     const options = { identityFile: long, pinAttemptsFile: attempts, pinAttemptsMax: 3 };
     const lock = await IdentityLock.of(options);
-    for (const change of [lock.changePin("1234", "5678"), lock.resetPin(code, "5678")]) {
+    for (const change of [lock.changePin("1234", longPin), lock.resetPin(code, longPin)]) {
       expect((await failure(change, "ERR_INVALID_CONFIG")).message).to.include(
         "the PIN was not changed",
       );
@@ -230,7 +232,7 @@ describe("a client's PIN", function () {
     let tried = 0;
     const tries = Array.from({ length: 6 }, async (_, i) => {
       const wrong = newRecoveryCode();
-      const trying = i % 2 === 0 ? lock.checkRecoveryCode(wrong) : lock.resetPin(wrong, "5678");
+      const trying = i % 2 === 0 ? lock.checkRecoveryCode(wrong) : lock.resetPin(wrong, longPin);
       await failure(trying, "ERR_WRONG_PIN");
       tried++;
     });
@@ -242,26 +244,26 @@ describe("a client's PIN", function () {
   it("that is forgotten is replaced with the recovery passphrase, again and again", async () => {
     const lock = await lockOf();
     for (const pin of ["0000", "0001", "0002"]) await failure(lock.open(pin), "ERR_WRONG_PIN");
-    await failure(lock.resetPin(newRecoveryCode(), "5678"), "ERR_WRONG_PIN");
-    await failure(lock.resetPin("x", "5678"), "ERR_WRONG_PIN");
-    await failure(lock.resetPin(code, "1"), "ERR_INVALID_ARGUMENT");
+    await failure(lock.resetPin(newRecoveryCode(), longPin), "ERR_WRONG_PIN");
+    await failure(lock.resetPin("x", longPin), "ERR_WRONG_PIN");
+    await failure(lock.resetPin(code, "x".repeat(15)), "ERR_INVALID_ARGUMENT");
     await failure(lock.checkRecoveryCode(newRecoveryCode()), "ERR_WRONG_PIN");
     await lock.checkRecoveryCode(code);
     await failure(lock.open("1234"), "ERR_PIN_LOCKED");
-    await lock.resetPin(` ${code.toLowerCase().replaceAll("-", " ")}\n`, "5678");
-    await lock.open("5678");
-    await lock.changePin("5678", "abcd");
-    await lock.resetPin(code, "9999");
-    await lock.open("9999");
+    await lock.resetPin(` ${code.toLowerCase().replaceAll("-", " ")}\n`, longPin);
+    await lock.open(longPin);
+    await lock.changePin(longPin, `${longPin}a`);
+    await lock.resetPin(code, `${longPin}b`);
+    await lock.open(`${longPin}b`);
     await createIdentityFile(identityFile, "alice", "1234");
-    await failure((await lockOf()).resetPin(code, "5678"), "ERR_INVALID_ARGUMENT");
+    await failure((await lockOf()).resetPin(code, longPin), "ERR_INVALID_ARGUMENT");
     await failure((await lockOf()).checkRecoveryCode(code), "ERR_INVALID_ARGUMENT");
   });
 
   it("is in no file, nor is the recovery passphrase", async () => {
     const lock = await lockOf();
-    await lock.changePin("1234", "secret PIN");
-    const secrets = { pin: "secret PIN", code, normalized: normalizedRecoveryCode(code) };
+    await lock.changePin("1234", "a long secret PIN");
+    const secrets = { pin: "a long secret PIN", code, normalized: normalizedRecoveryCode(code) };
     const leaks = async (): Promise<string[]> => {
       const files = (await readdir(dir)).map((name) => readFile(join(dir, name)));
       return leaksIn(Buffer.concat(await Promise.all(files)), secrets);

@@ -51,7 +51,7 @@ describe("the management of a cluster's optional features and NATS server settin
     const more = { server: { host: ["127.0.0.1"] }, node: { state: at(`${name}-state`) } };
     const own = { role, name, out: at(name), ...more[role as keyof typeof more] };
     return await readPart(
-      (await generateIdentity(own, () => Promise.resolve("48291673"))).publicPart,
+      (await generateIdentity(own, () => Promise.resolve("48291673-59302784"))).publicPart,
     );
   }
 

@@ -47,7 +47,7 @@ describe("a change of the NATS servers", function () {
 
   async function enroll(role: HostRole, name: string, host?: number): Promise<PublicPart> {
     const flags = { role, name, out: at(name), ...(host && { host: [`${network}.${host}`] }) };
-    const pin = () => Promise.resolve("48291673");
+    const pin = () => Promise.resolve("48291673-59302784");
     return await readPart(
       ((await existingIdentity(flags)) ?? (await generateIdentity(flags, pin))).publicPart,
     );

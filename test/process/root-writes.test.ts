@@ -191,7 +191,7 @@ needs(otherUsers).describe("a thsm command that runs as root", function () {
 
   it("creates an identity as the service user that owns the directory, and hides the recovery passphrase from that user", async () => {
     directory("empty", nobody);
-    writeFileSync(at("pin"), "12345678", { mode: 0o600 });
+    writeFileSync(at("pin"), "48291673-59302784", { mode: 0o600 });
     const create = "thsm identity create --role client --name c --pin-source pin";
     await expectExit(2, `${create} --out empty --recovery-out service/file`, "ERR_UNTRUSTED_FILE");
     await expectExit(2, `${create} --out service/folder/new`, "EACCES");

@@ -5,19 +5,19 @@ import type { TestCluster } from "./dev-cluster.js";
 import type { Outcome } from "./run.js";
 import { until } from "./until.js";
 
-/** Returns their public files. NAME.custodian.key and NAME.code lie beside them. */
+/** Returns their public files. `keyFlagsOf` names their secrets. */
 export async function createCustodians(scratch: TestCluster, names: string[]): Promise<string[]> {
   for (const name of names) {
-    const out = ["--out", scratch.root, "--code-out", scratch.path(`${name}.code`)];
+    const out = ["--out", scratch.path("custodians"), "--code-out", scratch.path(`${name}.code`)];
     await scratch.thsmJson("custodian", "create", "--name", name, ...out);
   }
-  return names.map((name) => scratch.path(`${name}.custodian.toml`));
+  return names.map((name) => scratch.path("custodians", `${name}.custodian.toml`));
 }
 
 /** The flags with which a custodian of `createCustodians` opens their key file. */
 export function keyFlagsOf(scratch: TestCluster, name: string): string[] {
   const passphrase = ["--passphrase-source", scratch.path(`${name}.code`)];
-  return ["--key", scratch.path(`${name}.custodian.key`), ...passphrase];
+  return ["--key", scratch.path("custodians", `${name}.custodian.key`), ...passphrase];
 }
 
 export interface Asked {

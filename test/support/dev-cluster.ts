@@ -57,7 +57,7 @@ export interface ClusterOptions {
   readonly agent?: boolean;
   /** False for tests of the recovery passphrase, which programs open only at the product's scrypt cost. */
   readonly cheapPin?: boolean;
-  /** Replaces the eight digits of a development cluster. */
+  /** Replaces the generated PIN of a development cluster. */
   readonly pin?: string;
 }
 

@@ -34,7 +34,7 @@ const zoneFile = "/var/lib/knot/example.com.zone";
 const knotConf = `keystore:
   - id: hsm
     backend: pkcs11
-    config: "pkcs11:token=dns;pin-source=/etc/knot/thsm.pin $(echo /usr/lib/*/pkcs11/libthsm-pkcs11.so)"
+    config: "pkcs11:token=dns;pin-source=/var/lib/thsm.pin $(echo /usr/lib/*/pkcs11/libthsm-pkcs11.so)"
 policy:
   - id: hsm
     keystore: hsm
@@ -156,7 +156,7 @@ export class Hosts {
   }
 
   async createCluster(): Promise<void> {
-    await this.on("ns", "umask 077; echo 12345678 >pin");
+    await this.on("ns", "umask 077; echo 48291673-59302784 >pin");
     await this.on("admin", "useradd -m ada; chmod 700 ~ada");
     const parts = await Promise.all(
       Object.entries(roles).map(([name, role]) =>
@@ -205,7 +205,7 @@ export class Hosts {
       "ns",
       `cat >>/etc/knot/knot.conf <<END\n${knotConf}\nEND
       sed -i 's/^server:/&\\n    async-start: on/' /etc/knot/knot.conf
-      install -m 640 -g knot pin /etc/knot/thsm.pin
+      install -m 640 -g knot pin /var/lib/thsm.pin
       printf '@ SOA ns1 root 1 1h 15m 1w 1h\\n@ NS ns1\\nns1 A 192.0.2.1\\n' >${zoneFile}
       systemctl restart knot`,
     );

@@ -73,7 +73,7 @@ export class Machines {
   ): Promise<void> {
     const port = await reservePort();
     await mkdir(this.at(), { recursive: true });
-    await writeFile(this.at("pin"), "48291673", { mode: 0o600 });
+    await writeFile(this.at("pin"), "48291673-59302784", { mode: 0o600 });
     const line = hasRoster ? ["--line"] : [];
     // One after another, because concurrent commands each need a process.
     const lines: string[] = [];
@@ -109,10 +109,10 @@ export class Machines {
     // Three servers cannot share the monitoring port of one machine.
     for (const file of hasRoster ? ["plan.toml", "cluster.bundle"] : ["plan.toml"])
       await this.edit(`admin/${file}`, /^.*monitorPort.*\n/m, "");
-    await writeFile(this.at("client", "pin"), "48291673", { mode: 0o600 });
+    await writeFile(this.at("client", "pin"), "48291673-59302784", { mode: 0o600 });
     Object.assign(this.root.env, {
       THSM_NATS_SERVER: natsServer,
-      THSM_PIN: "48291673",
+      THSM_PIN: "48291673-59302784",
       THSM_CONFIG: this.at("client", "client.toml"),
       THSM_AUDITOR_CONFIG: this.at("aud", "auditor.toml"),
       THSM_PKCS11_CONF: this.at("client", "pkcs11.conf"),

@@ -20,7 +20,7 @@ import { succeed } from "../../test/support/run.js";
 import { allHosts, auditorHost, clientHost, flooderName, nodeNames, serverNames } from "./hosts.js";
 import type { Network } from "./network.js";
 
-export const pin = "faults-123456";
+export const pin = "faults-1234567890";
 /** Small disks, which can be filled. */
 const diskSizes: Readonly<Record<string, string>> = { "nats-3": "700m", n5: "96m" };
 

@@ -21,8 +21,8 @@ static CK_RV take_ticket(const struct target *target, struct reader *body)
   return CKR_OK;
 }
 
-static CK_RV bad_new_pin(void) { return REFUSE(CKR_PIN_LEN_RANGE, "the new PIN must have %d to %d bytes",
-                                               PIN_MIN, PIN_MAX); }
+/* The daemon enforces the minimum for a new PIN. PIN_MIN is lower, because existing PINs must still log in. */
+static CK_RV bad_new_pin(void) { return REFUSE(CKR_PIN_LEN_RANGE, "the new PIN must have 16 to %d bytes", PIN_MAX); }
 
 CK_RV C_SetPIN(CK_SESSION_HANDLE handle, CK_UTF8CHAR_PTR old_pin, CK_ULONG old_size, CK_UTF8CHAR_PTR new_pin,
                CK_ULONG new_size)

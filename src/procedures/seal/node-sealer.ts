@@ -176,7 +176,7 @@ export class NodeSealer {
         .map((name) => statOf(join(this.#config.dataDir, name))?.ctimeMs)
         .join();
     const before = stamp();
-    return await withPassphraseFile(file, convert, () => stamp() !== before);
+    return await withPassphraseFile(file, this.#config.dataDir, convert, () => stamp() !== before);
   }
 
   erase(): void {

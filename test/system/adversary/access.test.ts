@@ -87,7 +87,7 @@ describe("access control", function () {
       "only the holder of the recovery passphrase can set a new PIN through the module",
       async () => {
         const so = ["--module", cluster.module, "--login", "--login-type", "so", "--so-pin"];
-        const next = ["--init-pin", "--pin", "a first new PIN"];
+        const next = ["--init-pin", "--pin", "a first new long PIN"];
         const stranger = await cluster.run("pkcs11-tool", ...so, "not the code", ...next);
         expect(stranger.text).to.contain("CKR_PIN_INCORRECT");
         expect((await logIn(cluster.pin)).text).to.contain("CKR_PIN_LOCKED");
@@ -95,7 +95,7 @@ describe("access control", function () {
         const officer = await cluster.run("pkcs11-tool", ...so, code, ...next);
         expect(officer.text).to.contain("User PIN successfully initialized");
         expect((await logIn(cluster.pin)).text).to.contain("CKR_PIN_INCORRECT");
-        cluster.env["THSM_PIN"] = "a first new PIN";
+        cluster.env["THSM_PIN"] = "a first new long PIN";
         expect((await logIn(cluster.pin)).code).to.equal(0);
       },
     );
@@ -104,7 +104,7 @@ describe("access control", function () {
       expect(await cluster.thsmJson("pin", "unlock")).to.deep.equal({ wrong: 0, left: 3 });
       const old = ["--pin-source", source("old", cluster.pin)];
       const wrong = ["--pin-source", source("wrong", "0000")];
-      const next = ["--new-pin-source", source("new", "a new PIN")];
+      const next = ["--new-pin-source", source("new", "a second new long PIN")];
       const refused = await cluster.thsm("pin", "change", ...wrong, ...next);
       expect(refused.text).to.contain("2 attempts are left");
       expect(refused.code).to.equal(2);
@@ -112,13 +112,13 @@ describe("access control", function () {
       expect(changed.text).to.contain("the PIN was changed");
       expect(changed.code).to.equal(0);
       expect((await logIn(cluster.pin)).text).to.contain("CKR_PIN_INCORRECT");
-      expect((await logIn("a new PIN")).code).to.equal(0);
+      expect((await logIn("a second new long PIN")).code).to.equal(0);
       const code = ["--recovery-source", source("code", "not the code")];
       const recovered = await cluster.thsm("pin", "unlock", ...code, ...next);
       expect(recovered.code, recovered.text).to.equal(2);
       expect(recovered.text).to.contain("recovery passphrase");
-      cluster.env["THSM_PIN"] = "a new PIN";
-      writeFileSync(join(cluster.dir, "client/pin"), "a new PIN\n");
+      cluster.env["THSM_PIN"] = "a second new long PIN";
+      writeFileSync(join(cluster.dir, "client/pin"), "a second new long PIN\n");
     });
   });
 

@@ -33,7 +33,7 @@ import { startRig, type Rig } from "./rig.js";
 import { critical } from "../../../src/agent/trim-plan.js";
 import { isSlow } from "../../support/slow.js";
 
-const pin = "48291673";
+const pin = "48291673-59302784";
 const living = ["s1", "s2"];
 
 interface Sizes {

@@ -44,16 +44,7 @@ describe("a zone that Knot already signs, as a caching resolver sees it,", funct
       site.generateKsk("fresh", "ed25519", lookAhead),
       site.generateKsk("ksk2", "ecdsap256sha256", lookAhead),
       ...["eve", "fay"].map((name) =>
-        cluster.thsmJson(
-          "custodian",
-          "create",
-          "--name",
-          name,
-          "--out",
-          cluster.path(),
-          "--code-out",
-          cluster.path(`${name}.code`),
-        ),
+        cluster.thsmJson("custodian", "create", "--name", name, "--out", cluster.path()),
       ),
     ]);
     for (const body of stories.keys()) stories.set(body, body());

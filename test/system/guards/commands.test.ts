@@ -21,7 +21,7 @@ import { ceremonyFor, currentKey, decideGuard, shownGuard, signRrset } from "./g
 import { runThsm } from "../../support/commands.js";
 
 const nodes = ["n1", "n2", "n3"];
-const custodians = "--custodians eve.custodian.toml fay.custodian.toml";
+const custodians = "--custodians c/eve.custodian.toml c/fay.custodian.toml";
 
 describe("the thsm commands that manage a KSK's guard", function () {
   this.timeout(600_000);
@@ -43,7 +43,7 @@ describe("the thsm commands that manage a KSK's guard", function () {
       await succeed("ssh-keygen", ["-t", type, "-N", "", "-C", name, "-f", cluster.path(name)]);
     await Promise.all(
       ["eve", "fay", "gus"].map((name) =>
-        thsm(0, `custodian create --name ${name} --out . --code-out ${name}.code`),
+        thsm(0, `custodian create --name ${name} --out c --code-out ${name}.code`),
       ),
     );
     // A script that approves every redeal must not approve a guard.
@@ -115,7 +115,7 @@ describe("the thsm commands that manage a KSK's guard", function () {
         () => /custodians: (\S+)\n +fingerprint (.*)\n/.exec(screen) ?? undefined,
         120_000,
       );
-      const flags = `--key ${name}.custodian.key --code-source ${name}.code --fingerprint ${fingerprint.replaceAll(" ", "")}`;
+      const flags = `--key c/${name}.custodian.key --code-source ${name}.code --fingerprint ${fingerprint.replaceAll(" ", "")}`;
       expect(await thsm(0, `custodian approve ${flags} ${file}`)).to.include("LOCKED");
     };
     return (await Promise.all([running, answer("eve"), answer("fay")]))[0];
@@ -234,7 +234,7 @@ describe("the thsm commands that manage a KSK's guard", function () {
       await approve("m1", "ann", "ben");
       expect(await thsm(0, "statement submit m1")).to.include("fingerprint for the administrators");
       expect((await currentKey(client, key)).parties).to.deep.equal(["n1", "n2"]);
-      const backUp = `key redeal ksk ${custodians} gus.custodian.toml --backup new --dir m2`;
+      const backUp = `key redeal ksk ${custodians} c/gus.custodian.toml --backup new --dir m2`;
       await thsm(2, backUp);
       await approve("m2", "ann", "ben");
       expect(await thsm(3, "statement submit m2")).to.include("new custodians");

@@ -33,7 +33,7 @@ ${rest}
 const primary = `keystore:
   - id: hsm
     backend: pkcs11
-    config: "pkcs11:token=dns;pin-source=/etc/knot/thsm.pin $(echo /usr/lib/*/pkcs11/libthsm-pkcs11.so)"
+    config: "pkcs11:token=dns;pin-source=/var/lib/thsm.pin $(echo /usr/lib/*/pkcs11/libthsm-pkcs11.so)"
 policy:
   - id: hsm
     keystore: hsm
@@ -155,7 +155,7 @@ export class AnsibleSite extends Hosts {
     await this.on("ns2", configure(knotConf("ns1", "notify", secondary)));
     await this.on(
       "ns1",
-      `install -m 640 -g knot thsm.pin /etc/knot
+      `chgrp knot /var/lib/thsm.pin; chmod 640 /var/lib/thsm.pin
       printf '@ 1 SOA ns1.example.net. root 1 5 5 1w 1\\n@ 1 NS ns1.example.net.\\n' >/var/lib/knot/example.com.zone
       ${configure(knotConf("ns2", "transfer", primary))}`,
     );

@@ -36,7 +36,7 @@ needs(bootableHosts(), installed("go"), installed("gpg"), releasedBuild(previous
     const processOf = (host: string): Promise<string> =>
       site.on(host, "systemctl show -P MainPID thsm-node@node");
     const asClient = (command: string): Promise<string> =>
-      site.on("ns1", `THSM_PIN=$(cat thsm.pin) thsm ${command}`);
+      site.on("ns1", `THSM_PIN=$(cat /var/lib/thsm.pin) thsm ${command}`);
 
     async function setUpSigners(flags = ""): Promise<PlaybookRun> {
       const [ctl, ...addresses] = await Promise.all(
@@ -95,7 +95,7 @@ needs(bootableHosts(), installed("go"), installed("gpg"), releasedBuild(previous
       expect(await site.on("ns2", secrets)).to.equal(keys);
       const log = await site.on("ctl", "cat ansible.log");
       expect(log).to.include("KEPT your configuration");
-      const all = [...keys.split("\n"), await site.on("ns1", "cat /etc/knot/thsm.pin")];
+      const all = [...keys.split("\n"), await site.on("ns1", "cat /var/lib/thsm.pin")];
       expect(all.map((secret) => log.includes(secret))).to.deep.equal([false, false, false, false]);
     });
 

@@ -107,7 +107,9 @@ needs(bootableHosts(), installed("go"), installed("gpg")).describe(
         return words.split("\n").filter((word) => log.includes(word)).length;
       };
       expect(await found("ctl", "lines.txt"), "the control").to.be.above(0);
-      expect(await found("ns1", "thsm.pin thsm.recovery /etc/thsm/*.nk")).to.equal(0);
+      expect(
+        await found("ns1", "/var/lib/thsm.pin /dev/shm/thsm.recovery /etc/thsm/*.nk"),
+      ).to.equal(0);
       expect(await found("n1", "/var/lib/thsm/{login.nk,key.pem}")).to.equal(0);
     });
 

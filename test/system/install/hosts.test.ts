@@ -300,7 +300,7 @@ needs(...machine).describe("the Debian packages, on simulated hosts with systemd
   slowStep("name the cause of a failed signature", async () => {
     await hosts.on("n2", "systemctl stop thsm-node@node");
     const script = `key=$(thsm key list | head -1 | cut -c 1-32)
-      THSM_PIN=12345678 thsm sign --key $key -o /dev/null /etc/hostname 2>&1 || :`;
+      THSM_PIN=48291673-59302784 thsm sign --key $key -o /dev/null /etc/hostname 2>&1 || :`;
     expect(await hosts.on("ns", script)).to.match(/^NODE_AWAY +node n2 /m);
   });
 

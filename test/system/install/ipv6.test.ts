@@ -21,7 +21,7 @@ needs(need(loopback, "IPv6"), need(syncs, "nats-server 2.10")).describe(
 
     it("can be installed, signs, and reports its status", async () => {
       await mkdir(machines.at());
-      await writeFile(machines.at("pin"), "48291673", { mode: 0o600 });
+      await writeFile(machines.at("pin"), "48291673-59302784", { mode: 0o600 });
       const enroll = (role: string, name: string, ...flags: string[]): Promise<string> =>
         machines.ok("enroll", role, name, "--out", machines.at(name), ...flags);
       const nodes = ["n1", "n2", "n3"];
@@ -44,7 +44,7 @@ needs(need(loopback, "IPv6"), need(syncs, "nats-server 2.10")).describe(
         await machines.edit(`admin/${file}`, /^.*monitorPort.*\n/m, "");
       Object.assign(machines.root.env, {
         THSM_NATS_SERVER: natsServer,
-        THSM_PIN: "48291673",
+        THSM_PIN: "48291673-59302784",
         THSM_CONFIG: machines.at("client", "client.toml"),
       });
       const code = (await machines.codeOn("s1"))!;

@@ -40,7 +40,7 @@ describe("the Kubernetes example", function () {
 
   async function joinNode(): Promise<void> {
     const pinSource = join(dir, "pin");
-    await writeFile(pinSource, "pin-123456", { mode: 0o600 });
+    await writeFile(pinSource, "48291673-59302784", { mode: 0o600 });
     const hosts = await Promise.all([
       createIdentity({
         role: "server",

@@ -48,7 +48,10 @@ describe("keys that three of five nodes have generated", function () {
     );
     const approve = ["approve", "--fingerprint", readRequest(await readFile(file)).fingerprint];
     for (const name of people) {
-      const [key, code] = [scratch.path(`${name}.custodian.key`), scratch.path(`${name}.code`)];
+      const [key, code] = [
+        scratch.path(`custodians/${name}.custodian.key`),
+        scratch.path(`${name}.code`),
+      ];
       await cluster.thsmJson("custodian", ...approve, "--key", key, "--code-source", code, file);
     }
     expect((await restoring).code, screen).to.equal(0);

@@ -37,7 +37,7 @@ describe("thsm cluster create and thsm join", function () {
 
   it("print how many node failures each algorithm tolerates, and turn requireConstantTime and automaticBackups on only on new hosts", async () => {
     await mkdir(machines.at());
-    await writeFile(machines.at("pin"), "48291673", { mode: 0o600 });
+    await writeFile(machines.at("pin"), "48291673-59302784", { mode: 0o600 });
     const lines = await Promise.all([
       machines.identity("server", "s1", "--line", "--host", "127.0.0.1"),
       ...["n1", "n2", "n3"].map((name) => machines.identity("node", name, "--line")),
@@ -150,7 +150,7 @@ describe("a 2-of-3 cluster with custodians", function () {
     expect(screen).to.include("requests a restore of a key").and.include('"damaged" of token');
     const [request = ""] = await readdir(exchange);
     for (const name of ["anna", "bert"]) {
-      const key = ["--key", scratch.path(`${name}.custodian.key`)];
+      const key = ["--key", scratch.path(`custodians/${name}.custodian.key`)];
       const code = ["--passphrase-source", scratch.path(`${name}.code`)];
       const answer = ["--fingerprint", fingerprint()!, join(exchange, request)];
       await cluster.thsmJson("custodian", "approve", ...key, ...code, ...answer);

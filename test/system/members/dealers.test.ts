@@ -95,7 +95,10 @@ describe("a cluster whose roster lists the clients that may deal keys", function
 
   async function answer({ file, fingerprint }: WrittenRequest): Promise<void> {
     for (const name of people) {
-      const [key, code] = [scratch.path(`${name}.custodian.key`), scratch.path(`${name}.code`)];
+      const [key, code] = [
+        scratch.path(`custodians/${name}.custodian.key`),
+        scratch.path(`${name}.code`),
+      ];
       const flags = ["--fingerprint", fingerprint, "--key", key, "--code-source", code];
       await cluster.thsmJson("custodian", "approve", ...flags, file);
     }

@@ -69,8 +69,7 @@ describe("a second token that is added to a running name server", function () {
     "has its keys listed as skipped by a command that --token restricts to the first token",
     async () => {
       for (const name of ["anna", "ben"]) {
-        const paper = ["--passphrase-out", machines.at(`${name}.paper`)];
-        await machines.ok("custodian", "create", "--name", name, "--out", machines.at(), ...paper);
+        await machines.ok("custodian", "create", "--name", name, "--out", machines.at());
       }
       const custodians = ["anna", "ben"].map((name) => machines.at(`${name}.custodian.toml`));
       for (const token of ["dns", "web"]) {

@@ -52,7 +52,7 @@ describe("a cluster whose private keys never leave their hosts", function () {
   step("has each host generate its own identity keys", async () => {
     await mkdir(host(), { recursive: true });
     await mkdir(shared());
-    await writeFile(root.path("pin"), "482916\n", { mode: 0o600 });
+    await writeFile(root.path("pin"), "48291673-59302784\n", { mode: 0o600 });
     const create = async (name: string): Promise<string> => {
       const role = { n: "node", a: "client", o: "operator" }[name[0] ?? ""] ?? "";
       const real = name === "aud" ? "auditor" : name === "nats-1" ? "server" : role;
@@ -173,7 +173,7 @@ describe("a cluster whose private keys never leave their hosts", function () {
       "64MiB",
     );
     await startNodes(...nodes);
-    root.env["THSM_PIN"] = "482916";
+    root.env["THSM_PIN"] = "48291673-59302784";
     await ok("key", "generate", "--label", "demo", "--bits", "1024");
     await writeFile(root.path("file"), "to sign");
     await ok(

@@ -139,7 +139,9 @@ describe("the three running nodes of a five-node cluster with custodians", funct
     async () => {
       await Promise.all(absent.map((node) => startServing(cluster, node)));
       const [keyId = ""] = await keysWith("key-lacks-shares");
-      const custodians = ["anna", "bert"].map((name) => scratch.path(`${name}.custodian.toml`));
+      const custodians = ["anna", "bert"].map((name) =>
+        scratch.path(`custodians/${name}.custodian.toml`),
+      );
       for (const [flags, approvers, warned] of [
         [[], present, [keyId]],
         [

@@ -26,6 +26,11 @@ export async function enroll(site: Site, host: string, command: string): Promise
   const screen = await site.run(host, command);
   const passphrase = /^recovery passphrase .*: (.*)/m.exec(screen)?.[1];
   if (passphrase !== undefined) site.paper.set(host, passphrase);
+  const pinFile = /^the PIN was written to (\S+)/m.exec(screen)?.[1];
+  if (pinFile !== undefined) {
+    const text = pinFile === "/dev/tty" ? screen : await site.hosts.on(host, `cat ${pinFile}`);
+    site.paper.set(`PIN of ${host}`, /^\w{5}(-\w{5}){3}$/m.exec(text)?.[0] ?? expect.fail(screen));
+  }
   return /^thsm1:\S+/m.exec(screen)?.[0] ?? expect.fail(screen);
 }
 
@@ -108,7 +113,7 @@ export async function install(site: Site, nodes: readonly string[]): Promise<voi
   await createCustodians(site, ["anna", "bert", "carla"]);
   await createCluster(site, nodes);
   // A search for RSA primes takes up to a minute for each key.
-  const changes = { 12345678: site.paper.get("PIN")!, rsasha256: "ed25519" };
+  const changes = { rsasha256: "ed25519" };
   await site.run("alice", site.section("guides/knot", "Configure").script(changes));
   await site.run("alice", site.section("guides/knot", "Create a zone").script());
   const start = site.section("guides/knot", "Start");

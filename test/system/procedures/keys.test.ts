@@ -30,8 +30,8 @@ async function backupOf(site: Site, label: string): Promise<string> {
 
 /** Gives Knot the PIN. After the restarts, it must log in with it. */
 async function usePin(site: Site, pin: string): Promise<void> {
-  site.paper.set("PIN", pin);
-  await site.run("alice", `echo ${pin} >/etc/knot/thsm.pin`);
+  site.paper.set("PIN of alice", pin);
+  await site.run("alice", `echo ${pin} >/var/lib/thsm.pin`);
   const section = site.section("repair/incidents", "A compromised PIN");
   await site.run("alice", `${section.command("systemctl restart")} && systemctl restart knot`);
   await site.expectValidZone();

@@ -26,7 +26,7 @@ async function logIn(site: Site, client: string): Promise<void> {
   await site.hosts.on(client, "apt-get install -y opensc");
   await site.run(
     client,
-    `pkcs11-tool ${module} --login --pin ${site.paper.get("PIN")} --list-objects`,
+    `pkcs11-tool ${module} --login --pin ${site.paper.get(`PIN of ${client}`)} --list-objects`,
   );
 }
 

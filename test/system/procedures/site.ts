@@ -4,7 +4,6 @@ import { bootableHosts, Hosts } from "../../support/hosts.js";
 import { Manual, type Section } from "../../support/manual.js";
 import { installed, needs, slow } from "../../support/needs.js";
 import { procedure, type Step } from "../../support/steps.js";
-import { advisedPin } from "../programs/guide.js";
 import { Terminal, type Replies } from "./terminal.js";
 
 /** The owner of the cluster's directory. */
@@ -13,15 +12,15 @@ export const workstation = "ada@admin";
 export class Site {
   readonly hosts: Hosts = new Hosts();
   readonly manual: Manual = new Manual();
-  /** The PIN of all clients, and the passphrases, by their owner's name. */
-  readonly paper: Map<string, string> = new Map([["PIN", advisedPin]]);
+  /** The passphrases by their owner's name, and each client's PIN as `PIN of NAME`. */
+  readonly paper: Map<string, string> = new Map();
 
   section(page: string, title: string): Section {
     return this.manual.section(page, title);
   }
 
   start(who: string, command: string, replies: Replies = []): Terminal {
-    const pin = [/PIN: $/, this.paper.get("PIN")!] as const;
+    const pin = [/PIN: $/, this.paper.get(`PIN of ${who.replace(/.*@/, "")}`) ?? ""] as const;
     return new Terminal(this.hosts, who, command, [...replies, pin]);
   }
 

@@ -7,6 +7,7 @@ import { once } from "node:events";
 import { existsSync, mkdirSync, readFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
+import { defaultPinFile } from "../../../src/procedures/identity.js";
 import type { Outcome } from "../../support/run.js";
 import type { TestCluster } from "../../support/dev-cluster.js";
 import type { Machine } from "./machine.js";
@@ -96,6 +97,11 @@ export class Guide {
   async #prepare(title: string): Promise<string> {
     const section = this.#text.split(/^###? /m).find((one) => one.startsWith(`${title}\n`));
     if (section === undefined) throw new Error(`the guide has no section "${title}"`);
+    // These machines have not run thsm enroll, which writes that file.
+    if (section.includes(defaultPinFile)) {
+      const script = `umask 077; [ -e "$0" ] || echo "$1" >"$0"`;
+      await this.#machine.succeed("sh", ["-c", script, defaultPinFile, this.#cluster.pin]);
+    }
     const commands: string[] = [];
     for (const [, block = ""] of section.matchAll(/^```(?!mermaid)\w+\n(.*?)^```$/gms)) {
       const path = fileLine.exec(block)?.[1];

@@ -122,7 +122,7 @@ describe("an offline KSK with keymgr", function () {
     const host = await Machine.start(cluster.path(name), env, (child) => cluster.adopt(child));
     await host.succeed("mkdir", ["-p", "/etc/knot", "/run/knot", "/var/lib/knot"]);
     await host.succeed("mount", ["-t", "tmpfs", "tmpfs", "/var/lib/knot"]);
-    await host.succeed("tee", ["/etc/knot/thsm.pin"], { input: cluster.pin });
+    await host.succeed("tee", ["/run/thsm.pin"], { input: cluster.pin });
     return host;
   }
 });

@@ -170,7 +170,7 @@ describe("new nodes, which keep their identity keys in their vaults,", function 
         if ("message" in entry) history.push(entry.message);
       await auditor.close();
       const client = await readIdentityFile(machines.at("stolen", "identity.json"));
-      clientKey = (await client.open("48291673")).key;
+      clientKey = (await client.open("48291673-59302784")).key;
       expect(await powersWith(...configDirs())).to.deep.equal([]);
       expect(
         await powersWith(state("n1")),

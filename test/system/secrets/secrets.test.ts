@@ -249,12 +249,15 @@ function scenario(dealerless: boolean): void {
         "--name",
         name,
         "--out",
-        cluster.root,
+        cluster.path("custodians"),
         "--code-out",
         cluster.path(name),
       );
     }
-    const guard = ["--custodians", ...people.map((name) => cluster.path(`${name}.custodian.toml`))];
+    const guard = [
+      "--custodians",
+      ...people.map((name) => cluster.path(`custodians/${name}.custodian.toml`)),
+    ];
     await Promise.all([
       thsm("key", "redeal", "k", "--dealer", "--reason", "a backup", ...guard, "--backup", backups),
       ...nodes.map((node) => sayAt(configOf(cluster, node), "a backup")),
@@ -273,7 +276,7 @@ function scenario(dealerless: boolean): void {
         for (const file of await filesBelow(stick)) said.push(await readFile(file));
         const own = [
           "--key",
-          cluster.path(`${name}.custodian.key`),
+          cluster.path(`custodians/${name}.custodian.key`),
           "--code-source",
           cluster.path(name),
         ];

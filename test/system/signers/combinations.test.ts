@@ -125,7 +125,7 @@ needs(newerKnot).describe(
       const { source, signer1, signer2, old: ceremony } = dns.servers;
       for (const server of [source, ...dns.secondaries]) await server.start();
       for (const signer of [signer1, signer2]) await dns.boot(signer);
-      await ceremony.shell(`echo ${cluster.pin} >/etc/knot/thsm.pin`);
+      await ceremony.shell(`echo ${cluster.pin} >/run/thsm.pin`);
       await ceremony.guide("guards").follow("Generate a KSK with keymgr");
       await signer1.guide("ceremony").follow("Create a request");
       await ceremony.guide("guards").follow("Sign the request with keymgr");

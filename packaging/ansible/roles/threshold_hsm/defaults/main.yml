@@ -8,8 +8,9 @@ thsm_name: "{{ inventory_hostname_short }}"
 thsm_server_name: "nats-{{ thsm_name }}"
 thsm_server_hosts: ["{{ inventory_hostname }}"]
 # Files on a new name server. The role generates the PIN there, unless that file exists.
-thsm_pin_file: /root/thsm.pin
-thsm_recovery_file: /root/thsm.recovery
+thsm_pin_file: /var/lib/thsm.pin
+# This passphrase opens the identity on the same host, so it stays in memory.
+thsm_recovery_file: /dev/shm/thsm.recovery
 # Whether a new auditor starts thsm-monitor.service.
 thsm_monitor: true
 

@@ -38,5 +38,5 @@
 
 - name: Name the file with the recovery passphrase
   ansible.builtin.debug:
-    msg: Copy the passphrase from {{ thsm_recovery_file }} to paper, and delete that file. The PIN is in {{ thsm_pin_file }}.
+    msg: Copy the passphrase from {{ thsm_recovery_file }} to paper before the next reboot, and delete that file. The PIN is in {{ thsm_pin_file }}.
   when: "'thsm_clients' in group_names and thsm_enrolled is changed"

@@ -29,10 +29,21 @@
       stdout: "{{ (thsm_both | map(attribute='secondaries') | sort(attribute='rc') | first).stdout }}"
   no_log: true
 
-- name: Give Knot the PIN
-  ansible.builtin.command:
-    argv: [install, -m, "640", -g, knot, "{{ thsm_pin_file }}", /etc/knot/thsm.pin]
-    creates: /etc/knot/thsm.pin
+# Earlier releases kept it in the other two files.
+- name: Put the PIN where Knot expects it
+  ansible.builtin.shell:
+    cmd: |
+      for pin in /etc/knot/thsm.pin {{ thsm_pin_file | quote }} /root/thsm.pin; do
+        [ ! -s "$pin" ] || exec install -m 600 "$pin" /var/lib/thsm.pin
+      done
+      echo "write the PIN to /var/lib/thsm.pin" >&2; exit 1
+    creates: /var/lib/thsm.pin
+
+- name: Let Knot read the PIN
+  ansible.builtin.file:
+    path: /var/lib/thsm.pin
+    group: knot
+    mode: "0640"
 
 # thsm join does this only if Knot was installed before.
 - name: Let Knot reach the daemon
