@@ -4,11 +4,13 @@
  * @module
  */
 // oxlint-disable-next-line no-restricted-imports -- Only for standard output.
-import { fdatasyncSync, fstatSync, writeFileSync } from "node:fs";
+import { closeSync, fdatasyncSync, fstatSync, openSync, readSync, writeFileSync } from "node:fs";
 import { codeOf, HsmError, reasonOf } from "../errors.js";
 
 export class ConfirmedOutput {
   readonly #isFile: boolean = fstatSync(process.stdout.fd).isFile();
+  /** Ends the line that a full disk or a crash has cut. The next entry would otherwise become part of it. */
+  #prefix: string = this.#isFile && !endsWithLine() ? "\n" : "";
 
   /**
    * Waits for as long as the reader needs. False if the reader has closed the pipe, or `signal` ends the wait.
@@ -18,7 +20,8 @@ export class ConfirmedOutput {
     try {
       if (!this.#isFile) return await toStream(text, signal);
       // `process.stdout` ignores a short write to a file, which a full disk causes.
-      writeFileSync(process.stdout.fd, text);
+      writeFileSync(process.stdout.fd, this.#prefix + text);
+      this.#prefix = "";
       return true;
     } catch (cause) {
       if (codeOf(cause) === "EPIPE") return false;
@@ -34,6 +37,20 @@ export class ConfirmedOutput {
       throw unwritable(cause);
     }
   }
+}
+
+/** A file that cannot be read counts as cut, because an empty line loses nothing. */
+function endsWithLine(): boolean {
+  const { size } = fstatSync(process.stdout.fd);
+  const last = Buffer.alloc(1);
+  try {
+    const file = openSync("/proc/self/fd/1", "r");
+    readSync(file, last, 0, 1, size - 1);
+    closeSync(file);
+  } catch {
+    // `last` stays zero.
+  }
+  return size === 0 || last.includes("\n");
 }
 
 function toStream(text: string, signal: AbortSignal): Promise<boolean> {

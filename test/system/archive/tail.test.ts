@@ -85,6 +85,19 @@ describe("thsm audit tail with a cursor file", function () {
     expect(await end("SIGTERM")).to.equal(0);
   });
 
+  step("starts a new line after one that a full disk has cut, and only then", async () => {
+    const [before, torn] = [await readFile(feed(), "utf8"), '{"time":"20'];
+    expect(before).to.not.include("\n\n");
+    await writeFile(feed(), before + torn);
+    await rig.sign(1);
+    start();
+    const read = (): Promise<string> => readFile(feed(), "utf8");
+    await eventually("further lines", async () => (await read()).includes("}\n", before.length));
+    await end("SIGTERM");
+    expect((await read()).slice(before.length).split("\n")[0]).to.equal(torn);
+    await writeFile(feed(), (await read()).replace(`${torn}\n`, ""));
+  });
+
   step("reads from the archive what was trimmed while it was stopped", async () => {
     waitForSlowNodes(replace);
     await rig.sign(3);
