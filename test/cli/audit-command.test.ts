@@ -1,9 +1,13 @@
 /** @module Commands of `thsm audit` themselves, on an export: what they write, print and end with. */
-import { readFile } from "node:fs/promises";
+import { readFile, writeFile } from "node:fs/promises";
 import { expect } from "chai";
 import { HistoryBuilder, honestHistory } from "../audit/history.js";
 import { AuditCommand } from "./audit-command.js";
 import { busyHistory } from "./report-history.js";
+
+const signedZone = `example. 60 SOA ns.example. host.example. 1 1 1 1 1
+example. 60 RRSIG SOA 13 1 60 20300101000000 20200101000000 1 example. ${"A".repeat(86)}==
+`;
 
 describe("thsm audit", function () {
   this.timeout(120_000);
@@ -45,9 +49,32 @@ describe("thsm audit", function () {
 
   it("report covers only the requested scope, and states that on the page", async () => {
     const page = busy.path("none.html");
-    const none = await busy.thsm("report", "--html", page, "--since", "2027-01-01T00:00:00Z");
+    const none = await busy.thsm("report", "--html", page, "--since", "2001-01-01T00:00:00Z");
     expect(none.text).to.contain("wrote ");
-    expect(await readFile(page, "utf8")).to.contain("--since 2027-01-01T00:00:00Z");
+    expect(await readFile(page, "utf8")).to.contain("--since 2001-01-01T00:00:00Z");
+  });
+
+  it("calls no selection clean that matches nothing", async () => {
+    const page = honest.path("empty.html");
+    const zone = honest.path("signed.zone");
+    await writeFile(zone, signedZone);
+    for (const words of [["verify"], ["report", "--html", page], ["unexplained", zone]])
+      for (const flags of [
+        ["--since", "2099-01-01"],
+        ["--until", "2001-01-01"],
+        ["--key", "0".repeat(32)],
+        ["--session", "A".repeat(22)],
+      ]) {
+        const { code, text } = await honest.thsm(...words, ...flags);
+        expect(text, [...words, ...flags].join(" ")).to.match(
+          /no request matches|has no (key|session)/,
+        );
+        expect(code).to.equal(2);
+      }
+    expect((await honest.thsm("verify", "--since", "2001-01-01")).code).to.equal(0);
+    expect((await honest.thsm("unexplained", zone, "--since", "2001-01-01")).text).to.include(
+      "UNEXPLAINED",
+    );
   });
 
   it("list warns of a filter that names no member", async () => {

@@ -68,6 +68,8 @@ export interface AuditSummary {
   readonly repeats: number;
   /** Findings deferred to the next audit, because the missing message may have been in flight. */
   readonly inFlight: number;
+  /** The requests that `--since`, `--until`, `--session` and `--key` select. Absent without these. */
+  readonly selected?: number;
   /** Findings that the scope leaves out. */
   readonly outOfScope: number;
   /** Checks skipped because they need entries that were purged, trimmed or evicted. */

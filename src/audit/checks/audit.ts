@@ -72,6 +72,7 @@ export class Audit {
   #recombined = 0;
   #repeats = 0;
   #notVerified = 0;
+  #selected = 0;
   #verifiedBefore = 0;
   readonly #positions: Positions | undefined;
   readonly #again: Record<KeptStream, number[]> = byStream(() => []);
@@ -240,7 +241,9 @@ export class Audit {
     if (request === undefined) return;
     if (signing.closing?.body.type === "result") this.#results++;
     const key = this.#keys.get(request.key, request.epoch, request.dealing);
-    const isAsked = verdict !== undefined || isSigningInScope(this.#options.scope, signing);
+    const isSelected = isSigningInScope(this.#options.scope, signing);
+    if (isSelected) this.#selected++;
+    const isAsked = verdict !== undefined || isSelected;
     const before = this.#output.reports;
     const context = { cluster: this.#cluster, blames: this.#blames, report: this.#report };
     if (isAsked) reportSigning(signing, key, verdict, context);
@@ -338,6 +341,7 @@ export class Audit {
       signaturesRecombined: this.#recombined,
       repeats: this.#repeats,
       notVerified: this.#notVerified,
+      ...(Object.keys(this.#options.scope ?? {}).length > 0 && { selected: this.#selected }),
       verifiedBefore: this.#verifiedBefore,
       chainHeads: this.#chainHeads,
       ...this.#output.summary(),

@@ -38,6 +38,7 @@ import { addRotateCommand } from "./rotate.js";
 import { addReportCommand } from "./report.js";
 import {
   jobsOf,
+  requireMatch,
   scopeOf,
   showVerifyProgress,
   withRecombination,
@@ -153,6 +154,7 @@ Exit codes:
           step = await run.next();
         }
         const summary = step.value;
+        requireMatch((summary.selected ?? 1) + summary.findings);
         progress.end(
           summary.findings === 0 ? "the audit log is clean" : "the audit log is NOT clean",
         );

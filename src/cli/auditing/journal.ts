@@ -7,7 +7,7 @@ import { alignColumns } from "../../util/columns.js";
 import { print, type GlobalOptions } from "../context.js";
 import { findingsExitCode } from "../exit-codes.js";
 import { clusterOf } from "../../procedures/auditing/history.js";
-import { scopeOf, withScope, type ScopeFlags } from "./source.js";
+import { requireMatch, scopeOf, withScope, type ScopeFlags } from "./source.js";
 
 export function addJournalCommand(program: Command, audit: Command): void {
   withScope(audit.command("journal"))
@@ -40,5 +40,6 @@ export function addJournalCommand(program: Command, audit: Command): void {
       const text = [...table, "", ...notes.map(oneLine)].join("\n");
       print(program.opts<GlobalOptions>(), { version: 1, journals }, text);
       if (journals.some(({ faults }) => faults.length > 0)) process.exitCode = findingsExitCode;
+      else if (Object.keys(scope).length > 0) requireMatch(rows.length);
     });
 }

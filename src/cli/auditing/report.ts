@@ -10,6 +10,7 @@ import { writeFileDurably } from "../../identity/secret-file.js";
 import { withHistory, type SourceFlags, auditorOf } from "../../procedures/auditing/history.js";
 import {
   jobsOf,
+  requireMatch,
   scopeOf,
   showVerifyProgress,
   withRecombination,
@@ -74,6 +75,7 @@ Exit codes:
           onProgress: showVerifyProgress(progress),
         });
         const { summary, statistics, findings, operations, exposures, transcripts } = report;
+        requireMatch((summary.selected ?? 1) + summary.findings + operations.length);
         const names = await KeyNames.read(dirname(auditorOf(flags).configFile));
         if (flags.html !== undefined) await writePage(flags.html, renderPage({ ...report, names }));
         progress.end(

@@ -33,6 +33,14 @@ export function scopeOf({ since, until, session, key }: ScopeFlags): AuditScope 
   };
 }
 
+/** A mistyped key, session or date must not pass as a clean result. `matches` counts requests and findings. */
+export function requireMatch(matches: number): void {
+  if (matches > 0) return;
+  const text =
+    "no request matches, so nothing was checked: correct --since, --until, --session or --key";
+  throw new HsmError("ERR_INVALID_ARGUMENT", text);
+}
+
 /** A misspelt name would look like a member that has done nothing. It is no error, because the auditor's roster may be outdated. */
 export function warnOfUnknownMembers(
   cluster: Cluster,

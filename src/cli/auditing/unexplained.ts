@@ -9,7 +9,7 @@ import { oneLine } from "../../util/one-line.js";
 import { print, type GlobalOptions } from "../context.js";
 import { findingsExitCode } from "../exit-codes.js";
 import { showProgress } from "../progress.js";
-import { scopeOf, withScope, withSource, type ScopeFlags } from "./source.js";
+import { requireMatch, scopeOf, withScope, withSource, type ScopeFlags } from "./source.js";
 
 const shownRequests = 5;
 const reasons = {
@@ -49,7 +49,7 @@ Examples:
 Exit codes:
   0  every request is explained
   1  usage error
-  2  a file or the audit log could not be read
+  2  a file or the audit log could not be read, or no request matches
   3  a request is unexplained or missing, or an RRSIG does not verify`,
     )
     .action(async (files: string[], flags: SourceFlags & ScopeFlags) => {
@@ -62,6 +62,7 @@ Exit codes:
         const report = await findUnexplained(files, source, cluster, { scope, onProgress }).finally(
           () => progress.end("finished"),
         );
+        requireMatch(report.requested + report.missingEntries);
         print(program.opts<GlobalOptions>(), report, linesOf(report).map(oneLine).join("\n"));
         const faults = report.unexplained + report.missingEntries + report.rrsigs.invalid;
         process.exitCode = faults === 0 ? 0 : findingsExitCode;
