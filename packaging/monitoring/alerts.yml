@@ -126,7 +126,7 @@ groups:
           manual: docs/repair/incidents.md#a-ksk-has-signed-something-unknown
       - alert: ThsmStatusPages
         # This outlasts a reboot and the first report after it, and still pages for a lost quorum within five minutes.
-        expr: max without (instance) (thsm_cluster_paging_warnings) > 0
+        expr: max without (instance) (thsm_cluster_paging_warnings{code!~"archive-overdue|archive-behind"}) > 0
         for: 3m30s
         labels: { severity: page, thsm_part_of: outage }
         annotations:
@@ -287,7 +287,7 @@ groups:
       - alert: ThsmArchiveBehind
         expr: max without (instance, job) (thsm_stream_unarchived_ratio) >= 0.5
         for: 15m
-        labels: { severity: ticket }
+        labels: { severity: page }
         annotations:
           summary: "Entries that are not archived take {{ $value | humanizePercentage }} of {{ $labels.stream }}"
           command: thsm audit archive --now
@@ -295,7 +295,7 @@ groups:
       - alert: ThsmArchiveOverdue
         expr: max without (instance, code) (thsm_cluster_warnings{code="archive-overdue"}) > 0
         for: 2h
-        labels: { severity: ticket }
+        labels: { severity: page }
         annotations:
           summary: "An archiving auditor has no recent receipt, so the streams are not trimmed"
           command: thsm status

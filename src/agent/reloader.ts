@@ -1,5 +1,7 @@
 /** @module Brings server.conf, and then the running server, to the wanted configuration. Every step can be repeated. */
 import { randomUUID } from "node:crypto";
+import { once } from "node:events";
+import { createServer } from "node:net";
 import { dirname } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import type { NatsConnection } from "nats";
@@ -95,6 +97,7 @@ export class Reloader {
     try {
       await writeFileDurably(draft, text, 0o644);
       await testConfiguration(draft);
+      await requireMonitorPort(found, text);
       // If an edit stopped the agent, this server would keep admitting retired members.
       if (found !== undefined && !isWrittenByAgent(found)) {
         const copy = `${this.#file}.edited`;
@@ -114,6 +117,22 @@ export class Reloader {
     await syncDirectory(dirname(this.#file));
     return true;
   }
+}
+
+/** nats-server exits if it cannot listen on a new monitoring port, which its test of a file does not try. */
+async function requireMonitorPort(found: string | undefined, text: string): Promise<void> {
+  const [line = "", port] = /^http: .*:(\d+)"$/m.exec(text) ?? [];
+  // A running server holds the port of an intact file. Without such a file, it may hold the new one.
+  if (found === undefined || !isWrittenByAgent(found) || found.includes(line)) return;
+  const probe = createServer().listen(Number(port), "127.0.0.1");
+  await once(probe, "listening").catch((cause: unknown) => {
+    throw new HsmError(
+      "ERR_INVALID_CONFIG",
+      `cannot listen on the monitoring port ${port}: set another monitorPort in agent.toml`,
+      { cause },
+    );
+  });
+  probe.close();
 }
 
 /** Whether the server permits the agent to publish on `subject`. It reports a failed reload only in its log. */

@@ -280,7 +280,6 @@ export function goalOf({ agent, config, roster }: Loaded, peers: readonly AgentB
   return {
     agent,
     servers: hosts.length,
-    storage,
     keyStorage,
     commonStorage: isAgreed ? Math.min(storage, ...others) : undefined,
     whenFull: agreedMode([modeOf(config), ...peers.map((peer) => peer.whenFull)], hosts.length),

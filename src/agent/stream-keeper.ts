@@ -40,7 +40,6 @@ export interface StreamGoal {
   /** As the server has loaded it. */
   readonly agent: AgentInput;
   readonly servers: number;
-  readonly storage: number;
   readonly keyStorage?: number | undefined;
   /** The lowest storage of all servers. Undefined while an agent is silent, or has another `keyStorage`. */
   readonly commonStorage: number | undefined;
@@ -76,7 +75,9 @@ export class StreamKeeper {
   /** @throws HsmError `ERR_BROKER` if a stream is missing, and what JetStream throws */
   async maintain(goal: StreamGoal): Promise<void> {
     const streams = await existingStreams(this.#manager);
-    if (existsSync(this.#marker)) await this.#create(goal, streams);
+    // Streams never shrink, so they must fit the smallest server.
+    if (existsSync(this.#marker) && goal.commonStorage !== undefined)
+      await this.#create(goal, streams);
     const missing = Object.values(streamNames).filter((name) => !streams.has(name));
     if (missing.length > 0) {
       throw new HsmError(
@@ -102,13 +103,13 @@ export class StreamKeeper {
   }
 
   async #create(
-    { storage, keyStorage, commonStorage, servers, whenFull = "refuse" }: StreamGoal,
+    { keyStorage, commonStorage = 0, servers, whenFull = "refuse" }: StreamGoal,
     streams: Map<string, StreamInfo>,
   ): Promise<void> {
     // Consumers come last. With one, this is a running cluster whose server was reinstalled from its first bundle.
     const isInUse = [...streams.values()].some(({ state }) => state.consumer_count > 0);
     for (const { name = "", ...settings } of streamSettings(
-      limitsFor(commonStorage ?? storage, keyStorage),
+      limitsFor(commonStorage, keyStorage),
       servers >= 3 ? 3 : 1,
       true,
     )) {

@@ -23,10 +23,10 @@ export const listenOption = (): Option =>
     'address on which NATS listens, or "host" for each server\'s own address (default: all addresses)',
   ).argParser(parseListen);
 
-export const storageOption = (): Option =>
+export const storageOption = (byDefault: string = "2GiB"): Option =>
   new Option(
     "--storage <size>",
-    "disk space for the streams on each NATS server (default: 2GiB)",
+    `disk space for the streams on each NATS server (default: ${byDefault})`,
   ).argParser(parseBytes);
 
 export const whenFullOption = (byDefault: string): Option =>

@@ -4,7 +4,7 @@
  * @module
  */
 import type { Command } from "commander";
-import { productionDelayDays } from "../deployment/cluster-plan.js";
+import { productionDelayDays } from "../identity/roster-change.js";
 import { createCluster, type ClusterFlags } from "../procedures/cluster/create.js";
 import { stepsAfterCreation } from "../procedures/no-roster/index.js";
 import type { WhenFull } from "../streams/layout/eviction.js";
@@ -35,6 +35,7 @@ const whenFullTexts: Readonly<Record<WhenFull, string>> = {
 export function addNewCommand(program: Command, cluster: Command): void {
   withClusterFlags(cluster.command("new"))
     .addOption(dealersOption("every client"))
+    .option("--allow-no-spare", "accept a layout in which one failed node stops signing")
     .option("--no-backup-copies", "do not copy the keys' backup files to the archiving auditors")
     .option("--out <dir>", "the cluster's directory; must be empty or not exist", "./cluster")
     .addHelpText(
@@ -42,8 +43,9 @@ export function addNewCommand(program: Command, cluster: Command): void {
       `
 Run this on the admin workstation, with the lines that 'thsm enroll' printed on
 the hosts. It writes cluster.bundle, which has no secrets. The CAs and the
-workstation's own logins stay in the directory. If you add --custodians, every
-key gets a backup. See docs/install/install.md.
+workstation's own logins stay in the directory. The cluster needs --custodians,
+who can open the keys' backups, and an auditor, which archives the audit log.
+See docs/install/install.md.
 
 If you repeat the command with the same lines and flags, it changes nothing, and
 prints the code of the present bundle.
@@ -53,12 +55,12 @@ that 'thsm join' shows exposes this.
 
 Example:
   thsm cluster new --name zones --token dns=alice --storage 100GiB \\
-    thsm1:n1:... thsm1:n2:... thsm1:nats-1:... --custodians *.custodian.toml
+    thsm1:n1:... thsm1:aud:... thsm1:nats-1:... --custodians *.custodian.toml
 
 ${exitCodes}`,
     )
     .action((files: string[], flags: ClusterFlags) =>
-      create(program, files, { ...flags, bundles: true, syncAlways: true }),
+      create(program, files, { ...flags, bundles: true, syncAlways: true }, true),
     );
 }
 
@@ -111,18 +113,23 @@ function withClusterFlags(command: Command): Command {
     .addOption(custodiansOption())
     .addOption(custodianThresholdOption())
     .addOption(destroyDelayOption(productionDelayDays))
-    .addOption(storageOption())
+    .addOption(storageOption("with a roster 16GiB, or less on a small disk"))
     .option(
       "--zones <count>",
       "size THSM_KEY for twelve years of this many zones, which adds to the default --storage (default: 30)",
       integerBetween(1, 99_999),
     )
-    .addOption(whenFullOption("default: evict if an auditor archives"))
+    .addOption(whenFullOption("default: refuse"))
     .addOption(metricsOption());
 }
 
-async function create(program: Command, files: string[], flags: ClusterFlags): Promise<void> {
-  const { tolerances, forecast, ...created } = await createCluster(files, flags);
+async function create(
+  program: Command,
+  files: string[],
+  flags: ClusterFlags,
+  isProduction = false,
+): Promise<void> {
+  const { tolerances, forecast, ...created } = await createCluster(files, flags, { isProduction });
   const lines = created.members.map(
     ({ role, name, fingerprint }) => `${fingerprint}  ${role} ${name}`,
   );

@@ -59,7 +59,7 @@ docs/install/upgrade.md.
 
 Examples:
   thsm cluster upgrade --dry-run
-  thsm cluster upgrade --yes --accept evict
+  thsm cluster upgrade --yes --accept automaticBackups
 
 Exit codes: 0 this host knows of no open step, 1 usage error, 2 failure,
 3 steps remain.`,

@@ -4,7 +4,7 @@
  * @module
  */
 import { InvalidArgumentError, type Command } from "commander";
-import { productionDelayDays } from "../deployment/cluster-plan.js";
+import { productionDelayDays } from "../identity/roster-change.js";
 import { initCluster, stepsAfterInit, type InitFlags } from "../procedures/no-roster/index.js";
 import {
   listenOption,

@@ -4,7 +4,7 @@ import { isIP } from "node:net";
 import { join } from "node:path";
 import { stringify } from "smol-toml";
 import { HsmError } from "../errors.js";
-import { memberName, userNKey } from "../identity/names.js";
+import { isLoopback, memberName, userNKey } from "../identity/names.js";
 import { writeFileDurably } from "../identity/secret-file.js";
 import { readConfig } from "../identity/settings-file.js";
 import { retentionForm, whenFullModes, type WhenFull } from "../streams/layout/eviction.js";
@@ -50,6 +50,7 @@ export const repairRequest = "requested";
 
 export const packagedServer = "/usr/lib/threshold-hsm/bin/nats-server";
 
+export const defaultMonitorPort = 8222;
 export const defaultRetention = "30d";
 const unitMs: Record<string, number> = { s: 1000, m: 60_000, h: hourMs, d: dayMs };
 
@@ -84,7 +85,10 @@ export class AgentConfig {
   @IsInt()
   readonly routePort: number = 6222;
 
-  @Setting("the port for HTTP monitoring, on 127.0.0.1; the agent needs it to compare replicas")
+  @Setting(
+    "the port for HTTP monitoring, on 127.0.0.1; the agent needs it to compare replicas",
+    "8222, unless host is a loopback address",
+  )
   @IsOptional()
   @IsInt()
   readonly monitorPort?: number | undefined;
@@ -93,9 +97,11 @@ export class AgentConfig {
   @IsBoolean()
   readonly tls!: boolean;
 
-  @Setting("whether the server syncs each message before it acknowledges it")
+  @Setting(
+    "whether the server syncs each message before it acknowledges it; needs nats-server 2.10",
+  )
   @IsBoolean()
-  readonly syncAlways: boolean = false;
+  readonly syncAlways: boolean = true;
 
   @Setting("absolute path of the server's store")
   @Matches(/^\//)
@@ -181,6 +187,9 @@ export function agentConfigOf(...layers: readonly object[]): AgentConfig {
   const merged = new Map<string, unknown>(layers.flatMap((layer) => Object.entries(layer)));
   const given = [...merged].filter(([, value]) => value !== undefined);
   const config = validated(AgentConfig, Object.fromEntries(given), "ERR_INVALID_CONFIG");
+  // Servers on loopback addresses share one machine, and so cannot share the port.
+  if (!isLoopback(config.host))
+    Object.assign(config, { monitorPort: config.monitorPort ?? defaultMonitorPort });
   if (config.hosts.includes(config.host)) return config;
   throw new HsmError(
     "ERR_INVALID_CONFIG",

@@ -9,6 +9,7 @@ import { stringify } from "smol-toml";
 import { HsmError } from "../errors.js";
 import type { Custodian } from "../identity/custodian.js";
 import { memberName } from "../identity/names.js";
+import { productionDelayDays } from "../identity/roster-change.js";
 import { fileProblem, parseToml, readConfig, readText } from "../identity/settings-file.js";
 import { validated } from "../validation/validate.js";
 import {
@@ -23,6 +24,7 @@ import {
   Matches,
 } from "../validation/validators.js";
 import { mkdir } from "../process/files.js";
+import { defaultMonitorPort } from "./agent-config.js";
 import { checkedPart, type PartRole, type PublicPart } from "./public-part.js";
 import { writeFileDurably } from "../identity/secret-file.js";
 import {
@@ -109,8 +111,6 @@ export const productionPaths = {
   socket: "/run/thsm/pkcs11d.sock",
 } as const;
 
-export const productionDelayDays = 7;
-
 /** The settings of the servers and nodes, as flags or a bundle give them. */
 export interface HostSettings {
   readonly port: number;
@@ -132,7 +132,7 @@ export function productionPlan(
     folderOf: ({ name }) => name,
     port,
     syncAlways,
-    monitorPort: 8222,
+    monitorPort: defaultMonitorPort,
     destroyDelayDays: destroyDelay ?? productionDelayDays,
     ...(listen !== undefined && { listen }),
     ...(storage !== undefined && { natsBytes: storage }),

@@ -4,7 +4,7 @@ import { dirname, join } from "node:path";
 import { readCluster } from "../identity/cluster.js";
 import { parseToml, readText } from "../identity/settings-file.js";
 import { readPlan } from "./cluster-plan.js";
-import { features, type Feature, type FeatureFacts, type FeatureStep } from "./features.js";
+import { features, type FeatureFacts, type FeatureStep } from "./features.js";
 import type { HostRole } from "./layouts.js";
 
 const filesOf: Partial<Record<HostRole, readonly string[]>> = {
@@ -29,15 +29,11 @@ export function isStepOf({ on }: FeatureStep, { role }: FeatureFacts): boolean {
   return on === role || (on === "host" && role !== "workstation");
 }
 
-export function usualFeatures(facts: FeatureFacts): Feature[] {
-  return features.filter(({ isUsual }) => isUsual?.(facts) ?? true);
-}
-
 /** The features that are known to be off. With `isLocal`, only this host's steps count. */
 export function missingFeatures(facts: FeatureFacts, isLocal: boolean = false): string[] {
   const isOpen = (step: FeatureStep): boolean =>
     step.isDone(facts) === false && (!isLocal || isStepOf(step, facts));
-  return usualFeatures(facts).flatMap(({ name, steps }) => (steps.some(isOpen) ? name : []));
+  return features.flatMap(({ name, steps }) => (steps.some(isOpen) ? name : []));
 }
 
 /** Only a note, because the operator may have chosen so, or may still want to return. */

@@ -3,16 +3,18 @@
  * the doctor, the checks of releases and the manual all read this table, so a new feature needs one row.
  */
 import type { Cluster } from "../identity/cluster.js";
-import type { RosterChange } from "../identity/roster-change.js";
+import { productionDelayDays, type RosterChange } from "../identity/roster-change.js";
 import { canSync } from "../streams/connection/server-versions.js";
-import { productionDelayDays, serverSettingsOf, type ClusterPlan } from "./cluster-plan.js";
+import { isRotated, rotatedStreams } from "../streams/layout/eviction.js";
+import type { StreamUsage } from "../streams/layout/stream-usage.js";
+import { serverSettingsOf, type ClusterPlan } from "./cluster-plan.js";
 import type { HostRole } from "./layouts.js";
 import { isComplete, type CommonSettings } from "./server-settings.js";
 
 /** What one host knows. The optional facts need the workstation, or a connection. */
 export interface FeatureFacts {
   readonly role: HostRole | "workstation";
-  readonly cluster: Pick<Cluster, "roster" | "keys">;
+  readonly cluster: Pick<Cluster, "roster" | "keys" | "servers">;
   /** This role's configuration files, by name. */
   readonly files: Readonly<Record<string, Readonly<Record<string, unknown>>>>;
   /** The role's directory has an identity.json that belongs to no other role. */
@@ -22,6 +24,14 @@ export interface FeatureFacts {
   readonly agents?: readonly CommonSettings[] | undefined;
   readonly natsVersion?: string | undefined;
   readonly hasConstantTime?: boolean;
+  readonly streams?:
+    | readonly (Omit<StreamUsage, "since"> & {
+        readonly stream: string;
+        readonly deniesPurge?: boolean;
+      })[]
+    | undefined;
+  /** There are archiving auditors, and their receipts are current. */
+  readonly isArchived?: boolean | undefined;
 }
 
 /** It has one of `setting`, `command` and `manual`. */
@@ -55,8 +65,6 @@ export interface Feature {
   readonly needs?: string;
   /** Earlier releases reject a roster with one of these. */
   readonly rosterFields?: readonly (keyof RosterChange)[];
-  /** Whether a new cluster with these members has it. Default: true. */
-  readonly isUsual?: (facts: FeatureFacts) => boolean;
   readonly steps: readonly FeatureStep[];
 }
 
@@ -66,15 +74,30 @@ function setting(
   name: string,
   value: true | number = true,
 ): FeatureStep {
+  // The clients' settings give a protection up, so only they are off if their line is missing.
+  const byDefault = on !== "client";
   return {
     on,
     setting: { file, name, value },
-    isDone: ({ files }) => files[file] && Boolean(files[file][name]),
+    isDone: ({ files }) => files[file] && Boolean(files[file][name] ?? byDefault),
   };
 }
 
 function change(flags: string, isDone: FeatureStep["isDone"]): FeatureStep {
   return { on: "workstation", command: `cluster change ${flags}`, isDone };
+}
+
+/** A stream that refuses depends on trimming, or signing stops. */
+function whyNotRefuse({ cluster, streams = [], isArchived }: FeatureFacts): string | false {
+  if (!isArchived) return "first let an auditor archive, until thsm status has no warning of that";
+  const rotated = streams.filter(({ stream }) => isRotated(stream));
+  if (rotated.length < rotatedStreams.length) return "the streams cannot be read: run thsm status";
+  if (cluster.servers.length > 1 && rotated.some((one) => one.deniesPurge))
+    return "streams from before the roster cannot be trimmed safely while a server is down";
+  return (
+    rotated.some(({ bytes, maxBytes }) => 2 * bytes >= maxBytes) &&
+    "first enlarge the streams with thsm agent set --storage, until they are less than half full"
+  );
 }
 
 export const serverSettingsFeature: Feature = {
@@ -119,7 +142,7 @@ export const features: readonly Feature[] = [
       setting("node", "node.toml", "destroyDelayDays", productionDelayDays),
       change(
         `--destroy-delay ${productionDelayDays}`,
-        ({ plan }) => plan && Boolean(plan.destroyDelayDays),
+        ({ plan }) => plan && plan.destroyDelayDays !== 0,
       ),
     ],
   },
@@ -142,22 +165,24 @@ export const features: readonly Feature[] = [
     ],
   },
   {
-    name: "evict",
+    name: "refuse",
     release: "0.4.0",
-    effect: "signing continues when a stream is full",
-    weakens: "a full stream drops entries of the audit log, even if no auditor has archived them",
-    isUsual: ({ cluster }) => cluster.roster?.archiving.length !== 0,
+    effect: "a full stream stops signing, instead of dropping entries of the audit log",
     steps: [
       {
         on: "server",
-        command: "agent set --when-full evict",
+        command: "agent set --when-full refuse",
         isDone: ({ files: { "agent.toml": own }, agents }) =>
-          (own ? [own] : agents)?.every(({ whenFull }) => whenFull === "evict"),
+          (own ? [own] : agents)?.every(({ whenFull }) => whenFull !== "evict"),
+        obstacle: whyNotRefuse,
       },
-      change(
-        "--when-full evict",
-        ({ plan }) => plan && serverSettingsOf(plan).whenFull === "evict",
-      ),
+      {
+        ...change(
+          "--when-full refuse",
+          ({ plan }) => plan && serverSettingsOf(plan).whenFull !== "evict",
+        ),
+        obstacle: whyNotRefuse,
+      },
     ],
   },
   {

@@ -1,9 +1,12 @@
-/** @module Sizes THSM_KEY of a new cluster for the expected number of zones. */
+/** @module Sizes the streams of a new cluster, and THSM_KEY for the expected number of zones. */
 import type { ClusterPlan } from "./cluster-plan.js";
 import { defaultMaxBytes } from "./nats-config.js";
+import type { CommonSettings } from "./server-settings.js";
 import { HsmError } from "../errors.js";
 import { bytesPerShare, limitsFor, reserve } from "../streams/layout/settings.js";
 
+/** Holds two signings of a million delegations, with the most bytes that a signature takes. */
+const logBytes = 16 * 2 ** 30;
 const defaultZones = 30;
 const plannedMonths = 144;
 /** With `--zones`, a `--storage` that allows fewer is refused. */
@@ -24,15 +27,26 @@ export function sizeForZones(
     rollover +
     (receipts.perMonth * (receipts.bytes + nodes * receipts.bytesPerNode)) / (1 - reserve);
   const needed = Math.ceil((2 * rollover + plannedMonths * monthly) / mebibyte) * mebibyte;
-  const natsBytes = storage ?? defaultMaxBytes + needed;
   const most = Math.floor((storage ?? Infinity) / 2 / mebibyte) * mebibyte;
   if (zones !== undefined && most < rollover * (2 + leastMonths)) {
     const text = `${zones} zones need ${needed / mebibyte} MiB for THSM_KEY: specify a --storage of at least twice that`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
-  const usual = limitsFor(natsBytes).keys;
+  const usual = limitsFor(storage ?? defaultMaxBytes).keys;
   const bytes = Math.max(Math.min(needed, most), usual);
   const years = Math.max(0, bytes - 2 * rollover) / monthly / 12;
   const forecast = `THSM_KEY holds ${Math.floor(bytes / mebibyte)} MiB, which lasts ${count} zones with monthly rollovers about ${years.toFixed(1)} years. To enlarge it, run thsm agent set --key-storage.`;
-  return { natsBytes, ...(bytes > usual && { keyStorage: bytes }), forecast };
+  if (storage === undefined) return { natsBytes: logBytes + bytes, keyStorage: bytes, forecast };
+  return { natsBytes: storage, ...(bytes > usual && { keyStorage: bytes }), forecast };
+}
+
+/** Halves the default size until the disk has room for the streams and their mirrors. Similar disks thus get the same size. */
+export function fittedStorage(
+  { storage, keyStorage = 0 }: CommonSettings,
+  freeBytes: number,
+): number | undefined {
+  if (storage !== logBytes + keyStorage) return storage;
+  let bytes = logBytes;
+  while (bytes > defaultMaxBytes && 2 * (bytes + keyStorage) > freeBytes) bytes /= 2;
+  return bytes + keyStorage;
 }

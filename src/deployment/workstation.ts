@@ -9,7 +9,11 @@ import { HsmError } from "../errors.js";
 import { readCluster } from "../identity/cluster.js";
 import { mayLogIn, memberOf, Membership, type Member } from "../identity/membership.js";
 import { rostersOf, type Roster } from "../identity/roster.js";
-import type { AddedMember, StartingSettings } from "../identity/roster-change.js";
+import {
+  productionDelayDays,
+  type AddedMember,
+  type StartingSettings,
+} from "../identity/roster-change.js";
 import { keysBeside, type CustodianTerms } from "../identity/key-settings.js";
 import { writeFileDurably } from "../identity/secret-file.js";
 import { majorityOf } from "../util/threshold.js";
@@ -183,7 +187,7 @@ function planBeside(plan: ClusterPlan, rosters: readonly Roster[]): ClusterPlan 
 }
 
 export function startingSettings(plan: ClusterPlan, rosters: readonly Roster[]): StartingSettings {
-  const { destroyDelayDays = 0, keys, threshold } = planBeside(plan, rosters);
+  const { destroyDelayDays = productionDelayDays, keys, threshold } = planBeside(plan, rosters);
   const chosen = threshold === undefined ? {} : { threshold };
   return { destroyDelayDays, ...(keys ? { keys: { ...chosen, ...keys } } : chosen) };
 }

@@ -91,10 +91,11 @@ export const faultTable = {
   },
   "archive-overdue": {
     meaning: "An archiving auditor has no recent receipt.",
-    urgency: "ticket",
+    urgency: "page",
     remedy: "enableArchiving",
   },
-  "archive-behind": { meaning: "Unarchived entries take half of a stream.", urgency: "ticket" },
+  "archive-behind": { meaning: "Unarchived entries take half of a stream.", urgency: "page" },
+  "entries-lost": { meaning: "A stream has evicted entries that no archive has.", urgency: "page" },
   "archiving-ended": {
     meaning: "The cluster no longer has an archiving auditor.",
     urgency: "ticket",
@@ -206,6 +207,7 @@ export const faultTable = {
     doctor: "KEY_SHARES",
     remedy: "redealHelp",
   },
+  "key-without-backup": { meaning: "An active key has no backup.", urgency: "ticket" },
   "key-without-quorum": {
     meaning: "Too few nodes can sign with a key.",
     urgency: "page",

@@ -93,6 +93,11 @@ export class Cluster extends Membership {
   readonly #rosters: Roster[];
   readonly #listeners = new Set<(roster: Roster) => void>();
 
+  /** A development cluster has no TLS, which only loopback addresses allow. */
+  get isProduction(): boolean {
+    return this.roster !== undefined && this.tlsCa !== undefined;
+  }
+
   /** @throws HsmError `ERR_INVALID_CONFIG` when a name or a key occurs twice. */
   constructor(file: ClusterFile, directory: string) {
     for (const server of file.servers) requireEncryption(server);

@@ -24,6 +24,8 @@ import { memberName } from "./names.js";
 export const maxProposalLength = 24_000;
 /** How long a replaced node that still works keeps its login. */
 export const handoverDays = 7;
+/** How long nodes keep the shares of a destroyed key, unless their settings say otherwise. */
+export const productionDelayDays = 7;
 
 const code = "ERR_INVALID_CONFIG";
 /** Unlike `IsOptional`, this refuses null. */

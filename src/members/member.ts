@@ -21,7 +21,7 @@ import { syncRosters } from "../streams/topics/topic-reader.js";
 /** The setting `acceptKeyLoss`. */
 export function AcceptedKeyLoss(): PropertyDecorator {
   return TextList(
-    "ids of keys, or names of tokens, for which `thsm status` does not warn that one lost disk would destroy the key",
+    "ids of keys, or names of tokens, that need no backup; `thsm status` does not warn of them, and a client creates keys in such a token even if one lost disk would destroy them",
   );
 }
 

@@ -20,7 +20,13 @@ import { expiringFiles, expiriesOf } from "../streams/connection/certificates.js
 import { actingFor } from "../process/service-user.js";
 import { mkdir } from "../process/files.js";
 import { checkShares, checkStateFiles } from "./check-files.js";
-import { identityPlaceOf, NodeFile, readNodeConfig, type NodeConfig } from "./config.js";
+import {
+  identityPlaceOf,
+  NodeFile,
+  protectionsOf,
+  readNodeConfig,
+  type NodeConfig,
+} from "./config.js";
 import { retryOnFullDisk } from "./storage/full-disk.js";
 import { acceptHistory } from "./storage/history-check.js";
 import { verifyJournal } from "./storage/journal.js";
@@ -30,7 +36,13 @@ import { startNode, type RunningNode } from "./service.js";
 import { sendFullDiskHeartbeats } from "./monitoring/full-disk-heartbeat.js";
 import { listSegments } from "../streams/files/journal-segments.js";
 import { reportFailure } from "../process/last-failure.js";
-import { NodeIdentity, usualModulusBytes, Vault, type IdentityPlace } from "./vault/index.js";
+import {
+  NodeIdentity,
+  usesReference,
+  usualModulusBytes,
+  Vault,
+  type IdentityPlace,
+} from "./vault/index.js";
 
 const help =
   (): string => `thsm-node: a signing node of Threshold HSM. It holds one share of each key and signs with it.
@@ -211,6 +223,12 @@ async function check(loaded: Loaded, isFullCheck: boolean, isJson: boolean): Pro
   if (expired !== undefined) throw new HsmError("ERR_INVALID_CONFIG", expired);
   if (cluster.find("node", config.name)?.retired === true) {
     const text = `${config.cluster} lists ${config.name} as retired, so it cannot log in to NATS`;
+    throw new HsmError("ERR_INVALID_CONFIG", text);
+  }
+  // The doctor then advises no restart, after which this node would stop signing.
+  if (protectionsOf(config, cluster).requireConstantTime && usesReference("p256")) {
+    const text =
+      "this machine has no constant-time arithmetic, so the node would refuse ECDSA keys: install a build for it, or set requireConstantTime = false";
     throw new HsmError("ERR_INVALID_CONFIG", text);
   }
   const { verified, unverified, unusable, isLocked } = await checkShares(

@@ -1,4 +1,6 @@
 import { spawn } from "node:child_process";
+import { hash } from "node:crypto";
+import { createServer, type AddressInfo } from "node:net";
 import { once } from "node:events";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -44,6 +46,30 @@ describe("an agent whose NATS server was down", () => {
       expect(await ended).to.deep.equal([null, signal]);
     });
   }
+});
+
+describe("an agent whose server gets a new monitoring port", () => {
+  it("keeps server.conf while another program has that port, because the server would not start", async () => {
+    const dir = await mkdtemp(join(tmpdir(), "thsm-reload-"));
+    const other = createServer().listen(0, "127.0.0.1");
+    try {
+      await once(other, "listening");
+      const file = join(dir, "server.conf");
+      const found = `port: -1\n# Checksum of the lines above: ${hash("sha256", "port: -1\n")}\n`;
+      await writeFile(file, found);
+      const text = `http: "127.0.0.1:${(other.address() as AddressInfo).port}"\n`;
+      const conf = { text, agent: { probe: "probe", pidFile: join(dir, "pid") } } as ServerConf;
+      const apply = () => new Reloader(file, silentLogger).apply(conf, undefined).catch(String);
+      expect(await apply()).to.include("set another monitorPort");
+      expect(await readFile(file, "utf8")).to.equal(found);
+      await once(other.close(), "close");
+      await apply();
+      expect(await readFile(file, "utf8")).to.equal(text);
+    } finally {
+      other.close();
+      await rm(dir, { recursive: true });
+    }
+  });
 });
 
 describe("an agent that finds the right server.conf, which the server has not loaded", () => {

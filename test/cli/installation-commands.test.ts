@@ -19,13 +19,16 @@ describe("the thsm commands that install a cluster", function () {
   let dir: string, code: string;
   const at = (name: string): string => join(dir, name);
   const thsm = (line: string): Promise<Outcome> => runThsm(line.split(" "), { cwd: dir });
-  const cluster = "cluster new --name z --token dns=c1 mail";
+  const bare = "cluster new --name z --token dns=c1 mail";
+  const custodians = "--custodians anna/anna.custodian.toml bert/bert.custodian.toml";
+  const cluster = `${bare} ${custodians} --allow-no-spare`;
   const custodian = "custodian create --name anna --out anna --passphrase-out";
   const enrolments = [
     "enroll node n1 --out n1",
     "enroll node n2 --out n2",
     "enroll client c1 --out c1 --pin-source pin",
     "enroll server s1 --out s1 --host 127.0.0.1",
+    "enroll auditor aud --out aud",
   ];
 
   async function json(line: string): Promise<Result> {
@@ -51,10 +54,11 @@ describe("the thsm commands that install a cluster", function () {
     }
     const quoted = lines[0]!.replaceAll(/.{1,60}/g, "> $&\n");
     writeFileSync(at("mail"), `Hello,\n\n${lines.join("\nand\n")}\nRegards, Ann\n\n${quoted}`);
+    expect((await json(`${custodian} paper`)).changed).to.equal(true);
+    await json("custodian create --name bert --out bert --passphrase-out bert.paper");
     const created = await json(`${cluster} --storage 100G --port 4333`);
     expect(created.changed).to.equal(true);
     code = created.code.replaceAll(" ", "");
-    expect((await json(`${custodian} paper`)).changed).to.equal(true);
   });
   after(() => rmSync(dir, { recursive: true }));
 
@@ -69,6 +73,17 @@ describe("the thsm commands that install a cluster", function () {
     const again = await json(`${cluster} --port 4333 --storage 100GiB`);
     expect([again.changed, again.code.replaceAll(" ", "")]).to.deep.equal([false, code]);
     await expectFailure(`${cluster} --storage 100G`, "other lines or flags");
+  });
+
+  it("refuse a cluster without custodians, an archiving auditor or a spare node", async () => {
+    await expectFailure(`${bare} --out x --allow-no-spare`, "add --custodians");
+    await expectFailure(`${cluster} --out x --archiving ,`, "archiving auditor");
+    await expectFailure(`${bare} --out x ${custodians}`, "--allow-no-spare");
+    const third = (await json("enroll node n3 --out n3")).line;
+    await expectFailure(`${bare} ${third} --out x ${custodians}`, "--allow-no-spare");
+    const four = `${bare} ${third} ${(await json("enroll node n4 --out n4")).line} ${custodians}`;
+    expect(existsSync(at("x"))).to.equal(false);
+    expect(await json(`${four} --out four`)).to.include({ whenFull: "refuse" });
   });
 
   it("show the confirmation code with join --dry-run, and report no change when join or agent set is repeated", async () => {

@@ -293,7 +293,7 @@ describe("the capacity planning for THSM_KEY", () => {
   it("sizes the stream for twelve years of the expected zones, or states what the storage allows", async () => {
     const large = sizeForZones({ zones: 10_000 }, 5);
     expect(large.forecast).to.include("10000 zones with monthly rollovers about 12.0 years");
-    expect(large.natsBytes! - large.keyStorage!).to.equal(2 ** 31);
+    expect(large.natsBytes! - large.keyStorage!).to.equal(2 ** 34);
     expect(sizeForZones({}, 5).forecast).to.match(/165 MiB, which lasts 30 zones .* 12.0 years/);
     // The receipts take more than one zone does.
     expect(sizeForZones({ zones: 1, storage: 100 << 20 }, 5).keyStorage).to.equal(42 << 20);

@@ -43,7 +43,7 @@ for (const release of ["0.1.0", "0.2.0"]) {
         mode: 0o644,
       });
       const { name, hosts = [] } = ofRole(parts, "server")[0]!;
-      const { port, monitorPort, syncAlways, tls } = plan;
+      const { port, monitorPort, syncAlways = false, tls } = plan;
       const storeDir = plan.natsStoreDir.replace("@DIR@", root);
       settings = {
         name,

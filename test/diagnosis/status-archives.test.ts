@@ -1,8 +1,9 @@
 /** @module What `thsm status` derives from rosters and receipts. */
-import type { StreamInfo } from "@nats-io/jetstream";
+import { DiscardPolicy, type StreamInfo } from "@nats-io/jetstream";
 import { expect } from "chai";
 import { unarchivedOf } from "../../src/diagnosis/cluster/archives.js";
 import { findingsOf } from "../../src/diagnosis/cluster/warnings.js";
+import { faultOf } from "../../src/diagnosis/faults.js";
 import type { StoredReceipt } from "../../src/streams/topics/receipts.js";
 import { entryOf, rosterCluster } from "../support/rosters.js";
 
@@ -46,6 +47,34 @@ describe("the amount of a stream that thsm status reports as not archived", () =
       unarchivedOf(full("THSM_REQ"), without, receiptsOf({})),
       unarchivedOf(full("THSM_REQ"), cluster, undefined),
     ]).to.deep.equal([{}, {}, {}]);
+  });
+
+  it("is reported as lost once a full stream has evicted what no archive has", () => {
+    const lostWith = (ranges: Record<string, string>, bytes = 1000, members = cluster) => {
+      const { config, state } = full("THSM_REQ");
+      const info = {
+        config: { ...config, discard: DiscardPolicy.Old },
+        state: { ...state, bytes },
+      };
+      return unarchivedOf(info, members, receiptsOf(ranges)).lost;
+    };
+    expect(lostWith({ aud: "1 70", aud2: "1 50" })).to.equal(30);
+    expect(lostWith({}, 1000, rosterCluster({ roster: { quorum: 3, archiving: [] } }))).to.equal(
+      100,
+    );
+    expect(lostWith({ aud: "1 100", aud2: "1 50" }), "one archive has them").to.equal(undefined);
+    expect(lostWith({}, 500), "a trimmed stream and a new auditor").to.equal(undefined);
+    const streams = [
+      { stream: "THSM_REQ", messages: 1, bytes: 9, maxBytes: 10, evicts: true, lost: 30 },
+    ];
+    expect(findingsOf({ nodes: [], blames: [], streams }).map(({ code }) => code)).to.deep.equal([
+      "entries-lost",
+    ]);
+  });
+
+  it("pages before signing stops, and after a loss", () => {
+    for (const code of ["archive-overdue", "archive-behind", "entries-lost"])
+      expect(faultOf({ code }).urgency, code).to.equal("page");
   });
 
   it("causes a warning once it reaches half of the stream's capacity", () => {

@@ -92,9 +92,9 @@ describe("thsm-node", function () {
       clockToleranceMs: 30_000,
       maxRequestLifetimeMs: 120_000,
       checkpointSeconds: 60,
-      destroyDelayDays: 0,
+      destroyDelayDays: undefined,
       maxShares: undefined,
-      requireConstantTime: false,
+      requireConstantTime: undefined,
       multiKeyRequests: true,
     });
     await writeFile(path, "version = 1");

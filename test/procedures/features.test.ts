@@ -4,7 +4,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { parse } from "smol-toml";
-import { readAgentConfig } from "../../src/deployment/agent-config.js";
+import { agentConfigOf, readAgentConfig } from "../../src/deployment/agent-config.js";
+import { fittedStorage, sizeForZones } from "../../src/deployment/key-storage.js";
+import { protectionsOf } from "../../src/node/config.js";
+import { rotatedStreams } from "../../src/streams/layout/eviction.js";
+import { limitsFor } from "../../src/streams/layout/settings.js";
 import { parseBundle } from "../../src/deployment/bundle.js";
 import { missingFeatures, readFeatureFacts } from "../../src/deployment/feature-state.js";
 import { features, serverSettingsFeature, type Feature } from "../../src/deployment/features.js";
@@ -113,7 +117,10 @@ describe("the management of a cluster's optional features and NATS server settin
   });
 
   it("does not turn a feature on if it would stop a node from signing, or if a machine's release is too old", async () => {
-    const facts = { ...(await readFeatureFacts("node", at("n1"))), files: { "node.toml": {} } };
+    const facts = {
+      ...(await readFeatureFacts("node", at("n1"))),
+      files: { "node.toml": { requireConstantTime: false } },
+    };
     const stateWith = (hasConstantTime: boolean, ...older: string[]) =>
       stepsFor({ ...facts, hasConstantTime }, () => older).find(
         ({ feature }) => feature.name === "requireConstantTime",
@@ -123,6 +130,68 @@ describe("the management of a cluster's optional features and NATS server settin
       "blocked",
       "blocked",
     ]);
+  });
+
+  it("takes a missing line for the safe value, and asks about the two that give something up", async () => {
+    const missingIn = async (role: HostRole, name: string) => {
+      const facts = await readFeatureFacts(role, at(name));
+      const files = Object.fromEntries(Object.keys(facts.files).map((file) => [file, {}]));
+      return missingFeatures({ ...facts, files }, true);
+    };
+    expect(await missingIn("node", "n1")).to.deep.equal([]);
+    expect(await missingIn("server", "s1")).to.deep.equal([]);
+    expect(await missingIn("client", "ns")).to.deep.equal(["stayUnlocked", "automaticBackups"]);
+    const { cluster } = await readFeatureFacts("node", at("n1"));
+    expect(protectionsOf({}, cluster)).to.deep.equal({
+      destroyDelayDays: 7,
+      requireConstantTime: true,
+    });
+    const unset = {
+      syncAlways: undefined,
+      monitorPort: undefined,
+      host: "a.example",
+      hosts: ["a.example"],
+    };
+    expect(agentConfigOf(await readAgentConfig(at("s1/agent.toml")), unset)).to.include({
+      syncAlways: true,
+      monitorPort: 8222,
+    });
+  });
+
+  it("lets evicting streams refuse only if they are archived, below half full, and safe to trim", async () => {
+    const own = await readFeatureFacts("server", at("s1"));
+    const three = { roster: own.cluster.roster, keys: own.cluster.keys, servers: ["a", "b", "c"] };
+    const stateWith = (last: object, more: object = {}) => {
+      const streams = rotatedStreams.map((stream, i) =>
+        Object.assign({ stream, bytes: 49, maxBytes: 100 }, i === 2 && last),
+      );
+      const files = { "agent.toml": { whenFull: "evict" } };
+      return stepsFor(
+        { ...own, cluster: three, files, streams, isArchived: true, ...more },
+        () => [],
+      ).find(({ feature }) => feature.name === "refuse")?.state;
+    };
+    expect([
+      stateWith({}),
+      stateWith({ deniesPurge: true }, { cluster: own.cluster }),
+    ]).to.deep.equal(["here", "here"]);
+    expect([
+      stateWith({ bytes: 50 }),
+      stateWith({ deniesPurge: true }),
+      stateWith({}, { isArchived: false }),
+      stateWith({}, { streams: undefined }),
+    ]).to.deep.equal(["blocked", "blocked", "blocked", "blocked"]);
+  });
+
+  it("sizes the streams for two signings of a million delegations, unless the disk is too small", () => {
+    const { natsBytes: storage = 0, keyStorage = 0 } = sizeForZones({}, 5);
+    const { requests, shares, audit } = limitsFor(storage, keyStorage);
+    // docs/reference/performance.md has the bytes of a signature.
+    expect(Math.min(requests / 672, shares / 3108, audit / 859)).to.be.above(2 * 1_200_000);
+    const fitted = (gibibytes: number) =>
+      (fittedStorage({ storage, keyStorage }, gibibytes * 2 ** 30)! - keyStorage) / 2 ** 30;
+    expect([40, 32, 10, 1].map(fitted)).to.deep.equal([16, 8, 4, 2]);
+    expect(fittedStorage({ storage: 2 ** 40, keyStorage }, 1), "a chosen size").to.equal(2 ** 40);
   });
 
   it("requires the newer release for a roster field that was added after 0.5.0, although the first roster already requires 0.5.0", async () => {
@@ -156,7 +225,7 @@ describe("the management of a cluster's optional features and NATS server settin
   });
 
   it("gives a replacement server the settings that all servers share, and lets no later bundle weaken them", async () => {
-    const chosen = { whenFull: undefined, retention: "365d", storage: 2 ** 33 };
+    const chosen = { whenFull: undefined, retention: "365d", storage: 2 ** 35 };
     await changeRoster([], flags({ ...chosen, whenFull: "refuse" }));
     expect(await readFile(at("admin/plan.toml"), "utf8")).to.not.match(/retention|evict/);
     await rm(at("s1"), { recursive: true });

@@ -161,25 +161,21 @@ describe("the installation of a host from a bundle with thsm join", function () 
     }
   });
 
-  it("lets the streams of a new cluster evict only if an auditor archives them", async () => {
-    const modeOn = async (): Promise<unknown> =>
-      (await readAgentConfig(at("s1", "agent.toml"))).whenFull;
+  it("lets the streams of a new cluster refuse, and keeps a server's later choice", async () => {
+    const file = at("s1", "agent.toml");
+    const modeOn = async (): Promise<unknown> => (await readAgentConfig(file)).whenFull;
     await joinOn("s1", first);
-    expect(await modeOn()).to.equal("evict");
+    expect(await modeOn()).to.equal(undefined);
     await joinOn("n1", first);
     expect(await text("n1/node.toml")).not.to.include("multiKeyRequests");
-    const file = at("s1", "agent.toml");
-    await writeAgentConfig(
-      file,
-      agentConfigOf(await readAgentConfig(file), { whenFull: undefined }),
-    );
+    await writeAgentConfig(file, agentConfigOf(await readAgentConfig(file), { whenFull: "evict" }));
     await joinOn("s1", first);
-    expect(await modeOn(), "the administrator's later choice").to.equal(undefined);
-    await create(
-      "other",
-      parts.filter(({ role }) => role !== "auditor"),
-    );
-    expect(await text("other/cluster.bundle")).not.to.include("whenFull");
+    expect(await modeOn()).to.equal("evict");
+  });
+
+  it("writes a deletion delay of zero, because a missing line means seven days", async () => {
+    await joinOn("n1", altered(first, { settings: { destroyDelayDays: 0, keys: {} } }));
+    expect(await text("n1/node.toml")).to.include("destroyDelayDays = 0");
   });
 
   /** Joins a machine that is server s1 and node n1, and returns how often the command asked. */
@@ -374,7 +370,7 @@ describe("the installation of a host from a bundle with thsm join", function () 
     const edit = async (file: string, from: RegExp, to: string): Promise<void> =>
       await writeFile(at(file), (await text(file)).replace(from, to));
     const delayOn = async (host: string): Promise<number> =>
-      (await readNodeConfig(at(host, "node.toml"))).destroyDelayDays;
+      (await readNodeConfig(at(host, "node.toml"))).destroyDelayDays!;
 
     it("recreates only the lost configuration file, with the default settings, and reports that its earlier settings are gone", async () => {
       const configs = {
@@ -670,6 +666,11 @@ describe("the installation of a host from a bundle with thsm join", function () 
   });
 
   it("shows and installs a new cluster's list of permitted dealers", async () => {
+    const custodians: string[] = [];
+    for (const name of ["anna", "bert"]) {
+      await runThsm(["custodian", "create", "--name", name, "--out", at(name)]);
+      custodians.push(at(name, `${name}.custodian.toml`));
+    }
     const flags = [
       "--out",
       at("listed"),
@@ -680,7 +681,15 @@ describe("the installation of a host from a bundle with thsm join", function () 
       "--dealers",
       "alice",
     ];
-    const created = await runThsm(["cluster", "new", ...flags, ...parts.map(partLine)]);
+    const created = await runThsm([
+      "cluster",
+      "new",
+      ...flags,
+      ...parts.map(partLine),
+      "--allow-no-spare",
+      "--custodians",
+      ...custodians,
+    ]);
     expect(created.code, created.text).to.equal(0);
     expect(await joinOn("n1", await bundleIn("listed"))).to.match(/dealers +only alice/);
     expect((await readCluster(at("n1", "cluster.toml"))).dealers).to.deep.equal(["alice"]);

@@ -126,7 +126,7 @@ export class AgentCluster {
         storeDir,
         storage,
         provisioner,
-        syncAlways: this.#options.syncAlways,
+        syncAlways: this.#options.syncAlways ?? false,
         whenFull: this.#options.whenFull,
         isNew: this.#options.isMigrated !== true,
       });

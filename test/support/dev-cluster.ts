@@ -45,6 +45,8 @@ export interface ClusterOptions {
   readonly roundTags?: boolean;
   /** The public files of the custodians in `[keys]`. */
   readonly custodians?: readonly string[];
+  /** Default: none. */
+  readonly destroyDelayDays?: number;
   /** For a longer history than the usual sizes hold. */
   readonly limits?: StreamLimits;
   /** Edits the cluster's files before the first start, which saves a restart. */
@@ -131,6 +133,7 @@ export class TestCluster {
       parties,
       threshold,
       token: "dns",
+      destroyDelayDays: this.#options.destroyDelayDays ?? 0,
       keys: { dealerless, ...(custodians && { custodians }) },
       onStep,
       onCreated: async () => {

@@ -167,7 +167,7 @@ export class Hosts {
       custodians.map((name) => this.asAdmin(`thsm custodian create --name ${name} --out ${name}`)),
     );
     const created = await this.asAdmin(
-      `thsm --json cluster new --out my-cluster --name zones --token dns=ns --storage 2GiB ${parts.join(" ")} --custodians */*.custodian.toml`,
+      `thsm --json cluster new --out my-cluster --name zones --token dns=ns --storage 2GiB --allow-no-spare ${parts.join(" ")} --custodians */*.custodian.toml`,
     );
     this.#code = (JSON.parse(created) as { code: string }).code;
     await this.join("nats");

@@ -38,7 +38,14 @@ export async function planManagedServers(
       for (const folder of [at, storeDir]) await mkdir(folder, { mode: 0o700 });
       await copyFile(join(dir, "cluster.toml"), join(at, "cluster.toml"));
       const network = { name: `test-${i}`, host: hosts[i]!, hosts, port, routePort, tls: false };
-      await installAgent(at, { ...network, storeDir, storage, provisioner, isNew: false });
+      await installAgent(at, {
+        ...network,
+        storeDir,
+        storage,
+        provisioner,
+        syncAlways: false,
+        isNew: false,
+      });
       const managed = { file: join(at, "server.conf"), port };
       return await startNatsServer({ dir: at, binary: binaryOf(i), managed });
     },

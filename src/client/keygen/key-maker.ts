@@ -93,7 +93,7 @@ export class KeyMaker {
     for (const need of needsOf(options)) {
       await this.#requireOfNodes(bus, need, options, this.signalOf(options, deadlineMs));
     }
-    this.#warnOfLoss(bus, options);
+    this.#checkLoss(bus, options);
     const job = { options, deadlineMs, isGenerated: dealer === undefined };
     const record = await this.#activated(bus, job, dealer);
     const terms = { ...options, ...this.terms(options) };
@@ -102,7 +102,8 @@ export class KeyMaker {
     );
   }
 
-  #warnOfLoss(bus: Bus, options: NewKeyOptions): void {
+  /** Only a production cluster refuses a key that one lost disk would destroy. */
+  #checkLoss(bus: Bus, options: NewKeyOptions): void {
     const { cluster, config } = this.#context;
     const { backup, bond, token, label } = options;
     if (backup || bond || isLossAccepted(config.acceptKeyLoss ?? [], token)) return;
@@ -111,6 +112,8 @@ export class KeyMaker {
     const { threshold, minimum } = this.terms(options);
     const text = lossWarning(cluster, { label, algorithm, scheme, threshold }, minimum);
     if (text === undefined) return;
+    if (cluster.isProduction)
+      throw new HsmError("ERR_REFUSED_BY_POLICY", `no key was created: ${text}`);
     options.onWarning?.(text);
     bus.log.warn(
       { event: "key-at-risk", label },

@@ -11,6 +11,8 @@ import { inBatches } from "../changes/bulk.js";
 import { activeRecord, type ChangeContext } from "../changes/driver.js";
 import { requireRoom } from "../changes/key-reserve.js";
 import { awaitReceipts } from "../changes/receipts.js";
+import { holderNames } from "../../keys/dealing.js";
+import { sharesToRecover } from "../../keys/survivors.js";
 import { lossWarning } from "../keys/key-loss.js";
 import { guardViolationOf, planRedeal, type RedealPlan } from "./plan.js";
 import { ReleasedShares } from "./released-shares.js";
@@ -46,7 +48,12 @@ export async function redealKeys(
     const { algorithm, scheme } = record.proposal;
     const key = { label: record.label, algorithm, scheme, threshold };
     const warning = lossWarning(cluster, key, nodes.length);
-    if (warning && !backup && !presentBackup(record)) options.onWarning?.(warning);
+    if (!warning || backup || presentBackup(record)) continue;
+    // A key that has no spare share loses nothing, and may have to leave a failing node.
+    const hasSpare = holderNames(record.dealing).length > sharesToRecover(cluster, record);
+    if (cluster.isProduction && hasSpare && lost.length === 0)
+      throw new HsmError("ERR_REFUSED_BY_POLICY", `nothing was changed: ${warning}`);
+    options.onWarning?.(warning);
   }
   await requireRoom(bus, requests.length);
   let last: RedealRun | undefined;

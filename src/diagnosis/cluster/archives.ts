@@ -3,7 +3,7 @@ import type { StreamInfo } from "@nats-io/jetstream";
 import type { Cluster } from "../../identity/cluster.js";
 import type { StreamReader } from "../../streams/access/read.js";
 import { rangeOf, Receipts } from "../../streams/topics/receipts.js";
-import { isRotated } from "../../streams/layout/eviction.js";
+import { evicts, isRotated } from "../../streams/layout/eviction.js";
 import { usageOf } from "../../streams/layout/stream-usage.js";
 import { allKeys, streamNames } from "../../streams/wire/subjects.js";
 import { dayMs, hourMs } from "../../util/durations.js";
@@ -61,18 +61,26 @@ export function unarchivedOf(
   { config, state }: Pick<StreamInfo, "config" | "state">,
   { roster }: Cluster,
   receipts: Pick<Receipts, "of"> | undefined,
-): Pick<StreamStatus, "unarchived"> {
+): Pick<StreamStatus, "unarchived" | "lost"> {
   const stream = config.name;
-  if (!isRotated(stream) || receipts === undefined || !roster?.archiving.length) return {};
+  if (!isRotated(stream) || receipts === undefined || roster === undefined) return {};
   const ranges = roster.archiving.map((name) =>
     rangeOf(receipts.of(name)?.event ?? { streams: [] }, stream),
   );
+  const used = usageOf({ config, state });
+  // Below this usage, only a trim or a rotation removes entries.
+  const isEvicting = evicts(config) && used > 0.9;
+  const gap = state.first_seq - 1 - Math.max(0, ...ranges.map((one) => one.last));
+  const lost = isEvicting && gap > 0 ? { lost: gap } : {};
+  if (ranges.length === 0) return lost;
   const first = Math.max(state.first_seq, ...ranges.map((one) => one.first));
   // A receipt that reaches beyond the stream's end is of another history.
   const last = Math.min(...ranges.map((one) => (one.last > state.last_seq ? 0 : one.last)));
   const messages = Math.max(0, state.messages - Math.max(0, last - first + 1));
-  const used = usageOf({ config, state });
-  return { unarchived: { messages, fraction: (used * messages) / Math.max(1, state.messages) } };
+  return {
+    ...lost,
+    unarchived: { messages, fraction: (used * messages) / Math.max(1, state.messages) },
+  };
 }
 
 /** A roster that names no archiving auditors in so many words shows that the end is intended. */

@@ -6,6 +6,7 @@ import {
   sharingOfNew,
   type SharingSettings,
 } from "../../client/keygen/minimum.js";
+import { isLossAccepted, lossWarning, riskPage } from "../../client/keys/key-loss.js";
 import type { MarginView } from "../../client/keys/margins.js";
 import { hasWeakBackup, presentBackup } from "../../keys/backups.js";
 import { neverHolders } from "../../keys/dealing.js";
@@ -47,7 +48,12 @@ export function findingsOfFewShares(records: readonly KeyRecord[]): StatusFindin
  */
 export function findingsOfRollovers(
   { records, summaries }: Pick<KeyOverview, "records" | "summaries">,
-  { cluster, client, isWorking }: Pick<MarginView, "cluster" | "client" | "isWorking">,
+  {
+    cluster,
+    client,
+    isWorking,
+    acceptKeyLoss,
+  }: Pick<MarginView, "cluster" | "client" | "isWorking" | "acceptKeyLoss">,
   own: Generator | undefined,
 ): StatusFinding[] {
   const { parties, keys } = cluster;
@@ -67,6 +73,14 @@ export function findingsOfRollovers(
     const { threshold, minimum } = sharingOfNew(cluster, generator, schemeOf(proposal));
     const needed = mayUseQuorum(keys, threshold, generator) ? threshold : minimum;
     if (working < dealing.threshold) return undefined;
+    const { label, algorithm, scheme } = proposal;
+    const isAccepted = generator.backup ?? isLossAccepted(acceptKeyLoss ?? [], proposal.token);
+    if (
+      cluster.isProduction &&
+      !isAccepted &&
+      lossWarning(cluster, { label, algorithm, scheme, threshold }, minimum)
+    )
+      return `: a rollover will stop the zone, because clients refuse a new key that one lost disk would destroy (${riskPage})`;
     if (working >= needed) return failing.get(proposal.token);
     return `: a rollover will stop the zone, because a new key needs ${needed} nodes, and ${working} work. Start the others, or see ${page}`;
   });

@@ -50,13 +50,12 @@ export function sharesOf(records: readonly KeyRecord[], view: MarginView): Share
   const allowed = new Map(records.map(({ keyId, proposal }) => [keyId, proposal.clients]));
   const destroyed = lastDestroyedKeys(records, view);
   const sessionKeys = new Set(records.flatMap(({ keyId, owner }) => (owner ? keyId : [])));
-  const atRisk = margins.filter(
+  const lasting = margins.filter(
     (one) =>
-      one.spareShares === 0 &&
-      !isBackedUp(one) &&
       !sessionKeys.has(one.keyId) &&
       !isLossAccepted(view.acceptKeyLoss ?? [], one.token, one.keyId),
   );
+  const atRisk = lasting.filter((one) => one.spareShares === 0 && !isBackedUp(one));
   const guarded = records.filter(({ wasGuarded }) => wasGuarded);
   const findings = [
     ...findingsByKeys(
@@ -77,6 +76,11 @@ export function sharesOf(records: readonly KeyRecord[], view: MarginView): Share
       one.needsRestore ? undefined : (replacements.get(one.keyId) ?? retiredText(one)),
     ),
     ...findingsByKeys("key-at-risk", atRisk, riskText),
+    ...findingsByKeys("key-without-backup", lasting, ({ hasBackup, spareShares }) =>
+      view.cluster.isProduction && !hasBackup && spareShares > 0
+        ? `: there is no backup, so one mistake on all nodes would destroy the key. See docs/keys/backup.md, “Back up a key”`
+        : undefined,
+    ),
     ...findingsOfFewShares(records),
     ...unfinishedWork(records, Date.now()),
     ...findingsOfJointKeys(records),

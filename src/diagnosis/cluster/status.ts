@@ -398,7 +398,7 @@ async function collectStatus(
     ...(lives?.deletions ?? []),
     ...(lives?.proposals ?? []),
     ...(lives?.approvals.notes ?? []),
-    ...(lives ? notesOnBackups(lives.custody, hasCustodians, viewpoint.makesNoBackups) : []),
+    ...notesOnBackups(hasCustodians && viewpoint.makesNoBackups),
     ...(lives ? notesOnCopies(lives.records, lives.whereabouts, cluster) : []),
     ...(await notesOnSettings(viewer, observed.agents.agents, hasRoundTags)),
     ...observed.retiredConsumers,

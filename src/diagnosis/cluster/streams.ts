@@ -353,6 +353,7 @@ export function statusOf(
     ...mode,
     ...lasting,
     away,
+    ...(config.deny_purge && mode.evicts && { deniesPurge: true }),
     ...(config.republish && { republishes: true }),
   };
 }

@@ -88,6 +88,10 @@ export interface StreamStatus {
   readonly lastsMs?: number;
   /** The entries that an archiving auditor lacks, and an estimate of their fraction of the capacity. Only for trimmed streams. */
   readonly unarchived?: { readonly messages: number; readonly fraction: number };
+  /** How many entries it has evicted after the last one that an auditor has archived. */
+  readonly lost?: number;
+  /** True if it denies purging, so that only a temporary limit can trim it. */
+  readonly deniesPurge?: boolean;
   /** The NATS servers that should have a replica, but are down or unreachable. */
   readonly away?: readonly string[];
 }

@@ -85,15 +85,19 @@ export function findingsOf({
       ),
     ),
     ...streams.flatMap(findingsOfUsage),
-    ...coded(
-      "archive-behind",
-      streams.flatMap(({ stream, evicts, unarchived: { fraction = 0 } = {} }) =>
-        fraction < unarchivedShare
-          ? []
-          : `${stream} is ${Math.floor(100 * fraction)} % full of entries that are not archived${evicts === true ? ", and evicts them at 100 %" : ""}: run thsm audit archive --now on each archiving auditor`,
-      ),
-    ),
+    ...streams.flatMap(findingsOfUnarchived),
   ];
+}
+
+function findingsOfUnarchived({ stream, evicts, lost, unarchived }: StreamStatus): StatusFinding[] {
+  const fraction = unarchived?.fraction ?? 0;
+  const remedy = "run thsm audit archive --now on each archiving auditor";
+  if (lost !== undefined)
+    return coded("entries-lost", [
+      `${stream} has lost ${lost} entries that no archive has, and evicts more: ${remedy} (docs/operate/audit.md, “After a gap”)`,
+    ]);
+  const text = `${stream} is ${Math.floor(100 * fraction)} % full of entries that are not archived, and ${evicts === true ? "evicts them" : "stops signing"} at 100 %: ${remedy}`;
+  return coded("archive-behind", fraction < unarchivedShare ? [] : [text]);
 }
 
 /** A replacement, a reverted disk or an emptied data directory gives a node a plain secret. */

@@ -37,7 +37,7 @@ import type { WhenFull } from "../../streams/layout/eviction.js";
 import { assembleCluster } from "../no-roster/index.js";
 import { keysIn, type KeysFlags } from "./keys-plan.js";
 import { chooseThreshold } from "./threshold.js";
-import { describeTolerances } from "./tolerances.js";
+import { describeTolerances, requireSafeLayout } from "./tolerances.js";
 import { notesOnFeatures, readFeatureFacts } from "../../deployment/feature-state.js";
 
 export interface ClusterFlags extends KeysFlags, RosterTerms, HostSettings {
@@ -49,6 +49,7 @@ export interface ClusterFlags extends KeysFlags, RosterTerms, HostSettings {
   readonly storage?: number;
   readonly zones?: number;
   readonly whenFull?: WhenFull;
+  readonly allowNoSpare?: boolean;
 }
 
 export interface CreatedCluster extends Partial<WrittenBundle> {
@@ -74,6 +75,7 @@ const argumentsFile = "created-from.sha256";
 export async function createCluster(
   files: readonly string[],
   flags: ClusterFlags,
+  { isProduction = false }: { readonly isProduction?: boolean } = {},
 ): Promise<CreatedCluster> {
   const dir = resolve(flags.out);
   const parts = await readParts(files);
@@ -94,7 +96,7 @@ export async function createCluster(
   if (!bundles && flags.whenFull === "evict")
     throw new HsmError("ERR_INVALID_ARGUMENT", "--when-full evict needs --bundles");
   const archivers = archiving ?? ofRole(parts, "auditor").map(({ name }) => name);
-  const { whenFull = bundles && archivers.length > 0 ? "evict" : "refuse" } = flags;
+  const { whenFull = "refuse" } = flags;
   const { forecast, ...sizes } = sizeForZones(flags, parties);
   const plan: ClusterPlan = {
     ...productionPlan(flags),
@@ -108,8 +110,16 @@ export async function createCluster(
     tls: plain.length === 0,
   };
   checkServers(plan, ofRole(parts, "server"), bundles);
-  const digest = digestOf({ ...flags, out: undefined, custodians: keys, parts });
+  const digest = digestOf({
+    ...flags,
+    out: undefined,
+    allowNoSpare: undefined,
+    custodians: keys,
+    parts,
+  });
   const earlier = bundles ? await createdBefore(dir, digest) : undefined;
+  if (isProduction && earlier === undefined)
+    requireSafeLayout(plan, parties, archivers, flags.allowNoSpare);
   const tolerances = describeTolerances(plan, parties, bundles);
   const create = async (): Promise<Partial<WrittenBundle>> => {
     if (!bundles) return await assembleCluster(plan, parts).then(() => ({}));

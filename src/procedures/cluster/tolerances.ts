@@ -1,6 +1,7 @@
-/** @module What a new cluster tolerates with each algorithm, and whether its keys get backups. */
+/** @module What a new cluster tolerates with each algorithm, whether its keys get backups, and which layouts are refused. */
 import { automaticThreshold, keyAlgorithms, toleranceOf } from "../../client/index.js";
 import type { ClusterPlan } from "../../deployment/cluster-plan.js";
+import { HsmError } from "../../errors.js";
 import { majorityOf } from "../../util/threshold.js";
 import { alignColumns } from "../../util/columns.js";
 
@@ -22,6 +23,29 @@ export function describeTolerances(terms: Terms, nodes: number, hasRoster: boole
     "With more nodes down, it cannot sign. With more disks lost, only a backup recovers it.",
     backupLine(terms, hasRoster),
   ];
+}
+
+/** @throws HsmError `ERR_INVALID_ARGUMENT`, with everything that the layout lacks */
+export function requireSafeLayout(
+  { keys, threshold }: Terms,
+  nodes: number,
+  archivers: readonly string[],
+  allowsNoSpare: boolean = false,
+): void {
+  // P-256 is the applications' default, and needs at least as many nodes as any other algorithm.
+  const signers =
+    toleranceOf("p256", threshold ?? majorityOf(nodes), nodes, true)?.threshold ?? nodes;
+  const lacks = [
+    !keys?.custodians?.length &&
+      "No key would have a backup: run thsm custodian create for each custodian, and add --custodians",
+    archivers.length === 0 &&
+      "Full streams would stop signing: add the line of an archiving auditor, from thsm enroll auditor",
+    signers === nodes &&
+      !allowsNoSpare &&
+      `With ${nodes} nodes, no node of a P-256 key may fail: add nodes, lower --threshold, or accept that with --allow-no-spare`,
+  ].filter((text) => text !== false);
+  if (lacks.length > 0)
+    throw new HsmError("ERR_INVALID_ARGUMENT", `nothing was created. ${lacks.join(". ")}`);
 }
 
 function backupLine({ keys }: Terms, hasRoster: boolean): string {

@@ -3,12 +3,7 @@ import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { agentFiles } from "../../deployment/agent-config.js";
-import {
-  isStepOf,
-  missingFeatures,
-  readFeatureFacts,
-  usualFeatures,
-} from "../../deployment/feature-state.js";
+import { isStepOf, missingFeatures, readFeatureFacts } from "../../deployment/feature-state.js";
 import {
   features,
   type Feature,
@@ -19,6 +14,7 @@ import { findWorkstation } from "../../deployment/find-workstation.js";
 import { layouts } from "../../deployment/layouts.js";
 import { openWorkstation, operatorFile } from "../../deployment/workstation.js";
 import { statusOnHost } from "../../diagnosis/host-status.js";
+import type { ClusterStatus } from "../../diagnosis/cluster/types.js";
 import { codeOf, HsmError } from "../../errors.js";
 import { codeOfHash, proposalHash } from "../../identity/roster-change.js";
 import { printMessage } from "../../process/terminal.js";
@@ -67,9 +63,19 @@ export async function openSteps(host: Host): Promise<OpenStep[]> {
     hasRoundTags: status?.hasRoundTags,
     agents: status?.agents?.length ? status.agents : undefined,
     natsVersion: status?.server,
+    streams: status?.streams,
+    isArchived: status && hasCurrentReceipts(status),
     hasConstantTime: ecdsaCurves.every((curve) => arithmeticOf(curve).isNative),
   };
   return stepsFor(facts, (release) => (status ? machinesBefore(release, status, []).older : []));
+}
+
+/** Each archiving auditor has a deadline once it has a receipt. */
+function hasCurrentReceipts({ deadlines = [], findings }: ClusterStatus): boolean {
+  return (
+    deadlines.some(({ kind }) => kind === "archive") &&
+    findings.every(({ code }) => !code.startsWith("archive-"))
+  );
 }
 
 /** `runningBefore` names the machines that run an earlier release than the given one. */
@@ -78,7 +84,7 @@ export function stepsFor(
   runningBefore: (release: string) => readonly string[],
 ): OpenStep[] {
   const missing = missingFeatures(facts);
-  return usualFeatures(facts).flatMap((feature) =>
+  return features.flatMap((feature) =>
     feature.steps.flatMap((step): OpenStep | [] => {
       const [isDone, isOwn] = [step.isDone(facts), isStepOf(step, facts)];
       // A client need not have a daemon.

@@ -1,6 +1,7 @@
 /** @module Writes the files of a development cluster: what `thsm cluster new`, and `thsm join` on each machine, would write. */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
+import { agentFiles } from "../../deployment/agent-config.js";
 import { installAgent } from "../../deployment/agent-files.js";
 import { moduleConfig, settingsMode, writeConfigs } from "../../deployment/cluster-files.js";
 import { folder, ofRole, type FolderOf } from "../../deployment/cluster-plan.js";
@@ -64,7 +65,7 @@ export async function createFiles(dir: string, options: NewCluster): Promise<voi
       ...(limits === undefined ? {} : { natsBytes: sumOf(limits) }),
       memberDir: (part) => join(dir, folderOf(part)),
       dataDir: "data",
-      ...(destroyDelayDays === 0 ? {} : { destroyDelayDays }),
+      destroyDelayDays,
       socket,
       pinSource: "pin",
       tls: false,
@@ -111,6 +112,8 @@ export async function installEverywhere({
     const at = await folder(plan, part);
     if (!existsSync(join(at, `${part.role}.toml`))) await writeNatsContexts(plan, parts, [part]);
     await writeConfigs(plan, [part], {
+      // A development cluster erases at once, and runs on any machine.
+      "node.toml": { destroyDelayDays: plan.destroyDelayDays, requireConstantTime: false },
       "auditor.toml": { archive: "archive" },
       "client.toml": (newest.custodians ?? plan.keys)?.custodians?.length
         ? { automaticBackups: true }
@@ -132,6 +135,8 @@ export async function installEverywhere({
     hosts: [host],
     port: plan.port,
     tls: false,
+    // Debian 12's nats-server cannot sync.
+    ...(!existsSync(join(dir, folders.nats, agentFiles.config)) && { syncAlways: false }),
     storeDir: plan.natsStoreDir,
     storage: plan.natsBytes,
     provisioner: ofRole(parts, "provisioner")[0]?.login ?? "",

@@ -1,6 +1,7 @@
 /** @module Writes a host's files. cluster.toml marks a member as installed, so it comes after the others, and each write is atomic. */
 import { existsSync } from "node:fs";
-import { basename, join } from "node:path";
+import { statfs } from "node:fs/promises";
+import { basename, dirname, join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { agentFiles, readAgentConfig } from "../../deployment/agent-config.js";
 import { installAgent } from "../../deployment/agent-files.js";
@@ -12,11 +13,13 @@ import { clusterFileOf, writeClusterToml } from "../../deployment/roster-toml.js
 import { HsmError, reasonOf } from "../../errors.js";
 import { Cluster } from "../../identity/cluster.js";
 import type { Roster } from "../../identity/roster.js";
+import { productionDelayDays } from "../../identity/roster-change.js";
 import { readIfPresent, writeFileDurably } from "../../identity/secret-file.js";
 import { parseToml, readText } from "../../identity/settings-file.js";
 import { newestOf } from "../roster/proposal.js";
 import { printMessage, printWarning } from "../../process/terminal.js";
 import { followRosters } from "../../members/member.js";
+import { fittedStorage } from "../../deployment/key-storage.js";
 import { layouts } from "../../deployment/layouts.js";
 import { rm } from "../../process/files.js";
 import { Conversion, fetchSealingKey, readNodeConfig } from "../../node/index.js";
@@ -32,6 +35,7 @@ import {
 import {
   commonSettings,
   differingServers,
+  settingFlags,
   withDefaults,
 } from "../../deployment/server-settings.js";
 
@@ -175,14 +179,20 @@ async function writeSettings(
   const parts = [{ ...host, version: 1 } as const];
   if (!existsSync(config)) await writeNatsContexts(plan, [], parts);
   const more: Record<string, object> = settingsOfNewHosts();
-  more["node.toml"] = { ...more["node.toml"], ...pathsOfSecrets(host, plan) };
+  more["node.toml"] = {
+    ...more["node.toml"],
+    destroyDelayDays: plan.destroyDelayDays,
+    ...pathsOfSecrets(host, plan),
+  };
   const written = await writeConfigs(plan, parts, more);
   // An older node that has only lost cluster.toml keeps its files where they are.
   if (isFresh && !existsSync(join(dir, bundleName))) await storeIdentity(host, config);
   if (!written.includes(config) && (isFresh || options.settings === true)) {
     const [name, value] =
       role === "node" ? ["destroyDelayDays", settings.destroyDelayDays] : ["threshold", threshold];
-    const own = Number(parseToml(await readText(config))[name] ?? 0);
+    const own = Number(
+      parseToml(await readText(config))[name] ?? (role === "node" ? productionDelayDays : 0),
+    );
     // The loss of cluster.toml is no reason to lower a setting of another file.
     const isKept = options.settings !== true && own >= (value ?? 0);
     if ((role === "node" || role === "client") && !isKept) await setValue(config, name, value);
@@ -234,6 +244,14 @@ async function addTokens(dir: string, tokens: readonly string[]): Promise<string
   return held === undefined ? [path] : [];
 }
 
+/** The server's unit creates the directory later. */
+function freeBytes(path: string): Promise<number> {
+  return statfs(path).then(
+    ({ bavail, bsize }) => bavail * bsize,
+    () => (path === dirname(path) ? Infinity : freeBytes(dirname(path))),
+  );
+}
+
 async function installServer(
   { dir, name }: Host,
   { file, cluster }: Bundle,
@@ -248,6 +266,14 @@ async function installServer(
   const kept = held ? [Object.assign(withDefaults(held), { server: name })] : [];
   for (const text of differingServers(kept, withDefaults(file.nats), "the bundle"))
     printMessage(`note: ${text}`);
+  const storeDir = state ?? /^\s*store_dir: "(.+)"/m.exec(conf)?.[1] ?? layouts.server.state;
+  // A later server must hold the streams that exist.
+  const free = file.isNew && !held && conf === "" ? await freeBytes(storeDir) : Infinity;
+  const storage = fittedStorage(file.nats, free);
+  if (storage !== file.nats.storage)
+    printMessage(
+      `note: the disk of ${storeDir} is small, so the streams get ${settingFlags({ storage })}`,
+    );
   try {
     await installAgent(dir, {
       name,
@@ -259,10 +285,10 @@ async function installServer(
       monitorPort,
       // If agent.toml is lost, only server.conf shows that the server has synced.
       syncAlways: syncAlways || startsSyncing || (!held && /^\s*sync_interval: always/m.test(conf)),
-      ...commonSettings(file.nats),
+      ...commonSettings(file.nats, { storage }),
       provisioner,
       tls: file.authorities.length > 0,
-      storeDir: state ?? /^\s*store_dir: "(.+)"/m.exec(conf)?.[1] ?? layouts.server.state,
+      storeDir,
       isNew: file.isNew,
       isGrowing: file.nats.isGrowing,
       newLogins: cluster.members.flatMap(({ role, login }) =>

@@ -5,7 +5,7 @@ import { bundleName, parseBundle, type Bundle } from "../../deployment/bundle.js
 import { unlessRefused } from "../../errors.js";
 import { keysBeside } from "../../identity/key-settings.js";
 import type { Roster } from "../../identity/roster.js";
-import type { StartingSettings } from "../../identity/roster-change.js";
+import { productionDelayDays, type StartingSettings } from "../../identity/roster-change.js";
 import { row } from "../../identity/roster-text.js";
 import { parseToml, readText } from "../../identity/settings-file.js";
 import { majorityOf } from "../../util/threshold.js";
@@ -27,7 +27,7 @@ export async function ownSettings(
 ): Promise<StartingSettings> {
   const { dir, role } = host;
   const config = join(dir, `${role}.toml`);
-  const { destroyDelayDays = 0, threshold } = existsSync(config)
+  const { destroyDelayDays = productionDelayDays, threshold } = existsSync(config)
     ? parseToml(await readText(config))
     : await safestKnown(host, offered, rosters, keys === undefined);
   return {

@@ -2,10 +2,11 @@
  * @module A 2-of-3 cluster that uses every feature which keeps a file, with a stand-in for systemd and for administrators who
  * run the command that their host prints.
  */
-import { appendFile, cp, readFile, writeFile } from "node:fs/promises";
+import { cp, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
 import { statementId } from "../../../src/ceremony/statement-text.js";
+import { setValues } from "../../../src/procedures/join/set-value.js";
 import { auditorConfigOf } from "../../../src/procedures/dev/cluster.js";
 import { currentMembers } from "../../../src/procedures/dev/layout.js";
 import { readAgentConfig } from "../../../src/deployment/agent-config.js";
@@ -60,7 +61,7 @@ export async function asInProduction({ dir }: TestCluster): Promise<void> {
   await writeFile(join(dir, "nats/server.conf"), conf.text);
   for (const node of nodes) {
     const config = join(dir, "nodes", node, "node.toml");
-    await appendFile(config, "\ncheckpointSeconds = 1\ndestroyDelayDays = 7\n");
+    await setValues(config, { checkpointSeconds: 1, destroyDelayDays: 7 });
     // As thsm join does it for a new node.
     const conversion = await Conversion.create(join(dir, "nodes", node, "data"));
     await conversion.unlock({ fetch: fetchSealingKey });

@@ -2,6 +2,7 @@
 import { mkdir, writeFile } from "node:fs/promises";
 import { networkInterfaces } from "node:os";
 import { expect } from "chai";
+import { createCustodians } from "../../support/custodians.js";
 import { Machines } from "../../support/joined-cluster.js";
 import { natsServers, versionOf } from "../../support/nats-servers.js";
 import { need, needs } from "../../support/needs.js";
@@ -29,7 +30,9 @@ needs(need(loopback, "IPv6"), need(syncs, "nats-server 2.10")).describe(
         enroll("server", "s1", "--host", "::1"),
         ...nodes.map((name) => enroll("node", name)),
         enroll("client", "client", "--pin-source", machines.at("pin")),
+        enroll("auditor", "aud"),
       ]);
+      const custodians = await createCustodians(machines.root, ["anna", "bert"]);
       expect(await enroll("node", "n1")).to.equal(lines[1]);
       const terms = `--name zones --token dns=client --listen host --port ${await reservePort()}`;
       await machines.ok(
@@ -39,6 +42,9 @@ needs(need(loopback, "IPv6"), need(syncs, "nats-server 2.10")).describe(
         machines.at("admin"),
         ...terms.split(" "),
         ...lines,
+        "--allow-no-spare",
+        "--custodians",
+        ...custodians,
       );
       for (const file of ["plan.toml", "cluster.bundle"])
         await machines.edit(`admin/${file}`, /^.*monitorPort.*\n/m, "");

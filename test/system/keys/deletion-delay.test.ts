@@ -1,5 +1,5 @@
 /** @module The deletion delay of a production cluster, through PKCS#11 and the command line. */
-import { appendFile, readdir, writeFile } from "node:fs/promises";
+import { readdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
 import type { DestroyedKey } from "../../../src/client/index.js";
@@ -21,12 +21,7 @@ describe("a KSK on nodes with a deletion delay of seven days", function () {
   const folderOf = (node: string, ...names: string[]): string =>
     join(cluster.dir, "nodes", node, ...names);
   before(async () => {
-    const prepare = (created: TestCluster): Promise<unknown> => {
-      cluster = created;
-      const setting = "destroyDelayDays = 7\n";
-      return Promise.all(nodes.map((node) => appendFile(folderOf(node, "node.toml"), setting)));
-    };
-    await TestCluster.start({ parties: 3, threshold: 2, prepare });
+    cluster = await TestCluster.start({ parties: 3, threshold: 2, destroyDelayDays: 7 });
   });
   after(() => cluster.close());
 

@@ -51,7 +51,16 @@ describe("thsm cluster create and thsm join", function () {
     expect(await create("plain"))
       .to.match(/p256 +3 of 3 +0 +0 +1\n/)
       .and.include("Keys get no backup");
-    const text = await create("admin", "--bundles", "--zones", "500", "--custodians", ...files);
+    const text = await create(
+      "admin",
+      "--bundles",
+      "--zones",
+      "500",
+      "--storage",
+      "8GiB",
+      "--custodians",
+      ...files,
+    );
     expect(text)
       .to.match(/ed25519 +2 of 3 +1 +1 +1\n +p256 +3 of 3 +0 +1 +1\n/)
       .and.include("any 3 of anna, bert, carla, dora")
@@ -60,7 +69,7 @@ describe("thsm cluster create and thsm join", function () {
     const code = /^code: (.*)$/m.exec(text)![1]!;
     for (const name of ["n1", "ns", "s1"]) await machines.join(name, code);
     expect(await readAgentConfig(machines.at("s1", "agent.toml"))).to.include({
-      storage: (2048 + 1308) * 2 ** 20,
+      storage: 8 * 2 ** 30,
       keyStorage: 1308 * 2 ** 20,
     });
     const node = machines.at("n1", "node.toml");
@@ -73,7 +82,7 @@ describe("thsm cluster create and thsm join", function () {
       opening: 3,
     });
 
-    await edit(node, /^requireConstantTime.*\n/m, "");
+    await edit(node, /(?<=^requireConstantTime = )true/m, "false");
     await edit(client, /^automaticBackups.*\n/m, "");
     const again = ["join", machines.bundle, "--no-services", "--dir", machines.at("n1")];
     expect((await machines.thsm(...again)).text).to.match(/^note: .*requireConstantTime/m);
@@ -187,7 +196,7 @@ describe("a 2-of-3 cluster with custodians", function () {
     await edit(config, /^automaticBackups.*\n/m, "");
     await generate("bare", "p256");
     const { findings, notes } = await statusOf(cluster);
-    expect(notes.join("\n")).to.include("automaticBackups").and.include("other keys do: bare");
+    expect(notes.join("\n")).to.include("automaticBackups");
     expect(findings.map(({ code }) => code)).to.not.include("key-at-risk");
   });
 

@@ -1,6 +1,6 @@
 /** @module What an operator's status says of the zones that a real Knot or BIND signs, after each report of the name server. */
 import { existsSync } from "node:fs";
-import { appendFile, readFile, rename, rm, writeFile } from "node:fs/promises";
+import { readFile, rename, rm, writeFile } from "node:fs/promises";
 import { connect, createServer } from "node:net";
 import { pipeline } from "node:stream";
 import { expect } from "chai";
@@ -55,11 +55,7 @@ describe("in thsm status, the zones of a name server", function () {
   }
 
   before(async () => {
-    const prepare = ({ dir }: TestCluster): Promise<unknown> =>
-      Promise.all(
-        [1, 2, 3].map((i) => appendFile(`${dir}/nodes/n${i}/node.toml`, "destroyDelayDays = 7\n")),
-      );
-    cluster = await TestCluster.start({ parties: 3, threshold: 2, prepare });
+    cluster = await TestCluster.start({ parties: 3, threshold: 2, destroyDelayDays: 7 });
   });
   after(() => cluster?.close());
 

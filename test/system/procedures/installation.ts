@@ -95,7 +95,10 @@ export async function createCluster(site: Site, nodes: readonly string[]): Promi
     enroll(site, "alice", section.command("thsm enroll client")),
     enroll(site, "aud", section.command("thsm enroll auditor")),
   ]);
-  const changes = { "LINE…": lines.join(" "), "100GiB": "2GiB" };
+  const changes = {
+    "LINE…": lines.join(" "),
+    "100GiB": `2GiB${nodes.length < 4 ? " --allow-no-spare" : ""}`,
+  };
   const screen = await site.run(workstation, section.command("thsm cluster new", changes));
   await site.run("admin", /systemctl enable .*/.exec(screen)?.[0] ?? expect.fail(screen));
   const command = section.command("thsm join cluster.bundle");

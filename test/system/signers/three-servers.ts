@@ -28,7 +28,7 @@ export async function addNatsServers({ dir, env, processes }: TestCluster): Prom
     const [at, storeDir] = [join(dir, name), join(dir, name, "store")];
     await mkdir(storeDir, { recursive: true, mode: 0o700 });
     if (at !== first) await copyFile(join(first, "cluster.toml"), join(at, "cluster.toml"));
-    await installAgent(at, { ...shared, name, host, storeDir, isNew: false });
+    await installAgent(at, { ...shared, name, host, storeDir, syncAlways: false, isNew: false });
     if (at === first) continue;
     const command = findNatsServer();
     await processes.start({ name, command, args: ["-c", join(at, "server.conf")], env });

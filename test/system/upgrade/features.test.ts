@@ -21,17 +21,16 @@ for (const release of releasesWithRoster) {
 
     if (release === "0.3.0") {
       it("is advised by status and the doctor, which name the features that are off", async () => {
-        expect(await status()).to.match(/features are off: evict, roundTags.*thsm cluster upgrade/);
+        expect(await status()).to.match(/features are off: roundTags.*thsm cluster upgrade/);
         const { text } = await machines.thsm("doctor", machines.at("n1/node.toml"));
-        expect(text).to.include("features are off: requireConstantTime");
+        expect(text).to.include("features are off: identityInVault");
       });
 
-      it("changes nothing without confirmation, and --yes alone does not turn eviction on", async () => {
+      it("changes nothing without confirmation", async () => {
         const before = await read("s1/agent.toml");
         for (const flags of [[], ["--yes", "--dry-run"], ["--yes", "--skip", "syncAlways"]]) {
           const { code, text } = await upgrade("s1", ...flags);
           expect(code, text).to.equal(3);
-          expect(text).to.match(/evict.*\n.*WEAKENS.*\n.*ends the return to releases before 0.4.0/);
           expect(await read("s1/agent.toml")).to.equal(before);
         }
       });
@@ -47,13 +46,15 @@ for (const release of releasesWithRoster) {
         machines.at("s1/agent.toml"),
       );
       expect(await status()).to.include("NATS server s1 has --retention 365d");
+      if ((await read("s1/agent.toml")).includes("evict"))
+        await machines.ok("audit", "archive", "--now");
       const hosts = ["admin", "ns", ...nodes, "s1", "aud"];
       for (const host of hosts) {
         const { code, text } = await upgrade(
           host,
           "--yes",
           "--accept",
-          "evict,automaticBackups",
+          "automaticBackups",
           "--wait",
           "0",
         );
@@ -77,10 +78,10 @@ for (const release of releasesWithRoster) {
         expect(code, text).to.equal(0);
       }
       expect(await status()).to.not.match(/features are off|NATS server s1 has/);
-      expect(JSON.parse(await read("admin/cluster.bundle")).nats).to.include({
-        retention: "365d",
-        whenFull: "evict",
-      });
+      expect(JSON.parse(await read("admin/cluster.bundle")).nats)
+        .to.include({ retention: "365d" })
+        .and.not.have.property("whenFull");
+      expect(await read("s1/agent.toml")).to.not.include("evict");
       expect(await read("s1/server.conf")).to.match(/^ *sync_interval: always/m);
       await expectSigning(machines, "p256", "sha256");
       await expectSigning(machines, "p384", "sha384");

@@ -22,7 +22,7 @@
     - thsm_fixed.creates | bool
     - thsm_members | map('extract', hostvars) | map(attribute='thsm_is_new', default=false) | reject | list == []
   block:
-    - name: Require a NATS server, nodes, a name server and custodians
+    - name: Require a NATS server, nodes, a name server, an auditor and custodians
       ansible.builtin.assert:
         that: item.list | length > 0
         fail_msg: A new cluster needs {{ item.need }}.
@@ -34,6 +34,8 @@
           need: at least two hosts in the group thsm_nodes
         - list: "{{ groups.get('thsm_clients', []) }}"
           need: a host in the group thsm_clients
+        - list: "{{ groups.get('thsm_auditors', []) }}"
+          need: a host in the group thsm_auditors
         - list: "{{ thsm_fixed.custodians }}"
           need: the custodians' public files in thsm_custodians. Without custodians, no key has a backup
       loop_control:

@@ -1,0 +1,90 @@
+/** @module What a production cluster with three nodes and no custodians does with default settings. */
+import { randomBytes } from "node:crypto";
+import { appendFile } from "node:fs/promises";
+import { expect } from "chai";
+import { connect, type KeyInfo } from "../../../src/client/index.js";
+import type { ClusterStatus } from "../../../src/diagnosis/index.js";
+import { eventually } from "../../support/eventually.js";
+import { Machines } from "../../support/joined-cluster.js";
+import { procedure } from "../../support/steps.js";
+
+describe("a production cluster with default settings", function () {
+  this.timeout(240_000);
+  const step = procedure();
+  const nodes = ["n1", "n2", "n3"];
+  let machines: Machines, keyId: string;
+  const generate = (label: string, algorithm: string) =>
+    machines.thsm("key", "generate", "--label", label, "--algorithm", algorithm);
+  async function codes(): Promise<string[]> {
+    const viewer = machines.at("aud", "auditor.toml");
+    const { stdout } = await machines.root.thsmAtOnce("--json", "status", "--as", viewer);
+    return (JSON.parse(stdout.toString()) as ClusterStatus).findings.map(({ code }) => code);
+  }
+
+  before(async () => {
+    machines = new Machines();
+    await machines.create(true, ["s1", ...nodes], ["--storage", "8MiB"]);
+    const code = (await machines.codeOn("s1"))!;
+    for (const name of ["s1", ...nodes, "client", "aud"]) await machines.join(name, code);
+    for (const name of nodes)
+      await machines.edit(`${name}/node.toml`, /^(destroyDelayDays|requireConstantTime).*\n/gm, "");
+    for (const name of ["s1", ...nodes, "client", "aud"]) await machines.start(name);
+  });
+  after(() => machines.root.close());
+
+  step("warns of a key without a backup", async () => {
+    keyId = await machines.ok("key", "generate", "--label", "k", "--algorithm", "ed25519");
+    expect(await codes()).to.include("key-without-backup");
+  });
+
+  step("delays a destruction although no node.toml has a delay", async () => {
+    await machines.ok("key", "destroy", keyId);
+    await machines.ok("key", "keep", keyId);
+    await machines.ok("sign", "--key", keyId, "-o", machines.at("signature"), machines.bundle);
+  });
+
+  step(
+    "refuses a key that one lost disk would destroy, unless acceptKeyLoss names the token",
+    async () => {
+      const redealt = await machines.thsm("key", "redeal", keyId, "--threshold", "3");
+      expect(redealt.text).to.match(/nothing was changed: .* is lost if one node loses its disk/);
+      await appendFile(machines.at("client", "client.toml"), "threshold = 3\n");
+      const refused = await generate("fragile", "ed25519");
+      expect(refused.text).to.include("ERR_REFUSED_BY_POLICY");
+      expect(JSON.parse(await machines.ok("--json", "key", "list")) as KeyInfo[]).to.have.lengthOf(
+        1,
+      );
+      expect((await machines.thsm("status")).text).to.include("a rollover will stop the zone");
+      await appendFile(machines.at("client", "client.toml"), 'acceptKeyLoss = ["dns"]\n');
+      expect((await generate("fragile", "ed25519")).code).to.equal(0);
+      expect((await machines.thsm("status")).text).to.not.match(/rollover|backup/);
+    },
+  );
+
+  step(
+    "stops signing instead of losing entries while the auditor is away, and resumes",
+    async () => {
+      await machines.ok("audit", "archive", "--now");
+      await appendFile(machines.at("client", "client.toml"), "timeoutMs = 10000\n");
+      const hsm = await connect({ configFile: machines.at("client", "client.toml") });
+      try {
+        await hsm.unlock(machines.root.env["THSM_PIN"]!);
+        const session = await hsm.openSession("dns", "signer");
+        const signs = (): Promise<boolean> =>
+          session
+            .sign({ keyId, encoding: "eddsa", data: randomBytes(16_000) })
+            .then(Boolean, () => false);
+        let signed = 0;
+        while (signed < 150 && (await signs())) signed++;
+        expect(signed).to.be.within(1, 149);
+        expect(await codes())
+          .to.include("archive-behind")
+          .and.not.include("entries-lost");
+        expect(await machines.ok("audit", "archive", "--now")).to.not.include("AUDIT_EVICTED");
+        await eventually("signing resumes", signs, 120_000);
+      } finally {
+        await hsm.close();
+      }
+    },
+  );
+});
