@@ -15,7 +15,7 @@ const usualSeconds = 60;
 export const signingSeconds = 7200;
 
 export function runTool(
-  tool: "knotc" | "keymgr",
+  tool: "knotc" | "keymgr" | "kcatalogprint",
   args: readonly string[],
   seconds: number = usualSeconds,
 ): Promise<Output> {

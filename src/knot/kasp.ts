@@ -8,7 +8,7 @@ import { dataOf, dnskeyIn, dnskeyRecordOf, keyTagOfData } from "../dns/dnskey.js
 import { keymgrZone } from "../dns/names.js";
 import { HsmError } from "../errors.js";
 import { open, writeFile } from "../process/files.js";
-import { runTool, textOf } from "./control.js";
+import { runTool, textOf, type Output } from "./control.js";
 import { isSame, keyWith, timerNames, type ListedKey } from "./key-lists.js";
 import { unknownSerial } from "./serials.js";
 import type { Setup } from "./setup.js";
@@ -77,7 +77,10 @@ export class Kasp {
         (one) =>
           one.id === key.id && one.dnskey === key.dnskey && one.isPublicOnly === key.isPublicOnly,
       );
-    if (present.length === 0) await this.#awaitTransfer(zone);
+    const [first] = present;
+    if (first === undefined) await this.#awaitTransfer(zone);
+    // Knot times a step by the TTLs that it saved at its own last change of keys. After this, it uses the zone's present ones.
+    else textOf("keymgr set", await this.#detached(zone, "set", `id=${first.id}`));
     // Imports need the token, and so come before any key is retired.
     for (const key of changed.filter((one) => !isPresent(one))) await this.#import(zone, key);
     await this.#keep(zone, present);
@@ -129,8 +132,11 @@ export class Kasp {
     throw new HsmError("ERR_NAME_SERVER", text);
   }
 
-  /** keymgr also deletes a key from its keystore, so it gets an empty one. A trash bin would let Knot destroy the key later. */
-  async #forget(zone: string, id: string): Promise<void> {
+  /**
+   * keymgr also deletes a key from its keystore, so it gets an empty one. A trash bin would let Knot destroy the key later.
+   * It saves the policy's TTLs with each change, and Knot takes 0 for unknown.
+   */
+  async #detached(zone: string, ...command: string[]): Promise<Output> {
     const { directory, kasp } = this.#setup;
     const file = join(directory, "forget.conf");
     const hasTrash = (await runTool("keymgr", ["--help"])).text.includes("trash-list");
@@ -138,11 +144,15 @@ export class Kasp {
       file,
       `database:\n  storage: "${directory}"\n  kasp-db: "${kasp}"
 keystore:\n  - id: empty\n    config: "${directory}/empty"
-policy:\n  - id: forget\n    keystore: empty\n${hasTrash ? "    trash-delay: 0\n" : ""}
+policy:\n  - id: forget\n    keystore: empty\n    dnskey-ttl: 0\n    zone-max-ttl: 0\n${hasTrash ? "    trash-delay: 0\n" : ""}
 zone:\n  - domain: "${zone}"\n    dnssec-policy: forget\n`,
     );
+    return await runTool("keymgr", ["-c", file, keymgrZone(zone), ...command]);
+  }
+
+  async #forget(zone: string, id: string): Promise<void> {
     // It reports that the keystore lacks the key.
-    const output = await runTool("keymgr", ["-c", file, keymgrZone(zone), "delete", `id=${id}`]);
+    const output = await this.#detached(zone, "delete", `id=${id}`);
     if ((await this.#keymgr(zone, "list")).split("\n").some((line) => line.startsWith(`${id} `)))
       textOf("keymgr delete", output);
   }

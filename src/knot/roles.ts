@@ -83,7 +83,7 @@ export class Roles {
 
     const paused = new Set<string>();
     for (const [{ policy }, { role }] of verdicts)
-      if (role !== "active" && role !== "new") paused.add(policy.id);
+      if (setup.faults.length > 0 || (role !== "active" && role !== "new")) paused.add(policy.id);
     const attempt = (what: string, step: Promise<void>): Promise<unknown> =>
       step.catch((error: unknown) => problems.push(`cannot ${what}: ${reasonOf(error)}`));
     await attempt(
@@ -186,6 +186,8 @@ export class Roles {
     if (newest !== undefined && authentic.length === 0 && isAccepted)
       return waiting(`${newest.server} serves a zone that none of this signer's keys has signed`);
     if (served === undefined) return { ...waiting(notLoaded), ...(isAdded && { role: "new" }) };
+    // Knot would generate a KSK that the parent does not name.
+    if (keys.length === 0) return waiting("Knot's database has lost the zone's keys");
     if (!isFed) {
       if (misfit && !this.#forced.includes(name))
         return waiting(`${misfit}: run thsm knot takeover`);
@@ -203,7 +205,7 @@ export class Roles {
 
     let list = state.lists.get(name);
     const isCurrent = list?.since === claim && isSame(list.keys, keys);
-    if (!isCurrent && keys.length > 0) {
+    if (!isCurrent) {
       const revision = Math.max(
         list?.since === claim ? list.revision + 1 : 0,
         Math.floor(Date.now() / 1000),

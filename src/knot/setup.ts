@@ -1,5 +1,5 @@
 /** @module Reads the setup of docs/guides/setup.md from Knot's running configuration, which is its only home. */
-import { statSync } from "node:fs";
+import { existsSync, statSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { HsmError } from "../errors.js";
 import { runTool, textOf, type RunningSettings } from "./control.js";
@@ -44,9 +44,10 @@ export interface Setup {
   readonly directory: string;
   readonly storage: string;
   readonly kasp: string;
+  readonly catalog: string;
   readonly zones: readonly Zone[];
   readonly secondaries: readonly Remote[];
-  /** These prevent a takeover. An active signer continues, because stopping would do more harm. */
+  /** These prevent a takeover, and pause the rollovers. An active signer still publishes, because stopping would do more harm. */
   readonly faults: readonly string[];
 }
 
@@ -100,9 +101,12 @@ export function setupIn(settings: RunningSettings): Setup {
     const get = (item: string): string | undefined => settings.ofZone(name, item);
     demand(
       get("catalog-role") !== "interpret",
-      `the members of the catalog ${name} cannot be taken over: list them in the zone section`,
+      `the members of the catalog ${name} cannot be taken over: see docs/guides/setup.md, “Leave a catalog”`,
     );
-    if (get("dnssec-signing") !== "on" || get("serial-modulo") === undefined) return [];
+    if (get("dnssec-signing") !== "on") return [];
+    // With the policy of the other zones, Knot would generate keys for this one too.
+    const isRolled = settings.get(`policy[${get("dnssec-policy")}].comment`) === automatic;
+    if (get("serial-modulo") === undefined && !isRolled) return [];
     const modulo = `${parity}/2`;
     if (!demand(get("serial-modulo") === modulo, `serial-modulo must be ${modulo} on this signer`))
       return [];
@@ -130,14 +134,24 @@ export function setupIn(settings: RunningSettings): Setup {
     directory,
     storage,
     kasp: resolve(storage, settings.get("database.kasp-db") ?? "keys"),
+    catalog: resolve(storage, settings.get("database.catalog-db") ?? "catalog"),
     zones,
     secondaries,
     faults: [...faults],
   };
 }
 
-/** Checks that Knot would start as a standby, which the running configuration of an active signer cannot show. */
-export async function startFaults({ zones, storage }: Setup, file: string): Promise<string[]> {
+/** Checks that Knot would start as a standby and keep its keys, which the running configuration cannot show. */
+export async function startFaults(
+  { zones, storage, catalog }: Setup,
+  file: string,
+): Promise<string[]> {
+  // Knot purges a former member at the next change of its configuration, even if that lists the zone.
+  if (
+    existsSync(join(catalog, "data.mdb")) &&
+    !(await runTool("kcatalogprint", ["-D", catalog])).text.includes("records: 0\n")
+  )
+    return [`a reload can erase the keys of a catalog's members: stop Knot, and remove ${catalog}`];
   if (statSync(join(storage, "confdb/data.mdb"), { throwIfNoEntry: false })?.size)
     return [`Knot would stay active after a reboot: use ${file}, and remove ${storage}/confdb`];
   const text = textOf("knotc conf-export", await runTool("knotc", ["-c", file, "conf-export"]));

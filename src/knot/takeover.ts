@@ -64,7 +64,7 @@ export class Takeover {
     this.#zones = this.#chosen(setup);
     this.#wasWatched = (await readReport(setup.directory)) !== undefined;
     for (const reason of [...setup.faults, ...(await startFaults(setup, this.#signer.configFile))])
-      this.#obstacles.push({ reason, remedy: "See docs/guides/setup.md, and run knotc reload." });
+      this.#obstacles.push({ reason, remedy: "See docs/guides/setup.md." });
     if (this.#obstacles.length > 0) return "refused";
     const first = await this.#signer.survey();
     await this.#updateKeys(first);

@@ -1,0 +1,85 @@
+/** @module What a real Knot keeps in its databases from before a takeover. The keys are files. */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { existsSync } from "node:fs";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join, resolve } from "node:path";
+import { expect } from "chai";
+import { runTool, textOf } from "../../src/knot/control.js";
+import { Kasp } from "../../src/knot/kasp.js";
+import { keyWith } from "../../src/knot/key-lists.js";
+import { startFaults, type Setup } from "../../src/knot/setup.js";
+import { findProgram } from "../../src/process/find-program.js";
+import { eventually } from "../support/eventually.js";
+import { need, needs } from "../support/needs.js";
+
+/** Two signers need Knot 3.4. */
+const newerKnot = need(existsSync(".tools/knot/knotd"), "bin/setup --with-knot");
+
+needs(newerKnot).describe("the databases of a Knot that takes over", () => {
+  let dir: string, file: string, setup: Setup;
+  const { PATH } = process.env;
+  before(() => (process.env["PATH"] = `${resolve(".tools/knot")}:${PATH}`));
+  after(() => (process.env["PATH"] = PATH));
+  beforeEach(async () => {
+    dir = await mkdtemp(join(tmpdir(), "thsm-kasp-"));
+    file = join(dir, "knot.conf");
+    const paths = { kasp: join(dir, "keys"), catalog: join(dir, "catalog") };
+    setup = { directory: dir, storage: dir, zones: [], ...paths } as unknown as Setup;
+    await writeFile(join(dir, "a.zone"), "@ 1 SOA . . 1 9 9 9 1\n@ 1 NS .\nwww 86400 TXT day\n");
+  });
+  afterEach(() => rm(dir, { recursive: true }));
+
+  const configure = (text: string): Promise<void> =>
+    writeFile(
+      file,
+      `server:\n  rundir: ${dir}\ndatabase:\n  storage: ${dir}
+template:\n  - id: default\n    storage: ${dir}\n  - id: member\n    storage: ${dir}\n${text}\n`,
+    );
+  const signed = (policy: string): string =>
+    `policy:\n  - id: p\n    propagation-delay: 1\n    dnskey-ttl: 1\n    ${policy}
+zone:\n  - domain: a\n    dnssec-signing: on\n    dnssec-policy: p`;
+
+  async function servedKeys(): Promise<number> {
+    const knotd = spawn(findProgram("knotd")!, ["-c", file], { stdio: "ignore" });
+    try {
+      const apex = await eventually("Knot has loaded the zone", async () => {
+        const { text } = await runTool("knotc", ["-c", file, "zone-read", "a", "@"]);
+        return text.includes(" SOA ") ? text : undefined;
+      });
+      return apex.match(/ DNSKEY 25[67] /g)?.length ?? 0;
+    } finally {
+      if (knotd.kill()) await once(knotd, "exit");
+    }
+  }
+
+  it("keep a ZSK that the other signer has retired for the zone's present TTL, although it was shorter before", async () => {
+    await configure(signed("zone-max-ttl: 1"));
+    for (const role of ["ksk=yes", "zsk=yes", "zsk=yes"]) {
+      const generate = ["-c", file, "a", "generate", role, "publish=-2h", "active=-1h"];
+      textOf("keymgr", await runTool("keymgr", generate));
+    }
+    await configure(signed(""));
+    const kasp = new Kasp(setup, file, new Map());
+    const keys = await kasp.list("a.");
+    const [old, retire] = [keys.find(({ zsk }) => zsk), Math.floor(Date.now() / 1000) - 600];
+    const wanted = keys.map((key) => (key === old ? keyWith(key, { retire }) : key));
+    await kasp.replace("a.", keys, wanted);
+    expect(await kasp.list("a.")).to.deep.equal(wanted);
+    expect(await servedKeys()).to.equal(3);
+  });
+
+  it("prevent the takeover while they have a catalog's members, or cannot be read", async () => {
+    const records = '@ 0 SOA . . 1 9 9 9 0\n@ NS invalid.\nversion TXT "2"\nm.zones PTR a.\n';
+    await writeFile(join(dir, "c.zone"), records);
+    await configure("zone:\n- domain: c\n  catalog-role: interpret\n  catalog-template: member");
+    await servedKeys();
+    await configure(signed(""));
+    expect((await startFaults(setup, file)).join()).to.include(setup.catalog);
+    await writeFile(join(setup.catalog, "data.mdb"), "damaged");
+    expect((await startFaults(setup, file)).join()).to.include(setup.catalog);
+    await rm(setup.catalog, { recursive: true });
+    expect(await startFaults(setup, file)).to.deep.equal([]);
+  });
+});

@@ -1,0 +1,61 @@
+/** @module When the active signer lets Knot generate keys. */
+import { expect } from "chai";
+import { RunningSettings } from "../../src/knot/control.js";
+import { Roles } from "../../src/knot/roles.js";
+import { setupIn } from "../../src/knot/setup.js";
+import type { Signer } from "../../src/knot/signer.js";
+
+const reference = `zone.domain = even.signer.invalid.
+zone[even.signer.invalid.].file = /var/lib/knot/thsm/keys.zone
+zone.domain = odd.signer.invalid.
+zone[odd.signer.invalid.].master = peer
+server.automatic-acl = on
+remotes[secondaries].remote = secondary
+submission[parent].parent = parent
+policy[p].comment = thsm-automatic
+policy[p].manual = on
+policy[p].delete-delay = 86400
+policy[p].ksk-submission = parent
+zone.domain = a.
+zone[a.].dnssec-signing = on
+zone[a.].dnssec-policy = p
+zone[a.].serial-modulo = 0/2
+zone[a.].journal-content = all
+zone[a.].master = source
+`;
+
+describe("the active signer of a pair", () => {
+  /** No secondary has the zone, so only the parent may know its keys. */
+  async function rollsWith(keys: object[], settings: string = ""): Promise<boolean> {
+    const changes: string[] = [];
+    const survey = {
+      setup: setupIn(new RunningSettings(reference + settings)),
+      state: { claims: new Map([["a.", 2]]), lists: new Map(), save: () => Promise.resolve() },
+      served: new Map([["a.", { serial: 2 }]]),
+      published: () => ({ versions: [], silent: [], isAnswered: true }),
+      copies: new Map(),
+      sourceSerials: new Map(),
+      problems: [],
+      kasp: { list: () => keys },
+      control: { run: () => "" },
+      transactions: { configure: (all: string[][]) => changes.push(...all.map(String)) },
+    };
+    const signer = { socket: "", survey: () => survey, send: () => undefined };
+    await new Roles(signer as unknown as Signer).round();
+    return changes.includes("conf-set,policy[p].manual,off");
+  }
+  const keys = [{ dnskey: "", active: 1 }];
+
+  it("lets Knot roll a zone's keys, but not replace those that its database has lost", async () => {
+    expect(await rollsWith(keys)).to.equal(true);
+    expect(await rollsWith([])).to.equal(false);
+  });
+
+  it("keeps the policy manual while a zone whose keys it does not check may use it", async () => {
+    const outside = "zone.domain = b.\nzone[b.].dnssec-signing = on\nzone[b.].dnssec-policy = p";
+    expect(await rollsWith(keys, outside)).to.equal(false);
+    expect(await rollsWith(keys, "zone.domain = c.\nzone[c.].catalog-role = interpret")).to.equal(
+      false,
+    );
+  });
+});
