@@ -64,8 +64,7 @@ export function integerBetween(least: number, most: number): (text: string) => n
 /** Returns seconds. A number needs its unit, because other flags count in days. */
 export function parseDuration(text: string): number {
   if (text === "0") return 0;
-  // M is a month in Knot's configuration, but a minute in BIND's.
-  const seconds = text.includes("M") ? undefined : typedSeconds(text);
+  const seconds = typedSeconds(text);
   if (seconds !== undefined) return seconds;
   throw new InvalidArgumentError(
     "expected a number with the unit s, m, h, d, w, mo or y, such as 21d",

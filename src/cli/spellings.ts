@@ -81,7 +81,7 @@ export function destroyDelayOption(byDefault: number): Option {
 /** NaN if the text is no duration. */
 export function countOf(text: string, unit: Unit): number {
   if (/^\d+(\.\d+)?$/.test(text)) return Number(text);
-  const seconds = text.includes("M") ? undefined : secondsIn(text);
+  const seconds = secondsIn(text);
   // Only a flag that counts days could mean months by `m`, which `parseDuration` warns of.
   return seconds === undefined
     ? Number.NaN

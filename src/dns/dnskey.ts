@@ -52,8 +52,8 @@ export function dnskeyRecordOf(zone: string, { flags, algorithm, key }: Dnskey):
 }
 
 /** Lower-case hex. */
-export function dsDigestOf(zone: string, dnskey: Dnskey): string {
-  return createHash("sha256").update(wireOf(zone)).update(dataOf(dnskey)).digest("hex");
+export function dsDigestOf(zone: string, dnskey: Dnskey, hash: string = "sha256"): string {
+  return createHash(hash).update(wireOf(zone)).update(dataOf(dnskey)).digest("hex");
 }
 
 /** The inverse of `dataOf`. */

@@ -21,7 +21,7 @@ export const IsServer = (): PropertyDecorator =>
 const zoneName = /^(?=.{1,254}$)(\.|([\w/-]{1,63}(\.|$))+)$/;
 
 export const IsDuration = (): PropertyDecorator =>
-  Satisfies((text) => secondsIn(text) !== undefined, 'must be a duration, such as "3d"');
+  Satisfies((text) => secondsIn(text) !== undefined, 'must be a duration, such as "5m" or "3d"');
 export const AreZones = (): PropertyDecorator =>
   Satisfies((text) => zoneName.test(text), "must be domain names, in ASCII", true);
 export const AreServers = (): PropertyDecorator =>

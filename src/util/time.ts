@@ -3,7 +3,7 @@ import { HsmError } from "../errors.js";
 import { dayMs } from "./durations.js";
 
 const day = dayMs / 1000;
-/** In seconds, with the spellings of Knot and BIND. As there, a month has 30 days and a year 365. */
+/** In seconds, with the spellings of Knot and BIND. As there, a month has 30 days and a year 365. `M` is a month in Knot, but a minute in BIND and zone files, so it is refused. */
 const units: ReadonlyMap<string, number> = new Map(
   Object.entries({
     s: 1,
@@ -14,7 +14,6 @@ const units: ReadonlyMap<string, number> = new Map(
     D: day,
     w: 7 * day,
     mo: 30 * day,
-    M: 30 * day,
     y: 365 * day,
     Y: 365 * day,
   }),

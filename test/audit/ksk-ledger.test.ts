@@ -201,6 +201,24 @@ describe("the accounting for KSKs", () => {
     expect(ledger.state.zones["example."]?.keys, "the keys that it keeps").to.have.length(2);
   });
 
+  it("explains the CDS and CDNSKEY RRsets of a served KSK that Knot withdraws at once, but no others", async () => {
+    await start();
+    const signUnseen = (key: Buffer): void => {
+      sign({ owner: "example.", type: "CDS", ttl: 0, rdatas: [cdsOf(key)] });
+      sign({ owner: "example.", type: "CDNSKEY", ttl: 0, rdatas: [key] });
+    };
+    history.pause(7_200_000);
+    signUnseen(ksk);
+    expect(await afterGrace()).to.deep.equal([]);
+    for (const key of [zsk, evil]) signUnseen(key);
+    expect(await afterGrace()).to.deep.equal(Array(4).fill("UNEXPLAINED"));
+  });
+
+  it("accepts a SHA-384 digest as the declaration of a key", async () => {
+    settings = { ...settings, keys: [hash("sha384", Buffer.concat([wire("example."), zsk]))] };
+    await start();
+  });
+
   it("reports an excessive validity, whether or not the RRSIG is served", async () => {
     await start();
     const publish = sign(usual, 365 * day);

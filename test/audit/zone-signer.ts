@@ -2,11 +2,12 @@
 import { generateKeyPairSync, hash, sign, type KeyObject } from "node:crypto";
 
 export const day = 86_400;
-const types = { A: 1, SOA: 6, DNSKEY: 48, CDS: 59 } as const;
+const types = { A: 1, SOA: 6, DNSKEY: 48, CDS: 59, CDNSKEY: 60 } as const;
 
 export interface Rrset {
   readonly owner: string;
   readonly type: keyof typeof types;
+  readonly ttl?: number;
   readonly rdatas: readonly Buffer[];
 }
 
@@ -24,17 +25,20 @@ export function tagOf(dnskey: Buffer): number {
 /** An RRSIG's RDATA without the signature. */
 export function headOf(
   dnskey: Buffer,
-  { owner, type }: Rrset,
+  { owner, type, ttl = 3600 }: Rrset,
   inception: number,
   lifetime: number = 14 * day,
 ): Buffer {
   const fields = [numbers(2, types[type]), Buffer.of(dnskey[3]!, owner.split(".").length - 1)];
-  const period = numbers(4, 3600, inception + lifetime, inception);
+  const period = numbers(4, ttl, inception + lifetime, inception);
   return Buffer.concat([...fields, period, numbers(2, tagOf(dnskey)), wire("example.")]);
 }
 
-export function recordsOf({ owner, type, rdatas }: Rrset, number: number = types[type]): Buffer {
-  const prefix = Buffer.concat([wire(owner), numbers(2, number, 1), numbers(4, 3600)]);
+export function recordsOf(
+  { owner, type, ttl = 3600, rdatas }: Rrset,
+  number: number = types[type],
+): Buffer {
+  const prefix = Buffer.concat([wire(owner), numbers(2, number, 1), numbers(4, ttl)]);
   const sorted = rdatas.toSorted((a, b) => a.compare(b));
   return Buffer.concat(sorted.flatMap((one) => [prefix, numbers(2, one.length), one]));
 }

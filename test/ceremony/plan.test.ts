@@ -255,7 +255,7 @@ describe("the planning of a KSK signing ceremony from a KSR", () => {
       role("a", 1, 2),
     );
     expect(parseRole("a@..2027-03-01", start).until).to.equal(Date.UTC(2027, 2) / 1000);
-    expect(parseRole("a@+1M..+1y", start)).to.deep.equal(role("a", 30, 365));
+    expect(parseRole("a@+1mo..+1y", start)).to.deep.equal(role("a", 30, 365));
     for (const period of [
       "20270230..",
       "+1constructor..",

@@ -46,7 +46,9 @@ export function judgeKeys(
   return keys.map(([zone, key], i): KeyVerdict => {
     const own =
       key.ds === undefined
-        ? rdatasOf(key).map((one) => dsDigestOf(zone, dnskeyIn(one)))
+        ? rdatasOf(key).flatMap((one) =>
+            ["sha256", "sha384"].map((hash) => dsDigestOf(zone, dnskeyIn(one), hash)),
+          )
         : [key.ds.slice(8)];
     if (declared.includes(declarationOf(key)) || own.some((one) => digests.has(one)))
       return { isExpected: true, text: "is declared in accounting.toml" };

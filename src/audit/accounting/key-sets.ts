@@ -1,6 +1,6 @@
 /** @module Fetches a zone's DNSKEY, CDS and CDNSKEY RRsets, records their keys, and finds the requests that sign them. */
 import { isAnchored, usableDs } from "../../dns/apex.js";
-import { keyTagOfData } from "../../dns/dnskey.js";
+import { dnskeyIn, dsDigestOf, keyTagOfData } from "../../dns/dnskey.js";
 import { zoneKeyIn } from "../../dns/master-file.js";
 import { labelsIn, typeNumber, wireOf } from "../../dns/names.js";
 import { askServer, rcodes, type WireRecord } from "../../dns/query.js";
@@ -10,7 +10,7 @@ import { dayMs } from "../../util/durations.js";
 import { idOfSigned, inceptionOffsets, setPeriod } from "./inputs.js";
 import { publicIdOf, type KeySet, type SeenKey, type Use, type ZoneState } from "./ksk-state.js";
 
-const [dnskeyType, cdsType] = [48, 59];
+const [dnskeyType, cdsType, cdnskeyType] = [48, 59, 60];
 /** A compromised signer can serve other sets in every round. */
 const most = { sets: 32, records: 32, bytes: 1100, periods: 8, flags: 3, keys: 200 };
 /** A key that returns after this long is new again. It may be a retired key that was stolen. */
@@ -68,19 +68,34 @@ function record(
 ): boolean {
   const own = records.filter(({ owner }) => owner === name);
   const datas = own.filter((one) => typeNumber(one.type) === type).map(({ data }) => data);
-  const rdatas = [...new Set(datas.map((data) => data.toString("base64")))].toSorted();
   if (datas.length === 0 || datas.length > most.records) return false;
   if (datas.some(({ length }) => length < 5 || length > most.bytes)) return false;
   if (!datas.every((data) => recordKey(name, zone, type, data, nowMs))) return false;
-  let set = zone.sets.find((one) => one.type === type && one.rdatas.join() === rdatas.join());
-  if (set === undefined) zone.sets.push((set = { type, rdatas, periods: [], seenMs: nowMs }));
-  set.seenMs = nowMs;
+  const periods: KeySet["periods"] = [];
   for (const { type: kind, data } of own) {
     if (kind !== "RRSIG" || data.length < 18 || data.readUInt16BE() !== type) continue;
     const inception = data.readUInt32BE(12);
-    const period = [data.readUInt32BE(4), inception, data.readUInt32BE(8) - inception] as const;
-    if (set.periods.every((one) => one.join() !== period.join()))
-      set.periods = [...set.periods, period].slice(-most.periods);
+    periods.push([data.readUInt32BE(4), inception, data.readUInt32BE(8) - inception]);
+  }
+  const keep = (kind: number, members: readonly Buffer[], ttl?: number): void => {
+    const rdatas = [...new Set(members.map((data) => data.toString("base64")))].toSorted();
+    let set = zone.sets.find((one) => one.type === kind && one.rdatas.join() === rdatas.join());
+    if (set === undefined)
+      zone.sets.push((set = { type: kind, rdatas, periods: [], seenMs: nowMs }));
+    set.seenMs = nowMs;
+    for (const [served, ...times] of periods) {
+      const period = [ttl ?? served, ...times] as const;
+      if (set.periods.every((one) => one.join() !== period.join()))
+        set.periods = [...set.periods, period].slice(-most.periods);
+    }
+  };
+  keep(type, datas);
+  // If the parent already has the DS record, Knot withdraws a KSK's CDS and CDNSKEY RRsets within a second. Their TTL is 0.
+  for (const data of type === dnskeyType ? datas.filter((one) => one[1] === 1) : []) {
+    const ds = Buffer.from(`00000002${dsDigestOf(name, dnskeyIn(data))}`, "hex");
+    ds.writeUIntBE((keyTagOfData(data) << 8) | data.readUInt8(3), 0, 3);
+    keep(cdsType, [ds], 0);
+    keep(cdnskeyType, [data], 0);
   }
   return true;
 }

@@ -7,13 +7,17 @@ import { memberName } from "../../identity/names.js";
 import { readConfig } from "../../identity/settings-file.js";
 import { secondsIn } from "../../util/time.js";
 import { Setting } from "../../validation/setting.js";
-import { IsArray, IsOptional, Matches } from "../../validation/validators.js";
+import { ArrayMinSize, IsArray, IsOptional, Matches } from "../../validation/validators.js";
 
-const keyForm = /^[\w+/]{40,}={0,2}$/;
+/** The three numbers with which dig begins a DNSKEY or DS record. */
+const head = /^(\d+ ){3}/;
+/** dig splits a key into long words. A SHA-1 digest is too short. */
+const keyForm = /^(?=.{43})([\w+/]{16,} )*[\w+/]*={0,2}$/;
 
 export class AccountingSettings {
   @Setting("the zones whose KSKs the auditor accounts for; leave out zones with a CSK")
   @IsArray()
+  @ArrayMinSize(1)
   @AreZones()
   readonly zones!: string[];
 
@@ -40,8 +44,8 @@ export class AccountingSettings {
   @IsOptional()
   @IsArray()
   @Satisfies(
-    (text) => keyForm.test(text.replaceAll(" ", "")),
-    "must be public keys in base64, or digests in hexadecimal",
+    (text) => keyForm.test(text.replace(head, "")),
+    "must be public keys in base64, or SHA-256 or SHA-384 digests",
     true,
   )
   readonly keys?: string[];
@@ -96,7 +100,7 @@ export async function readAccounting(auditorFile: string): Promise<Accounting> {
       servers.push(address);
     }
   }
-  const declared = keys.map((key) => key.replaceAll(" ", ""));
+  const declared = keys.map((key) => key.replace(head, "").replaceAll(" ", ""));
   return {
     zones,
     dealers,
