@@ -434,6 +434,19 @@ describe("a name server's health check of a signed zone", () => {
     );
   });
 
+  it("asks the host's resolver for the DS record, unless Knot or zones.toml names the parent", () => {
+    const parentAt = (address: string): Remote => ({ kind: "parent", addresses: [address] });
+    const parentsOf = (settings: object, remotes: Remote[]): unknown => {
+      const signer = { source: "", zones: new Map([[zone, { remotes }]]) };
+      const [entry] = entriesOf(settings, [signer], new Map([[zone, watched]]), ["host"]);
+      return entry?.watched.remotes?.map(({ addresses }) => addresses).join();
+    };
+    expect(parentsOf({}, [])).to.equal("host");
+    expect(parentsOf({}, [parentAt("knot")])).to.equal("knot");
+    expect(parentsOf({ resolver: "named" }, [])).to.equal("named");
+    expect(parentsOf({ shadow: [zone] }, [])).to.equal("");
+  });
+
   it("prints a configured token name only if the cluster has that token, because the name may be a misplaced PIN", () => {
     const zones = ["dns", "12345678"].map((token) => ({
       watched: { ...watched, listing: { token, keys: [], listedMs: 1 } },

@@ -10,6 +10,7 @@ import type { WatchedZone } from "../../../src/diagnosis/host/zones/zone-types.j
 import { watchZones } from "../../../src/diagnosis/host/zones/zone-watch.js";
 import { DoctorRun } from "../../../src/diagnosis/host/doctor-run.js";
 import { askKnot, isFirstCeremony } from "../../../src/diagnosis/host/zones/knot-zones.js";
+import { checkSkrs } from "../../../src/diagnosis/host/zones/knot-supply.js";
 import { processesOf } from "../../../src/diagnosis/host/services/processes.js";
 import { findProgram } from "../../../src/process/find-program.js";
 import { eventually } from "../../support/eventually.js";
@@ -146,6 +147,31 @@ zone:
     expect((await warnings()).join()).to.match(
       /^knot-fault KNOT_ZONE the zone example.com answers SERVFAIL/,
     );
+  });
+
+  step("takes the first day of a ZSK that the SKR lacks as the SKR's deadline", async () => {
+    const check = async (): Promise<DoctorRun> => {
+      const doctor = new DoctorRun();
+      const knot = await knotOf(doctor, at("doctor.conf"), undefined);
+      const { listing } = (await askKnot(doctor, knot!, new Map())).zones.get(zone)!;
+      checkSkrs(doctor, [{ zone, listing }]);
+      return doctor;
+    };
+    expect((await check()).facts.deadlines).to.deep.equal([]);
+    const id = String(await keymgr("knot.conf", "generate", "publish=+1d", "active=+1y")).trim();
+    for (const [days, expected] of [
+      [22, []],
+      [20, ["approvals-end"]],
+    ] as const) {
+      const time = Math.floor(Date.now() / 1000) + days * 86_400;
+      await keymgr("knot.conf", "set", id, `active=${time}`);
+      const doctor = await check();
+      expect(doctor.facts.deadlines).to.deep.equal([
+        { kind: "skr", subject: "example.com", timeMs: 1000 * time },
+      ]);
+      expect(doctor.warnings.map(({ warning }) => warning)).to.deep.equal(expected);
+    }
+    await keymgr("knot.conf", "delete", id);
   });
 
   step("reports a fault if Knot has signed the zone, and then lost its key database", async () => {

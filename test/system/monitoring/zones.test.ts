@@ -346,6 +346,18 @@ zone "disk.test" { type primary; file "d.zone"; dnssec-policy default; };\n`;
       },
     );
 
+    step(
+      "are the only ones that zones.toml may name, and its durations must be unambiguous",
+      async () => {
+        const secondaries = '["127.0.0.1 5353", "127.0.0.1 c.tset"]';
+        await configure(`secondaries = ${secondaries}\nleaving = ["C.test.", "d.test"]\n`);
+        expect((await doctor()).text).to.include("names 5353., c.tset., d.test., but");
+        await configure('maxLag = "15M"\n');
+        expect((await doctor()).text).to.include("maxLag must be a duration");
+        await configure(`server = "127.0.0.1@${port}"\n`);
+      },
+    );
+
     step("are reported as not having their signatures renewed once their key is gone", async () => {
       await destroyKeys("c.test");
       expect(await report()).to.include({ "c.test": "key-lost" });

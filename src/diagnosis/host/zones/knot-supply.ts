@@ -1,4 +1,4 @@
-/** @module How long the RSA keys last that Knot was given in advance. Only Knot's policy and key database show that. */
+/** @module How long the RSA keys and the SKR last that Knot was given in advance. Only Knot's policy and key database show that. */
 import { dayMs } from "../../../util/durations.js";
 import { groupKeys, listText } from "../../../util/key-groups.js";
 import { secondsIn } from "../../../util/time.js";
@@ -11,6 +11,7 @@ import type { KnotEntry } from "../token/knot-settings.js";
 
 /** Time to arrange a visit to the ceremony host. */
 const noticeMs = 60 * dayMs;
+const skrNoticeMs = 21 * dayMs;
 const mostNamed = 5;
 
 /** When a rollover is due for which `keymgr list` shows no key. Undefined if the policy rolls no RSA key. */
@@ -64,33 +65,79 @@ function timerOf(line: string, name: string): number | undefined {
   return Number(new RegExp(` ${name}=(\\d+)`).exec(line)?.[1]) || undefined;
 }
 
+/** The first time at which a ZSK signs that the key set of that time lacks. `skr` is the output of `keymgr show-offline`. */
+export function skrEndOf(
+  list: string,
+  skr: string = "",
+  now: number = Date.now() / 1000,
+): number | undefined {
+  // Knot keeps the last key set for ever.
+  const sets = skr.split(";; Offline records for ").slice(1);
+  const ends = (list.match(/^.* ZSK .*/gm) ?? []).flatMap((line) => {
+    const [, tag] = line.split(/ +/);
+    const timer = (name: string): number => timerOf(line, name) ?? Infinity;
+    const end = Math.min(...["retire", "post-active", "remove"].map(timer));
+    return sets.flatMap((set, i) => {
+      const from = Math.max(parseInt(set, 10), timer("active"));
+      const until = Math.min(parseInt(sets[i + 1] ?? "", 10) || Infinity, end);
+      return Math.max(from, now) < until && !set.includes(`id = ${tag}\n`) ? from : [];
+    });
+  });
+  return ends.length === 0 ? undefined : 1000 * Math.min(...ends);
+}
+
+type Listed = Pick<WatchedZone, "zone" | "listing">;
+
+/** Adds the earliest to the deadlines, and returns all. */
+function endsOf(
+  run: DoctorRun,
+  zones: readonly Listed[],
+  kind: "keys" | "skr",
+): { subject: string; timeMs: number; isManual?: boolean }[] {
+  const ends = zones
+    .flatMap(({ zone, listing }) => {
+      const timeMs = listing?.[kind === "skr" ? "skrEndMs" : "supplyEndMs"];
+      return timeMs ? { ...listing, subject: zoneKeyName(zone), timeMs } : [];
+    })
+    .toSorted((a, b) => a.timeMs - b.timeMs);
+  for (const { subject, timeMs } of ends.slice(0, mostNamed))
+    run.facts.deadlines.push({ kind, subject, timeMs });
+  return ends;
+}
+
+export function checkSkrs(run: DoctorRun, zones: readonly Listed[]): void {
+  const due = endsOf(run, zones, "skr").filter(({ timeMs }) => timeMs - Date.now() < skrNoticeMs);
+  if (due.length === 0) return;
+  const text = publicly`Knot needs a new SKR for ${datesOf(run, due)}, when it signs with a ZSK that the present one lacks`;
+  run.reportAs("approvals-end", "KNOT_KEYS", text, comment("see docs/keys/ceremony.md"));
+}
+
+function datesOf(run: DoctorRun, ends: ReturnType<typeof endsOf>): string {
+  const names = ends.map(
+    ({ subject, timeMs }) => `${subject} on ${new Date(timeMs).toJSON().slice(0, 10)}`,
+  );
+  const text = listText(names, mostNamed);
+  // The report has these zones and dates anyway.
+  run.facts.checked.add(text);
+  return text;
+}
+
 /** For a name server that may not deal. */
 export function checkSupply(
   run: DoctorRun,
-  zones: readonly Pick<WatchedZone, "zone" | "listing">[],
+  zones: readonly Listed[],
   nowMs: number = Date.now(),
 ): void {
-  const ends = zones
-    .flatMap(({ zone, listing: { supplyEndMs: timeMs, isManual } = {} }) =>
-      timeMs === undefined ? [] : { zone, timeMs, isManual },
-    )
-    .toSorted((a, b) => a.timeMs - b.timeMs);
-  for (const { zone, timeMs } of ends.slice(0, mostNamed))
-    run.facts.deadlines.push({ kind: "keys", subject: zoneKeyName(zone), timeMs });
   const due = groupKeys(
-    ends.filter(({ timeMs }) => timeMs - nowMs < noticeMs),
+    endsOf(run, zones, "keys").filter(({ timeMs }) => timeMs - nowMs < noticeMs),
     ({ isManual }) =>
       isManual === true
         ? "If keymgr lists a retire time for the ZSK on that day, Knot then stops signing. Otherwise that key stays in use"
         : "Knot then stops signing, because this client may not deal, unless you set the policy's key lifetimes to 0",
   );
   for (const [effect, same] of due) {
-    const names = same.map(
-      ({ zone, timeMs }) => `${zoneKeyName(zone)} on ${new Date(timeMs).toJSON().slice(0, 10)}`,
-    );
-    // The report has these zones and dates anyway.
-    run.facts.checked.add(listText(names, mostNamed)).add(effect);
-    const text = publicly`Knot has no RSA key for the rollover of ${listText(names, mostNamed)}. ${effect}. Deal more keys with thsm key pregenerate (docs/keys/rsa-in-advance.md)`;
+    run.facts.checked.add(effect);
+    const text = publicly`Knot has no RSA key for the rollover of ${datesOf(run, same)}. ${effect}. Deal more keys with thsm key pregenerate (docs/keys/rsa-in-advance.md)`;
     const fix = chain("thsm key pregenerate --help", comment("on the ceremony host"));
     run.reportAs("keys-run-out", "KNOT_KEYS", text, fix);
   }

@@ -17,7 +17,7 @@ import { publicly } from "../public-text.js";
 import { chain, chown, comment, restore, runAs, shellQuote } from "../fix-commands.js";
 import { checkPair, pairedZone } from "./knot-pair.js";
 import { knotc, runKnotTool, type KnotEntry } from "../token/knot-settings.js";
-import { supplyEndOf } from "./knot-supply.js";
+import { skrEndOf, supplyEndOf } from "./knot-supply.js";
 import { listenersOf } from "./listeners.js";
 import { readSignerLog } from "./signer-log.js";
 import type { Listing, SignedZone, Signer, WatchedZone } from "./zone-types.js";
@@ -99,16 +99,14 @@ export async function askKnot(
     run.recordCheck(`the keys of ${name}`);
     const [listedMs, list] = [Date.now(), await keymgr(keymgrZone(name), "list")];
     if (list === undefined) continue;
-    listings.set(name, { ...listingOf(knot, zone, list), listedMs });
+    const isOffline = zone.isSigned && policy.get("offline-ksk") === "on";
+    const skr = isOffline ? await keymgr(keymgrZone(name), "show-offline") : undefined;
+    const skrEndMs = skrEndOf(list, skr);
+    listings.set(name, { ...listingOf(knot, zone, list), skrEndMs, listedMs });
     const hasFile = (id: string): boolean => statOf(join(keyFiles, `${id}.pem`)) !== undefined;
     if (zone.isOnToken && list.match(/^[0-9a-f]+(?= )/gm)?.some(hasFile)) withFiles.push(name);
     const isNew = !isLoaded(zone) && (saved.get(name)?.keys.length ?? 0) === 0;
-    if (
-      isNew &&
-      zone.isSigned &&
-      policy.get("offline-ksk") === "on" &&
-      (await keymgr(keymgrZone(name), "show-offline"))?.trim() === ""
-    )
+    if (isNew && skr?.trim() === "")
       waiting.set(name, isFirstCeremony(list) ? "KNOT_NO_SKR" : "KNOT_ZONE");
   }
   reportWaiting(run, waiting);

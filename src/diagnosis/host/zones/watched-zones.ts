@@ -33,7 +33,7 @@ export class ZoneSettings {
 
   @Setting(
     "a resolver or parent server that answers for the zones' DS and NS records",
-    "the parents of the reference setup, or none",
+    "the parents of the reference setup, or this host's resolver; none on a development cluster",
   )
   @IsOptional()
   @IsServer()

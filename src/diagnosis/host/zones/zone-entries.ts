@@ -14,11 +14,12 @@ export interface Entry {
   verdict: Verdict;
 }
 
-/** `signers` start with the one whose word counts most. */
+/** `signers` start with the one whose word counts most. `resolver` has the addresses that stand for each parent that no setting names. */
 export function entriesOf(
   settings: ZoneSettings,
   signers: readonly Signer[],
   saved: ReadonlyMap<string, WatchedZone>,
+  resolver?: readonly string[],
 ): Entry[] {
   const [named, shadow] = [zoneSet(settings.zones), zoneSet(settings.shadow)];
   const [insecure, leaving] = [zoneSet(settings.insecure), zoneSet(settings.leaving)];
@@ -40,7 +41,10 @@ export function entriesOf(
     const listing = told === undefined && mayReturn ? known?.listing : told?.listing;
     // A forgotten declaration must not hide a zone that has been taken over.
     const role = (told ?? known)?.role ?? (shadow.has(zone) ? "shadow" : undefined);
-    const remotes = isOurs && role !== "shadow" ? remotesOf(zone, told?.remotes ?? []) : [];
+    const others = [...(told?.remotes ?? [])];
+    if (resolver && others.every(({ kind }) => kind !== "parent"))
+      others.push({ kind: "parent", addresses: resolver });
+    const remotes = isOurs && role !== "shadow" ? remotesOf(zone, others) : [];
     const watched: WatchedZone = {
       keys: [],
       ...known,
@@ -63,6 +67,17 @@ export function entriesOf(
     const [isInsecure, isLeaving] = [insecure.has(zone), leaving.has(zone)];
     return { watched, verdict: {}, isInsecure, isLeaving, ...(signer && told && { signer, told }) };
   });
+}
+
+/** A setting for a zone that does not exist checks nothing. The name may also be a second address, or a port. */
+export function unknownZonesIn(
+  { secondaries = [], providers = [], shadow = [], insecure = [], leaving = [] }: ZoneSettings,
+  known: readonly ReadonlyMap<string, unknown>[],
+): string[] {
+  const served = [...secondaries, ...providers].flatMap((entry) => entry.split(/ +/).slice(1));
+  return [...zoneSet([...served, ...shadow, ...insecure, ...leaving])].filter(
+    (zone) => !known.some((zones) => zones.has(zone)),
+  );
 }
 
 const nameOf = ({ kind, addresses }: Remote): string => `${kind} ${addresses.join()}`;

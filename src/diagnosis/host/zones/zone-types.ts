@@ -77,6 +77,8 @@ export interface Listing extends Omit<Zone, "zone"> {
   readonly listedMs: number;
   /** When Knot needs an RSA key that it does not have yet. */
   readonly supplyEndMs?: number | undefined;
+  /** When a ZSK signs that the imported SKR lacks. */
+  readonly skrEndMs?: number | undefined;
   readonly isManual?: boolean;
 }
 

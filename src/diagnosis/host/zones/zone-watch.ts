@@ -30,8 +30,9 @@ export async function watchZones(
   settings: ZoneSettings,
   signers: readonly Signer[],
   saved: ReadonlyMap<string, WatchedZone>,
+  resolver?: readonly string[],
 ): Promise<WatchedZone[]> {
-  const entries = entriesOf(settings, signers, saved);
+  const entries = entriesOf(settings, signers, saved, resolver);
   if (entries.length > 0)
     run.recordCheck(`the apex and a sample of the RRSIGs of ${entries.length} zones`);
   await checkServers(entries, settings, signers);

@@ -1,15 +1,18 @@
 /** @module The checks of a name server's zones, in order: ask the signers, query the zones, and remember them. */
+import { getServers } from "node:dns";
 import { absolute } from "../../../dns/names.js";
 import { HsmError, reasonOf } from "../../../errors.js";
 import { canBecome } from "../../../process/users.js";
 import type { Knot } from "../token/applications.js";
 import type { DoctorRun } from "../doctor-run.js";
-import { checkSupply } from "./knot-supply.js";
+import { edit } from "../fix-commands.js";
+import { checkSkrs, checkSupply } from "./knot-supply.js";
 import { askKnot } from "./knot-zones.js";
 import { publicly } from "../public-text.js";
 import type { Member } from "../roles/member.js";
 import { readWatchedZones, saveWatchedZones, settingsFileOf, zoneSet } from "./watched-zones.js";
 import type { ZoneSettings } from "./watched-zones.js";
+import { unknownZonesIn } from "./zone-entries.js";
 import type { Signer, WatchedZone } from "./zone-types.js";
 import { watchZones } from "./zone-watch.js";
 
@@ -50,8 +53,26 @@ export async function checkZones(
       const zones = new Map(settings.zones?.map((zone) => [absolute(zone, "."), {}]));
       signers.push({ source: settingsFileOf(client), isComplete: true, zones });
     }
-    const zones = await watchZones(run, client, settings, signers, saved);
+    // Only a complete view shows that a name is wrong.
+    if (
+      client &&
+      knots.every(({ user }) => canBecome(user)) &&
+      signers.every((one) => one.isComplete !== false)
+    ) {
+      const file = settingsFileOf(client);
+      const unknown = unknownZonesIn(settings, [saved, ...signers.map(({ zones }) => zones)]);
+      if (unknown.length > 0)
+        run.reportRisk(
+          "SETTING_WRONG",
+          `${file} names ${unknown.join(", ")}, but this host has no such zone`,
+          edit(file),
+        );
+    }
+    // The zones of a development cluster, which has no TLS, are not delegated.
+    const resolver = client?.login?.tls && client.login.cluster.roster && getServers();
+    const zones = await watchZones(run, client, settings, signers, saved, resolver);
     if (client?.login?.cluster.mayDeal(client.login.name) === false) checkSupply(run, zones);
+    checkSkrs(run, zones);
     // The doctor changes nothing, and another user's view is partial.
     if (client && read && run.isLight && canBecome(client.owner))
       await saveWatchedZones(client, zones);
