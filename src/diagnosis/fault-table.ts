@@ -207,7 +207,7 @@ export const faultTable = {
     doctor: "KEY_SHARES",
     remedy: "redealHelp",
   },
-  "key-without-backup": { meaning: "An active key has no backup.", urgency: "ticket" },
+  "no-backup": { meaning: "An active key has no backup.", urgency: "ticket" },
   "key-without-quorum": {
     meaning: "Too few nodes can sign with a key.",
     urgency: "page",

@@ -209,7 +209,12 @@ export async function startCluster(options: TestClusterOptions = {}): Promise<Te
       return key;
     },
     clientConfig: (name, ...lines) => writeConfig(name, lines),
-    configure: (name, ...lines) => writeConfig(name, [`dataDir = "data-${name}"`, ...lines]),
+    configure(name, ...lines) {
+      // As on a development cluster, nodes erase at once.
+      const isStated = !managed || lines.some((line) => line.includes("destroyDelayDays"));
+      const delay = isStated ? [] : ["destroyDelayDays = 0"];
+      return writeConfig(name, [`dataDir = "data-${name}"`, ...delay, ...lines]);
+    },
     async settled() {
       const auditor = join(dir, `${auditorName}.toml`);
       await settled(dir, existsSync(auditor) ? auditor : await writeConfig(auditorName, []));

@@ -76,7 +76,7 @@ export function sharesOf(records: readonly KeyRecord[], view: MarginView): Share
       one.needsRestore ? undefined : (replacements.get(one.keyId) ?? retiredText(one)),
     ),
     ...findingsByKeys("key-at-risk", atRisk, riskText),
-    ...findingsByKeys("key-without-backup", lasting, ({ hasBackup, spareShares }) =>
+    ...findingsByKeys("no-backup", lasting, ({ hasBackup, spareShares }) =>
       view.cluster.isProduction && !hasBackup && spareShares > 0
         ? `: there is no backup, so one mistake on all nodes would destroy the key. See docs/keys/backup.md, “Back up a key”`
         : undefined,

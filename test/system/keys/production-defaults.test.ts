@@ -34,7 +34,7 @@ describe("a production cluster with default settings", function () {
 
   step("warns of a key without a backup", async () => {
     keyId = await machines.ok("key", "generate", "--label", "k", "--algorithm", "ed25519");
-    expect(await codes()).to.include("key-without-backup");
+    expect(await codes()).to.include("no-backup");
   });
 
   step("delays a destruction although no node.toml has a delay", async () => {
