@@ -574,6 +574,11 @@ export interface RefreshOptions extends CallOptions {
    * now on. This cannot be undone. It fails with `ERR_UNSUPPORTED_MECHANISM` unless all nodes run and support the tags.
    */
   readonly requireTags?: boolean;
+  /**
+   * Marks a refresh that a timer has started. It fails with `ERR_STREAM_FULL` before it could take the room of a rollover.
+   * Only a cluster with a roster can check that, so `default` refreshes nothing in other clusters.
+   */
+  readonly schedule?: "default" | "configured";
   readonly onProgress?: (progress: RefreshProgress) => void;
 }
 

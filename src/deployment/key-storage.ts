@@ -9,7 +9,7 @@ import { bytesPerShare, limitsFor, reserve } from "../streams/layout/settings.js
 const logBytes = 16 * 2 ** 30;
 const defaultZones = 30;
 const plannedMonths = 144;
-/** With `--zones`, a `--storage` that allows fewer is refused. */
+/** With `--zones`, a `--storage` that allows fewer rollovers is refused. */
 const leastMonths = 60;
 /** Two archiving auditors store one each day. The size is rounded up, which also covers renewed certificates. */
 const receipts = { perMonth: 61, bytes: 2500, bytesPerNode: 300 } as const;
@@ -23,8 +23,9 @@ export function sizeForZones(
   const count = zones ?? defaultZones;
   // Each zone starts with two keys, and rolls one of them every month.
   const rollover = (count * nodes * bytesPerShare) / (1 - reserve);
+  // The daemons refresh the other key every third month.
   const monthly =
-    rollover +
+    (4 * rollover) / 3 +
     (receipts.perMonth * (receipts.bytes + nodes * receipts.bytesPerNode)) / (1 - reserve);
   const needed = Math.ceil((2 * rollover + plannedMonths * monthly) / mebibyte) * mebibyte;
   const most = Math.floor((storage ?? Infinity) / 2 / mebibyte) * mebibyte;

@@ -94,7 +94,7 @@ export class DaemonConfig {
 
   @Setting(
     "refresh a key's shares automatically after this many days; needs a logged-in application",
-    "no automatic refresh",
+    "90, for keys that have a backup",
   )
   @ValidateIf((_, value) => value !== undefined)
   @IsNumber()

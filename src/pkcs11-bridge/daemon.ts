@@ -18,7 +18,7 @@ export interface DaemonOptions extends Omit<ServerOptions, "client" | "drainMs">
   /** Stops the daemon. */
   readonly signal: AbortSignal;
   readonly connect: (signal: AbortSignal) => Promise<HsmClient>;
-  /** The age in days at which shares are refreshed. If absent, the daemon refreshes none. */
+  /** The age in days at which shares are refreshed. See `RefreshTimerOptions.days`. */
   readonly refreshDays?: number;
   /** The address of the metrics endpoint, if any. */
   readonly metrics?: string;
@@ -33,9 +33,7 @@ export async function runDaemon(options: DaemonOptions): Promise<void> {
   let client: HsmClient | undefined;
   const server = new Pkcs11Server({ ...options, drainMs, client: () => client });
   let endpoint: MetricsEndpoint | undefined;
-  const { refreshDays: days } = options;
-  const refreshes =
-    days === undefined ? undefined : new RefreshTimer({ days, client: () => client, log });
+  const refreshes = new RefreshTimer({ days: options.refreshDays, client: () => client, log });
   const connecting = connectWithRetry(options).then((connected) => (client = connected));
   try {
     await Promise.race([connecting, delay(listenDelayMs, undefined, { ref: false })]);
@@ -62,7 +60,7 @@ export async function runDaemon(options: DaemonOptions): Promise<void> {
     }
   } finally {
     log.info({ event: "stopping" }, "stopping");
-    refreshes?.close();
+    refreshes.close();
     await endpoint?.close();
     await server.close();
     await client?.close();

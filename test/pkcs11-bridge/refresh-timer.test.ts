@@ -93,4 +93,29 @@ describe("the daemon's timer for automatic share refreshes", () => {
       timer.close();
     }
   });
+
+  it("by default refreshes only keys that have a backup, after 90 days", async () => {
+    const keys = [
+      { keyId: "unsaved", dealtAt: daysAgo(900) },
+      { keyId: "young", dealtAt: daysAgo(89), backup: {} },
+      { keyId: "old", dealtAt: daysAgo(91), backup: {} },
+    ].map((key) => Object.assign(key, { token: "dns", state: "active", algorithm: "ed25519" }));
+    const asked: RefreshOptions[] = [];
+    const client = {
+      unlocked: true,
+      connected: true,
+      tokens: ["dns"],
+      keyCatalog: async () => ({
+        summaries: () => keys,
+        get: (keyId: string) => keys.find((one) => one.keyId === keyId),
+        onChange: () => {},
+      }),
+      refreshKeys: async (options: RefreshOptions) => (asked.push(options), []),
+    } as unknown as HsmClient;
+    const timer = new RefreshTimer({ client: () => client, log: silentLogger, intervalMs: 1 });
+    await eventually("it has reached the last key", () => asked.length > 0).finally(() =>
+      timer.close(),
+    );
+    expect(asked[0]).to.deep.include({ keyIds: ["old"], schedule: "default" });
+  });
 });

@@ -78,7 +78,7 @@ hold the key must be running.
 Old shares cannot be combined with new ones, so an attacker who has collected up
 to k-1 shares, or (k-1)/2 of an ECDSA key, must start over. An attacker who
 obtains more shares of one epoch has the key permanently, so refresh regularly.
-To refresh automatically, set refreshDays in pkcs11d.toml.
+A daemon refreshes keys that have a backup every 90 days: see refreshDays.
 
 A client can refresh only the keys of its own tokens. With --all, the command
 ends by naming the other keys, and the clients on which to refresh them.

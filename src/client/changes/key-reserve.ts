@@ -12,6 +12,8 @@ import { awaitHeartbeats } from "./waiting.js";
 const answerMs = 1000;
 /** The part that even moves leave free, for destructions and rosters. */
 const lastResort = 0.01;
+/** The part that scheduled refreshes leave free. Status warns when a stream reaches it. */
+const forRollovers = 0.2;
 
 /** NATS logs each denied request, so a client rarely repeats one. */
 const askAgainMs = 3_600_000;
@@ -54,6 +56,15 @@ export async function roomRefusal(
 export async function requireRoom(...change: Parameters<typeof roomRefusal>): Promise<void> {
   const refusal = await roomRefusal(...change);
   if (refusal !== undefined) throw refusal;
+}
+
+/** A scheduled refresh can wait, so it also leaves room to replace every active key. @throws HsmError `ERR_STREAM_FULL` */
+export async function requireSpareRoom(bus: Asker & Pick<Bus, "keys">): Promise<void> {
+  const active = [...bus.keys.summaries()].filter(({ state }) => state === "active");
+  const room = await roomFor(bus, active.length, forRollovers);
+  if (room?.fits === true) return;
+  const why = room ? enlargeKeys : "its size is unknown, so run thsm status";
+  throw new HsmError("ERR_STREAM_FULL", `refreshes pause to leave THSM_KEY to rollovers: ${why}`);
 }
 
 /** Returns the refusal of a new key or a refresh, by NATS or else by most of the reporting nodes. @throws HsmError `ERR_ABORTED` */

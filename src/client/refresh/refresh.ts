@@ -22,7 +22,7 @@ import {
 import { inLanes } from "../changes/bulk.js";
 import { Disputes } from "../changes/disputes.js";
 import { dealJointly, type JointOrder } from "../changes/joint.js";
-import { requireRoom, reserveRefusal } from "../changes/key-reserve.js";
+import { requireRoom, requireSpareRoom, reserveRefusal } from "../changes/key-reserve.js";
 import { namesOf, withoutRepeats } from "../changes/progress.js";
 import { awaitReceipts } from "../changes/receipts.js";
 import { awaitHeartbeats } from "../changes/waiting.js";
@@ -47,7 +47,9 @@ export async function refreshKeys(
   signal: AbortSignal,
 ): Promise<RefreshResult[]> {
   const { bus } = context;
-  const { keyIds, mayUseReserve = false } = options;
+  const { keyIds, schedule, mayUseReserve = false } = options;
+  if (schedule !== undefined && bus.cluster.roster !== undefined) await requireSpareRoom(bus);
+  else if (schedule === "default") return [];
   const refusal = async (): Promise<HsmError | undefined> =>
     mayUseReserve ? undefined : await reserveRefusal(bus, signal);
   for (const keyId of keyIds) {

@@ -54,7 +54,18 @@ describe("the last tenth of THSM_KEY, which is reserved for repairing and destro
 
   const step = procedure();
 
-  step("restricts nothing while the stream is below 90 % full", async () => {
+  step("is preceded by room for rollovers, which scheduled refreshes leave free", async () => {
+    const { keyId } = await client.generateKey({ ...keyOptions, label: "old" });
+    const scheduled = { keyIds: [keyId], schedule: "default" } as const;
+    await fill(0.75);
+    expect((await client.refreshKeys(scheduled))[0]).to.include({ epoch: 1 });
+    await fill(0.8 - 16_400 / capacity);
+    await failure(client.refreshKeys(scheduled), "ERR_STREAM_FULL");
+    await failure(client.refreshKeys({ ...scheduled, schedule: "configured" }), "ERR_STREAM_FULL");
+    expect((await client.refreshKeys({ keyIds: [keyId] }))[0]).to.include({ epoch: 2 });
+  });
+
+  step("restricts nothing else while the stream is below 90 % full", async () => {
     await fill(0.86);
     for (const name of ["anna", "bert"]) {
       mkdirSync(cluster.path(name));

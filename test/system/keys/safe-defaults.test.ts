@@ -64,13 +64,13 @@ describe("thsm cluster create and thsm join", function () {
     expect(text)
       .to.match(/ed25519 +2 of 3 +1 +1 +1\n +p256 +3 of 3 +0 +1 +1\n/)
       .and.include("any 3 of anna, bert, carla, dora")
-      .and.include("THSM_KEY holds 1308 MiB, which lasts 500 zones");
+      .and.include("THSM_KEY holds 1728 MiB, which lasts 500 zones");
 
     const code = /^code: (.*)$/m.exec(text)![1]!;
     for (const name of ["n1", "ns", "s1"]) await machines.join(name, code);
     expect(await readAgentConfig(machines.at("s1", "agent.toml"))).to.include({
       storage: 8 * 2 ** 30,
-      keyStorage: 1308 * 2 ** 20,
+      keyStorage: 1728 * 2 ** 20,
     });
     const node = machines.at("n1", "node.toml");
     expect((await readNodeConfig(node)).requireConstantTime).to.equal(true);
