@@ -1,9 +1,13 @@
 /** @module `thsm node seal`. */
+import { existsSync } from "node:fs";
+import { join } from "node:path";
 import { Option, type Command } from "commander";
+import { layouts } from "../deployment/layouts.js";
 import { HsmError } from "../errors.js";
 import { normalizedRecoveryCode } from "../identity/recovery-code.js";
-import { NodeSealer } from "../procedures/seal/node-sealer.js";
-import { printMessage } from "../process/terminal.js";
+import { NodeSealer, type SealSteps } from "../procedures/seal/node-sealer.js";
+import { hasTpm } from "../procedures/seal/tpm-credential.js";
+import { printMessage, printWarning } from "../process/terminal.js";
 import { print, readSecretText, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import { showProgress } from "./progress.js";
@@ -124,28 +128,13 @@ async function seal(
   code: string | undefined,
 ): Promise<void> {
   const { node, unit } = sealer;
-  const wasSealed = sealer.seal !== undefined;
-  // Without a terminal, the code could end up in a log on the node's disk.
-  if (off !== true && recoveryOut === undefined && !(process.stdin.isTTY && process.stderr.isTTY))
+  if (off !== true && !canKeepCode(recoveryOut))
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
       "the new recovery passphrase needs a terminal, or --recovery-out",
     );
   await sealer.unlock(code);
-  const convert = (
-    keepCode: (recoveryCode: string) => Promise<void>,
-  ): Promise<boolean | undefined> => {
-    const progress = showProgress();
-    return sealer
-      .convert(off === true ? undefined : { command }, {
-        keepCode,
-        onProgress: (done, all) => progress.update(`converted ${done} of ${all} shares`),
-      })
-      .finally(() => progress.end("ended"));
-  };
-  const runs = await (recoveryOut === undefined || off === true
-    ? convert((recoveryCode) => showCode(node, recoveryCode, wasSealed))
-    : sealer.withCodeFile(recoveryOut, convert));
+  const runs = await convert(sealer, off === true ? undefined : { command }, recoveryOut);
   const sealedBy = off === true ? "nothing" : command === undefined ? "credential" : "command";
   const lines = [
     off === true
@@ -155,8 +144,6 @@ async function seal(
       ? "Wait until thsm status shows the node, before you continue with the next."
       : "Start the node.",
   ];
-  if (recoveryOut !== undefined && off !== true)
-    lines.push(`Move ${recoveryOut} off this machine now, because a reboot deletes it.`);
   if (off !== true)
     lines.push(
       "Earlier copies of this disk still reveal its shares. After the last node, run on a client of every token: thsm key refresh --all",
@@ -167,6 +154,53 @@ async function seal(
     return print(options, { node, sealedBy, isStarted: runs === true }, lines.join("\n"));
   const text = `${lines[0]}, but it does not start: see journalctl -u ${unit?.name}. To undo the sealing, run thsm node seal --off`;
   throw new HsmError("ERR_INVALID_CONFIG", text);
+}
+
+/** Seals a node that has a TPM and has never run, so that no share reaches its disk under a plain secret. */
+export async function sealNewNode(recoveryOut: string | undefined): Promise<void> {
+  const found = ["secret", "journal", "published"].filter((name) =>
+    existsSync(join(layouts.node.state, name)),
+  );
+  if (!hasTpm() || found.join() !== "secret") return;
+  const sealer = await NodeSealer.open(defaultNodeConfig);
+  try {
+    if (sealer.seal !== undefined) return;
+    if (!canKeepCode(recoveryOut))
+      return printWarning(
+        "the node is not sealed, because nobody can take its recovery passphrase: run thsm node seal on a terminal",
+      );
+    printMessage("sealing the node with this machine's TPM; --no-seal skips that");
+    await sealer.unlock();
+    await convert(sealer, {}, recoveryOut);
+  } finally {
+    sealer.erase();
+  }
+}
+
+/** Without a terminal, the code could end up in a log on the node's disk. */
+function canKeepCode(recoveryOut: string | undefined): boolean {
+  return recoveryOut !== undefined || (process.stdin.isTTY && process.stderr.isTTY);
+}
+
+async function convert(
+  sealer: NodeSealer,
+  next: NodeSealer["seal"],
+  recoveryOut: string | undefined,
+): Promise<boolean | undefined> {
+  const run = (keepCode: SealSteps["keepCode"]): Promise<boolean | undefined> => {
+    const progress = showProgress();
+    return sealer
+      .convert(next, {
+        keepCode,
+        onProgress: (done, all) => progress.update(`converted ${done} of ${all} shares`),
+      })
+      .finally(() => progress.end("ended"));
+  };
+  if (recoveryOut === undefined || next === undefined)
+    return await run((code) => showCode(sealer.node, code, sealer.seal !== undefined));
+  const runs = await sealer.withCodeFile(recoveryOut, run);
+  printMessage(`Move ${recoveryOut} off this machine now, because a reboot deletes it.`);
+  return runs;
 }
 
 async function showCode(node: string, code: string, wasSealed: boolean): Promise<void> {

@@ -51,6 +51,8 @@ const tpmDevice = `swtpm:path=${tpmSocket}`;
 export const useTpm: string = `export SYSTEMD_TPM2_DEVICE=${tpmDevice} TPM2TOOLS_TCTI=${tpmDevice}`;
 const timeoutMs = 1_800_000;
 
+type Join = (command: string) => Promise<unknown>;
+
 export function bootableHosts(): Need {
   const options = { cwd, encoding: "utf8", timeout: timeoutMs } as const;
   const { status, stdout, stderr } = spawnSync("tools/hosts", ["missing"], options);
@@ -155,7 +157,8 @@ export class Hosts {
     );
   }
 
-  async createCluster(): Promise<void> {
+  /** `joins` runs the command `thsm join` for the hosts that it names. */
+  async createCluster(joins: Record<string, Join> = {}): Promise<void> {
     await this.on("ns", "umask 077; echo 48291673-59302784 >pin");
     await this.on("admin", "useradd -m ada; chmod 700 ~ada");
     const parts = await Promise.all(
@@ -171,14 +174,14 @@ export class Hosts {
     );
     this.#code = (JSON.parse(created) as { code: string }).code;
     await this.join("nats");
-    await Promise.all([...nodes, "ns", "aud"].map((host) => this.join(host)));
+    await Promise.all([...nodes, "ns", "aud"].map((host) => this.join(host, joins[host])));
     await this.on("admin", `systemctl enable --now ${renewalUnit}.timer`);
     await this.started();
   }
 
-  async join(host: string): Promise<void> {
+  async join(host: string, run: Join = (command) => this.on(host, command)): Promise<void> {
     await this.tool("copy", "admin:/home/ada/my-cluster/cluster.bundle", `${host}:`);
-    await this.on(host, `thsm join cluster.bundle --code '${this.#code}'`);
+    await run(`thsm join cluster.bundle --code '${this.#code}'`);
   }
 
   /** Starts a software TPM, and makes systemd use it. */

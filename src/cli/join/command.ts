@@ -29,6 +29,7 @@ import { formatDoctorFinding } from "../doctor.js";
 import { layouts } from "../../deployment/layouts.js";
 import { rm } from "../../process/files.js";
 import { bareFingerprint } from "../../identity/approvals.js";
+import { sealNewNode } from "../node-seal.js";
 import { durationOption } from "../spellings.js";
 
 interface JoinFlags extends InstallOptions, ReviewOptions {
@@ -36,6 +37,8 @@ interface JoinFlags extends InstallOptions, ReviewOptions {
   readonly code?: string;
   readonly dryRun?: boolean;
   readonly services: boolean;
+  readonly seal: boolean;
+  readonly recoveryOut?: string;
 }
 
 const maxBundleLength = 4 << 20;
@@ -70,6 +73,11 @@ export function addJoinCommand(program: Command): void {
         0,
         99_999,
       ).default(60),
+    )
+    .option("--no-seal", "do not seal a new node with this machine's TPM")
+    .option(
+      "--recovery-out <file>",
+      "write that node's recovery passphrase to this file in /dev/shm, instead of showing it",
     )
     .option("--no-services", "only write the files, as the calling user")
     .option("--dir <dir>", "the directory from 'thsm enroll' (default: all usual ones)")
@@ -240,6 +248,7 @@ async function joinAs(
     return { ...reviewed, roster: newest, hasWritten: differs };
   });
   if (approves !== undefined) await approveCustodians(host, approves);
+  if (role === "node" && flags.services && flags.seal) await sealNewNode(flags.recoveryOut);
   const restarts = existsSync(marker);
   const hasStarted = flags.services && (await startServices(host, restarts));
   if (!flags.services && restarts && !isFresh) printMessage(`restart the services of ${name}`);

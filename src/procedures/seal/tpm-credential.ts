@@ -1,6 +1,7 @@
 /** @module A random sealing key in a systemd credential that only this machine's TPM decrypts. Root runs this. */
 import { execFile } from "node:child_process";
 import { randomBytes } from "node:crypto";
+import { existsSync } from "node:fs";
 import { dirname } from "node:path";
 import { promisify } from "node:util";
 import { HsmError, reasonOf } from "../../errors.js";
@@ -9,6 +10,11 @@ import { credentialName, keyFromProgram } from "../../node/index.js";
 import { mkdir } from "../../process/files.js";
 
 const commandMs = 60_000;
+
+/** Whether the kernel has a TPM 2.0, or systemd was told of another one. The libraries for it may still be missing. */
+export function hasTpm(): boolean {
+  return existsSync("/dev/tpmrm0") || process.env["SYSTEMD_TPM2_DEVICE"] !== undefined;
+}
 
 /** The caller erases the key. @throws HsmError `ERR_INVALID_CONFIG` */
 export function decryptCredential(file: string): Promise<Uint8Array> {
@@ -42,7 +48,7 @@ async function encryptNewKey(): Promise<string> {
     return (await running).stdout;
   } catch (cause) {
     const reason = reasonOf(cause).trim().split("\n").at(-1);
-    const text = `cannot seal a key with the TPM: ${reason}. systemd-creds has-tpm2 shows what is missing; Debian's package tpm2-tools has the libraries. Without a TPM, specify --command`;
+    const text = `cannot seal a key with the TPM: ${reason}. systemd-creds has-tpm2 shows what is missing; Debian's package tpm2-tools has the libraries. Without a TPM, run thsm node seal --command`;
     throw new HsmError("ERR_INVALID_CONFIG", text, { cause });
   } finally {
     key.fill(0);

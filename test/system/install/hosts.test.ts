@@ -38,6 +38,24 @@ async function expectSilence(): Promise<void> {
   expect(complaints, complaints.join("\n")).to.have.lengthOf(0);
 }
 
+async function joinUnattended(command: string): Promise<void> {
+  expect(await hosts.onTpmHost("n1", `${command} 2>&1`)).to.include("the node is not sealed");
+}
+
+function joinUnsealed(command: string): Promise<string> {
+  return hosts.onTpmHost("n2", `${command} --no-seal --recovery-out /dev/shm/paper`);
+}
+
+/** A mistyped passphrase neither seals nor starts the node. */
+async function joinSealed(command: string): Promise<void> {
+  await hosts.addTpm("n3");
+  const typing = `(until grep -qs 'from your paper' screen; do sleep 0.2; done; echo ${"A".repeat(30)})`;
+  const mistyped = `timeout 300 bash -c "${typing}" | script -qefc "${command}" screen || :`;
+  expect(await hosts.onTpmHost("n3", mistyped)).to.include("the passphrases differ");
+  expect(await hosts.on("n3", "systemctl is-active thsm-node@node || :")).to.equal("inactive");
+  await hosts.onTpmHost("n3", `${command} --recovery-out /dev/shm/paper`);
+}
+
 needs(...machine).describe("the Debian packages, on simulated hosts with systemd,", function () {
   const step = onNewHosts(this);
   const slowStep = needs(slow).using(step);
@@ -45,7 +63,14 @@ needs(...machine).describe("the Debian packages, on simulated hosts with systemd
   step("install a cluster with backups on bare hosts", async () => {
     await hosts.install("/packages");
     expect(await hosts.on("n2", "command -v node || echo none")).to.equal("none");
-    await hosts.createCluster();
+    await hosts.createCluster({ n1: joinUnattended, n2: joinUnsealed, n3: joinSealed });
+    await hosts.onTpmHost("n3", "thsm node seal --check");
+    await hosts.onTpmHost("n3", "thsm node seal --off --recovery-source /dev/shm/paper");
+    await hosts.started();
+    // Only a new node is sealed.
+    await hosts.onTpmHost("n3", "thsm join cluster.bundle --recovery-out /dev/shm/late");
+    for (const host of nodes)
+      await hosts.on(host, "! systemctl cat thsm-node@node | grep Credential");
     expect(
       await hosts.on("n2", "ls /usr/share/{man/man1/thsm.1.gz,zsh/*/_thsm,bash*/*/thsm} | wc -l"),
     ).to.equal("3");
