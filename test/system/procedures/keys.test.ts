@@ -40,7 +40,7 @@ async function usePin(site: Site, pin: string): Promise<void> {
 describeSite("the manual's procedures for keys", (step) => {
   step("install a cluster of three nodes", (site) => install(site, nodes));
 
-  step("generate a key, and check and rehearse its backup", async (site) => {
+  step("generate a key, and check its backup, and rehearse with another key", async (site) => {
     await site.run("alice", site.section("keys/keys", "Generate a key").script());
     const listing = site.section("keys/keys", "List keys and get a DS record");
     expect(await site.run("alice", listing.script())).to.match(/ DS \d+ 13 2 /);
@@ -48,8 +48,11 @@ describeSite("the manual's procedures for keys", (step) => {
     await checkBackups(site, ["anna", "bert", "carla"]);
     const section = site.section("keys/backup", "Check your backups");
     section.skip("thsm backup verify", "thsm custodian check");
-    const FILE = await backupOf(site, "ksk");
+    await site.run("alice", section.command("thsm key generate"));
+    const FILE = await backupOf(site, "rehearsal");
     await restore(site, section.command("thsm backup restore", { FILE }), ["anna", "carla"]);
+    await site.run("alice", section.command("thsm key destroy"));
+    expect(await site.run("alice", "thsm key show ksk")).not.to.include("rehearsed");
     await site.expectSignature("ksk");
   });
 
