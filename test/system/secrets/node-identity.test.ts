@@ -8,6 +8,7 @@ import { Codec } from "@nats-io/nkeys/lib/codec.js";
 import { openHistory } from "../../../src/audit/index.js";
 import { unlessRefused } from "../../../src/errors.js";
 import { readCluster, type Cluster } from "../../../src/identity/cluster.js";
+import { isMissing } from "../../../src/identity/secret-file.js";
 import { readIdentityFile } from "../../../src/identity/identity-file.js";
 import { IdentityKey } from "../../../src/identity/identity-key.js";
 import { approvalOf } from "../../../src/identity/roster.js";
@@ -29,7 +30,15 @@ function filesIn(...folders: string[]): Buffer[] {
     .filter(
       (path) => !/journal|ndjson/.test(path) && statSync(path, { throwIfNoEntry: false })?.isFile(),
     )
-    .map((path) => readFileSync(path));
+    .flatMap((path) => {
+      try {
+        return readFileSync(path);
+      } catch (error) {
+        // A running node may have renamed its temporary file since the listing.
+        if (isMissing(error)) return [];
+        throw error;
+      }
+    });
 }
 
 /** Every key that these files yield: as a seed in any of our encodings, or after a decryption with such a value. */
