@@ -294,12 +294,12 @@ describe("the capacity planning for THSM_KEY", () => {
     const large = sizeForZones({ zones: 10_000 }, 5);
     expect(large.forecast).to.include("10000 zones with monthly rollovers about 12.0 years");
     expect(large.natsBytes! - large.keyStorage!).to.equal(2 ** 34);
-    expect(sizeForZones({}, 5).forecast).to.match(/165 MiB, which lasts 30 zones .* 12.0 years/);
+    expect(sizeForZones({}, 5).forecast).to.match(/207 MiB, which lasts 30 zones .* 12.0 years/);
     // The receipts take more than one zone does.
-    expect(sizeForZones({ zones: 1, storage: 100 << 20 }, 5).keyStorage).to.equal(42 << 20);
+    expect(sizeForZones({ zones: 1, storage: 100 << 20 }, 5).keyStorage).to.equal(43 << 20);
     expect(sizeForZones({ storage: 100 * 2 ** 30 }, 5)).to.not.have.property("keyStorage");
-    expect(sizeForZones({ zones: 500, storage: 2 ** 31 }, 5).forecast).to.include("5.6 years");
-    expect(sizeForZones({ storage: 64 << 20 }, 5).forecast).to.include("about 2.2 years");
+    expect(sizeForZones({ zones: 500, storage: 2 ** 31 }, 5).forecast).to.include("4.2 years");
+    expect(sizeForZones({ storage: 64 << 20 }, 5).forecast).to.include("about 1.8 years");
     await failure(
       () => sizeForZones({ zones: 10_000, storage: 2 ** 31 }, 5),
       "ERR_INVALID_ARGUMENT",

@@ -121,8 +121,7 @@ A guarded key is locked afterwards, until it has a new guard. Always add
 --locked for such a key, because the cluster may have lost its guard's record.
 
 Examples:
-  thsm backup restore --rehearse --exchange /media/stick \\
-    /var/lib/thsm-pkcs11d/backup
+  thsm backup restore --rehearse --exchange /media/stick throwaway.backup
   thsm backup restore --exchange /media/stick --lost n1 --lost n2 \\
     --lost n3 /var/lib/thsm-pkcs11d/backup
 
