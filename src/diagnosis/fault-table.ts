@@ -712,8 +712,9 @@ export const faultTable = {
   },
   KNOT_KEYS: {
     meaning:
-      "Knot needs a new RSA key within 60 days, has none left, and its client may not deal one.",
-    advice: "Deal more keys on the ceremony host: see docs/keys/rsa-in-advance.md.",
+      "Knot needs an RSA key within 60 days that its client may not deal, or signs within 21 days with a ZSK that its SKR lacks.",
+    advice:
+      "Deal more keys (docs/keys/rsa-in-advance.md), or import a new SKR (docs/keys/ceremony.md).",
   },
   KNOT_NO_SKR: {
     meaning:

@@ -64,7 +64,10 @@ for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
       await Promise.all(nodes.map(restart));
       [operator, manager] = [await site.connect("op"), await site.manager()];
       const configFile = site.at("alice/client.toml");
-      await writeFile(configFile, `threshold = 3\n${await readFile(configFile, "utf8")}`);
+      await writeFile(
+        configFile,
+        `threshold = 3\nacceptKeyLoss = ["zones"]\n${await readFile(configFile, "utf8")}`,
+      );
       client = await connect({ configFile, log: evidenceLogger("client") });
       const key = await client.generateKey({ token: "zones", label: "k", modulusBits: 1024 });
       expect(key.threshold).to.equal(nodes.length);

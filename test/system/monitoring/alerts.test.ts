@@ -377,9 +377,10 @@ describe("the alerts for Prometheus", function () {
       .filter((rule) => rule.includes("thsm_part_of:"))
       .map((rule) => rule.split("\n")[0]);
     expect(inhibited.join()).to.include("ThsmZoneFailing").and.not.match(sensitive);
-    expect(warningCodes.filter((code) => faults[code].urgency === "page").join()).not.to.match(
-      sensitive,
-    );
+    // The codes that ThsmStatusPages leaves out have alerts of their own.
+    const [, own = ""] = /thsm_cluster_paging_warnings\{code!~"(.*?)"/.exec(text) ?? [];
+    const paging = warningCodes.filter((code) => faults[code].urgency === "page");
+    expect(paging.filter((code) => !own.split("|").includes(code)).join()).not.to.match(sensitive);
     const series = {
       [checked]: "0+60x2",
       'thsm_client_failures_total{code="ERR_AUDIT_MISMATCH"}': "0 1",
