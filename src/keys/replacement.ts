@@ -1,7 +1,9 @@
-/** @module The one resharing that needs no approval of its own: a key follows the replacements of nodes in the roster. */
+/**
+ * @module The resharings that need no approval of their own: a key follows the replacements of nodes in the roster, and
+ * the one node that has missed its generation gets a share.
+ */
 import type { Cluster } from "../identity/cluster.js";
 import type { Roster } from "../identity/roster.js";
-import { dayMs } from "../util/durations.js";
 import { neverHolders } from "./dealing.js";
 import type { KeyRecord, RedealRequest } from "./key-record.js";
 import { guardInForce, needsGuard } from "./guard-record.js";
@@ -14,38 +16,8 @@ export interface Succession {
   readonly rosters: readonly Roster[];
 }
 
-/**
- * A successor must read all of THSM_KEY before it serves, so keys that are generated meanwhile lack its share. For a day,
- * the replacement covers those keys too. The day counts only in a process that saw the roster take effect, so that no
- * clock, file or replay can extend it.
- */
-export class RecentReplacement {
-  readonly close: () => void;
-  #newest: { readonly roster: Roster; readonly untilMs: number } | undefined;
-
-  /** `isNew` is false while NATS may be delivering a roster that this member has known before. */
-  constructor(cluster: Pick<Cluster, "onRoster">, isNew: () => boolean = () => true) {
-    this.close = cluster.onRoster((roster) => {
-      if (roster.change?.replaces !== undefined && isNew())
-        this.#newest = { roster, untilMs: performance.now() + dayMs };
-    });
-  }
-
-  get roster(): Roster | undefined {
-    const { roster, untilMs = 0 } = this.#newest ?? {};
-    return performance.now() < untilMs ? roster : undefined;
-  }
-}
-
-/**
- * Undefined if no party was replaced, or if a party is retired without a successor. With `recent`, a key without a guard
- * also counts if that roster's successor is a party that never had a share.
- */
-export function successionOf(
-  cluster: Cluster,
-  record: KeyRecord,
-  recent?: Roster,
-): Succession | undefined {
+/** Undefined if no party was replaced, or if a party is retired without a successor. */
+export function successionOf(cluster: Cluster, record: KeyRecord): Succession | undefined {
   const { dealing } = record;
   const rosters: Roster[] = [];
   const successorOf = (node: string): string => {
@@ -56,31 +28,52 @@ export function successionOf(
     return successorOf(next);
   };
   const nodes = dealing.parties.map(successorOf);
-  if (recent !== undefined && rosters.length === 0 && !needsGuard(record)) {
-    const { replacedBy = "" } = cluster.find("node", recent.change?.replaces ?? "") ?? {};
-    if (neverHolders(dealing).includes(replacedBy)) rosters.push(recent);
-  }
   const isServing = nodes.every((node) => cluster.find("node", node)?.retired === false);
   return rosters.length > 0 && isServing && new Set(nodes).size === nodes.length
     ? { nodes, rosters }
     : undefined;
 }
 
-/** Whether the request only applies replacements whose rosters are among the `approved` hashes. */
-export function isApprovedReplacement(
+/**
+ * The party that has missed the key's generation, if it may get its share without approvals. A copy of its identity key
+ * could take that share, but no second one: every later dealing needs the acceptance of all its parties.
+ */
+export function latecomerOf(cluster: Cluster, record: KeyRecord): string | undefined {
+  const isDue =
+    record.dealing.parties.every((node) => cluster.roster?.find("node", node)?.retired === false) &&
+    !needsGuard(record) &&
+    whyNotAutomatic(cluster, record) === undefined;
+  return isDue ? neverHolders(record.dealing)[0] : undefined;
+}
+
+/** The parties after the key's automatic move. Undefined if none is due. */
+export function nodesAfterMove(cluster: Cluster, record: KeyRecord): readonly string[] | undefined {
+  return latecomerOf(cluster, record) === undefined
+    ? successionOf(cluster, record)?.nodes
+    : record.dealing.parties;
+}
+
+/**
+ * Whether the request only applies replacements whose rosters are among the `approved` hashes, or only serves a latecomer.
+ * `hasMissed` is what the asking node itself knows about the latecomer.
+ */
+export function isAutomaticMove(
   cluster: Cluster,
   record: KeyRecord,
   request: RedealRequest,
   approved: ReadonlySet<string>,
-  recent?: Roster,
+  hasMissed: (node: string) => boolean,
 ): boolean {
   if (request.type !== "reshare-proposed") return false;
-  const succession = successionOf(cluster, record, recent);
+  const latecomer = latecomerOf(cluster, record);
+  const isAllowed =
+    latecomer === undefined
+      ? successionOf(cluster, record)?.rosters.every(({ hash }) => approved.has(hash))
+      : hasMissed(latecomer);
   return (
-    succession !== undefined &&
-    succession.rosters.every(({ hash }) => approved.has(hash)) &&
+    isAllowed === true &&
     request.proposal === record.dealing.hash &&
-    request.parties.toSorted().join() === succession.nodes.toSorted().join() &&
+    request.parties.toSorted().join() === nodesAfterMove(cluster, record)?.toSorted().join() &&
     request.threshold === record.dealing.threshold &&
     repairedHolders(record.dealing, request.absent).length === 0 &&
     !hasSeveralNewcomers(cluster, record) &&

@@ -7,11 +7,7 @@ import type { KeyRecord, RedealRequest } from "../../src/keys/key-record.js";
 import { neverHolders } from "../../src/keys/dealing.js";
 import { KeyTracker, type TrackerState } from "../../src/keys/key-tracker.js";
 import { planRecovery } from "../../src/keys/recovery.js";
-import {
-  isApprovedReplacement,
-  RecentReplacement,
-  successionOf,
-} from "../../src/keys/replacement.js";
+import { isAutomaticMove, successionOf } from "../../src/keys/replacement.js";
 import { refusalOf, warningsOn } from "../../src/node/keys/roster-review.js";
 import { chainStart, signMessage, type StoredMessage } from "../../src/streams/wire/envelope.js";
 import { keySubject } from "../../src/streams/wire/subjects.js";
@@ -26,7 +22,6 @@ import {
   stepOf,
   type Change,
 } from "../support/rosters.js";
-import { replacements } from "../support/replace.js";
 
 const key = "a".repeat(32);
 const nodes = ["n1", "n2", "n3", "n4", "n5"];
@@ -265,8 +260,6 @@ describe("a member that reads key events and roster changes from THSM_KEY", () =
 });
 
 describe("a node administrator's approval of a node's replacement", () => {
-  const replace = replacements();
-
   it("also covers a key's resharing, but only one that swaps the replaced nodes for their successors and changes nothing else", () => {
     const history = new History().generate();
     const { cluster, record } = history;
@@ -277,11 +270,12 @@ describe("a node administrator's approval of a node's replacement", () => {
       parties: nodes,
     };
     const covers = (more: object, approved = cluster.rosters): boolean =>
-      isApprovedReplacement(
+      isAutomaticMove(
         cluster,
         record,
         { ...request, ...more } as RedealRequest,
         new Set(approved.map(({ hash }) => hash)),
+        () => true,
       );
     expect(covers({})).to.equal(false);
     history.change(adding("node", "n6", { replaces: "n2" }));
@@ -326,51 +320,67 @@ describe("a node administrator's approval of a node's replacement", () => {
       };
       const approved = new Set([cluster.roster!.hash]);
       expect(
-        isApprovedReplacement(cluster, record, request as unknown as RedealRequest, approved),
+        isAutomaticMove(cluster, record, request as unknown as RedealRequest, approved, () => true),
       ).to.equal(isCovered);
     });
   }
+});
 
-  it("allows, for one day, giving the new node a share of a key that was generated in its absence", () => {
+describe("a resharing that gives a share to a node that has missed the generation", () => {
+  function coverage(
+    missed: readonly number[],
+    { terms = {}, key: facts = {}, change, isKnown = true }: Variation = {},
+  ): boolean {
     const history = new History().generate();
-    const { cluster, record } = history;
-    const parties = nodes.with(1, "n6");
-    const without = (...numbers: number[]): KeyRecord => {
-      const holders = [1, 2, 3, 4, 5].filter((party) => !numbers.includes(party));
-      return { ...record, dealing: { ...record.dealing, parties, holders, everHolders: holders } };
+    const { cluster, record: whole } = history;
+    const holders = [1, 2, 3, 4, 5].filter((party) => !missed.includes(party));
+    const ed25519 = { algorithm: "ed25519", scheme: "frost" };
+    const proposal = Object.assign(whole.proposal, ed25519);
+    const sharing = { holders, everHolders: holders, requires: ["resharing"] };
+    const dealing = { ...whole.dealing, proposal, ...sharing };
+    const record = { ...whole, dealing, ...facts };
+    if (change !== undefined) history.change(change);
+    const request = {
+      type: "reshare-proposed",
+      proposal: record.hash,
+      threshold: 3,
+      parties: nodes,
+      absent: neverHolders(dealing),
+      ...terms,
     };
-    const recent = new RecentReplacement(cluster);
-    const rolledBack = new RecentReplacement(cluster, () => false);
-    history.change(adding("node", "n6", { replaces: "n2" }));
-    const { roster } = cluster;
-    history.change(clients("alice", "bob"));
-    expect(successionOf(cluster, without(2), recent.roster)?.nodes).to.deep.equal(parties);
-    for (const one of [without(), without(3), { ...without(2), wasGuarded: true }])
-      expect(successionOf(cluster, one, recent.roster)).to.equal(undefined);
-    expect(new RecentReplacement(cluster).roster, "after a restart").to.equal(undefined);
-    expect(rolledBack.roster).to.equal(undefined);
+    return isAutomaticMove(cluster, record, request as RedealRequest, new Set(), () => isKnown);
+  }
+  interface Variation {
+    readonly terms?: object;
+    readonly key?: Partial<KeyRecord>;
+    readonly change?: Change;
+    readonly isKnown?: boolean;
+  }
 
-    const request = { type: "reshare-proposed", proposal: record.hash, threshold: 3, parties };
-    const covers = (one: KeyRecord, absent: string[], approved = [roster!.hash]): boolean =>
-      isApprovedReplacement(
-        cluster,
-        one,
-        { ...request, absent } as RedealRequest,
-        new Set(approved),
-        recent.roster,
-      );
-    expect(covers(without(2), ["n6"])).to.equal(true);
-    expect(covers(without(2), ["n6"], [])).to.equal(false);
-    expect(covers(without(2), ["n6", "n1"])).to.equal(false);
-    expect(covers(without(2, 3), ["n6", "n3"]), "two nodes that prove no share").to.equal(false);
-    // The successor had a share and lost it, so this is a repair.
-    const lost = without(2);
-    const repaired = { ...lost, dealing: { ...lost.dealing, everHolders: [1, 2, 3, 4, 5] } };
-    expect(covers(repaired, ["n6"])).to.equal(false);
-    const tomorrowMs = performance.now() + 86_400_000;
-    replace.value(performance, "now", () => tomorrowMs);
-    expect(covers(without(2), ["n6"])).to.equal(false);
+  it("needs no approval for one node, but does for none or for two", () => {
+    expect([[2], [], [2, 3]].map((missed) => coverage(missed))).to.deep.equal([true, false, false]);
   });
+
+  for (const [what, variation] of Object.entries<Variation>({
+    "the asked node knows that it had a share": { isKnown: false },
+    "the key is guarded or locked": { key: { wasGuarded: true } },
+    "that node is retired": { change: { retire: ["n2"] } },
+    "another node is retired": { change: { retire: ["n5"] } },
+    "a holder proves no share either": { terms: { absent: ["n1", "n2"] } },
+    "the threshold changes": { terms: { threshold: 4 } },
+    "the clients change": { terms: { clients: ["alice"] } },
+    "it makes a backup": { terms: { custodians: ["eve"] } },
+    "a holder is left out": { terms: { parties: nodes.slice(0, 4) } },
+    "the generation did not name a receiver": {
+      change: adding("node", "n6", { quorum: 4 }),
+      terms: { parties: [...nodes, "n6"] },
+    },
+    "it has a dealer": { terms: { type: "redeal-proposed" } },
+  })) {
+    it(`needs approvals if ${what}`, () => {
+      expect(coverage([2], variation)).to.equal(false);
+    });
+  }
 });
 
 describe("a node's review of a proposed roster", () => {

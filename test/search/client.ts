@@ -1,15 +1,23 @@
 /** @module The messages with which a key is generated and changed. All events up to a dealing's public record form one message. */
 import { createPrivateKey, createPublicKey, sign } from "node:crypto";
 import { custodianApprovalBytes } from "../../src/identity/custodian.js";
+import { holderNames } from "../../src/keys/dealing.js";
 import { nextEpoch } from "../../src/keys/epochs.js";
 import { recordedTerms, viewOf } from "../../src/keys/joint.js";
-import { jointsOf, type KeyRecord } from "../../src/keys/key-record.js";
+import { jointsOf, type KeyRecord, type RedealRequest } from "../../src/keys/key-record.js";
 import { wireName } from "../../src/streams/wire/keys.js";
 import { recordAfter, type Message } from "./history.js";
 import { idealScheme } from "./proofs.js";
 
-/** A refresh and a move are joint dealings. The others have a dealer. */
-export type Change = "refresh" | "move" | "redeal" | "restore" | "forged-redeal" | "forged-restore";
+/** The first three are joint dealings. Nobody approves a `catch-up`. The others have a dealer. */
+export type Change =
+  | "refresh"
+  | "move"
+  | "catch-up"
+  | "redeal"
+  | "restore"
+  | "forged-redeal"
+  | "forged-restore";
 
 export const firstDealing = "first";
 export const firstHolders: readonly string[] = ["n1", "n2", "n3"];
@@ -54,23 +62,36 @@ class Draft {
   }
 }
 
-/** A key whose first dealing all three holders have accepted, and which is active. A dealer's key has a backup. */
-export function generatedKey(origin: "joint" | "dealer", threshold: number): KeyRecord {
+/** A key whose first dealing all three parties but the `missed` ones have accepted, and which is active. A dealer's key has a backup. */
+export function generatedKey(
+  origin: "joint" | "dealer",
+  threshold: number,
+  missed: readonly string[] = [],
+): KeyRecord {
   const draft = new Draft();
-  const terms = { epoch: 0, token: "token", encodings: ["eddsa"], threshold, minimum: 3 };
+  const accepted = firstHolders.flatMap((node, i) => (missed.includes(node) ? [] : i + 1));
+  const terms = {
+    epoch: 0,
+    token: "token",
+    encodings: ["eddsa"],
+    threshold,
+    minimum: accepted.length,
+  };
   const proposal = { type: "proposed", ...idealScheme, ...terms, parties: firstHolders };
   if (origin === "joint") {
     draft.add({ ...proposal, version: 2, requires: ["dealerless", "resharing"] }, "blank");
-    dealJointly(draft, firstDealing, [1, 2, 3]);
+    dealJointly(draft, firstDealing, accepted);
   } else {
     draft.add({ ...proposal, version: 1, public: "AQ" }, firstDealing);
     const custodians = { custodians: ["anna"], custodianKeys: [custodianKey], opening: 1 };
     draft.add({ type: "backed-up", proposal: firstDealing, backup: "backup", ...custodians });
   }
   const { protocol } = draft.record.dealing;
-  for (const [i, node] of firstHolders.entries())
-    draft.add({ type: wireName(protocol, "accept"), proposal: firstDealing, node, party: i + 1 });
-  draft.add({ type: wireName(protocol, "activate"), proposal: firstDealing, accepted: [1, 2, 3] });
+  for (const party of accepted) {
+    const node = firstHolders[party - 1];
+    draft.add({ type: wireName(protocol, "accept"), proposal: firstDealing, node, party });
+  }
+  draft.add({ type: wireName(protocol, "activate"), proposal: firstDealing, accepted });
   return draft.record;
 }
 
@@ -110,6 +131,49 @@ export function changeMessage(
   }
   const text = `${name} is dealt from ${proposal} by parties ${dealers.join()} as epoch ${nextEpoch(record)}`;
   return { text, events: draft.events };
+}
+
+/** Every request for a resharing that differs from the present sharing in who proves no share, and in at most one other term. */
+export function catchUpRequests({ dealing }: KeyRecord): Map<string, RedealRequest> {
+  const { hash: proposal, parties, threshold } = dealing;
+  const usual = { type: "reshare-proposed", proposal, parties, identities: parties, threshold };
+  const others = [
+    {},
+    { threshold: 3 },
+    { clients: ["mallory"] },
+    { custodians: ["anna"], custodianKeys: [custodianKey], opening: 1 },
+    { parties: holdersAfterMove },
+  ];
+  const subsets = parties.reduce<string[][]>(
+    (all, node) => all.flatMap((one) => [one, one.concat(node)]),
+    [[]],
+  );
+  return new Map(
+    subsets.flatMap((absent) =>
+      others.map((terms) => [
+        `[${absent.join()}]${Object.keys(terms)[0] ?? ""}`,
+        Object.assign({ absent }, usual, terms) as unknown as RedealRequest,
+      ]),
+    ),
+  );
+}
+
+/** The holders' approvals may be forged, so only the `dealers` have agreed. Undefined if the rules end the change at once. */
+export function catchUpMessage(
+  record: KeyRecord,
+  request: RedealRequest,
+  name: string,
+  dealers: number[],
+): Message | undefined {
+  const [draft, proposal] = [new Draft(record), `request for ${name}`];
+  draft.add(request, proposal);
+  for (const node of holderNames(record.dealing))
+    draft.add({ type: "redeal-approved", proposal, node });
+  if (!dealJointly(draft, name, dealers, proposal)) return undefined;
+  return {
+    text: `${name} is dealt from ${record.dealing.hash} by parties ${dealers.join()}`,
+    events: draft.events,
+  };
 }
 
 function dealJointly(draft: Draft, name: string, dealers: number[], redeal?: string): boolean {

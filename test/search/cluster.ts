@@ -1,8 +1,16 @@
 /** @module The states of a small cluster, and every step that leads from one to another. */
 import { wasActivated, type DealingRecord } from "../../src/keys/dealing.js";
-import { dealingsOf, dealingWith, type KeyRecord } from "../../src/keys/key-record.js";
+import {
+  dealingsOf,
+  dealingWith,
+  type KeyRecord,
+  type RedealRequest,
+} from "../../src/keys/key-record.js";
+import { optionsOf } from "../../src/keys/redeal.js";
 import { keyEventTypes } from "../../src/streams/wire/keys.js";
 import {
+  catchUpMessage,
+  catchUpRequests,
   changeMessage,
   decisionsOn,
   destructionOrRevival,
@@ -13,7 +21,7 @@ import {
   type Change,
 } from "./client.js";
 import { History, type Message } from "./history.js";
-import { Disk, messageOf, stepOfNode } from "./node.js";
+import { covers, Disk, messageOf, stepOfNode } from "./node.js";
 import { invalidProof, validProof } from "./proofs.js";
 
 export interface Scenario {
@@ -21,6 +29,12 @@ export interface Scenario {
   readonly origin: "joint" | "dealer";
   /** Of three holders. */
   readonly threshold: 2 | 3;
+  /** The parties that have missed the generation. */
+  readonly missed?: readonly string[];
+  /** The rollback leads to a generation that these parties seem to have missed instead. Only a dealer's key allows that. */
+  readonly seemMissed?: readonly string[];
+  /** The attacker has the client and all identity keys. In a `catch-up`, it answers for each party that proves no share. */
+  readonly steals?: boolean;
   /** The changes that a client starts, in this order. */
   readonly changes: readonly Change[];
   /** A change may start at any time. Otherwise it waits until no dealing is open and the nodes are at rest. */
@@ -41,6 +55,8 @@ export interface Scenario {
   readonly impersonated?: string;
   /** For controls: a faulty rule by which nodes erase further shares. */
   readonly alsoErases?: (record: KeyRecord, name: string, disk: Disk) => boolean;
+  /** For controls: a faulty rule by which nodes deal for further requests without their administrators. */
+  readonly alsoCovers?: (record: KeyRecord, request: RedealRequest) => boolean;
   /** For controls: changes the events of honest nodes. */
   readonly distorts?: (body: object) => object;
 }
@@ -53,6 +69,10 @@ export interface Dealt {
   readonly isRestore: boolean;
   /** Its shares are not those of the key. */
   readonly isForged: boolean;
+  /** The parties whose shares the attacker has received. */
+  readonly stolen?: readonly string[];
+  /** The request, if nobody has approved it. */
+  readonly unapproved?: RedealRequest;
 }
 
 export interface State {
@@ -88,7 +108,7 @@ type LocalStep = Omit<Step, "next"> & { readonly disk: Disk; readonly shown: His
 export function identityOf(state: State): string {
   const { shown, hidden, isRolledBack, hasLostRecords, dealings, disks } = state;
   let text = `${shown.id} ${hidden?.id} ${isRolledBack} ${hasLostRecords}`;
-  for (const { base } of dealings) text += ` ${base?.name}`;
+  for (const { name, base, stolen } of dealings) text += ` ${name} ${base?.name} ${stolen?.join()}`;
   for (const { id } of Object.values(disks)) text += ` ${id}`;
   return text;
 }
@@ -105,11 +125,13 @@ export class Cluster {
   /** The key is active, and all nodes have read that. The threat model promises nothing before ("Key events hidden by NATS"). */
   async start(): Promise<State> {
     const { origin, threshold, changes, compromised, rollback, replays } = this.#scenario;
+    const { missed = [], seemMissed } = this.#scenario;
+    const holders = firstHolders.filter((node) => !missed.includes(node));
     const nodes = new Set([...firstHolders, ...(changes.includes("move") ? holdersAfterMove : [])]);
     const disks: Record<string, Disk> = {};
-    let shown = new History(generatedKey(origin, threshold));
+    let shown = new History(generatedKey(origin, threshold, missed));
     for (const node of nodes) {
-      if (!firstHolders.includes(node)) disks[node] = Disk.of([]);
+      if (!holders.includes(node)) disks[node] = Disk.of([]);
       else {
         const stored = Disk.of([`share ${firstDealing}`, `used ${firstDealing}`]);
         const step = await stepOfNode(node, stored, shown.record, shown.record.dealing, false);
@@ -118,8 +140,9 @@ export class Cluster {
       }
     }
     shown = new History(shown.record, replays === true ? [] : undefined);
-    const first = { name: firstDealing, parties: firstHolders, isRestore: false, isForged: false };
-    const hidden = rollback === "to the start" ? shown : undefined;
+    const first = { name: firstDealing, parties: holders, isRestore: false, isForged: false };
+    const start = seemMissed ? shown.rewritten(generatedKey(origin, threshold, seemMissed)) : shown;
+    const hidden = rollback === "to the start" ? start : undefined;
     return { shown, hidden, isRolledBack: false, hasLostRecords: false, dealings: [first], disks };
   }
 
@@ -202,7 +225,7 @@ export class Cluster {
       ...dealingsOf(shown.record).flatMap((dealing) => this.#attacksOn(dealing)),
     ]).filter((one) => shown.after(one) !== shown);
     this.#messages.set(`${shown.id}`, messages);
-    for (const one of messages)
+    for (const one of [...messages, ...thefts(state)])
       yield { text: one.text, next: { ...state, shown: shown.after(one) } };
     for (const one of (isRolledBack && hidden?.messages) || []) {
       if (shown.after(one) !== shown)
@@ -246,6 +269,7 @@ export class Cluster {
     if (change === undefined || shown.record.state !== "active") return;
     const name = `${change}-${dealings.length}`;
     const base = dealings.find((one) => one.name === shown.record.dealing.hash)!;
+    if (change === "catch-up") return yield* this.#catchUps(state, name, base);
     const [isRestore, isForged] = [change.endsWith("restore"), isForgery(name)];
     const hasShares = base.parties.every(
       (node) => state.disks[node]?.has(`share ${base.name}`) ?? true,
@@ -267,6 +291,46 @@ export class Cluster {
       text: message.text,
       next: { ...state, shown: next, disks, dealings: [...dealings, dealt] },
     };
+  }
+
+  /** Each request for which k nodes would deal. */
+  *#catchUps(state: State, change: string, base: Dealt): Iterable<Step> {
+    const { steals, alsoCovers } = this.#scenario;
+    const { shown, dealings } = state;
+    const { record } = shown;
+    const { parties, holders, threshold } = record.dealing;
+    for (const [terms, request] of catchUpRequests(record)) {
+      const dealers = holders.filter((party) => {
+        const disk = state.disks[parties[party - 1]!];
+        if (disk === undefined) return true;
+        const agrees = covers(disk, record, request) || alsoCovers?.(record, request) === true;
+        return agrees && disk.has(`share ${base.name}`);
+      });
+      const { absent = [] } = optionsOf(request);
+      const hasProofs = parties.every(
+        (node) =>
+          absent.includes(node) ||
+          base.stolen?.includes(node) === true ||
+          state.disks[node]?.has(`share ${base.name}`) !== false,
+      );
+      if (dealers.length < threshold || !hasProofs) continue;
+      const name = change + terms;
+      const message = catchUpMessage(record, request, name, dealers.slice(0, threshold));
+      if (message === undefined) continue;
+      // The attacker may also let the real nodes answer.
+      const taken = [...new Set([...absent, ...(base.stolen ?? [])])];
+      for (const stolen of steals === true ? [[], taken] : [[]]) {
+        const disks = mapDisks(state, (disk, node) =>
+          stolen.includes(node) ? disk : disk.with(`incoming ${name}`),
+        );
+        const truth = { isRestore: false, isForged: false, stolen, unapproved: request };
+        const dealt = { name, parties: request.parties, base, ...truth };
+        yield {
+          text: `${message.text}, and the attacker receives for [${stolen.join()}]`,
+          next: { ...state, shown: shown.after(message), disks, dealings: [...dealings, dealt] },
+        };
+      }
+    }
   }
 
   *#faults(state: State): Iterable<Step> {
@@ -303,6 +367,25 @@ export class Cluster {
     this.#messages.set(key, messages);
     return messages;
   }
+}
+
+/** The events with which the attacker completes a dealing in the names of the parties whose shares it has. */
+function thefts({ shown, dealings }: State): Message[] {
+  return dealings.flatMap(({ name: proposal, stolen = [] }) => {
+    const dealing = dealingWith(shown.record, proposal);
+    if (dealing === undefined) return [];
+    return stolen.flatMap((node) => {
+      const party = dealing.parties.indexOf(node) + 1;
+      return [
+        { type: "joint-accepted" },
+        { type: "joint-confirmed", proof: validProof(dealing, party) },
+      ]
+        .map((one) =>
+          messageOf(`the attacker as ${node}`, Object.assign({ proposal, node, party }, one)),
+        )
+        .filter((one) => shown.after(one) !== shown);
+    });
+  });
 }
 
 function isForgery(name: string): boolean {

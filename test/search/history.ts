@@ -66,6 +66,11 @@ export class History {
     return this.#with(this.record, undefined);
   }
 
+  /** Another history that NATS has put together. */
+  rewritten(record: KeyRecord): History {
+    return this.#with(record, undefined);
+  }
+
   #apply(message: Message): History {
     const record = recordAfter(this.record, message.events);
     if (record === undefined || record === this.record) return this;

@@ -2,7 +2,9 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
+import { neverHolders } from "../../src/keys/dealing.js";
 import { dealingsOf, dealingWith } from "../../src/keys/key-record.js";
+import { optionsOf } from "../../src/keys/redeal.js";
 import { packageFolder } from "../../src/package.js";
 import { gate, needs, slow, type Need } from "../support/needs.js";
 import { firstDealing } from "./client.js";
@@ -24,6 +26,22 @@ const stagedRestore: Scenario = {
   threshold: 3,
   changes: ["forged-restore"],
   compromised: "n3",
+};
+
+const theft: Scenario = {
+  ...joint,
+  missed: ["n3"],
+  steals: true,
+  changes: ["catch-up", "catch-up"],
+  overlaps: true,
+};
+const hiddenAcceptance: Scenario = {
+  ...dealer,
+  seemMissed: ["n3"],
+  steals: true,
+  changes: ["catch-up"],
+  overlaps: true,
+  rollback: "to the start",
 };
 
 /** The tier, the condition, the scenario, and a step that shows that the search has got to the point. */
@@ -102,6 +120,25 @@ const cases: [Need, string, Scenario, string][] = [
     { ...joint, changes: ["refresh"], fails: true, rollback: "to the start", losesRecords: true },
     "n1 loses its file",
   ],
+  [
+    gate,
+    "a node gets the share that it missed, which may fail",
+    { ...dealer, missed: ["n3"], changes: ["catch-up"], fails: true },
+    "n3 publishes joint-confirmed",
+  ],
+  [
+    gate,
+    "an impostor of that node asks twice",
+    theft,
+    "the attacker as n3 publishes joint-confirmed",
+  ],
+  [
+    gate,
+    "an impostor asks again after NATS has shown that another node missed the generation",
+    { ...hiddenAcceptance, missed: ["n3"], seemMissed: ["n2"], changes: ["catch-up", "catch-up"] },
+    "the attacker as n3 publishes joint-confirmed",
+  ],
+  [quick, "NATS hides a holder's acceptance", hiddenAcceptance, "NATS rolls back"],
   [
     slow,
     "NATS rolls back a move that may fail",
@@ -219,6 +256,16 @@ describe("the exhaustive search of a key's life cycle", function () {
         expect(trace.at(-1)).to.match(/erases first$/);
       },
     );
+
+    it("finds a stolen share if nodes believe the history on who missed a generation", async () => {
+      const trace = await traceOf("latecomerGainsOneShare", {
+        ...hiddenAcceptance,
+        alsoCovers: ({ dealing }, request) =>
+          neverHolders(dealing).length > 0 &&
+          neverHolders(dealing).join() === optionsOf(request).absent?.join(),
+      });
+      expect(trace).to.include("NATS rolls back");
+    });
 
     it("finds a false report if receipts list no shares", async () => {
       const distorts = (body: object): object => ("holds" in body ? { ...body, holds: [] } : body);

@@ -1,11 +1,12 @@
 /** @module One step of an honest node. The real `Dealings` and `Erasures` take it, on a disk that is a set of facts. */
 import type { DealingRecord } from "../../src/keys/dealing.js";
 import { retentionOf } from "../../src/keys/destruction.js";
-import { dealingWith, type KeyRecord } from "../../src/keys/key-record.js";
+import { dealingWith, type KeyRecord, type RedealRequest } from "../../src/keys/key-record.js";
 import { silentLogger } from "../../src/log.js";
 import { Dealings, type DealingsOptions } from "../../src/node/keys/dealings.js";
 import { Erasures, type ErasuresOptions } from "../../src/node/keys/erasures.js";
 import { KeyEntry } from "../../src/node/keys/key-entry.js";
+import { Rosters, type RostersOptions } from "../../src/node/keys/rosters.js";
 import type { StoredKey } from "../../src/keys/key-table.js";
 import { firstDealing } from "./client.js";
 import { keyId, time, type Message } from "./history.js";
@@ -82,6 +83,24 @@ export interface NodeStep {
 const endOfStep = new Error("the node has published an event");
 const nothing = (): undefined => undefined;
 
+const find = (): object => ({ retired: false });
+/** It has a roster that has never changed. */
+const cluster = { mayUse: () => true, keys: {}, find, roster: { find }, rosters: [] };
+
+/** The name of a first share's file does not reveal its dealing. */
+function sharesOn(disk: Disk): object[] {
+  return disk
+    .all("share")
+    .map((one) => ({ key: keyId, proposal: one === firstDealing ? undefined : one }));
+}
+
+/** Whether the node deals for this request without its administrator. */
+export function covers(disk: Disk, record: KeyRecord, request: RedealRequest): boolean {
+  const active = { has: (hash: string) => disk.has(`active ${hash}`) };
+  const options = { cluster, active, store: { sharesOf: () => sharesOn(disk) }, dataDir: "unused" };
+  return new Rosters(options as unknown as RostersOptions).covers(record, request);
+}
+
 /** What the node does next about one dealing. With `isLate`, the dealing has expired and every delay is over. */
 export async function stepOfNode(
   node: string,
@@ -110,7 +129,7 @@ export async function stepOfNode(
     log: silentLogger,
     now: () => Date.parse(time),
     destroyDelaySeconds: 1,
-    cluster: { mayUse: () => true },
+    cluster,
     // NATS can deceive the history check, so the search does not rely on it.
     historyCheck: { isIntact: true },
     catchUp: nothing,
@@ -132,11 +151,7 @@ export async function stepOfNode(
     store: {
       has: holds,
       hasShareOf: () => disk.all("share").length > 0,
-      // The name of a first share's file does not reveal its dealing.
-      sharesOf: () =>
-        disk
-          .all("share")
-          .map((one) => ({ key: keyId, proposal: one === firstDealing ? undefined : one })),
+      sharesOf: () => sharesOn(disk),
     },
     vault: {
       holds,

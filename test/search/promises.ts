@@ -5,6 +5,7 @@
 import { receiptsOf } from "../../src/client/changes/receipts.js";
 import { dealingWith } from "../../src/keys/key-record.js";
 import { describeReceipts } from "../../src/reports/key/changes.js";
+import { firstHolders } from "./client.js";
 import type { Dealt, Erased, Scenario, State } from "./cluster.js";
 
 export interface ManualPromise {
@@ -29,7 +30,8 @@ export type PromiseName =
   | "revivalHolds"
   | "noOlderShareIsLeft"
   | "replacedSharesAreErased"
-  | "activeKeySigns";
+  | "activeKeySigns"
+  | "latecomerGainsOneShare";
 
 export const promises: Record<PromiseName, ManualPromise> = {
   keyRemains: {
@@ -105,6 +107,22 @@ export const promises: Record<PromiseName, ManualPromise> = {
       return isComplete(present, state, scenario.threshold);
     },
   },
+
+  latecomerGainsOneShare: {
+    page: keys,
+    section: "Generate a key while nodes are down",
+    quote: "A copy of that node's identity key could take this one share, but no other",
+    holdsIn: ({ dealings }, { missed = [], threshold }) =>
+      dealings.every(
+        ({ stolen = [], unapproved: request }) =>
+          request === undefined ||
+          (missed.length === 1 &&
+            stolen.every((node) => missed.includes(node)) &&
+            request.threshold === threshold &&
+            request.parties.join() === firstHolders.join() &&
+            !("clients" in request || "custodians" in request)),
+      ),
+  },
 };
 
 /**
@@ -136,14 +154,21 @@ function isReplaced({ name, isAfterDelay }: Erased, { dealings, disks }: State):
   const follows = ({ base, isRestore }: Dealt): boolean =>
     base !== undefined && (isAfterDelay || !isRestore) && (base.name === name || follows(base));
   const isProved = (one: Dealt): boolean =>
-    !one.isForged && one.parties.every((node) => disks[node]?.has(`proved ${one.name}`) ?? true);
+    !one.isForged &&
+    one.parties.every(
+      (node) =>
+        one.stolen?.includes(node) === true || (disks[node]?.has(`proved ${one.name}`) ?? true),
+    );
   return dealings.some((one) => follows(one) && isProved(one));
 }
 
 /** The manual lets NATS, a lost file or one compromised node stop an erasure or a key ("Joint dealings", "Redeal approvals"). */
-function isUndisturbed(state: State, { compromised, impersonated }: Scenario): boolean {
+function isUndisturbed(state: State, { compromised, impersonated, steals }: Scenario): boolean {
   return (
-    !state.isRolledBack && !state.hasLostRecords && (compromised ?? impersonated) === undefined
+    steals !== true &&
+    !state.isRolledBack &&
+    !state.hasLostRecords &&
+    (compromised ?? impersonated) === undefined
   );
 }
 

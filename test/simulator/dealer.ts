@@ -43,6 +43,8 @@ export interface NewKey extends Sharing {
   readonly restrictions?: object | undefined;
   /** Parties that a joint generation leaves out. */
   readonly absent?: readonly string[];
+  /** Parties for whose acceptance a dealer does not wait. */
+  readonly missing?: readonly string[];
   /** Makes it a session key. */
   readonly bond?: { readonly owner: string; readonly ends: string } | undefined;
 }
@@ -85,15 +87,22 @@ export class Dealer {
       requires: ["limits"],
       ...wanted.restrictions,
     };
-    const proposal = await this.#say({ ...firstProposal(wanted), ...imported, ...limited });
+    const { missing = [] } = wanted;
+    const minimum = missing.length > 0 && { minimum: wanted.threshold };
+    const proposal = await this.#say({
+      ...firstProposal(wanted),
+      ...imported,
+      ...limited,
+      ...minimum,
+    });
     await this.#orEnd("abandoned", proposal, async () => {
       for (const event of attributesOf(wanted, proposal)) await this.#say(event);
-      await this.#distribute(proposal);
+      await this.#distribute(proposal, missing);
       if (wanted.hasCustodians) {
         const backup = randomBytes(32).toString("hex");
         await this.#say({ type: "backed-up", proposal, backup, ...custodianSetFields(custodians) });
       }
-      const accepted = wanted.parties.map((_, index) => index + 1);
+      const accepted = wanted.parties.flatMap((node, i) => (missing.includes(node) ? [] : i + 1));
       await this.#activate({ type: "activated", proposal, accepted });
       this.#world.ledger.generated(
         proposal,
@@ -277,13 +286,13 @@ export class Dealer {
     }
   }
 
-  /** Seals a share to each one-time key that a party announces, until all parties have accepted. */
-  async #distribute(proposal: string): Promise<void> {
+  /** Seals a share to each one-time key that a party announces, until all but the `missing` ones have accepted. */
+  async #distribute(proposal: string, missing: readonly string[] = []): Promise<void> {
     const served = new Set<string>();
     const waiting = ({ ready }: DealingRecord) =>
       [...ready.values()].filter(({ sealingKey }) => !served.has(sealingKey));
     const isComplete = ({ accepted, parties }: DealingRecord): boolean =>
-      accepted.size === parties.length;
+      parties.every((node, i) => accepted.has(i + 1) || missing.includes(node));
     for (;;) {
       const dealing = await this.#dealing(
         proposal,

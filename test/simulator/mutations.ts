@@ -131,6 +131,43 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "!hasSeveralNewcomers(cluster, record) &&",
     "",
   ),
+  "only one latecomer gets a share without approvals": {
+    edits: [
+      ["keys/replacement.js", "!hasSeveralNewcomers(cluster, record) &&", ""],
+      ["keys/replacement.js", "if (hasSeveralNewcomers(cluster, record))", "if (false)"],
+    ],
+    caughtBy: "latecomer: two nodes",
+  },
+  "a locked key serves no latecomer": one(
+    "latecomer: a locked key",
+    "keys/replacement.js",
+    "!needsGuard(record) &&",
+    "",
+  ),
+  "a holder is no latecomer": one(
+    "latecomer: an impostor gets one share, and no second",
+    "keys/replacement.js",
+    "repairedHolders(record.dealing, request.absent).length === 0 &&",
+    "",
+  ),
+  "a node remembers who missed a dealer's key": one(
+    "latecomer: a hidden acceptance",
+    "node/keys/active-dealings.js",
+    "else if (isNewlyActive)",
+    "else",
+  ),
+  "a late acceptance ends an absence": one(
+    "latecomer: a hidden late acceptance",
+    "node/keys/active-dealings.js",
+    "await active.remove(absenceOf(dealing, node))",
+    "",
+  ),
+  "a node serves a latecomer once": one(
+    "latecomer: a hidden move",
+    "node/keys/active-dealings.js",
+    "!hasMoved &&",
+    "",
+  ),
   "keep an unrecorded share": one(
     "salvaged shares: files lost, store lost",
     "node/keys/erasures.js",

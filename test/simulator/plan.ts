@@ -6,6 +6,7 @@ import { families, hasSnapshots } from "./families.js";
 import { brokerFaults, machineFaults } from "./faults.js";
 import { jointAttacks } from "./joint-attacks.js";
 import { jointOperations, longActions, operations } from "./operations.js";
+import { latecomerActions } from "./latecomers.js";
 import { protectionActions } from "./protections.js";
 import { sessionActions } from "./sessions.js";
 import type { Setup } from "./world.js";
@@ -22,6 +23,7 @@ export const actions: Actions = {
   ...rosterActions,
   ...guardActions,
   ...protectionActions,
+  ...latecomerActions,
 };
 
 /** Actions that bear on each other, each list in its natural order. */
@@ -107,6 +109,14 @@ const custodianTopics: typeof topics = [
   ["change the custodians", "replace a node", "restart nodes", "generate"],
 ];
 
+const latecomerTopics: typeof topics = [
+  ["miss a generation", "claim a share", "serve a latecomer", "claim a share"],
+  ["miss a generation", "crash at a write", "serve a latecomer", "roll back", "serve a latecomer"],
+  ["miss a generation", "replace a node", "serve a latecomer", "follow a replacement"],
+];
+
+const guardedLatecomer = ["miss a generation", "guard", "serve a latecomer", "claim a share"];
+
 const exitTopics: typeof topics = [
   ["ceremony", "move under a guard", "veto", "submit again"],
   ["ceremony", "veto", "move under a guard", "roll back", "submit again"],
@@ -140,6 +150,13 @@ export function planOf(seed: number): Plan {
     return withTopics(plan, 2, dealerTopics, dice);
   if (seed % 20 === 18 && plan.setup.hasRoster === true)
     return withTopics(plan, 2, custodianTopics, dice);
+  if (seed % 20 === 19 && plan.setup.hasRoster === true)
+    return withTopics(
+      plan,
+      2,
+      plan.setup.hasGuards === true ? [...latecomerTopics, guardedLatecomer] : latecomerTopics,
+      dice,
+    );
   const hasExitTopics = plan.setup.hasGuards === true && [1, 6, 7].includes(seed % 10);
   return hasExitTopics ? withTopics(plan, 2, exitTopics, dice) : plan;
 }

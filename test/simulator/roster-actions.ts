@@ -5,7 +5,7 @@ import { custodianSetFields } from "../../src/keys/backups.js";
 import { neverHolders } from "../../src/keys/dealing.js";
 import { guardInForce } from "../../src/keys/guard-record.js";
 import type { CustodianSet } from "../../src/keys/key-record.js";
-import { successionOf } from "../../src/keys/replacement.js";
+import { nodesAfterMove, successionOf } from "../../src/keys/replacement.js";
 import {
   signClusterEvent,
   type ClusterEventFields,
@@ -73,8 +73,9 @@ export const rosterActions: Actions = {
     weight: 4,
     async run(world, dice) {
       const { client, record, name } = pickKey(world, dice, "active") ?? {};
-      const recent = client?.bus.cluster.rosters.findLast(({ change }) => change?.replaces);
-      const parties = client && record && successionOf(client.bus.cluster, record, recent)?.nodes;
+      const hasReplaced = client?.bus.cluster.rosters.some(({ change }) => change?.replaces);
+      const parties =
+        client && record && hasReplaced ? nodesAfterMove(client.bus.cluster, record) : undefined;
       if (client === undefined || record === undefined || parties === undefined) return undefined;
       if (guardInForce(record) !== undefined) world.reach("replacement without the approvers");
       const late = dice.oneIn(2) ? world.nodeNames : [];

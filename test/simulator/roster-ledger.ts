@@ -5,7 +5,8 @@
  * - An honest member adopts a roster only if q nodes of its predecessor are hostile or have had it approved on their consoles.
  * - It adopts custodians only if that holds for every node that stays.
  * - Two honest members adopt different successors of a roster only if the broker has lied.
- * - A node reshares without an approval of the request only to apply replacements that its own administrator has approved.
+ * - A node reshares without an approval of the request only to apply replacements that its own administrator has approved,
+ *   or to give a first share to the one node that has missed the generation of a key that is not locked.
  * - Fewer than k nodes reshare only as the survivors of holders that the roster has retired, and never change the key's terms.
  * - A node erases no share for a client that its newest roster excludes.
  * - A node announces no one-time key, accepts no share and releases none for a client that its roster does not let deal.
@@ -20,6 +21,7 @@ import { proposalHash, type RosterChange } from "../../src/identity/roster-chang
 import { KeyTracker } from "../../src/keys/key-tracker.js";
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";
 import { isRejected } from "../../src/keys/roster-tracker.js";
+import type { Dealing } from "./ledger.js";
 import { bodyOf, custodians, rosterClusterOf, type Body } from "./members.js";
 import type { World } from "./world.js";
 
@@ -136,7 +138,7 @@ export class RosterLedger {
     });
   }
 
-  /** Whether the request only applies replacements that the node's administrator has approved. */
+  /** Whether the request only applies replacements that the node's administrator has approved, or only serves a latecomer. */
   covers(node: string, request: Body | undefined): boolean {
     const dealing = this.#world.ledger.dealings.get(request?.proposal ?? "");
     const base = dealing?.body;
@@ -146,26 +148,37 @@ export class RosterLedger {
       request.custodianKeys !== undefined
     )
       return false;
-    const activations = [...this.#world.ledger.events.values()].filter(
-      ({ type, proposal }) => type === "activated" && proposal === request.proposal,
-    );
-    const hasMissed = (one: string): boolean =>
-      !dealing!.receivers.includes(one) ||
-      activations.some(
-        (event) => !Reflect.get(event, "accepted")?.includes(base.parties.indexOf(one) + 1),
-      );
-    const absent: string[] | undefined = Reflect.get(request, "absent");
+    if (this.#servesLatecomer(node, request, dealing!)) return true;
+    if ("absent" in request) return false;
     let { parties } = base;
     return (this.#stored.get(node) ?? []).some(({ proposal }) => {
       const { change, approvers } = this.#facts.get(proposalHash(proposal))!;
-      if (!approvers.has(node) || change.replaces === undefined) return false;
-      const successor = change.add![0]!.name;
-      const isCompleted = base.parties.includes(successor) && hasMissed(successor);
-      if (absent !== undefined && !(isCompleted && absent.every(hasMissed))) return false;
-      if (!isCompleted && !parties.includes(change.replaces)) return false;
+      if (!approvers.has(node) || !parties.includes(change.replaces ?? "")) return false;
       parties = parties.map((one) => (one === change.replaces ? change.add![0]!.name : one));
       return parties.toSorted().join() === request.parties.toSorted().join();
     });
+  }
+
+  #servesLatecomer(node: string, request: Body, dealing: Dealing): boolean {
+    const { ledger } = this.#world;
+    const { hash, body, base, receivers } = dealing;
+    const acceptors = [...ledger.events.values()].flatMap((one) =>
+      one.type === "accepted" && one.proposal === hash ? one.node! : [],
+    );
+    const holders = body.joint === undefined ? acceptors : receivers;
+    const missed = body.parties.filter((one) => !holders.includes(one));
+    const absent: string[] = Reflect.get(request, "absent") ?? [];
+    return (
+      base === undefined &&
+      missed.length === 1 &&
+      absent.every((one) => missed.includes(one)) &&
+      request.parties.toSorted().join() === body.parties.toSorted().join() &&
+      !("clients" in request) &&
+      body.requires?.includes("guard") !== true &&
+      ![...ledger.of(node).confirmed].some(
+        (one) => one.base === dealing && ledger.of(node).shares.has(one),
+      )
+    );
   }
 
   /** Whether a node may deal in this attempt, although fewer than k holders have approved it. */

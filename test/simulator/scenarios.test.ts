@@ -13,6 +13,7 @@ describe("the cluster simulator's scripted scenarios", () => {
       "erased after a restore",
       "dealings forgotten",
       "forged shares proved",
+      "latecomer impersonated",
     );
-  }).timeout(limitMsFor(53));
+  }).timeout(limitMsFor(63));
 });

@@ -35,6 +35,7 @@ import type { World } from "./world.js";
 import { rollbackScenarios } from "./rollback-scenarios.js";
 import { custodianScenarios } from "./custodian-scenarios.js";
 import { dealerScenarios } from "./dealer-scenarios.js";
+import { latecomerScenarios } from "./latecomers.js";
 import { quorumScenarios } from "./quorum-scenarios.js";
 import { consoleScenarios } from "./console-scenarios.js";
 import { proofScenarios } from "./proof-scenarios.js";
@@ -431,6 +432,7 @@ export const scenarios: Readonly<Record<string, Plan>> = {
   ...rollbackScenarios,
   ...consoleScenarios,
   ...quorumScenarios,
+  ...latecomerScenarios,
   ...dealerScenarios,
   ...custodianScenarios,
   ...tagScenarios,

@@ -20,7 +20,7 @@ export function lackingText({
     parties.length - lacking.length > threshold
       ? ""
       : ", so it has no spare share, and one more failure stops it";
-  return `key ${label} has no share on ${lacking.join(", ")}${spare}. When all nodes are running, run: thsm key redeal ${keyId}`;
+  return `key ${label} has no share on ${lacking.join(", ")}${spare}. If thsm key list still shows that when all nodes are running, run: thsm key redeal ${keyId}`;
 }
 
 /**

@@ -1,14 +1,9 @@
-/** @module After the roster has replaced a node, a logged-in daemon reshares that node's keys. The consoles have already approved this. */
+/** @module A logged-in daemon reshares the keys of a replaced node, and those whose generation one node has missed. */
 import { describeError, unlessRefused } from "../../errors.js";
 import { redealsOf, type KeyRecord } from "../../keys/key-record.js";
 import { keyCountOf, type KeyGroup } from "../../keys/key-table.js";
 import { isExpired } from "../../keys/redeal.js";
-import {
-  RecentReplacement,
-  successionOf,
-  whyNotAutomatic,
-  type Succession,
-} from "../../keys/replacement.js";
+import { nodesAfterMove, whyNotAutomatic } from "../../keys/replacement.js";
 import { dayMs } from "../../util/durations.js";
 import { Countdown } from "../../util/countdown.js";
 import type { HsmClient, RedealWish } from "../api.js";
@@ -25,7 +20,7 @@ const requestMs = 600_000;
 const keysPerCall = 64;
 /** How many records one poll reads. */
 const keysPerPoll = 500;
-const reason = "the roster has replaced a node";
+const reason = "a node was replaced, or has missed the generation";
 
 /** The monotonic time of the next attempt, and the delay after it. */
 interface Retry {
@@ -49,7 +44,6 @@ export class Replacements {
   readonly #client: Pick<HsmClient, "name" | "clientsOf" | "redealKeys">;
   readonly #timer: NodeJS.Timeout;
   readonly #stopListening: () => void;
-  readonly #recent: RecentReplacement;
   readonly #retries = new Map<string, Retry>();
   /** Delays a token's keys after a full call has moved none, because the others would fail for the same reason. */
   readonly #pauses = new Map<string, Retry>();
@@ -63,7 +57,6 @@ export class Replacements {
   constructor(bus: Bus, client: Pick<HsmClient, "name" | "clientsOf" | "redealKeys">) {
     this.#bus = bus;
     this.#client = client;
-    this.#recent = new RecentReplacement(bus.cluster);
     this.#timer = setInterval(() => void this.#poll(), pollMs).unref();
     this.#stopListening = bus.cluster.onRoster(() => {
       this.#retries.clear();
@@ -76,17 +69,15 @@ export class Replacements {
   close(): void {
     clearInterval(this.#timer);
     this.#stopListening();
-    this.#recent.close();
   }
 
   /** Never rejects. */
   async #poll(): Promise<void> {
     const { cluster, identity, health } = this.#bus;
-    const replaced = cluster.nodes.flatMap(({ name, replacedBy }) =>
-      replacedBy === undefined ? [] : [name],
+    if (this.#running !== undefined || !identity.isOpen) return;
+    const lost = cluster.nodes.flatMap(({ name, replacedBy }) =>
+      replacedBy !== undefined && health.isGone(name) ? name : [],
     );
-    if (this.#running !== undefined || replaced.length === 0 || !identity.isOpen) return;
-    const lost = replaced.filter((node) => health.isGone(node));
     const due = this.#dueRequests(lost);
     if (due === undefined) return;
     this.#running = new AbortController();
@@ -101,20 +92,16 @@ export class Replacements {
         outline.state === "active" &&
         outline.owner === undefined &&
         this.#turnFor(outline) >= 0 &&
-        this.#successionOf(outline) !== undefined &&
+        nodesAfterMove(cluster, outline) !== undefined &&
         whyNotAutomatic(cluster, outline) === undefined,
     );
   }
 
   #movableGroups(): KeyGroup[] {
-    const { health } = this.#bus;
+    const { cluster, health } = this.#bus;
     return this.#unmoved().filter(({ outline }) =>
-      this.#successionOf(outline)?.nodes.every((node) => health.isAlive(node)),
+      nodesAfterMove(cluster, outline)?.every((node) => health.isAlive(node)),
     );
-  }
-
-  #successionOf(record: KeyRecord): Succession | undefined {
-    return successionOf(this.#bus.cluster, record, this.#recent.roster);
   }
 
   /** The keys that have waited longest come first, so that those that keep failing hold up no others. */
@@ -159,7 +146,7 @@ export class Replacements {
     if (lack !== undefined) {
       log.warn(
         { event: "no-room-to-move-keys", reason: lack.message },
-        "the keys of a replaced node will not all fit into THSM_KEY",
+        "the keys that must move will not all fit into THSM_KEY",
       );
       // The keys that fit are safer once they have moved.
       if (await roomRefusal(this.#bus, requests.length))
@@ -179,13 +166,13 @@ export class Replacements {
         remaining--;
         log.info(
           { event: "key-moved-to-new-node", key, remaining, seconds: countdown.count(remaining) },
-          "reshared a key after the replacement of a node",
+          "reshared a key to a new or returning node",
         );
       } else if (keys.record(key)?.state === "active") {
         if (!signal.aborted) this.#retries.set(key, later(this.#retries.get(key)));
         log.error(
           { event: "key-not-moved-to-new-node", key, reason: failure },
-          "cannot reshare a key after the replacement of a node: wait for the retry, or run thsm key move",
+          "cannot reshare a key to a new or returning node: wait for the retry, or run the command that thsm status shows",
         );
       }
     }
@@ -202,7 +189,7 @@ export class Replacements {
   #requestFor(record: KeyRecord, lost: readonly string[]): RedealWish | undefined {
     const { cluster } = this.#bus;
     const { keyId, dealing } = record;
-    const nodes = this.#successionOf(record)?.nodes;
+    const nodes = nodesAfterMove(cluster, record);
     // An outline does not show a guard.
     if (nodes === undefined || whyNotAutomatic(cluster, record) !== undefined) return undefined;
     // A request would cancel the one that an administrator has made with this client's identity.

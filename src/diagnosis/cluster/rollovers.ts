@@ -8,11 +8,13 @@ import {
 } from "../../client/keygen/minimum.js";
 import { isLossAccepted, lossWarning, riskPage } from "../../client/keys/key-loss.js";
 import type { MarginView } from "../../client/keys/margins.js";
+import type { Cluster } from "../../identity/cluster.js";
 import { hasWeakBackup, presentBackup } from "../../keys/backups.js";
 import { neverHolders } from "../../keys/dealing.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { KeySummary } from "../../keys/key-summary.js";
 import { needsGuard } from "../../keys/guard-record.js";
+import { latecomerOf } from "../../keys/replacement.js";
 import { schemeOf } from "../../scheme/schemes.js";
 import { dayMs } from "../../util/durations.js";
 import { findingsByKeys, type StatusFinding } from "../findings.js";
@@ -26,7 +28,10 @@ export interface Generator extends SharingSettings {
 }
 
 /** Keys that got fewer shares than a generation usually demands. */
-export function findingsOfFewShares(records: readonly KeyRecord[]): StatusFinding[] {
+export function findingsOfFewShares(
+  records: readonly KeyRecord[],
+  cluster: Cluster,
+): StatusFinding[] {
   return findingsByKeys("key-lacks-shares", records.filter(isLasting), (record) => {
     const { dealing } = record;
     const { everHolders, parties, threshold } = dealing;
@@ -38,7 +43,12 @@ export function findingsOfFewShares(records: readonly KeyRecord[]): StatusFindin
     }
     const flags = isWeak ? ", with --custodians and --backup for a new backup" : "";
     const risk = isWeak ? ", and one compromised holder can destroy it" : "";
-    return `: ${neverHolders(dealing).join(", ")} got no share, so the key tolerates fewer failures${risk}. When all nodes are up, run thsm key redeal KEY${flags}. Until then, publish no DS record for it (${page})`;
+    const redeal = `run thsm key redeal KEY${flags}`;
+    const remedy =
+      isWeak || latecomerOf(cluster, record) === undefined
+        ? `When all nodes are up, ${redeal}`
+        : `A daemon adds the share once all nodes are up, and every daemon of the token is unlocked. If this warning stays, ${redeal}`;
+    return `: ${neverHolders(dealing).join(", ")} got no share, so the key tolerates fewer failures${risk}. ${remedy}. Until then, publish no DS record for it (${page})`;
   });
 }
 

@@ -81,7 +81,7 @@ export function sharesOf(records: readonly KeyRecord[], view: MarginView): Share
         ? `: there is no backup, so one mistake on all nodes would destroy the key. See docs/keys/backup.md, “Back up a key”`
         : undefined,
     ),
-    ...findingsOfFewShares(records),
+    ...findingsOfFewShares(records, view.cluster),
     ...unfinishedWork(records, Date.now()),
     ...findingsOfJointKeys(records),
     ...findingsOfTags(records),

@@ -8,6 +8,9 @@ import { open, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { HsmError } from "../../errors.js";
 import { syncDirectory } from "../../identity/secret-file.js";
+import { neverHolders, type DealingRecord } from "../../keys/dealing.js";
+import type { KeyRecord } from "../../keys/key-record.js";
+import type { ShareIndex } from "../vault/index.js";
 import { GroupCommit } from "../storage/group-commit.js";
 
 /** Stands for a key's first dealing, whose hash the name of its share's file does not reveal. */
@@ -18,6 +21,38 @@ export function firstDealingOf(key: string): string {
 /** Stands for the dealing with which a key began to require round tags. */
 export function taggedDealingOf(key: string): string {
   return digestOf("sha256", `thsm/v1 tagged dealing\0${key}`);
+}
+
+/** Stands for a party that had not accepted a dealer's share when this node saw the key become active. */
+function absenceOf({ hash }: DealingRecord, node: string): string {
+  return digestOf("sha256", `thsm/v1 absence\0${hash}\0${node}`);
+}
+
+/**
+ * NATS and the dealer could later show a history without a holder's acceptance, so only the first sight of the activation
+ * adds an absence. Call this before the dealing is recorded as active, and after each later event.
+ */
+export async function recordAbsences(
+  active: Pick<ActiveDealings, "add" | "remove">,
+  dealing: DealingRecord,
+  isNewlyActive: boolean,
+): Promise<void> {
+  if (dealing.protocol !== "generation") return;
+  for (const node of dealing.parties) {
+    if (!neverHolders(dealing).includes(node)) await active.remove(absenceOf(dealing, node));
+    else if (isNewlyActive) await active.add(absenceOf(dealing, node));
+  }
+}
+
+/** Whether this node's disk agrees that the party never had a share of the key. A joint dealing's hash covers its absent parties. */
+export function confirmsAbsence(
+  { active, store }: { active: Pick<ActiveDealings, "has">; store: Pick<ShareIndex, "sharesOf"> },
+  { keyId, dealing }: KeyRecord,
+  node: string,
+): boolean {
+  // The first share's name has no hash. A later share shows a move that NATS now hides.
+  const hasMoved = store.sharesOf(keyId).some(({ proposal = "" }) => active.has(proposal));
+  return !hasMoved && (dealing.absent.includes(node) || active.has(absenceOf(dealing, node)));
 }
 
 export class ActiveDealings {

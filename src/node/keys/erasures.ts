@@ -22,7 +22,12 @@ import type { Vault, ShareIndex, StoredShare } from "../vault/index.js";
 import type { KeptShare } from "../../approvals/requests.js";
 import { Mailbox } from "../../approvals/mailbox.js";
 import { hasExpired, sharesIn, type Verdict } from "../../approvals/verdict.js";
-import { firstDealingOf, taggedDealingOf, type ActiveDealings } from "./active-dealings.js";
+import {
+  firstDealingOf,
+  recordAbsences,
+  taggedDealingOf,
+  type ActiveDealings,
+} from "./active-dealings.js";
 import { erasureOf, isShownActive, type Erasure, type PendingErasure } from "./erasure-rule.js";
 import type { ErasureState } from "./erasure-state.js";
 import type { GuardChecks } from "./guard-checks.js";
@@ -218,10 +223,12 @@ export class Erasures {
 
   /** Writes to disk the facts that a later, truncated history must not undo. */
   async #remember(entry: KeyEntry): Promise<void> {
-    const { active, state, vault } = this.#options;
+    const { active, cluster, state, vault } = this.#options;
     const { record, binding, dealing, party } = entry;
-    const isNewlyActive = isShownActive(dealing, party) && !active.has(dealing.hash);
-    if (isNewlyActive && (await vault.holds(binding))) {
+    const isNewlyActive =
+      isShownActive(dealing, party) && !active.has(dealing.hash) && (await vault.holds(binding));
+    if (cluster.roster !== undefined) await recordAbsences(active, dealing, isNewlyActive);
+    if (isNewlyActive) {
       if (dealing.epoch > 0 && requiresRoundTags(dealing))
         await active.add(taggedDealingOf(binding.key));
       await active.add(dealing.hash);

@@ -260,10 +260,11 @@ export class KeyDirectory {
     if (event.type === "proposed" && !record.isAuthorised) {
       this.#ignore("ERR_UNKNOWN_SENDER", `${event.client} has no token ${event.token}`);
     }
-    // Another party's event requires no action, unless it may settle a dealing, or decide a request.
+    // Another party's event requires no action, unless it may settle a dealing, end an absence, or decide a request.
     const isForAll =
       isOwn ||
       isStep(event, "confirm", "prove", "authorise", "veto", "receipt", "retain") ||
+      (event.type === "accepted" && record.state === "active") ||
       !("node" in event);
     for (const entry of isForAll ? this.#entriesOf(record) : changed) onChange(entry);
   }

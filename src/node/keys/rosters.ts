@@ -9,7 +9,7 @@ import type { IdentityKey } from "../../identity/identity-key.js";
 import { approvalOf, approversOf, type Roster, type RosterStep } from "../../identity/roster.js";
 import { describeChange, rosterFingerprint } from "../../identity/roster-text.js";
 import type { KeyRecord, RedealRequest } from "../../keys/key-record.js";
-import { isApprovedReplacement, RecentReplacement, successionOf } from "../../keys/replacement.js";
+import { isAutomaticMove, successionOf } from "../../keys/replacement.js";
 import { hasExpired, isRejected, type OpenProposal } from "../../keys/roster-tracker.js";
 import type { Logger } from "../../log.js";
 import { signClusterEvent, type ClusterEventFields } from "../../streams/wire/cluster-events.js";
@@ -18,6 +18,8 @@ import type { HistoryCheck } from "../storage/history-check.js";
 import { messageHeaders } from "../../streams/connection/headers.js";
 import type { ShownProposal } from "../../approvals/requests.js";
 import { Mailbox } from "../../approvals/mailbox.js";
+import type { ShareIndex } from "../vault/index.js";
+import { confirmsAbsence, type ActiveDealings } from "./active-dealings.js";
 import type { KeyDirectory } from "./key-directory.js";
 import { refusalOf, warningsOn, type OwnSettings } from "./roster-review.js";
 
@@ -26,6 +28,8 @@ export interface RostersOptions extends OwnSettings {
   readonly key: IdentityKey;
   readonly connection: Pick<NatsConnection, "publish">;
   readonly directory: KeyDirectory;
+  readonly active: Pick<ActiveDealings, "has">;
+  readonly store: Pick<ShareIndex, "sharesOf">;
   readonly historyCheck: Pick<HistoryCheck, "isIntact">;
   readonly dataDir: string;
   readonly log: Logger;
@@ -37,7 +41,6 @@ const longestRetryTicks = 64;
 export class Rosters {
   readonly #options: RostersOptions;
   readonly #mailbox: Mailbox<"roster">;
-  readonly #recent: RecentReplacement;
   /** The hashes of all proposals that the administrator has ever approved, and of those that they now reject. */
   readonly #approved = new Set<string>();
   #rejected = new Set<string>();
@@ -52,13 +55,13 @@ export class Rosters {
   constructor(options: RostersOptions) {
     this.#options = options;
     this.#mailbox = new Mailbox(options.dataDir, "roster", options.log);
-    this.#recent = new RecentReplacement(options.cluster, () => options.historyCheck.isIntact);
   }
 
-  /** Whether the administrator has approved this request by approving the replacement of a node. */
+  /** Whether this request needs no verdict: it follows an approved replacement, or serves a node that missed the generation. */
   covers(record: KeyRecord, request: RedealRequest): boolean {
-    const { cluster } = this.#options;
-    return isApprovedReplacement(cluster, record, request, this.#approved, this.#recent.roster);
+    return isAutomaticMove(this.#options.cluster, record, request, this.#approved, (node) =>
+      confirmsAbsence(this.#options, record, node),
+    );
   }
 
   /** Call this every second. It never rejects. */
@@ -171,9 +174,7 @@ export class Rosters {
     const { cluster, directory, node, now } = this.#options;
     // A replacement stays on the console until the keys have moved, because a resharing may need more approvals than it had.
     const unfinished = new Set(
-      directory.active.flatMap(
-        ({ outline }) => successionOf(cluster, outline, this.#recent.roster)?.rosters ?? [],
-      ),
+      directory.active.flatMap(({ outline }) => successionOf(cluster, outline)?.rosters ?? []),
     );
     const late = cluster.rosters.flatMap((before, index) => {
       const next = cluster.rosters[index + 1];

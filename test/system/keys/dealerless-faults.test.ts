@@ -28,19 +28,21 @@ describe("a key generation by the nodes, requested by Knot,", function () {
   });
 
   const keymgr = () => cluster.run("keymgr", "-c", cluster.path("k/knot.conf"), zone, "generate");
-  const attempts = async () => (await storedBodies(cluster, "THSM_KEY", "joint-proposed")).length;
+  const attempts = async () =>
+    (await storedBodies(cluster, "THSM_KEY", "joint-proposed")).filter((one) => !one["redeal"]);
 
+  /** Judges by the generation's own attempts, because the daemon gives a running node its share soon afterwards. */
   async function expectKeyWithout(nodes: string[], mostAttempts: number): Promise<void> {
-    const before = await attempts();
+    const { length: before } = await attempts();
     const { code, text } = await keymgr();
     expect(code, text + (await cluster.log("pkcs11d"))).to.equal(0);
-    expect((await attempts()) - before).to.be.within(1, mostAttempts);
-    const newest = (await client.keys("dns")).at(-1);
-    expect(newest).to.deep.include({
-      algorithm: "p256",
-      threshold: 3,
-      lacking: nodes,
-      exposures: [],
+    const made = (await attempts()).slice(before);
+    expect(made.length).to.be.within(1, mostAttempts);
+    const newest = (await client.keys("dns")).at(-1)!;
+    expect(newest).to.deep.include({ algorithm: "p256", threshold: 3, exposures: [] });
+    expect(made.at(-1)).to.deep.include({
+      key: newest.keyId,
+      dealers: newest.parties.flatMap((node, i) => (nodes.includes(node) ? [] : i + 1)),
     });
   }
 

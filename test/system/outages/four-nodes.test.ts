@@ -8,8 +8,8 @@ import { createCustodians } from "../../support/custodians.js";
 import { Machines } from "../../support/joined-cluster.js";
 import { zone, type Knot } from "../../support/knot.js";
 import { needs, slow } from "../../support/needs.js";
-import { sayAt } from "../../support/new-nodes.js";
 import { procedure } from "../../support/steps.js";
+import { until } from "../../support/until.js";
 
 const nodes = ["n1", "n2", "n3", "n4"];
 const hosts = ["s1", ...nodes, "client", "aud"];
@@ -79,16 +79,13 @@ describe("four nodes with P-256 keys and custodian backups", function () {
   });
 
   step(
-    "give a node that missed a key generation its share in a redeal, after which another node may fail",
+    "give a node that missed a key generation its share without approvals, after which another node may fail",
     async () => {
-      await machines.start("n4");
       expect(await findingsOf(machines)).to.include("key-lacks-shares");
       const [key] = await incomplete();
-      await Promise.all([
-        machines.ok("key", "redeal", key!.keyId, "--reason", "n4 is back"),
-        ...["n1", "n2", "n3"].map((node) => sayAt(machines.at(node, "node.toml"), "n4 is back")),
-      ]);
-      expect(await incomplete()).to.deep.equal([]);
+      await machines.start("n4");
+      await until("n4 has its share", async () => (await incomplete()).length === 0);
+      expect(await findingsOf(machines)).to.not.include("key-lacks-shares");
       await machines.crash("n2");
       await signWith(key!);
     },
