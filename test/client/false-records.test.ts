@@ -15,6 +15,7 @@ import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { cluster, say } from "../keys/members.js";
 import { examples } from "../streams/examples.js";
 import { failure } from "../support/errors.js";
+import { rosterCluster } from "../support/rosters.js";
 
 const proposal = { ...examples["proposed"]?.body };
 const { signal } = new AbortController();
@@ -91,6 +92,32 @@ describe("a false key record that another client has published", () => {
     };
     await failure(importAfter("eve"), "ERR_ABORTED");
     await failure(importAfter("bob"), "ERR_CONFLICT");
+  });
+
+  it("does not replace the operator's answer on whether an unrecorded key had a guard", async () => {
+    const { path } = await writeBackup();
+    let requires: unknown;
+    const check = (options: { requires: unknown }): never => {
+      ({ requires } = options);
+      return proceed();
+    };
+    const context = {
+      bus: { keys: keysWith([], "") },
+      cluster: rosterCluster(),
+      client: "alice",
+      check,
+    };
+    const restore = (answer: object): Promise<unknown> => {
+      const options = { backups: [path], exchange: dir, reason: "lost", asNew: true, ...answer };
+      return restoreKeys(context as never, options, signal);
+    };
+    expect((await failure(restore({}), "ERR_CONFLICT")).message).to.include("--unguarded");
+    await failure(restore({ locked: true }), "ERR_ABORTED");
+    expect(requires).to.include("guard");
+    for (const answer of [{ locked: false }, { isRehearsal: true }]) {
+      await failure(restore(answer), "ERR_ABORTED");
+      expect(requires).to.equal(undefined);
+    }
   });
 
   it("does not block a restore by using the key's id, whereas the genuine key does", async () => {

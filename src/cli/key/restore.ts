@@ -30,6 +30,7 @@ interface RestoreFlags extends RedealFlags {
   readonly all?: boolean;
   readonly asNew?: boolean;
   readonly locked?: boolean;
+  readonly unguarded?: boolean;
   readonly undestroyable?: boolean;
   readonly dnskeys?: string;
   readonly rehearse?: boolean;
@@ -72,6 +73,7 @@ export function addRestore(
       .option(selectionFlag, selectionFlags[selectionFlag])
       .option("--as-new", "restore unrecorded or destroyed keys under new ids")
       .option("--locked", "for a guarded KSK: it signs nothing until it has a new guard")
+      .option("--unguarded", "with --as-new: no key has got a guard that its files do not show")
       .option("--undestroyable", "with --as-new: only node administrators can erase the new keys")
       .option(
         "--token <name>",
@@ -117,8 +119,9 @@ itself, or its DNSKEY record. With --as-new and --dnskeys, the command ends with
 the keymgr commands for a Knot that has lost its database.
 See docs/keys/backup.md.
 
-A guarded key is locked afterwards, until it has a new guard. Always add
---locked for such a key, because the cluster may have lost its guard's record.
+A guarded key is locked afterwards, until it has a new guard. If the cluster has
+no record of a key, and its files show no guard, the command needs --locked or
+--unguarded, because the files may be outdated.
 
 Examples:
   thsm backup restore --rehearse --exchange /media/stick throwaway.backup
@@ -188,7 +191,7 @@ export function restoreOptionsOf(flags: RestoreFlags): Omit<RestoreOptions, "bac
   const {
     rehearse: isRehearsal = false,
     asNew = false,
-    locked = false,
+    locked = flags.unguarded === true ? false : undefined,
     undestroyable = false,
   } = flags;
   const loss = asNew ? "the keys are destroyed or unrecorded" : "too many nodes are lost";
@@ -200,7 +203,7 @@ export function restoreOptionsOf(flags: RestoreFlags): Omit<RestoreOptions, "bac
     without,
     isRehearsal,
     asNew,
-    locked,
+    ...(locked === undefined ? {} : { locked }),
     undestroyable,
     timeoutMs: wait * 60_000,
     ...(nodes === undefined ? {} : { nodes }),

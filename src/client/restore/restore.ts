@@ -7,6 +7,7 @@ import { requireDealer } from "../../keys/dealers.js";
 import { wasActivated } from "../../keys/dealing.js";
 import { needsGuard } from "../../keys/guard-record.js";
 import type { KeyRecord } from "../../keys/key-record.js";
+import { listText } from "../../util/key-groups.js";
 import type { RedealResult, RestoreOptions } from "../api.js";
 import { chooseBackups, type ChosenBackup } from "./choose.js";
 import type { IndexedContext, RestoreContext } from "./context.js";
@@ -73,6 +74,18 @@ async function restore(
       const locked = found.locked || wasLocked(context, one.backup);
       return { backup: one.backup, protections: { ...found, locked } };
     });
+    const doubtful = keys.filter(
+      ({ protections }, i) => !protections.locked && chosen[i]?.record?.state !== "destroyed",
+    );
+    const isAnswered = options.locked !== undefined || options.isRehearsal === true;
+    if (doubtful.length > 0 && !isAnswered && context.cluster.roster !== undefined) {
+      for (const { protections } of doubtful)
+        for (const text of protections.remarks) onRemark?.(text);
+      throw new HsmError(
+        "ERR_CONFLICT",
+        `THSM_KEY has no record of ${listText(doubtful.map(({ protections }) => protections.label))}, and the files cannot show a guard from after their dates. Restore each key that had a guard with its file and --locked. For the others, repeat the command with --unguarded`,
+      );
+    }
     return await restoreAsNew(context, keys, options, signal);
   }
   const locked = chosen.flatMap(({ backup, record }) =>

@@ -258,10 +258,10 @@ describe("the recovery from backups after every machine is lost:", function () {
       await install(fresh, custodians);
       knot = await knotOn(fresh, ["manual: on"]);
       await recoveryDirectory(knot, zones);
-      const { code, text } = await answered(
-        (onScreen) => knot.shell(commandsOf("Restore the keys"), onScreen),
-        survivors,
-      );
+      const question = await knot.shell(commandsOf("Restore the keys"));
+      expect(question.text).to.match(/as of 20[^]*--unguarded.*ERR_CONFLICT/);
+      const answer = `${commandsOf("Restore the keys").trim()} --unguarded`;
+      const { code, text } = await answered((onScreen) => knot.shell(answer, onScreen), survivors);
       expect(code, text).to.equal(0);
       expect(await keysOn(fresh)).to.have.lengthOf(4);
       const commands = text.match(/^ +keymgr .*/gm)!;
@@ -276,7 +276,7 @@ describe("the recovery from backups after every machine is lost:", function () {
   step(
     "restoring the whole backup directory brings back the remaining keys, with their restrictions",
     async () => {
-      const restore = "thsm backup restore --as-new --exchange exchange thsm-backup";
+      const restore = "thsm backup restore --as-new --unguarded --exchange exchange thsm-backup";
       let screen = "";
       const asked = await asking((show) =>
         knot.shell(restore, (text) => (show(text), (screen += text))),
@@ -315,7 +315,15 @@ describe("the recovery from backups after every machine is lost:", function () {
   for (const archive of [...archivesWithBackups, ...archivesWithStateFiles]) {
     step(`the new cluster restores keys from the backups in ${archive}`, async () => {
       const released = await unpackBackups(archive, kept.root);
-      const restore = ["--json", "backup", "restore", "--as-new", "--exchange", knot.at(archive)];
+      const restore = [
+        "--json",
+        "backup",
+        "restore",
+        "--as-new",
+        "--unguarded",
+        "--exchange",
+        knot.at(archive),
+      ];
       const { code, text, stdout } = await answered(
         (onScreen) => fresh.root.thsmOnScreen(onScreen, ...restore, released.directory),
         released.custodians,
