@@ -474,9 +474,10 @@ export class Client implements HsmClient {
 
   async keepKey(keyId: string, options: CallOptions = {}): Promise<void> {
     const bus = await this.#current(options);
-    if (this.#record(bus, keyId).state !== "destroyed") {
+    // The second event tells status that a person knows of the deletion.
+    const events = this.#cluster.roster === undefined ? 1 : 2;
+    for (let i = 0; i < events && this.#record(bus, keyId).state !== "destroyed"; i++)
       await this.#updateKey(keyId, () => [{ type: "kept" }], options);
-    }
     // Another client may have destroyed the key just before `kept` was stored.
     const record = this.#record(bus, keyId);
     if (record.state === "destroyed") {
@@ -597,6 +598,10 @@ export class Client implements HsmClient {
         batch,
         timeoutMs,
         onSigning: () => this.#dealers.signing(),
+        onUse: (record) => {
+          // Only a daemon follows replacements.
+          if (this.#replacements && this.#cluster.roster) void this.#expiring?.keepInUse(record);
+        },
         onClosed: () => this.#sessions.delete(session),
       },
       token,

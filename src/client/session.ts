@@ -32,6 +32,7 @@ type TaskFor = (key: ThresholdKey, record: KeyRecord) => Task;
 export interface SessionContext extends LanesContext {
   readonly client: string;
   readonly timeoutMs: number;
+  readonly onUse?: (record: KeyRecord) => void;
   readonly onClosed?: () => void;
 }
 
@@ -98,6 +99,7 @@ export class Session implements SigningSession {
     const startMs = this.#outage.begin();
     const task = taskFor(key, record);
     requireAllowed(task, record);
+    this.#context.onUse?.(record);
     const item = new CallItem(call, key, task, this.#outage, startMs);
     this.#lanes.add(record, key, task.input, item);
   }

@@ -23,8 +23,10 @@ export interface RecentEvent {
 export interface KeyTimes {
   /** By key: the present backup, the client that has recorded it, and when the key was first seen active with it. */
   readonly backups: Map<string, { hash: string; client: string; time: string; activeAt?: string }>;
-  /** By key: when it was last destroyed, or an application last deleted it. */
+  /** By key: when it was last destroyed, or an application last deleted it. `thsm key keep` removes the entry. */
   readonly deleted: Map<string, string>;
+  /** By key: the client that last cancelled that deletion. */
+  keepers?: Map<string, string>;
   readonly events: RecentEvent[];
   /** The newest roster that the stream has shown. */
   roster: number;
@@ -45,11 +47,18 @@ export function noteKeyEvent(
   const { keyId, label, state } = record;
   const client = "client" in event ? event.client : "";
   const isDestroyed = state === "destroyed" && before?.state !== state;
-  if (isDestroyed || record.letGo.size > (before?.letGo.length ?? 0))
+  if (isDestroyed || record.letGo.size > (before?.letGo.length ?? 0)) {
     times.deleted.set(keyId, time);
+    times.keepers?.delete(keyId);
+  }
   if (isDestroyed && !record.wasBound)
     addEvent(times, { kind: "destruction", time, keyId, label, text: `by client ${client}` });
-  if (state === "active" && before?.state === "destroyed")
+  const isRevived = state === "active" && before?.state === "destroyed";
+  // Each daemon that uses the key cancels its deletion once. `keepKey` does so twice.
+  const isKept = event.type === "kept" && times.deleted.has(keyId);
+  if (isRevived || (isKept && times.keepers?.get(keyId) === client)) times.deleted.delete(keyId);
+  else if (isKept) (times.keepers ??= new Map()).set(keyId, client);
+  if (isRevived)
     addEvent(times, { kind: "revival", time, keyId, label, text: `by client ${client}` });
   if (before !== undefined && before.dealings[0] !== record.dealing.hash) {
     const last = exposuresOf(record).at(-1);

@@ -1,6 +1,7 @@
 /** @module What status concludes from the machines' reports and their units. */
 import { expect } from "chai";
 import { renderDashboard } from "../../src/reports/dashboard/page.js";
+import { findingsOfDeletions } from "../../src/diagnosis/cluster/keys-in-use.js";
 import type { KeyOverview } from "../../src/diagnosis/cluster/key-overview.js";
 import {
   findingsOfMachines,
@@ -228,6 +229,37 @@ describe("a machine's health report", () => {
     };
     expect(found(["ns", "other"])).to.deep.equal([]);
     expect(found(["other"])[0]?.text).to.include("--client");
+  });
+});
+
+describe("the warning on a key that an application has deleted", () => {
+  function textOf(
+    letGo: string[],
+    deletedAt: string,
+    fields: Partial<MachineReport> = { zones },
+  ): string {
+    const overview = keys("active", deletedAt);
+    Object.assign(overview.summaries[0]!, { letGo, label: "ksk" });
+    const cluster = { mayUse: (client: string) => client !== "eve", roster: {} as never };
+    return findingsOfDeletions(cluster, reports(fields), overview)
+      .map(({ text }) => text)
+      .join();
+  }
+
+  it("names the zone of another client's signer that has listed the key since", () => {
+    expect(textOf(["other"], ago(60))).to.match(/example.com KSK 12345.*on ns needs it/);
+  });
+
+  it("is absent after the end of a rollover, and for the report of another token's client", () => {
+    expect(textOf(["ns"], ago(60))).to.equal("");
+    expect(textOf(["other"], ago(5))).to.equal("");
+    expect(textOf(["other"], ago(60), { zones: [] })).to.equal("");
+    expect(textOf(["other"], ago(60), { zones, name: "eve" })).to.equal("");
+  });
+
+  it("lasts for a week after a daemon has cancelled the deletion, even if no zone is watched", () => {
+    expect(textOf([], ago(6 * 86_400), {})).to.match(/key ksk .*was cancelled/);
+    expect(textOf([], ago(8 * 86_400), {})).to.equal("");
   });
 });
 

@@ -50,6 +50,27 @@ function after(...messages: readonly StoredMessage[]): KeyRecord {
   return record;
 }
 
+describe("the record that an application has deleted a key", () => {
+  const letGo = byClient("let-go", "alice");
+  const keptBy = (client: string, ms: number) => byClient("kept", client, { time: at(ms) });
+  function isRecorded(...events: readonly StoredMessage[]): boolean {
+    const lives = new KeyTracker(cluster);
+    for (const message of [...announce(all, 1, "alice", "bob"), ...active, ...events])
+      lives.apply(message);
+    return lives.times.deleted.has(keyId);
+  }
+
+  it("outlives the cancellations of several daemons, but not a client's second one", () => {
+    expect(isRecorded(letGo, keptBy("bob", 1), keptBy("alice", 1))).to.equal(true);
+    expect(isRecorded(letGo, keptBy("bob", 1), keptBy("bob", 2))).to.equal(false);
+  });
+
+  it("outlives a daemon's cancellation of a repeated deletion", () => {
+    const again = byClient("let-go", "alice", { time: at(2) });
+    expect(isRecorded(letGo, keptBy("bob", 1), again, keptBy("bob", 3))).to.equal(true);
+  });
+});
+
 describe("the subject reserved for the nodes' settings announcements", () => {
   it("cannot be used as the id of a new key", () => {
     const event = { ...examples["proposed"]?.body, key: settingsKey } as KeyProposed;

@@ -10,7 +10,8 @@ import { oneLine } from "../../util/one-line.js";
 import { describeDestruction, warningsAfterDestruction } from "../../reports/key/changes.js";
 import { idToDestroy, chooseDestroyed, destroyedKeys } from "../../procedures/key/select.js";
 import { backupsOf, chooseKey } from "../../procedures/choose-key.js";
-import { withClient } from "../../procedures/member-config.js";
+import { requireUnused } from "../../procedures/key/in-use.js";
+import { configFile, withClient } from "../../procedures/member-config.js";
 import { countOf } from "../spellings.js";
 
 export function addKeyDestroy(key: Command, program: Command): void {
@@ -20,6 +21,7 @@ export function addKeyDestroy(key: Command, program: Command): void {
     .usage("[options] <key>")
     .argument("[key]", "the key's label, id, id prefix or CKA_ID")
     .option("--token <name>", "search only this token")
+    .option("--force", "destroy it even if a signer still needs it, which stops that zone")
     .option(
       "--wait [duration]",
       "wait until every node has erased its share or started its delay; in seconds, or with a unit such as 2h",
@@ -27,6 +29,8 @@ export function addKeyDestroy(key: Command, program: Command): void {
     .addHelpText(
       "after",
       `
+The command refuses a key that a name server reports for one of its zones.
+
 The key stops signing immediately. Each node keeps its share for the deletion
 delay (destroyDelayDays in its node.toml). During that time, 'thsm key keep'
 revives the key. A node that is down starts its delay when it returns.
@@ -49,6 +53,7 @@ Exit codes: 0 the destruction is recorded, 1 usage error, 2 failure.`,
       await withClient(options, async (client) => {
         await login(options, client);
         const keyId = await idToDestroy(client, flags.token, wanted);
+        if (flags.force !== true) await requireUnused(client, configFile(options), keyId);
         const backups = await backupsOf(client);
         const hasBackup = backups.some((one) => one.keyId === keyId);
         const progress = showProgress();
@@ -75,6 +80,7 @@ Exit codes: 0 the destruction is recorded, 1 usage error, 2 failure.`,
 
 interface DestroyFlags {
   readonly token?: string;
+  readonly force?: boolean;
   readonly wait?: string | true;
 }
 

@@ -1,11 +1,12 @@
 /**
  * @module Destroys session keys whose lease has expired, and keys whose scheduled deletion is due. Every client
- * of the token does this.
+ * of the token does this. A daemon instead cancels the deletion of a key that its applications still use.
  */
 import { describeError } from "../../errors.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import type { StoredKey } from "../../keys/key-table.js";
 import type { Bus } from "../bus.js";
-import { decideDestruction } from "./decisions.js";
+import { decideDestruction, publishDecision } from "./decisions.js";
 
 const sweepMs = 1000;
 /** The delay before a failed publication is retried. */
@@ -30,6 +31,20 @@ export class ExpiringKeys {
 
   close(): void {
     clearInterval(this.#timer);
+  }
+
+  /** It never revives a key, so a signer cannot undo `thsm key destroy`. Never rejects. */
+  async keepInUse(record: KeyRecord): Promise<void> {
+    const { keyId: key, letGo } = record;
+    if (letGo.size === 0 || letGo.has(this.#client) || this.#triedMs.has(key)) return;
+    this.#triedMs.set(key, performance.now());
+    const failure = await publishDecision(this.#bus, this.#client, record, { type: "kept" }).catch(
+      describeError,
+    );
+    this.#bus.log.error(
+      { event: "key-in-use-deleted", key, clients: [...letGo], failure },
+      "another client has deleted a key that still signs here; cancelling the deletion",
+    );
   }
 
   /** Does nothing while the identity is locked. Never rejects. */

@@ -36,6 +36,7 @@ import { findingsOfGuards, guardedKeysOf } from "./guards.js";
 import { rosterFingerprint } from "../../identity/roster-text.js";
 import { clusterFaultsOf } from "../../streams/layout/faults.js";
 import { connectViewer, readMachine, type Viewer } from "./viewer.js";
+import { findingsOfDeletions } from "./keys-in-use.js";
 import { fetchReports, observe, type Observed } from "./observe.js";
 import { noKeys, overviewOf, type KeyOverview } from "./key-overview.js";
 import {
@@ -371,6 +372,7 @@ async function collectStatus(
     ...direct,
     ...reported.filter((one) => !isPendingStep(one, reports)),
     ...findingsOfPulses(reports, (await relayed).silences),
+    ...(lives ? findingsOfDeletions(cluster, reports, lives) : []),
     ...(lives ? [...lost, ...findingsOfCopies(lives.records, lives.whereabouts)] : []),
   ];
   const standing = withZoneFaults(

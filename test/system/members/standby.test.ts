@@ -1,8 +1,10 @@
 /** @module Two name servers with one token: what a program of one destroys, the other still needs. */
 import { createHash } from "node:crypto";
+import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
 import { connect, type HsmClient } from "../../../src/client/index.js";
+import { clusterStatus } from "../../../src/diagnosis/index.js";
 import { readCluster } from "../../../src/identity/cluster.js";
 import { readIdentityFile } from "../../../src/identity/identity-file.js";
 import { silentLogger } from "../../../src/log.js";
@@ -92,6 +94,29 @@ describe("a token that two name servers share", function () {
     // Both clients destroy a key that is due, so both may do it at the same moment.
     const others = findings.filter(({ code }) => code !== "AUDIT_KEY_EVENT_REPEATED");
     expect(withoutReceipts(others)).to.deep.equal([]);
+  });
+
+  it("cancels the deletion of a key with which the other server's daemon signs, and pages until somebody keeps the key", async () => {
+    await cluster.startDaemon();
+    const made = { token: "dns", algorithm: "p256", label: "ksk", id: Uint8Array.of(11) } as const;
+    const { keyId } = await standby.generateKey(made);
+    const isScheduled = async (): Promise<boolean> =>
+      (await standby.keys("dns")).some((key) => key.keyId === keyId && key.letGo !== undefined);
+    const paged = async (): Promise<string[]> =>
+      (await clusterStatus(cluster.env["THSM_CONFIG"]!)).findings.flatMap(({ code, keys = [] }) =>
+        code === "key-destroyed" ? keys : [],
+      );
+    await standby.letKeyGo(keyId, new Date(Date.now() + 3_600_000));
+    await until("the daemon has read the deletion", async () => {
+      await writeFile(cluster.path("data"), data);
+      const files = ["--input-file", cluster.path("data"), "--output-file", cluster.path("sig")];
+      const { code, text } = await tool("--sign", "--mechanism", "ECDSA", "--id", "0b", ...files);
+      expect(code, text).to.equal(0);
+      return !(await isScheduled());
+    });
+    expect(await paged()).to.deep.equal([keyId]);
+    await standby.keepKey(keyId);
+    expect(await paged()).to.deep.equal([]);
   });
 
   it("fails a redeal, or a dealt key's first refresh, while the other name server is down, and the error names that server", async () => {
