@@ -176,7 +176,7 @@ export interface KeyInfo {
   /** The names of the key's nodes. Party i is at index i−1. */
   readonly parties: readonly string[];
   /**
-   * The nodes that have no share until the next redeal, because they were down during the dealing,
+   * The nodes that have no share until the key is reshared, because they were down during the dealing,
    * were added later, or are retired.
    */
   readonly lacking: readonly string[];
@@ -491,7 +491,7 @@ export interface RestoreOptions extends Omit<RedealOptions, "wishes" | "backup">
   readonly isRehearsal?: boolean;
   /** Restore the keys that are not recorded in the audit log, as new keys on all nodes. */
   readonly asNew?: boolean;
-  /** Lock the new keys until they have a guard, and refuse a recorded key that has no lock. This is implied if the backup or the audit log shows a lock or guard. */
+  /** Lock the new keys until they have a guard, and refuse a recorded key that has no lock. This is implied if the backup or the audit log shows a lock or guard. Otherwise a key that the audit log lacks needs `true` or `false`. */
   readonly locked?: boolean;
   /** Make the new keys undestroyable. This is implied if a key's state file or the audit log shows that it was. */
   readonly undestroyable?: boolean;

@@ -302,7 +302,8 @@ export const faultTable = {
     onHost: "endangers",
   },
   "key-destroyed": {
-    meaning: "A token has no active key.",
+    meaning:
+      "A token has no active key, or an application has deleted a key that a signer still uses.",
     urgency: "urgent",
     doctor: "KEY_SHARES",
     remedy: "keepKey",

@@ -51,7 +51,7 @@ describe("in thsm status, the zones of a name server", function () {
 
   async function destroyKeys(zone: string): Promise<void> {
     for (const { keyId, name } of status.margins)
-      if (name?.startsWith(`${zone} `)) await cluster.thsmJson("key", "destroy", keyId);
+      if (name?.startsWith(`${zone} `)) await cluster.thsmJson("key", "destroy", keyId, "--force");
   }
 
   before(async () => {
@@ -207,7 +207,10 @@ describe("in thsm status, the zones of a name server", function () {
         // The dropped zone must not hide the loss of another zone's key.
         const [key] = status.zones!.find(({ zone }) => zone === "a.test")!.keys;
         const { keyId } = status.margins.find(({ name }) => name === `a.test ${key}`)!;
-        await cluster.thsmJson("key", "destroy", keyId, "--wait");
+        const refused = await cluster.thsm("key", "destroy", keyId);
+        expect(refused.text).to.include(`needs it as a.test ${key}`).and.include("ERR_CONFLICT");
+        expect(await report()).to.include({ "a.test": "valid" });
+        await cluster.thsmJson("key", "destroy", keyId, "--force", "--wait");
         expect(await report()).to.include({ "a.test": "key-lost" });
         await cluster.thsmJson("key", "keep", keyId);
         await destroyKeys("m.test");

@@ -130,7 +130,7 @@ describeSite("the manual's procedures for members", (step) => {
     section.skip("thsm node reject", "thsm key show");
     const [KEYID = "", other = ""] = await site.keyIds();
     const generate = "thsm key generate --label own --algorithm ed25519 --client alice";
-    await site.run("alice", `${generate} && thsm key destroy ${KEYID}`);
+    await site.run("alice", `${generate} && thsm key destroy --force ${KEYID}`);
     await site.run("nats1", section.command("thsm agent set"));
     const screen = await change(site, section.command("thsm cluster change"), 3);
     expect(screen).to.include("allows only retired clients");

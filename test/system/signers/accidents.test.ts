@@ -218,7 +218,7 @@ needs(newerKnot).describe("an active and a standby Knot signer", function () {
     const key = (await (await cluster.client()).keys("dns")).find(
       (one) => Buffer.from(one.id).toString("hex") === id,
     );
-    await standby.shell(`thsm key destroy ${key?.keyId}`);
+    await standby.shell(`thsm key destroy --force ${key?.keyId}`);
     standby.startWatch();
     await problem(standby, "from the token failed");
     await dns.takeOver();
