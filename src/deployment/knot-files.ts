@@ -30,9 +30,7 @@ acl:
 policy:
   - id: threshold
     keystore: hsm
-    algorithm: rsasha256
-    ksk-size: 2048
-    zsk-size: 2048
+    algorithm: ecdsap256sha256
     # Threads wait for the cluster, which signs their requests in batches. They need no cores of their own.
     signing-threads: 32
     # The time to repair the cluster before signatures expire.

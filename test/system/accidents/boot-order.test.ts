@@ -153,7 +153,7 @@ describe("after a power cut", function () {
     before(async () => {
       await machine.succeed("mkdir", ["-p", "/run/knot", "/var/lib/knot"]);
       await machine.succeed("mount", ["-t", "tmpfs", "tmpfs", "/var/lib/knot"]);
-      knot = guide("knot", { rsasha256: "ecdsap256sha256" });
+      knot = guide("knot", {});
       await knot.follow("Configure");
       await knot.follow("Create a zone");
       const { text: conf } = await machine.succeed("cat", ["/etc/knot/knot.conf"]);
@@ -270,8 +270,7 @@ describe("after a power cut", function () {
       const bind = guide("bind", {
         "port 53": `port ${port}`,
         "-p 53": `-p ${port}`,
-        "rsasha256 2048": "ecdsap256sha256",
-        "-g bind": "-g root",
+        "chgrp bind": "chgrp root",
         "recursion no;": "recursion no; notify no;",
       });
       const isSigned = async (): Promise<boolean> =>

@@ -50,7 +50,9 @@ describe("a caching resolver that validates a zone during the manual's procedure
   });
 
   it("accepts the zone for ten days, but not longer, under the short first SKR of a migration to an offline KSK", async () => {
-    const watched = await watch(await start({ "zsk-lifetime: 30d": "zsk-lifetime: 11d" }));
+    const watched = await watch(
+      await start({ "zsk-lifetime: 30d": "zsk-lifetime: 11d\n    zone-max-ttl: 1h" }),
+    );
     await watched.follow("existing-zones", "Prepare Knot");
     watched.changes["ksk1"] = await watched.shell("cat old-ksk.id");
     await watched.followOnCeremonyHost("existing-zones", "Keep a KSK in the token");

@@ -17,6 +17,8 @@ import { Site, type Algorithm, type Changes, type Zone } from "./site.js";
 import { hour, WatchedZone } from "./watched-zone.js";
 
 const page = "existing-zones";
+/** As the page asks. */
+const withMaxTtl = { "dnskey-ttl: 1h": "dnskey-ttl: 1h\n    zone-max-ttl: 1h" };
 const inFiles = { "keystore: hsm": "" };
 /** The parent's, in resolver.ts. */
 const dsTtl = day;
@@ -154,11 +156,11 @@ describe("a zone that Knot already signs, as a caching resolver sees it,", funct
   }
 
   async function startOnline(algorithm: Algorithm, changes: Changes = {}): Promise<Zone> {
-    const zone = await site.startZone("Knot", algorithm, changes, "online");
+    const zone = await site.startZone("Knot", algorithm, { ...withMaxTtl, ...changes }, "online");
     await until("Knot has signed", async () =>
       (await dig(zone.port, "example.com SOA")).includes("RRSIG"),
     );
-    await zone.guide("knot", { "86400": "0" }).follow("Confirm the new DS record");
+    await zone.host.succeed("knotc", ["-b", "zone-ksk-submitted", "example.com"]);
     return zone;
   }
 

@@ -97,7 +97,7 @@ export class Site {
     const cluster = this.#cluster;
     const changes = {
       ksk1: label,
-      "--algorithm rsa": `--algorithm ${algorithm}`,
+      "--algorithm p256": `--algorithm ${algorithm}`,
       "--quorum 2": `--quorum 2 ${guardFlags}`,
     };
     const guide = (more: Changes = {}): Guide =>
@@ -263,10 +263,11 @@ function serverChanges(algorithm: Algorithm, port: number, controlPort: number):
     // The Knot in .tools has other default paths.
     "keymgr example": "keymgr -c /etc/knot/knot.conf example",
     "knotc -b": "knotc -c /etc/knot/knot.conf -b",
-    "-g bind": "-g root",
+    "chgrp bind": "chgrp root",
     "recursion no;": "recursion no; notify no;",
-    "algorithm: rsasha256": `algorithm: ${algorithm}`,
-    ...(algorithm === "rsasha256" ? {} : { "rsasha256 2048": algorithm }),
+    // The indentation leaves the commands that change an algorithm alone.
+    "    algorithm: ecdsap256sha256": `    algorithm: ${algorithm}`,
+    "algorithm ecdsap256sha256": `algorithm ${algorithm}${algorithm === "rsasha256" ? " 2048" : ""}`,
     ...(algorithm === "ed25519" ? { 'sk key-store "thsm"': "sk" } : {}),
   };
 }

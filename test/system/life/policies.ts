@@ -49,13 +49,11 @@ export function knotPolicy(timers: Timers, parentPort: number): Changes {
     "rrsig-refresh: 7d": `rrsig-refresh: ${refresh}
     rrsig-pre-refresh: ${ttl}
     rrsig-lifetime: ${signature}`,
-    "submission:\n  - id: parent": `remote:
-  - id: com
-    address: 127.0.0.1@${parentPort}
-submission:
-  - id: parent
-    parent: com
-    check-interval: ${ttl}`,
+    "203.0.113.1": `127.0.0.1@${parentPort}`,
+    "parent: resolver": "parent: resolver",
+    "check-interval: 10m": `check-interval: ${ttl}`,
+    "parent-delay: 1h": "",
+    "delete-delay: 14d": "",
   };
 }
 

@@ -1,14 +1,13 @@
 /** @module The KSK rollover, an outage and a restore of the single signer in docs/guides/knot.md, with a caching resolver as the judge. */
-import { readFile, writeFile } from "node:fs/promises";
 import { expect } from "chai";
 import { compile } from "../../support/compile.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { rejection } from "../../support/errors.js";
 import { need, needs, slow } from "../../support/needs.js";
 import { until } from "../../support/until.js";
-import { isInstalled, type Changes, type Program } from "../ceremony/site.js";
+import { isInstalled, type Program } from "../ceremony/site.js";
 import { hour } from "../ceremony/watched-zone.js";
-import { ServedZone } from "./served-zone.js";
+import { dsCheck, ServedZone } from "./served-zone.js";
 
 /** One step of a rollover with the guide's policy, and a margin. */
 const rolloverStep = 2 * hour + 60;
@@ -41,11 +40,23 @@ describe("a zone behind a secondary and a caching resolver", function () {
     needs(slow).it(
       "becomes bogus if the new KSK is confirmed to Knot before the DS TTL has passed",
       async () => {
-        expect((await rejection(rollKsk({ "86400": "3600" }), Error)).message).to.include(
-          "status: SERVFAIL",
-        );
+        const confirm = (): Promise<string> =>
+          zone.active.shell("knotc -b zone-ksk-submitted example.com");
+        expect((await rejection(rollKsk(confirm), Error)).message).to.include("status: SERVFAIL");
       },
     );
+
+    it("keeps a retired ZSK for the zone's longest TTL", async () => {
+      await zone.active.shell(`knotc zone-begin example.com
+        knotc zone-set example.com long 86400 TXT cached
+        knotc zone-commit example.com`);
+      await zone.active.guide("knot").follow("Roll the ZSK");
+      await zone.check();
+      for (const seconds of [rolloverStep, 24 * hour]) await zone.wait(seconds);
+      expect(await zone.tags("ZSK")).to.have.length(2);
+      await zone.wait(rolloverStep);
+      expect(await zone.tags("ZSK")).to.have.length(1);
+    });
 
     it("is signed again after an outage, and keeps its valid signatures", async () => {
       const { active, clock } = zone;
@@ -98,38 +109,20 @@ describe("a zone behind a secondary and a caching resolver", function () {
     });
   }
 
-  async function rollKsk(changes: Changes = {}): Promise<void> {
+  async function rollKsk(afterChange?: () => Promise<unknown>): Promise<void> {
     const [old] = await zone.tags("KSK");
     await zone.active.guide("knot").follow("Roll the KSK");
     await zone.check();
     // The resolver fetches the old DS record just before the parent replaces it.
     await zone.wait(25 * hour);
     await zone.replaceDs();
-    await confirmDs(changes);
-    await zone.wait(rolloverStep);
+    await afterChange?.();
+    for (const seconds of [dsCheck, rolloverStep, 23 * hour + 60]) await zone.wait(seconds);
     expect(await zone.tags("KSK"))
       .to.have.length(1)
       .and.not.include(old);
-  }
-
-  /** The page's `sleep` moves the zone's clock. */
-  async function confirmDs(changes: Changes = {}): Promise<void> {
-    const guide = zone.active.guide("knot", { ...changes, "sleep ": "sh nap " });
-    await writeFile(
-      guide.path("nap"),
-      "echo $1 >seconds; while [ -s seconds ]; do sleep 0.05; done",
+    expect(await zone.active.shell("keymgr example.com list"), "the undeleted keys").to.include(
+      ` ${old} KSK`,
     );
-    await writeFile(guide.path("seconds"), "");
-    let hasEnded = false;
-    await Promise.all([
-      guide.follow("Confirm the new DS record").finally(() => (hasEnded = true)),
-      until("the confirmation", async () => {
-        const seconds = await readFile(guide.path("seconds"), "utf8");
-        if (seconds !== "")
-          await zone.wait(Number(seconds)).finally(() => writeFile(guide.path("seconds"), ""));
-        return hasEnded;
-      }),
-    ]);
-    await zone.check();
   }
 });

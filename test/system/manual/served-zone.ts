@@ -15,6 +15,9 @@ import { Machine } from "../programs/machine.js";
 
 const newerKnot = fileURLToPath(new URL("../../../../.tools/knot", import.meta.url));
 
+/** The guide's `check-interval`, and a margin. */
+export const dsCheck = 660;
+
 export interface Signer {
   readonly port: number;
   readonly guide: (page: string, more?: Changes) => Guide;
@@ -34,6 +37,7 @@ async function createSigner(
   cluster: TestCluster,
   program: Program,
   env: NodeJS.ProcessEnv,
+  parentPort: number,
 ): Promise<Signer> {
   const port = await reservePort();
   const name = `signer-${port}`;
@@ -43,7 +47,8 @@ async function createSigner(
   );
   const changes = {
     "/usr/lib/x86_64-linux-gnu/pkcs11/libthsm-pkcs11.so": cluster.module,
-    "algorithm: rsasha256": "algorithm: ecdsap256sha256",
+    "203.0.113.1": `127.0.0.1@${parentPort}`,
+    "parent: resolver": "parent: resolver",
     "signing-threads: 32": "",
     // Here knotd runs as root, and drops the capability to read the files of other users.
     "knot:knot": "root:root",
@@ -114,7 +119,8 @@ export class ServedZone {
   /** The cluster's directory must have `clock.so`. */
   static async start(cluster: TestCluster, program: Program): Promise<ServedZone> {
     const clock = new Clock(cluster.path("clock.so"), cluster.path(`${crypto.randomUUID()}.clock`));
-    const primary = await createSigner(cluster, program, clock.env);
+    const parent = { port: await reservePort(), ttl: 86_400 };
+    const primary = await createSigner(cluster, program, clock.env, parent.port);
     await primary.guide("knot").follow("Create a zone");
     await primary.start();
     const secondary = await startSecondary(cluster, primary.port);
@@ -122,11 +128,10 @@ export class ServedZone {
       primary,
       clock,
       secondary,
-      await startResolver(cluster, clock, secondary.port),
+      await startResolver(cluster, clock, secondary.port, parent),
     );
     await zone.replaceDs();
-    await primary.guide("knot", { "86400": "0" }).follow("Confirm the new DS record");
-    await zone.check();
+    await zone.wait(dsCheck);
     return zone;
   }
 

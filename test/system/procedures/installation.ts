@@ -115,8 +115,8 @@ export async function install(site: Site, nodes: readonly string[]): Promise<voi
   await site.hosts.on("alice", "apt-get install -y knot-dnssecutils bind9-utils");
   await createCustodians(site, ["anna", "bert", "carla"]);
   await createCluster(site, nodes);
-  // A search for RSA primes takes up to a minute for each key.
-  const changes = { rsasha256: "ed25519" };
+  // Unlike a P-256 key, an Ed25519 key of three nodes survives the loss of one.
+  const changes = { ecdsap256sha256: "ed25519", "parent: resolver": "" };
   await site.run("alice", site.section("guides/knot", "Configure").script(changes));
   await site.run("alice", site.section("guides/knot", "Create a zone").script());
   const start = site.section("guides/knot", "Start");

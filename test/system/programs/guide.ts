@@ -51,7 +51,9 @@ export class Guide {
     const text = [...new Set(folders.map((folder) => join(folder, `${name}.md`)))]
       .flatMap((page) => (existsSync(page) ? readFileSync(page, "utf8") : []))
       .join("\n");
-    const own = new Map(Object.entries({ "12345678": cluster.pin, ...changes }));
+    // Knot must not query the example address.
+    const usual = { "12345678": cluster.pin, "parent: resolver": "" };
+    const own = new Map(Object.entries({ ...usual, ...changes }));
     // All at once: a free port may contain, or be, the example of another.
     this.#text = text.replace(
       new RegExp([...own.keys()].join("|"), "g"),

@@ -39,7 +39,7 @@ describe("Debian's name servers, set up with the cluster as the guides describe:
   describe("Knot DNS", () => {
     const knot = version(/version ([\d.]+)/, "knotd", "--version");
     const rsa = "algorithm: rsasha256\n    ksk-size: 1024\n    zsk-size: 1024";
-    const fast = { "algorithm: rsasha256": rsa, " 1h": " 1s", "86400": "0" };
+    const fast = { "algorithm: ecdsap256sha256": rsa, " 1h": " 1s", "delete-delay: 14d": "" };
     let server: Running;
     let first: string[];
     let foreign: string[];
@@ -92,7 +92,7 @@ describe("Debian's name servers, set up with the cluster as the guides describe:
             expect(server.said.slice(said)).not.to.contain("ignoring forced");
             return /waiting for conf/.test(server.said.slice(said));
           });
-          await told.follow("Confirm the new DS record");
+          await machine.succeed("knotc", ["zone-ksk-submitted", "example.com"]);
         }
         await until(`${title} has ended`, async () => {
           const now = await zoneKeys();
@@ -120,7 +120,7 @@ describe("Debian's name servers, set up with the cluster as the guides describe:
           .text;
       await until("two keys are left", async () => {
         if (/waiting for confirmation(?!.*confirmed)/s.test(server.said)) {
-          await guide("knot", fast).attempt("Confirm the new DS record");
+          await machine.run("knotc", ["zone-ksk-submitted", "example.com"]);
         }
         // Knot deletes a key from its database first, and from the token afterwards.
         return (await keys()).trim().split("\n").length === 2 && (await zoneKeys()).length === 2;
@@ -149,7 +149,7 @@ describe("Debian's name servers, set up with the cluster as the guides describe:
 
     before(async () => {
       await resetKnot();
-      const own = guide("knot", { rsasha256: "ecdsap256sha256" });
+      const own = guide("knot");
       await own.follow("Configure");
       await own.follow("Create a zone");
       await machine.succeed("mkdir", ["-p", "/etc/bind/keys"]);
@@ -320,8 +320,8 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
       const own = guide("bind", {
         "port 53": `port ${port}`,
         "-p 53": `-p ${port}`,
-        "rsasha256 2048": algorithm,
-        "-g bind": "-g root",
+        "algorithm ecdsap256sha256": `algorithm ${algorithm}`,
+        "chgrp bind": "chgrp root",
         "chown bind": "chown root",
       });
       await machine.succeed("sh", ["-euc", "rm -rf /var/cache/bind; mkdir /var/cache/bind"]);
@@ -374,8 +374,8 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
   needs(slow).describe("PowerDNS", () => {
     const step = rowsOf(procedure());
     for (const [what, title, algorithm] of [
-      ["signs a zone with RSASHA256", "Generate and assign a key", "RSASHA256"],
-      ["signs a zone with ECDSAP256SHA256", "Sign with ECDSA P-256", "ECDSAP256SHA256"],
+      ["signs a zone with ECDSAP256SHA256", "Generate and assign a key", "ECDSAP256SHA256"],
+      ["signs a zone with RSASHA256", "Sign with RSA", "RSASHA256"],
       [
         "signs a zone with a key that has signing limits",
         "Use a key with signing limits",

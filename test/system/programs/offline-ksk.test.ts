@@ -42,7 +42,7 @@ describe("an offline KSK with keymgr", function () {
     const changes = {
       "/usr/lib/x86_64-linux-gnu/pkcs11/libthsm-pkcs11.so": cluster.module,
       "token=ksk": "token=other",
-      "algorithm: rsasha256": "algorithm: rsasha256\n    ksk-size: 1024\n    zsk-size: 1024",
+      "algorithm: ecdsap256sha256": "algorithm: rsasha256\n    ksk-size: 1024\n    zsk-size: 1024",
       "@53": `@${port}`,
     };
     nameServer = await startHost("name-server", join(cluster.dir, "pkcs11.conf"));

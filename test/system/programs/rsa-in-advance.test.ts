@@ -312,7 +312,8 @@ describe("the dealing of a name server's RSA keys in advance, with thsm key preg
     knotGuide = new Guide("knot", cluster, host, {
       "/usr/lib/x86_64-linux-gnu/pkcs11/libthsm-pkcs11.so": cluster.module,
       "async-start: on": "user: root",
-      "algorithm: rsasha256": `algorithm: rsasha256\n    ksk-size: 1024\n    zsk-size: 1024\n    ${setting}`,
+      "delete-delay: 14d": "",
+      "algorithm: ecdsap256sha256": `algorithm: rsasha256\n    ksk-size: 1024\n    zsk-size: 1024\n    ${setting}`,
       " 1h": " 1s",
     });
     await knotGuide.follow("Configure");

@@ -253,7 +253,6 @@ needs(newerKnot).describe("an active and a standby Knot signer", function () {
     await active.shell(`cp /etc/knot/knot.conf reference.conf
       rm -r /var/lib/knot/*; cp -r kept/keys /var/lib/knot`);
     const single = active.guide("knot", {
-      rsasha256: "ecdsap256sha256",
       "hostmaster 1": `hostmaster ${serial}`,
     });
     await single.follow("Configure");

@@ -118,7 +118,6 @@ needs(newerKnot).describe(
         "zsk-lifetime: 30d": "zsk-lifetime: 1d",
         "120d": "40h",
         "token=ksk": "token=dns",
-        rsasha256: "ecdsap256sha256",
         "q1.ksr": cluster.path("q1.ksr"),
         "q1.skr": cluster.path("q1.skr"),
       });
