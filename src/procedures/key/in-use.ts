@@ -28,12 +28,13 @@ export async function requireUnused(
   const isCurrent = outcome === "answered";
   const names = isCurrent ? KeyNames.of(reports) : await KeyNames.read(dir);
   const use = names.get(toHex(key.id), (name) => client.clientsOf(key.token).includes(name));
-  if (use === undefined) return;
+  if (use === undefined && (isCurrent || !cluster.isProduction)) return;
+  const need = use ? `the signer on ${use.by} needs it as ${use.name}` : "a signer may need it";
   const advice = isCurrent
     ? "Remove it from the signer, and wait two minutes for the next report"
-    : "No agent answers, so that may be outdated: run thsm doctor on the NATS servers";
+    : "No agent answers with the signers' reports: run thsm doctor on the NATS servers";
   throw new HsmError(
     "ERR_CONFLICT",
-    `key ${keyId} was not destroyed, because the signer on ${use.by} needs it as ${use.name}. ${advice}. To destroy it anyway, add --force`,
+    `key ${keyId} was not destroyed, because ${need}. ${advice}. To destroy it anyway, add --force`,
   );
 }

@@ -87,4 +87,15 @@ describe("a production cluster with default settings", function () {
       }
     },
   );
+
+  step("destroys no key unasked while no agent can show the signers' reports", async () => {
+    await machines.start("s1", false);
+    await eventually(
+      "the nodes",
+      async () => (await machines.thsm("status")).text.includes("3 of 3"),
+      120_000,
+    );
+    expect((await machines.thsm("key", "destroy", keyId)).text).to.include("a signer may need it");
+    await machines.ok("key", "destroy", keyId, "--force");
+  });
 });
