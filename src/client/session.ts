@@ -92,7 +92,13 @@ export class Session implements SigningSession {
    */
   async #enqueue(call: Call, keyId: string, taskFor: TaskFor): Promise<void> {
     this.#requireOpen();
-    this.#context.bus.identity.require();
+    const { identity, outbox } = this.#context.bus;
+    identity.require();
+    if (outbox.isFull)
+      throw new HsmError(
+        "ERR_STREAM_FULL",
+        "too many results wait for THSM_AUDIT: run thsm status",
+      );
     const record = await this.#activeRecord(keyId, call.deadlineMs);
     const key = this.#context.bus.keys.key(record);
     if (!this.#isOutage(record)) this.#outage.over();

@@ -220,6 +220,7 @@ describe("a name server's health check of a signed zone", () => {
     rounds: Round[],
     more: Partial<WatchedZone> = {},
     isInsecure = false,
+    isGuessed = false,
   ): string {
     let known: WatchedZone = {
       ...watched,
@@ -235,7 +236,7 @@ describe("a name server's health check of a signed zone", () => {
       const { cause, cached, hadDs, isDoubted } = judgeTogether(
         { ...known, remotes },
         own,
-        { isInsecure, maxLagMs: 900_000 },
+        { isInsecure, isGuessed, maxLagMs: 900_000 },
         nowMs,
       );
       known = {
@@ -346,6 +347,12 @@ describe("a name server's health check of a signed zone", () => {
         answers.map((one, i) => [i, first, one]),
       ),
     ).to.equal("ok ds-unchecked ds-unchecked ds-unchecked ok ds-gone");
+  });
+
+  it("reports a replaced KSK although the host's resolver, which no setting names, denies the DS record", () => {
+    const rounds = [first, nextKsk].map((own, i): Round => [2 * i, own, denialBy("test.")]);
+    expect(causesOf(["parent"], rounds)).to.equal("ok ok");
+    expect(causesOf(["parent"], rounds, {}, false, true)).to.equal("ok ksk-replaced");
   });
 
   it("reports that the resolver gets no answer for the zone, or keeps getting an outdated version of it", () => {

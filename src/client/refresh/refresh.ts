@@ -84,11 +84,14 @@ async function refreshKey(
 ): Promise<string | undefined> {
   const { bus, cluster } = context;
   const [complaints, disputes] = [new Complaints(), new Disputes()];
+  const dueEpoch = bus.keys.record(keyId)?.dealing.epoch;
   for (let attempt = 1; ; attempt++) {
     await bus.keys.catchUp();
     const record = bus.keys.record(keyId);
     if (record?.state !== "active") return "the key is no longer active";
     const { dealing: base, others } = record;
+    // The token's other daemon has the same schedule.
+    if (options.schedule && base.epoch !== dueEpoch) return undefined;
     const members = [record.proposal.token, ...base.parties].join();
     const blocker =
       whyNotRefreshable(record, usesResharing(cluster, record)) ?? silent.get(members);

@@ -203,7 +203,8 @@ export class SessionRecord {
    */
   async append(event: SessionEventFields): Promise<void> {
     const { outbox, identity, log } = this.#bus;
-    if (outbox.isFull) {
+    // A full outbox admits no further call, which limits the results.
+    if (outbox.isFull && event.type !== "result") {
       // The event has no number yet, so dropping it leaves no gap in the chain.
       log.error(
         { event: "too-much-waits-for-thsm-audit", session: this.#session },

@@ -272,7 +272,7 @@ async function installServer(
   const storage = fittedStorage(file.nats, free);
   if (storage !== file.nats.storage)
     printMessage(
-      `note: the disk of ${storeDir} is small, so the streams get ${settingFlags({ storage })}`,
+      `note: the disk of ${storeDir} limits the streams, so run on the workstation: thsm cluster change ${settingFlags({ storage })}`,
     );
   try {
     await installAgent(dir, {

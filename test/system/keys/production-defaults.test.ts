@@ -3,6 +3,8 @@ import { randomBytes } from "node:crypto";
 import { appendFile } from "node:fs/promises";
 import { expect } from "chai";
 import { connect, type KeyInfo } from "../../../src/client/index.js";
+import { ClientOutbox } from "../../../src/client/outbox/outbox.js";
+import { failure } from "../../support/errors.js";
 import type { ClusterStatus } from "../../../src/diagnosis/index.js";
 import { eventually } from "../../support/eventually.js";
 import { Machines } from "../../support/joined-cluster.js";
@@ -82,6 +84,14 @@ describe("a production cluster with default settings", function () {
           .and.not.include("entries-lost");
         expect(await machines.ok("audit", "archive", "--now")).to.not.include("AUDIT_EVICTED");
         await eventually("signing resumes", signs, 120_000);
+
+        // Filling the queue for THSM_AUDIT would take some 40,000 signatures.
+        const real = Object.getOwnPropertyDescriptor(ClientOutbox.prototype, "isFull")!;
+        Object.defineProperty(ClientOutbox.prototype, "isFull", { get: () => true });
+        const refused = session.sign({ keyId, encoding: "eddsa", data: randomBytes(1) });
+        await failure(refused, "ERR_STREAM_FULL").finally(() =>
+          Object.defineProperty(ClientOutbox.prototype, "isFull", real),
+        );
       } finally {
         await hsm.close();
       }

@@ -148,6 +148,26 @@ describe("a token that two name servers share", function () {
     }
   });
 
+  it("refreshes a key once if both servers find it due at the same time", async () => {
+    const first = await cluster.client();
+    try {
+      const { keyId } = await first.generateKey({
+        token: "dns",
+        label: "due",
+        algorithm: "ed25519",
+      });
+      await until("c2 lists the key", async () =>
+        (await standby.keys("dns")).some((key) => key.keyId === keyId),
+      );
+      const results = await Promise.all(
+        [first, standby].map((one) => one.refreshKeys({ keyIds: [keyId], schedule: "configured" })),
+      );
+      expect(Math.max(...results.flat().map(({ epoch }) => epoch))).to.equal(1);
+    } finally {
+      await first.close();
+    }
+  });
+
   it("lets the second name server use a key of the first, if all of the key's nodes approve", async () => {
     const options = ["--label", "of-c1", "--bits", "1024", "--client", "c1"];
     const { keyId } = await cluster.thsmJson<{ keyId: string }>("key", "generate", ...options);

@@ -16,6 +16,8 @@ export interface Agreement extends Required<Pick<WatchedZone, "cached" | "hadDs"
 export interface Intent {
   /** The operator is turning DNSSEC off. */
   readonly isInsecure: boolean;
+  /** No setting names the parent. The host's resolver may have an internal view, so its denial of a DS record proves nothing. */
+  readonly isGuessed: boolean;
   readonly maxLagMs: number;
 }
 
@@ -28,7 +30,7 @@ const setsOf = (remotes: readonly RemoteState[]): CachedSet[] =>
 export function judgeTogether(
   { zone, role, remotes = [], cached: saved = [], hadDs = false }: WatchedZone,
   own: Judgement,
-  { isInsecure, maxLagMs }: Intent,
+  { isInsecure, isGuessed, maxLagMs }: Intent,
   nowMs: number,
 ): Agreement {
   if (role === "shadow")
@@ -40,7 +42,7 @@ export function judgeTogether(
   const hasParent = answering.length > 0;
   const hasDs = [...ds, ...cached].some(({ type }) => type === "DS");
   // No resolver validates such a zone, so its keys may change at any speed.
-  const isExempt = !hasDs && hasParent;
+  const isExempt = !hasDs && hasParent && !isGuessed;
   const fails = (ones: readonly CachedSet[], others: readonly CachedSet[]): boolean =>
     !isExempt && conflict(zone, ones, others);
 

@@ -11,6 +11,8 @@ export interface Entry {
   /** As declared in zones.toml. */
   readonly isInsecure: boolean;
   readonly isLeaving: boolean;
+  /** Only the host's resolver stands for the parent. */
+  readonly isGuessed: boolean;
   verdict: Verdict;
 }
 
@@ -42,8 +44,9 @@ export function entriesOf(
     // A forgotten declaration must not hide a zone that has been taken over.
     const role = (told ?? known)?.role ?? (shadow.has(zone) ? "shadow" : undefined);
     const others = [...(told?.remotes ?? [])];
-    if (resolver && others.every(({ kind }) => kind !== "parent"))
-      others.push({ kind: "parent", addresses: resolver });
+    const isGuessed =
+      resolver !== undefined && !settings.resolver && others.every(({ kind }) => kind !== "parent");
+    if (isGuessed) others.push({ kind: "parent", addresses: resolver });
     const remotes = isOurs && role !== "shadow" ? remotesOf(zone, others) : [];
     const watched: WatchedZone = {
       keys: [],
@@ -65,7 +68,14 @@ export function entriesOf(
       ),
     };
     const [isInsecure, isLeaving] = [insecure.has(zone), leaving.has(zone)];
-    return { watched, verdict: {}, isInsecure, isLeaving, ...(signer && told && { signer, told }) };
+    return {
+      watched,
+      verdict: {},
+      isInsecure,
+      isLeaving,
+      isGuessed,
+      ...(signer && told && { signer, told }),
+    };
   });
 }
 

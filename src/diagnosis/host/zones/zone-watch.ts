@@ -93,7 +93,7 @@ async function checkServers(
   const remotes = await queryRemotes(subjects);
   for (const [i, { entry, own }] of subjects.entries()) {
     const watched = { ...entry.watched, remotes: remotes[i] ?? [] };
-    const intent = { isInsecure: entry.isInsecure, maxLagMs };
+    const intent = { isInsecure: entry.isInsecure, isGuessed: entry.isGuessed, maxLagMs };
     const { cause, states, isDoubted, ...memory } = judgeTogether(watched, own, intent, Date.now());
     const keys = (isDoubted ? undefined : own.keys) ?? watched.keys;
     const isNew = keys.some((key) => watched.keys.every(({ mark }) => mark !== key.mark));
