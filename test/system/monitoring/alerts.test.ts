@@ -379,8 +379,8 @@ describe("the alerts for Prometheus", function () {
     expect(inhibited.join()).to.include("ThsmZoneFailing").and.not.match(sensitive);
     // The codes that ThsmStatusPages leaves out have alerts of their own.
     const [, own = ""] = /thsm_cluster_paging_warnings\{code!~"(.*?)"/.exec(text) ?? [];
-    const paging = warningCodes.filter((code) => faults[code].urgency === "page");
-    expect(paging.filter((code) => !own.split("|").includes(code)).join()).not.to.match(sensitive);
+    const urgent = warningCodes.filter((code) => faults[code].urgency === "page");
+    expect(urgent.filter((code) => !own.split("|").includes(code)).join()).not.to.match(sensitive);
     const series = {
       [checked]: "0+60x2",
       'thsm_client_failures_total{code="ERR_AUDIT_MISMATCH"}': "0 1",
