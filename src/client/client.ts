@@ -64,6 +64,7 @@ import type { IdentityLock } from "./identity-lock.js";
 import { importKey, type ImportContext } from "./import/import-key.js";
 import { boundBy, decideAll, relabelling } from "./keys/key-updates.js";
 import { KeyMaker } from "./keygen/key-maker.js";
+import { isLossAccepted, lossWarning } from "./keys/key-loss.js";
 import type { KeyDecision } from "./keys/decisions.js";
 import { warnOfCustodians, withCustodianWarnings } from "./custodian-check.js";
 import { defaultBackup } from "./default-backup.js";
@@ -495,7 +496,16 @@ export class Client implements HsmClient {
         "client.toml requires a backup of every permanent key, and a session key has none: generate the key with CKA_TOKEN = TRUE",
       );
     }
-    await makePermanent(bus, this.name, this.#record(bus, keyId), names, options);
+    const record = this.#record(bus, keyId);
+    const { proposal, everHolders } = record.dealing;
+    const risk = lossWarning(this.#cluster, proposal, everHolders.length);
+    if (
+      risk &&
+      this.#cluster.isProduction &&
+      !isLossAccepted(this.#config.acceptKeyLoss ?? [], proposal.token)
+    )
+      throw new HsmError("ERR_REFUSED_BY_POLICY", `the key stays a session key: ${risk}`);
+    await makePermanent(bus, this.name, record, names, options);
   }
 
   async endSessionKey(keyId: string, owner: string, options: CallOptions = {}): Promise<boolean> {

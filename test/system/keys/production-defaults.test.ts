@@ -56,6 +56,20 @@ describe("a production cluster with default settings", function () {
       expect(JSON.parse(await machines.ok("--json", "key", "list")) as KeyInfo[]).to.have.lengthOf(
         1,
       );
+      const hsm = await connect({ configFile: machines.at("client", "client.toml") });
+      try {
+        await hsm.unlock(machines.root.env["THSM_PIN"]!);
+        const bond = { owner: `${"a".repeat(32)}.1`, ends: new Date(Date.now() + 600_000) };
+        const brief = await hsm.generateKey({
+          token: "dns",
+          label: "brief",
+          algorithm: "ed25519",
+          bond,
+        });
+        await failure(hsm.makeKeyPermanent(brief.keyId, {}), "ERR_REFUSED_BY_POLICY");
+      } finally {
+        await hsm.close();
+      }
       expect((await machines.thsm("status")).text).to.include("a rollover will stop the zone");
       await appendFile(machines.at("client", "client.toml"), 'acceptKeyLoss = ["dns"]\n');
       expect((await generate("fragile", "ed25519")).code).to.equal(0);
