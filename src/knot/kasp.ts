@@ -80,7 +80,11 @@ export class Kasp {
     const [first] = present;
     if (first === undefined) await this.#awaitTransfer(zone);
     // Knot times a step by the TTLs that it saved at its own last change of keys. After this, it uses the zone's present ones.
-    else textOf("keymgr set", await this.#detached(zone, "set", `id=${first.id}`));
+    else {
+      // keymgr checks the timers even if none changes, and needs those of `list` for a removed KSK.
+      const timers = first.remove > 0 ? attributesOf(first) : [];
+      textOf("keymgr set", await this.#detached(zone, "set", `id=${first.id}`, ...timers));
+    }
     // Imports need the token, and so come before any key is retired.
     for (const key of changed.filter((one) => !isPresent(one))) await this.#import(zone, key);
     await this.#keep(zone, present);

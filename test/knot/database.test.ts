@@ -70,6 +70,21 @@ zone:\n  - domain: a\n    dnssec-signing: on\n    dnssec-policy: p`;
     expect(await servedKeys()).to.equal(3);
   });
 
+  it("accept new keys after Knot has removed a KSK without retiring it", async () => {
+    const submission = "submission:\n  - id: s\n    timeout: 1\n";
+    await configure(submission + signed("ksk-submission: s\n    delete-delay: 1d"));
+    for (const key of ["ksk=yes active=-2h", "ksk=yes ready=-1h active=0", "zsk=yes active=-2h"]) {
+      const generate = ["-c", file, "a", "generate", "publish=-3h", ...key.split(" ")];
+      textOf("keymgr", await runTool("keymgr", generate));
+    }
+    await servedKeys();
+    const kasp = new Kasp(setup, file, new Map());
+    const keys = (await kasp.list("a.")).toSorted((a, b) => b.remove - a.remove);
+    expect(keys[0]?.remove).to.be.above(0);
+    await kasp.replace("a.", keys, keys.slice(1));
+    expect(await kasp.list("a.")).to.deep.equal(keys.slice(1));
+  });
+
   it("prevent the takeover while they have a catalog's members, or cannot be read", async () => {
     const records = '@ 0 SOA . . 1 9 9 9 0\n@ NS invalid.\nversion TXT "2"\nm.zones PTR a.\n';
     await writeFile(join(dir, "c.zone"), records);
