@@ -165,7 +165,7 @@ describe("the diagnostic output of the thsm commands", () => {
     const dir = await mkdtemp(join(tmpdir(), "thsm-desk-"));
     try {
       const pinSource = join(dir, "pin");
-      await writeFile(pinSource, "12345678\n", { mode: 0o600 });
+      await writeFile(pinSource, "1234567812345678\n", { mode: 0o600 });
       const members = [
         { role: "node", name: "n1" },
         { role: "node", name: "n2" },
