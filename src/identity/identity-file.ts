@@ -257,7 +257,7 @@ export function requirePin(pin: string): void {
   }
 }
 
-/** Whoever has a copy of the file can guess without a limit. Shorter PINs of earlier releases still open it. */
+/** Anyone with a copy of the file can guess without a limit. Shorter PINs of earlier releases still open it. */
 const minPinBytes = 16;
 /** Some PKCS#11 applications pass far fewer. */
 const maxPinBytes = 255;

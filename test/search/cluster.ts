@@ -225,7 +225,7 @@ export class Cluster {
       ...dealingsOf(shown.record).flatMap((dealing) => this.#attacksOn(dealing)),
     ]).filter((one) => shown.after(one) !== shown);
     this.#messages.set(`${shown.id}`, messages);
-    for (const one of [...messages, ...thefts(state)])
+    for (const one of [...messages, ...claims(state)])
       yield { text: one.text, next: { ...state, shown: shown.after(one) } };
     for (const one of (isRolledBack && hidden?.messages) || []) {
       if (shown.after(one) !== shown)
@@ -370,7 +370,7 @@ export class Cluster {
 }
 
 /** The events with which the attacker completes a dealing in the names of the parties whose shares it has. */
-function thefts({ shown, dealings }: State): Message[] {
+function claims({ shown, dealings }: State): Message[] {
   return dealings.flatMap(({ name: proposal, stolen = [] }) => {
     const dealing = dealingWith(shown.record, proposal);
     if (dealing === undefined) return [];

@@ -28,7 +28,7 @@ const stagedRestore: Scenario = {
   compromised: "n3",
 };
 
-const theft: Scenario = {
+const claim: Scenario = {
   ...joint,
   missed: ["n3"],
   steals: true,
@@ -129,7 +129,7 @@ const cases: [Need, string, Scenario, string][] = [
   [
     gate,
     "an impostor of that node asks twice",
-    theft,
+    claim,
     "the attacker as n3 publishes joint-confirmed",
   ],
   [

@@ -233,7 +233,7 @@ needs(...machine).describe("the Debian packages, on simulated hosts with systemd
   step("serve the cluster's metrics from the auditor, and account for KSKs there", async () => {
     await hosts.on(
       "aud",
-      "printf 'zones = []\\nservers = []\\n' >/etc/thsm-auditor/accounting.toml",
+      `printf 'zones = ["example.org"]\\nservers = ["127.0.0.1"]\\ngrace = "1d"\\n' >/etc/thsm-auditor/accounting.toml`,
     );
     await hosts.on("aud", "systemctl start thsm-monitor");
     await hosts.until(

@@ -71,7 +71,7 @@ export function skrEndOf(
   skr: string = "",
   now: number = Date.now() / 1000,
 ): number | undefined {
-  // Knot keeps the last key set for ever.
+  // Knot keeps the last key set indefinitely.
   const sets = skr.split(";; Offline records for ").slice(1);
   const ends = (list.match(/^.* ZSK .*/gm) ?? []).flatMap((line) => {
     const [, tag] = line.split(/ +/);
