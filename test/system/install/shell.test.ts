@@ -80,7 +80,7 @@ describe("the shell completions and man pages", () => {
     const { stdout, text } = await succeed("groff", ["-man", "-ww", "-Tutf8", "-P-cbou", ...files]);
     expect(text).to.not.match(/troff:|an\.tmac:/);
     expect(stdout.toString())
-      .to.include("thsm backup restore --rehearse --exchange /media/stick \\\n")
+      .to.include("thsm backup restore --exchange /media/stick --lost n1 --lost n2 \\\n")
       .and.include("'thsm enroll'")
       .and.match(/keygen-timeout\s+timeout of key generation, in seconds. Default: 600. Range: 1\s/)
       .and.match(/The section \[keys\] sets the terms on which the nodes generate a key:/);
