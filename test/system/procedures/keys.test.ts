@@ -146,7 +146,7 @@ describeSite("the manual's procedures for keys", (step) => {
   });
 
   step("change the deletion delay", async (site) => {
-    const section = site.section("keys/keys", "Deletion delay").skip("thsm cluster new");
+    const section = site.section("keys/keys", "Deletion delay");
     await site.run(workstation, section.command("thsm cluster change", { DAYS: "14" }));
     await join(site, nodes, `${section.command("thsm join")} cluster.bundle`);
     await site.statusShows("revived for 14 days");
