@@ -1,9 +1,10 @@
 /** @module What `thsm status` reports on backups: the custodians of each key, and restores in progress. */
+import type { Cluster } from "../../identity/cluster.js";
 import { custodianText } from "../../identity/custodian.js";
 import { isFinished, presentBackup } from "../../keys/backups.js";
 import { jointsOf, redealsOf, type CustodianSet, type KeyRecord } from "../../keys/key-record.js";
 import { isExpired } from "../../keys/redeal.js";
-import { keyText, type NamedKey } from "../../util/key-groups.js";
+import { listText, keyText, titleOf, type NamedKey } from "../../util/key-groups.js";
 
 /** A set of custodians, `opening` of whom can restore keys without the nodes. */
 export interface KeyGuard {
@@ -17,6 +18,8 @@ export interface KeyGuard {
 export interface KeyCustody {
   readonly guards: readonly KeyGuard[];
   readonly warnings: readonly string[];
+  /** The labels or names of active keys without a backup. */
+  readonly without: readonly string[];
 }
 
 /** `isMissing`: no machine has that key's present backup. */
@@ -27,10 +30,12 @@ export function custodyOf(
 ): KeyCustody {
   const guards = new Map<string, KeyGuard & { keys: string[] }>();
   const warnings: string[] = [];
+  const without: string[] = [];
   for (const record of records) {
     const { state, label } = record;
     if (state !== "active") continue;
     const backup = presentBackup(record);
+    if (backup === undefined && record.owner === undefined) without.push(titleOf(record) ?? label);
     const sets = [
       ...(backup === undefined || isMissing(record.keyId) ? [] : [backup]),
       ...unfinishedSets(record),
@@ -49,14 +54,26 @@ export function custodyOf(
       );
     }
   }
-  return { guards: [...guards.values()], warnings };
+  return { guards: [...guards.values()], warnings, without };
 }
 
-/** `isOff`: the asking client makes no backups, although the cluster has custodians. */
-export function notesOnBackups(isOff: boolean): string[] {
-  const text =
-    "this client does not back up new keys: set automaticBackups = true in client.toml, and restart thsm-pkcs11d";
-  return isOff ? [text] : [];
+/** A production cluster has the warning `no-backup` in place of the first note. `isOff`: the asking client makes none. */
+export function notesOnBackups(
+  { guards, without }: KeyCustody,
+  { keys, isProduction }: Pick<Cluster, "keys" | "isProduction">,
+  isOff: boolean,
+): string[] {
+  const hasCustodians = (keys?.custodians.length ?? 0) > 0;
+  const notes: string[] = [];
+  if (!isProduction && without.length > 0 && (guards.length > 0 || hasCustodians)) {
+    const although = guards.length > 0 ? "other keys do" : "the cluster has custodians";
+    notes.push(`these keys have no backup, although ${although}: ${listText(without)}`);
+  }
+  if (hasCustodians && isOff)
+    notes.push(
+      "this client does not back up new keys: set automaticBackups = true in client.toml, and restart thsm-pkcs11d",
+    );
+  return notes;
 }
 
 /**

@@ -392,7 +392,6 @@ async function collectStatus(
     findings.push({ code: "no-signing", text: `${cause}: run thsm doctor` });
   }
   const guardedKeys = guardedKeysOf(cluster, lives?.records ?? []);
-  const hasCustodians = (cluster.keys?.custodians.length ?? 0) > 0;
   const hasRoundTags =
     observed.keys?.tracker.areTagsOn && findings.every(({ code }) => code !== "key-lacks-tags");
   const notes = [
@@ -400,7 +399,7 @@ async function collectStatus(
     ...(lives?.deletions ?? []),
     ...(lives?.proposals ?? []),
     ...(lives?.approvals.notes ?? []),
-    ...notesOnBackups(hasCustodians && viewpoint.makesNoBackups),
+    ...(lives ? notesOnBackups(lives.custody, cluster, viewpoint.makesNoBackups) : []),
     ...(lives ? notesOnCopies(lives.records, lives.whereabouts, cluster) : []),
     ...(await notesOnSettings(viewer, observed.agents.agents, hasRoundTags)),
     ...observed.retiredConsumers,

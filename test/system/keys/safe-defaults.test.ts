@@ -196,7 +196,7 @@ describe("a 2-of-3 cluster with custodians", function () {
     await edit(config, /^automaticBackups.*\n/m, "");
     await generate("bare", "p256");
     const { findings, notes } = await statusOf(cluster);
-    expect(notes.join("\n")).to.include("automaticBackups");
+    expect(notes.join("\n")).to.include("automaticBackups").and.include("other keys do: bare");
     expect(findings.map(({ code }) => code)).to.not.include("key-at-risk");
   });
 
