@@ -52,6 +52,7 @@ describeSite("the manual's procedures for keys", (step) => {
     const FILE = await backupOf(site, "rehearsal");
     await restore(site, section.command("thsm backup restore", { FILE }), ["anna", "carla"]);
     await site.run("alice", section.command("thsm key destroy"));
+    await site.run("alice", section.command("rm FILE", { FILE }));
     expect(await site.run("alice", "thsm key show ksk")).not.to.include("rehearsed");
     await site.expectSignature("ksk");
   });

@@ -50,11 +50,11 @@ describeSite("the manual's procedures for NATS servers", (step) => {
     const section = site.section("operate/servers", "Change the common settings");
     await site.run("nats1", `${section.command("thsm agent set")} --retention 365d`);
     await site.run(workstation, section.command("thsm cluster change"));
-    const sizes = { "200GiB": "3GiB", "2GiB": "128MiB" };
+    const sizes = { "200GiB": "3GiB", "2GiB": "256MiB" };
     await site.run("nats1", site.section("operate/storage", "Enlarge the streams").script(sizes));
     const adopt = `thsm cluster change ${section.command("--server-settings")}`;
     expect(await site.run(workstation, adopt)).to.match(
-      /starts with .* 365d .*--key-storage 128MiB/,
+      /starts with .* 365d .*--key-storage 256MiB/,
     );
     await site.expectValidZone();
   });
