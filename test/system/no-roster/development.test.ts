@@ -11,7 +11,7 @@ thsm identity create --role node --name n4 --out drill/n4
 ln -s ../n4 drill/nodes/n4
 thsm cluster change --dir drill --retire n1 drill/n4/*.public.toml
 echo 'stayUnlocked = true' >>drill/client/pkcs11d.toml
-echo 'destroyDelayDays = 1' >>drill/nodes/n3/node.toml
+sed -i '/^destroyDelayDays/d; 1i destroyDelayDays = 1' drill/nodes/n3/node.toml
 thsm dev down && thsm dev up --detach >env
 for node in n2 n3; do
   console="thsm --config $THSM_DIR/nodes/$node/node.toml node approve"
