@@ -68,8 +68,8 @@ export async function checkZones(
           edit(file),
         );
     }
-    // The zones of a development cluster, which has no TLS, are not delegated.
-    const resolver = client?.login?.tls && client.login.cluster.roster && getServers();
+    // The zones of a development cluster are not delegated.
+    const resolver = client?.login?.cluster.isProduction ? getServers() : undefined;
     const zones = await watchZones(run, client, settings, signers, saved, resolver);
     if (client?.login?.cluster.mayDeal(client.login.name) === false) checkSupply(run, zones);
     checkSkrs(run, zones);
