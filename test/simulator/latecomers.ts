@@ -5,16 +5,20 @@
 import { custodianSetFields } from "../../src/keys/backups.js";
 import { holderNames, neverHolders } from "../../src/keys/dealing.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
+import { latecomerOf } from "../../src/keys/replacement.js";
 import { createRecipientKey } from "../../src/streams/wire/sealing.js";
 import { pickClient, pickKey, type Actions } from "./action.js";
+import { approveRoster } from "./administrator.js";
 import { accomplices, asClient, asNode, attackerKey, proofOf, wishFor } from "./attacker.js";
 import { copyOf } from "./broker.js";
 import { Dealer, type NewKey } from "./dealer.js";
 import { testSignature } from "./events.js";
+import { approvers, Ceremonies } from "./guard-actions.js";
 import { JointAttempt } from "./joint-attempt.js";
-import { bodyOf } from "./members.js";
+import { bodyOf, entryOf } from "./members.js";
+import { wait } from "./operations.js";
 import type { Plan } from "./plan.js";
-import { seconds } from "./roster-actions.js";
+import { propose as proposeRoster, seconds } from "./roster-actions.js";
 import {
   recordOf,
   requireNoStrayShare,
@@ -196,7 +200,7 @@ function afterGeneration(
   traits: Partial<NewKey>,
   script: (world: World) => Promise<void>,
 ): Plan {
-  return scripted({ ...setup, hasGuards: traits.isLocked === true }, async (world) => {
+  return scripted({ ...setup, hasGuards: traits.isLocked !== undefined }, async (world) => {
     await generateWithout(world, down, traits);
     await script(world);
   });
@@ -234,6 +238,68 @@ async function hideAcceptance(world: World): Promise<void> {
   await impersonate(world, ["n5"]);
 }
 
+/** All administrators approve that n6 replaces this node. Returns the new list of nodes. */
+async function replace(world: World, replaces: string): Promise<readonly string[]> {
+  const { facts } = proposeRoster(world, {
+    add: [{ role: "node", ...entryOf("n6") }],
+    replaces,
+    settings: { destroyDelayDays: 1, keys: {} },
+  });
+  await seconds(world, 1);
+  for (const node of facts.before!.nodes) approveRoster(world, node, facts);
+  await seconds(world, 3);
+  requirePremise(world.rosters!.of() === facts, "the nodes adopt the replacement");
+  return facts.nodes;
+}
+
+async function requireMove(
+  world: World,
+  parties: readonly string[],
+  approving: readonly string[] = [],
+): Promise<void> {
+  const absent = neverHolders(recordOf(world)!.dealing).filter((one) => parties.includes(one));
+  await reshare(world, parties, approving, absent);
+  await seconds(world, 4);
+  const { hash } = recordOf(world)!.dealing;
+  if (!parties.every((node) => world.node(node).signsWith(hash, "active")))
+    world.violate("recovery", `the key does not move to [${parties.join()}]`);
+  requireNoStrayShare(world, []);
+}
+
+/** The latecomer and the successor would be two new holders, so only the administrators can move the key. */
+async function replaceHolder(world: World): Promise<void> {
+  const [before, parties] = [recordOf(world)!.dealing, await replace(world, "n1")];
+  for (const nodes of [before.parties, parties]) {
+    await reshare(world, nodes, [], ["n5"]);
+    await wait(world, 2);
+    if (recordOf(world)!.dealing.hash !== before.hash)
+      world.violate("secrecy", `the key moves to [${nodes.join()}] without approvals`);
+  }
+  await requireMove(world, parties, holderNames(before));
+}
+
+/** n1 and n5 never see the guard. NATS then shows their history to all, and the attacker asks for the share of n5. */
+async function hideGuard(world: World): Promise<void> {
+  const { broker, guards } = world;
+  const { keyId, dealing } = recordOf(world)!;
+  const hidden = copyOf(broker.main);
+  for (const node of ["n1", "n5"]) broker.forks.set(node, hidden);
+  const key = new Ceremonies(world, world.clients.get("alice")!, recordOf(world)!);
+  await key.submit(key.guard(approvers), world.nodeNames);
+  await seconds(world, 2);
+  const guarded = world.nodes.filter((node) => guards!.storedOn(node, keyId) !== undefined);
+  requirePremise(guarded.map(({ name }) => name).join() === "n2,n3,n4", "three nodes store it");
+  await show(world, hidden, true);
+  await seconds(world, 2);
+  requirePremise(latecomerOf(world.cluster, recordOf(world)!) === "n5", "the key seems unguarded");
+  await impersonate(world, ["n5"], ["n5"]);
+  const dealers = [...world.ledger.events.values()].flatMap(({ type, node, proposal }) =>
+    type === "joint-dealt" && world.ledger.events.get(proposal)?.redeal !== undefined ? node! : [],
+  );
+  if (dealers.some((node) => node !== "n1") || recordOf(world)!.dealing.hash !== dealing.hash)
+    world.violate("guard", `[${dealers.join()}] serve a latecomer of a guarded key`);
+}
+
 /** An imported key has a dealer. */
 const dealt = { isImported: true };
 
@@ -250,6 +316,15 @@ export const latecomerScenarios: Readonly<Record<string, Plan>> = {
   "latecomer: a locked key": afterGeneration(["n5"], { isLocked: true }, (world) =>
     impersonate(world, ["n5"]),
   ),
+  "latecomer: a hidden guard": afterGeneration(["n5"], { isLocked: false }, hideGuard),
+  "latecomer: a holder is replaced first": afterGeneration(["n5"], {}, replaceHolder),
+  "latecomer: a holder is replaced later": afterGeneration(["n5"], {}, async (world) => {
+    await requireServed(world);
+    await requireMove(world, await replace(world, "n1"));
+  }),
+  "latecomer: it is replaced itself": afterGeneration(["n5"], {}, async (world) => {
+    await requireMove(world, await replace(world, "n5"));
+  }),
   "latecomer: an impostor gets one share, and no second": afterGeneration(
     ["n5"],
     {},

@@ -144,6 +144,13 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "!needsGuard(record) &&",
     "",
   ),
+  "a node with a guard serves no latecomer": {
+    edits: [
+      [guardChecks, "lockedReason : this.disagreement(record)", "lockedReason : undefined"],
+      [guardChecks, "changeViolation(guard, change)", "undefined"],
+    ],
+    caughtBy: "latecomer: a hidden guard",
+  },
   "a holder is no latecomer": one(
     "latecomer: an impostor gets one share, and no second",
     "keys/replacement.js",
