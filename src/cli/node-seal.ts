@@ -7,7 +7,7 @@ import { HsmError } from "../errors.js";
 import { normalizedRecoveryCode } from "../identity/recovery-code.js";
 import { NodeSealer, type SealSteps } from "../procedures/seal/node-sealer.js";
 import { hasTpm } from "../procedures/seal/tpm-credential.js";
-import { printMessage, printWarning } from "../process/terminal.js";
+import { printMessage } from "../process/terminal.js";
 import { print, readSecretText, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
 import { showProgress } from "./progress.js";
@@ -128,11 +128,7 @@ async function seal(
   code: string | undefined,
 ): Promise<void> {
   const { node, unit } = sealer;
-  if (off !== true && !canKeepCode(recoveryOut))
-    throw new HsmError(
-      "ERR_INVALID_ARGUMENT",
-      "the new recovery passphrase needs a terminal, or --recovery-out",
-    );
+  if (off !== true) requireKeeper(recoveryOut, "specify --recovery-out");
   await sealer.unlock(code);
   const runs = await convert(sealer, off === true ? undefined : { command }, recoveryOut);
   const sealedBy = off === true ? "nothing" : command === undefined ? "credential" : "command";
@@ -165,10 +161,7 @@ export async function sealNewNode(recoveryOut: string | undefined): Promise<void
   const sealer = await NodeSealer.open(defaultNodeConfig);
   try {
     if (sealer.seal !== undefined) return;
-    if (!canKeepCode(recoveryOut))
-      return printWarning(
-        "the node is not sealed, because nobody can take its recovery passphrase: run thsm node seal on a terminal",
-      );
+    requireKeeper(recoveryOut, "seal the new node with --recovery-out, or specify --no-seal");
     printMessage("sealing the node with this machine's TPM; --no-seal skips that");
     await sealer.unlock();
     await convert(sealer, {}, recoveryOut);
@@ -178,8 +171,10 @@ export async function sealNewNode(recoveryOut: string | undefined): Promise<void
 }
 
 /** Without a terminal, the code could end up in a log on the node's disk. */
-function canKeepCode(recoveryOut: string | undefined): boolean {
-  return recoveryOut !== undefined || (process.stdin.isTTY && process.stderr.isTTY);
+function requireKeeper(recoveryOut: string | undefined, remedy: string): void {
+  if (recoveryOut !== undefined || (process.stdin.isTTY && process.stderr.isTTY)) return;
+  const text = `no terminal can show the node's recovery passphrase: ${remedy}`;
+  throw new HsmError("ERR_INVALID_ARGUMENT", text);
 }
 
 async function convert(

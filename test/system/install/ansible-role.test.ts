@@ -1,5 +1,5 @@
 /** @module The parts of the Ansible role that need no host: its style, its checks of the inventory, and its knot.conf. */
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
@@ -47,7 +47,12 @@ describe("the Ansible role", function () {
   });
 
   /** All hosts are this machine, so the tasks must change nothing outside `dir`. */
-  function play(vars: object, tasks: object[], limit = "all"): Promise<Outcome> {
+  function play(
+    vars: object,
+    tasks: object[],
+    limit = "all",
+    ...flags: string[]
+  ): Promise<Outcome> {
     const all = {
       vars: {
         ansible_connection: "local",
@@ -65,7 +70,7 @@ describe("the Ansible role", function () {
     writeFileSync(join(dir, "inventory.json"), JSON.stringify({ all }));
     const plays = [{ hosts: limit, gather_facts: false, tasks }];
     writeFileSync(join(dir, "play.yml"), JSON.stringify(plays));
-    return ansible("ansible-playbook", dir, "-i", "inventory.json", "play.yml");
+    return ansible("ansible-playbook", dir, "-i", "inventory.json", "play.yml", ...flags);
   }
 
   it("specifies each variable that has a default", () => {
@@ -113,6 +118,30 @@ describe("the Ansible role", function () {
         const { code, text } = await play(vars, [part("settings"), part("check")], "n1");
         expect([code, text]).to.match(/^2,[^]*Correct thsm_standby/);
       });
+
+    it("removes a node's recovery passphrase only once the controller has it, and logs none", async () => {
+      const [thsm_recovery_file, thsm_recovery_dir] = [join(dir, "shm"), join(dir, "kept")];
+      const move = (): Promise<Outcome> =>
+        play(
+          { thsm_recovery_file, thsm_recovery_dir },
+          [part("settings"), part("recovery")],
+          "n1",
+          "-vvv",
+          "--diff",
+        );
+      const passphrase = "ABCDE-FGHJK-MNPQR-STVWX\n";
+      writeFileSync(thsm_recovery_file, passphrase);
+      writeFileSync(thsm_recovery_dir, "not a directory");
+      expect([(await move()).code, existsSync(thsm_recovery_file)]).to.deep.equal([2, true]);
+
+      rmSync(thsm_recovery_dir);
+      const { code, text } = await move();
+      expect([code, existsSync(thsm_recovery_file)], text).to.deep.equal([0, false]);
+      const kept = join(thsm_recovery_dir, "n1");
+      expect(readFileSync(kept, "utf8")).to.equal(passphrase);
+      expect(statSync(kept).mode & 0o777).to.equal(0o600);
+      expect(text).not.to.include(passphrase.trim()).and.not.include(btoa(passphrase));
+    });
 
     it("refuses to create a cluster with one node", async () => {
       const tasks = [part("settings"), { set_fact: { thsm_is_new: true } }, part("check")];

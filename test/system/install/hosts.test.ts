@@ -39,7 +39,9 @@ async function expectSilence(): Promise<void> {
 }
 
 async function joinUnattended(command: string): Promise<void> {
-  expect(await hosts.onTpmHost("n1", `${command} 2>&1`)).to.include("the node is not sealed");
+  expect(await hosts.onTpmHost("n1", `! ${command} 2>&1`)).to.match(/--recovery-out.*--no-seal/);
+  expect(await hosts.on("n1", "systemctl is-active thsm-node@node || :")).to.equal("inactive");
+  await hosts.onTpmHost("n1", `${command} --no-seal`);
 }
 
 function joinUnsealed(command: string): Promise<string> {

@@ -9,8 +9,11 @@ thsm_server_name: "nats-{{ thsm_name }}"
 thsm_server_hosts: ["{{ inventory_hostname }}"]
 # Files on a new name server. The role generates the PIN there, unless that file exists.
 thsm_pin_file: /var/lib/thsm.pin
-# This passphrase opens the identity on the same host, so it stays in memory.
+# A recovery passphrase opens the identity or the shares on the same host, so it stays in memory.
 thsm_recovery_file: /dev/shm/thsm.recovery
+# Whether a new node with a TPM is sealed, and the directory on the controller that gets its recovery passphrase.
+thsm_seal: true
+thsm_recovery_dir: ~/thsm-recovery
 # Whether a new auditor starts thsm-monitor.service.
 thsm_monitor: true
 

@@ -18,7 +18,12 @@ argument_specs:
       thsm_pin_file:
         description: The file with a name server's PIN.
       thsm_recovery_file:
-        description: The file for a new name server's recovery passphrase.
+        description: The file for a new host's recovery passphrase.
+      thsm_seal:
+        description: Whether a new node with a TPM is sealed.
+        type: bool
+      thsm_recovery_dir:
+        description: The directory on the controller for the nodes' recovery passphrases.
       thsm_monitor:
         description: Whether a new auditor starts the monitoring service.
         type: bool

@@ -65,10 +65,31 @@
 
 - name: Join with the confirmed code
   when: thsm_ready.stat.exists
+  vars:
+    thsm_seals: "{{ 'thsm_nodes' in group_names and thsm_seal | bool and thsm_tpm.stat.exists }}"
   block:
+    - name: Look for a TPM
+      ansible.builtin.stat:
+        path: /dev/tpmrm0
+        get_checksum: false
+      register: thsm_tpm
+
+    - name: Install the libraries for the TPM
+      ansible.builtin.apt:
+        name: tpm2-tools
+      when: thsm_seals
+
+    - name: Discard the recovery passphrase of an interrupted sealing
+      ansible.builtin.shell:
+        cmd: thsm node seal --check --recovery-source {{ thsm_recovery_file | quote }} || rm {{ thsm_recovery_file | quote }}
+        removes: "{{ thsm_recovery_file }}"
+      when: thsm_seals
+
     - name: Write the configuration, and start the services
       ansible.builtin.shell:
-        cmd: thsm join cluster.bundle --code "$(cat code)"
+        cmd: >-
+          thsm join cluster.bundle --code "$(cat code)"
+          {{ '--recovery-out=' ~ thsm_recovery_file | quote if thsm_seals else '' if thsm_seal | bool else '--no-seal' }}
         chdir: "{{ thsm_pending }}"
       register: thsm_joined
       # Exit code 3 means that the host has joined, and has a fault.
@@ -82,6 +103,10 @@
         enabled: true
         state: started
       when: thsm_joined.rc in [0, 3] and 'thsm_auditors' in group_names and thsm_monitor | bool
+
+    - name: Move a sealed node's recovery passphrase to the controller
+      ansible.builtin.import_tasks: recovery.yml
+      when: thsm_joined.rc in [0, 3] and thsm_seals
 
     - name: Record that the host has joined
       ansible.builtin.file:

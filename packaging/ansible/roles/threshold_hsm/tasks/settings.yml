@@ -27,6 +27,7 @@
       creates: "{{ thsm_cluster_name != '' and inventory_hostname in groups.get('thsm_workstation', [])[:1] }}"
       custodians: "{{ thsm_custodians }}"
       lines_file: "{{ thsm_lines_file }}"
+      recovery_dir: "{{ thsm_recovery_dir }}"
       bundle: "{{ thsm_bundle }}"
       standby: "{{ thsm_standby }}"
     # Other hosts read these.
