@@ -30,13 +30,11 @@ export function addKeyDestroy(key: Command, program: Command): void {
       "after",
       `
 The command refuses a key that a name server reports for one of its zones.
+In production, it also needs a report from every client of the token.
 
 The key stops signing immediately. Each node keeps its share for the deletion
 delay (destroyDelayDays in its node.toml). During that time, 'thsm key keep'
 revives the key. A node that is down starts its delay when it returns.
-
-Warning: if the nodes have no deletion delay, they erase their shares at once,
-and only custodians can restore the key.
 
 The command never waits for the delay to end. To see which nodes have erased
 their shares, repeat it with the key's full id. If the key was restored with

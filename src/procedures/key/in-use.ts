@@ -4,6 +4,7 @@ import { fetchReports } from "../../diagnosis/cluster/observe.js";
 import { connectViewer, readMachine } from "../../diagnosis/cluster/viewer.js";
 import { KeyNames } from "../../diagnosis/key-names.js";
 import { HsmError } from "../../errors.js";
+import type { MachineReport } from "../../streams/channels/machine-report.js";
 import { toHex } from "../../util/encoding.js";
 
 const connectMs = 10_000;
@@ -27,14 +28,36 @@ export async function requireUnused(
   );
   const isCurrent = outcome === "answered";
   const names = isCurrent ? KeyNames.of(reports) : await KeyNames.read(dir);
-  const use = names.get(toHex(key.id), (name) => client.clientsOf(key.token).includes(name));
-  if (use === undefined && (isCurrent || !cluster.isProduction)) return;
-  const need = use ? `the signer on ${use.by} needs it as ${use.name}` : "a signer may need it";
+  const clients = client.clientsOf(key.token);
+  const use = names.get(toHex(key.id), (name) => clients.includes(name));
+  const unsure = cluster.isProduction
+    ? unsureClients(clients, isCurrent ? reports : [], key.createdAt)
+    : [];
+  if (use === undefined && unsure.length === 0) return;
+  const need = use
+    ? `the signer on ${use.by} needs it as ${use.name}. Remove it from the signer`
+    : `a signer may need it: ${unsure.join(", ")} has not reported all its zones since the key was made. Check thsm status`;
   const advice = isCurrent
-    ? "Remove it from the signer, and wait two minutes for the next report"
-    : "No agent answers with the signers' reports: run thsm doctor on the NATS servers";
+    ? "and wait two minutes for the next report"
+    : "and run thsm doctor on the NATS servers, because no agent answers";
   throw new HsmError(
     "ERR_CONFLICT",
-    `key ${keyId} was not destroyed, because ${need}. ${advice}. To destroy it anyway, add --force`,
+    `key ${keyId} was not destroyed, because ${need}, ${advice}. To destroy it anyway, add --force`,
   );
+}
+
+/** The clients whose reports cannot show that a key of this age is unused. */
+export function unsureClients(
+  clients: readonly string[],
+  reports: readonly MachineReport[],
+  createdAt: string,
+): string[] {
+  const isWhole = ({
+    zones = [],
+    zoneCount,
+    zonesTime = "",
+    mayBeOffline,
+  }: MachineReport): boolean =>
+    zones.length === zoneCount && (zonesTime > createdAt || (mayBeOffline && zoneCount === 0));
+  return clients.filter((name) => !reports.some((one) => one.name === name && isWhole(one)));
 }

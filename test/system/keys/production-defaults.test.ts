@@ -40,7 +40,8 @@ describe("a production cluster with default settings", function () {
   });
 
   step("delays a destruction although no node.toml has a delay", async () => {
-    await machines.ok("key", "destroy", keyId);
+    expect((await machines.thsm("key", "destroy", keyId)).text).to.include("has not reported");
+    await machines.ok("key", "destroy", keyId, "--force");
     await machines.ok("key", "keep", keyId);
     await machines.ok("sign", "--key", keyId, "-o", machines.at("signature"), machines.bundle);
   });

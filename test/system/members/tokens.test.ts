@@ -139,7 +139,7 @@ describe("a second token that is added to a running name server", function () {
       expect(await leftOut(2, ...restore)).to.equal(undefined);
 
       // A client that has nothing to do must name the others too.
-      for (const key of ["zsk", "dns-ksk"]) await machines.ok("key", "destroy", key);
+      for (const key of ["zsk", "dns-ksk"]) await machines.ok("key", "destroy", "--force", key);
       expect(await leftOut(2, ...restore, "--lost", "n1", "--lost", "n2")).to.equal(
         "key web-ksk of token web client bob: thsm backup restore --exchange DIR --lost n1 --lost n2 BACKUPS",
       );
