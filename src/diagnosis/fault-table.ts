@@ -233,7 +233,7 @@ export const faultTable = {
     remedy: "reviewRedeal",
   },
   "refresh-unfinished": {
-    meaning: "A refresh has not finished.",
+    meaning: "A refresh has not finished, or is overdue.",
     urgency: "ticket",
     remedy: "refresh",
   },

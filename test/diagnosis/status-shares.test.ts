@@ -3,7 +3,7 @@ import { isOutOfOrder, type MarginView } from "../../src/client/keys/margins.js"
 import { healthOf } from "../../src/diagnosis/cluster/health.js";
 import { deletionNotesOf } from "../../src/diagnosis/cluster/deletions.js";
 import { exclusionOf, findingsOfMembers } from "../../src/diagnosis/cluster/members.js";
-import { sharesOf, unfinishedWork } from "../../src/diagnosis/cluster/shares.js";
+import { overdueRefreshes, sharesOf, unfinishedWork } from "../../src/diagnosis/cluster/shares.js";
 import { findingsOf } from "../../src/diagnosis/cluster/warnings.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
@@ -374,6 +374,29 @@ describe("the warnings of thsm status on members and unfinished work", () => {
     const codes = (ms: number): string[] =>
       unfinishedWork(records, Date.parse(expires) + ms).map(({ code }) => code);
     expect([codes(-1), codes(1)]).to.deep.equal([["redeal-unfinished"], ["refresh-unfinished"]]);
+  });
+
+  it("name a key that a daemon should have refreshed long ago", () => {
+    const [record] = recordsAfter();
+    const dealtMs = Date.parse(record!.dealing.proposal.time);
+    const codes = (days: number, hasBackup = true, changes = {}): string[] =>
+      overdueRefreshes(
+        [{ ...record!, ...changes }],
+        [{ keyId, hasBackup }],
+        dealtMs + days * 86_400_000,
+      ).map(({ code }) => code);
+    expect(codes(181)).to.deep.equal(["refresh-unfinished"]);
+    const imported = {
+      proposal: { ...examples["proposed"]?.body, algorithm: "rsa", imported: true },
+    };
+    expect(
+      [
+        codes(179),
+        codes(181, false),
+        codes(181, true, { wasGuarded: true }),
+        codes(181, true, imported),
+      ].flat(),
+    ).to.deep.equal([]);
   });
 
   it("name a joint refresh and a resharing that have expired", () => {
