@@ -1,7 +1,8 @@
 /** @module What `thsm status` derives from rosters and receipts. */
 import { DiscardPolicy, type StreamInfo } from "@nats-io/jetstream";
 import { expect } from "chai";
-import { unarchivedOf } from "../../src/diagnosis/cluster/archives.js";
+import { notesOnOnlyArchive, unarchivedOf } from "../../src/diagnosis/cluster/archives.js";
+import { trimmingAgeOf } from "../../src/deployment/agent-config.js";
 import { findingsOf } from "../../src/diagnosis/cluster/warnings.js";
 import { faultOf } from "../../src/diagnosis/faults.js";
 import type { StoredReceipt } from "../../src/streams/topics/receipts.js";
@@ -23,6 +24,19 @@ describe("the amount of a stream that thsm status reports as not archived", () =
       auditor in ranges
         ? ({ event: { streams: [`THSM_REQ ${ranges[auditor]} 0`] } } as unknown as StoredReceipt)
         : undefined,
+  });
+
+  it("comes with a note if one auditor has the only copy, which age alone does not cause", () => {
+    const alone = rosterCluster({
+      auditor: [entryOf("aud")],
+      roster: { quorum: 3, archiving: ["aud"] },
+    });
+    expect(notesOnOnlyArchive(alone, [full("THSM_REQ")]).join()).to.include("only auditor aud");
+    expect(notesOnOnlyArchive(alone, [full("THSM_DEAL")])).to.deep.equal([]);
+    expect(notesOnOnlyArchive(cluster, [full("THSM_REQ")])).to.deep.equal([]);
+    expect(trimmingAgeOf({ retention: "30d" }, alone)).to.equal(Infinity);
+    expect(trimmingAgeOf({ retention: "1s" }, alone)).to.equal(1000);
+    expect(trimmingAgeOf({ retention: "30d" }, cluster)).to.equal(30 * 86_400_000);
   });
 
   for (const [title, ranges, messages] of [

@@ -83,6 +83,20 @@ export function unarchivedOf(
   };
 }
 
+export function notesOnOnlyArchive(
+  { roster }: Cluster,
+  streams: readonly Pick<StreamInfo, "config" | "state">[],
+): string[] {
+  const isTrimmed = streams.some(
+    ({ config, state }) => isRotated(config.name) && state.first_seq > 1,
+  );
+  return roster?.archiving.length === 1 && isTrimmed
+    ? [
+        `only auditor ${roster.archiving.join()} has the trimmed entries of the audit log: back up its archive, or add a second archiving auditor`,
+      ]
+    : [];
+}
+
 /** A roster that names no archiving auditors in so many words shows that the end is intended. */
 function findingsOfEnd({ rosters }: Cluster): StatusFinding[] {
   const last = rosters.findLast((one) => one.archiving.length > 0 || one.change?.archiving);
