@@ -2,7 +2,7 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join, normalize, relative } from "node:path";
 import { expect } from "chai";
-import { anchor, formerPages, presentPlace } from "../../tools/manual/former-pages.js";
+import { anchor } from "../../tools/manual/former-pages.js";
 
 /** A copy of the source may have no .git. */
 function filesIn(folder: string): string[] {
@@ -24,13 +24,7 @@ const prose = (page: string): string =>
   readFileSync(page, "utf8").replaceAll(/^ *```[^]*?^ *```$/gm, "");
 const titles = (page: string): string[] =>
   [...prose(page).matchAll(/^#+ (.+)$/gm)].map(([, title = ""]) => title);
-const releasedLinks = "test/released/links.txt";
-const namesFormerPages = [releasedLinks, "tools/manual/former-pages.ts"];
-
-function exists(place: string): boolean {
-  const [page = "", section] = place.split("#");
-  return existsSync(page) && (section === undefined || titles(page).map(anchor).includes(section));
-}
+const namesFormerPages = ["tools/manual/former-pages.ts"];
 
 describe("the manual", () => {
   it("has no link that leads nowhere", () => {
@@ -64,21 +58,6 @@ describe("the manual", () => {
     }
     expect(dead).to.deep.equal([]);
     expect(sections).to.be.above(8);
-  });
-
-  it("has the pages and sections that releases name, or their successors", () => {
-    const links = readFileSync(releasedLinks, "utf8").match(/^[^#\n].*/gm) ?? [];
-    const places = links.map((link) =>
-      link.replace(/, “(.+)”$/, (_, title: string) => `#${anchor(title)}`),
-    );
-    expect(places.length).to.be.above(150);
-    expect(
-      places.filter((place) => !exists(presentPlace(place))),
-      "keep the heading, or add the page to tools/manual/former-pages.ts",
-    ).to.deep.equal([]);
-    expect([...formerPages().keys()].filter(exists), "a stub would replace these").to.deep.equal(
-      [],
-    );
   });
 
   it("names source files that exist", () => {

@@ -5,23 +5,22 @@ import { packageFolder } from "../../src/package.js";
 import { reservePort } from "../support/ports.js";
 import { succeed } from "../support/run.js";
 
-export const releases: readonly string[] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"];
-/** These have also stored a production cluster. */
+/** Each has stored a development cluster. */
+export const releases: readonly string[] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"];
+/** These have also stored a production cluster, as `RELEASE-roster`. */
 export const releasesWithRoster: readonly string[] = releases.slice(releases.indexOf("0.3.0"));
+/** Production clusters of the two kinds that 0.6.0 was the last to create. The first has rotated its audit log. */
+export const olderKinds = ["0.6.0-no-roster", "0.6.0-no-keys"] as const;
 /** These archives have a state file beside each key's backups. */
 export const archivesWithStateFiles: readonly string[] = ["0.5.0", "0.5.0-roster"];
 export const releasedFolder: string = join(packageFolder, "test/released");
 
 /** Rolling upgrades start from this release. `bin/setup --with-released` builds it. */
-export const previous = { version: "0.5.0", commit: "b4ca09f" } as const;
+export const previous = { version: "0.6.0", commit: "b90899f" } as const;
 export const previousBuild: string = join(packageFolder, ".tools/released", previous.commit);
 
-/** The last release without round tags, lists of dealers and origins of ZSKs. `bin/setup --with-released` builds it too. */
-export const beforeTags = { version: "0.4.0", commit: "4490867" } as const;
-export const beforeTagsBuild: string = join(packageFolder, ".tools/released", beforeTags.commit);
-
 /** The gate opens the stored clusters of these releases, and `test:all` opens all. */
-export const releasesInGate: readonly string[] = ["0.1.0", beforeTags.version, previous.version];
+export const releasesInGate: readonly string[] = ["0.1.0", "0.4.0", previous.version];
 
 /** Unpacks an archive, and moves its cluster to `dir` and to a free port. `clusterFile` has the original port. */
 export async function unpack(archive: string, dir: string, clusterFile: string): Promise<void> {

@@ -1,8 +1,6 @@
 /** @module What an approver learns of each ZSK. The cluster's first client is the ceremony host, and c2 is the name server. */
 import { generateKeyPairSync } from "node:crypto";
-import { existsSync } from "node:fs";
 import { readFile, rm, writeFile } from "node:fs/promises";
-import { join } from "node:path";
 import { expect } from "chai";
 import { bundleTypes } from "../../../src/ceremony/bundle.js";
 import { formatKeyFile } from "../../../src/ceremony/key-file.js";
@@ -11,11 +9,9 @@ import { dataOf, type Dnskey } from "../../../src/dns/dnskey.js";
 import { dnskeysOf } from "../../../src/procedures/key/ksk.js";
 import { day } from "../../../src/reports/statement/format.js";
 import { exampleKey, zone } from "../../ceremony/examples.js";
-import { beforeTags, beforeTagsBuild } from "../../released/releases.js";
 import { succeedThsm } from "../../support/commands.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { eventually } from "../../support/eventually.js";
-import { needs, releasedBuild } from "../../support/needs.js";
 import { succeed } from "../../support/run.js";
 import { addSecondClient, writeSecondConfig } from "../../support/second-client.js";
 import { readStatements } from "../../../src/procedures/ceremony/directory.js";
@@ -30,14 +26,12 @@ describe("the report that tells a ceremony's approvers how each ZSK was generate
   let commands = 0;
 
   /** Returns the screen on one line. The approver remembers nothing, because the plans do not continue each other. */
-  async function thsm(line: string, build?: string): Promise<string> {
+  async function thsm(line: string): Promise<string> {
     commands++;
     const env = { ...cluster.env, XDG_STATE_HOME: cluster.path("memory") };
     await rm(env.XDG_STATE_HOME, { recursive: true, force: true });
     const [words, options] = [line.trim().split(" "), { cwd: cluster.root, env }];
-    const { text } = await (build === undefined
-      ? succeedThsm(words, options)
-      : succeed(process.execPath, [join(build, "dist/programs/thsm.js"), ...words], options));
+    const { text } = await succeedThsm(words, options);
     return text.replaceAll(/\s+/g, " ");
   }
 
@@ -91,20 +85,18 @@ describe("the report that tells a ceremony's approvers how each ZSK was generate
   }
 
   /** Returns the ceremony's directory. */
-  async function plan(zsk: Dnskey, flags = "", build?: string): Promise<string> {
+  async function plan(zsk: Dnskey, flags = ""): Promise<string> {
     const [dir, now] = [`q${commands}`, Math.floor(Date.now() / 1000)];
     const records = [{ type: bundleTypes.DNSKEY, data: dataOf(zsk) }];
     const blocks = [now, now + day].map((time) => ({ time, ttl: 3600, records, rrsigs: [] }));
     const request = formatKeyFile({ zone, format: "knot", blocks }, "KeySigningRequest", now);
     await writeFile(cluster.path("q.ksr"), request);
-    await thsm(`ceremony plan q.ksr --sign ksk${zsk.algorithm} --dir ${dir} ${flags}`, build);
+    await thsm(`ceremony plan q.ksr --sign ksk${zsk.algorithm} --dir ${dir} ${flags}`);
     return dir;
   }
 
-  const approve = (dir: string, build?: string): Promise<string> =>
-    thsm(`ceremony approve ${dir} --key ann --yes`, build);
-  const sign = (dir: string, build?: string): Promise<string> =>
-    thsm(`ceremony sign ${dir} -o ${dir}.skr`, build);
+  const approve = (dir: string): Promise<string> => thsm(`ceremony approve ${dir} --key ann --yes`);
+  const sign = (dir: string): Promise<string> => thsm(`ceremony sign ${dir} -o ${dir}.skr`);
 
   it("does not warn of a key that the nodes have generated for the name server", async () => {
     expect(await approve(await plan(await zskFrom(`generate --algorithm p256 ${onNameServer}`))))
@@ -168,20 +160,8 @@ describe("the report that tells a ceremony's approvers how each ZSK was generate
         .to.match(/origin: NOT REPORTED.*WARNING: ZSK \d+ has NO REPORTED ORIGIN/)
         .and.not.include("\u001B");
     }
+    await rm(file);
+    expect(await approve(dir)).to.include("has NO REPORTED ORIGIN");
     expect(await thsm(`ceremony veto ${dir} --key ann --yes`)).to.include("Vetoed");
   });
-
-  needs(releasedBuild(beforeTags.commit)).it(
-    `does not keep this release and release ${beforeTags.version} from reading each other's ceremonies`,
-    async () => {
-      const fresh = await plan(exampleKey("one"));
-      expect(await approve(fresh, beforeTagsBuild)).to.not.include("origins.json");
-      await sign(fresh);
-      const old = await plan(exampleKey("other"), "", beforeTagsBuild);
-      expect(existsSync(cluster.path(old, "origins.json"))).to.equal(false);
-      expect(await approve(old)).to.include("has NO REPORTED ORIGIN");
-      await sign(old, beforeTagsBuild);
-      expect(await sign(fresh, beforeTagsBuild)).to.not.include("origins.json");
-    },
-  );
 });

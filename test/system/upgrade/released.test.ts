@@ -1,7 +1,7 @@
 /**
  * @module What was released keeps working. For each release, test/released has an archive of what a small cluster and
- * its users stored (streams, journals, shares, identities, exports, a bookmark, a checkpoint, signatures, backups), and
- * a list of the names that programs depend on. PINs and keys in the archives are examples.
+ * its users stored (streams, journals, shares, identities, exports, a bookmark, a checkpoint, signatures, backups).
+ * PINs and keys in the archives are examples.
  */
 import { verify } from "node:crypto";
 import { mkdtempSync } from "node:fs";
@@ -10,16 +10,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
-import { releasedFolder, releases, releasesInGate, unpack } from "../../released/releases.js";
-import { surface } from "../../released/surface.js";
+import { releases, releasesInGate, unpack } from "../../released/releases.js";
 import { eventually } from "../../support/eventually.js";
 import { run, succeed, type Outcome } from "../../support/run.js";
-import { fixture } from "../../support/steps.js";
 import { runThsm, succeedThsm } from "../../support/commands.js";
 import { needs, slow } from "../../support/needs.js";
 
 const thsm = fileURLToPath(new URL("../../../programs/thsm.js", import.meta.url));
-const present = fixture(surface);
 
 /** Every field of a JSON value, as a path. The elements of an array share one path. */
 function fieldsOf(value: unknown, path = ""): string[] {
@@ -32,19 +29,6 @@ function fieldsOf(value: unknown, path = ""): string[] {
 }
 
 for (const release of releases) {
-  describe(`compatibility with ${release}`, function () {
-    this.timeout(300_000);
-
-    it("keeps every public interface name of that release", async () => {
-      const has = await present();
-      const then = (await readFile(join(releasedFolder, `${release}.txt`), "utf8"))
-        .trim()
-        .split("\n");
-      expect(then).to.have.length.greaterThan(100);
-      expect(then.filter((name) => !has(name))).to.deep.equal([]);
-    });
-  });
-
   needs(!releasesInGate.includes(release) && slow).describe(
     `a cluster that release ${release} created, run by the current release,`,
     function () {

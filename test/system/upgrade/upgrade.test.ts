@@ -6,7 +6,6 @@ import { expect } from "chai";
 import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import { packageFolder, softwareVersion } from "../../../src/package.js";
 import { evicts } from "../../../src/streams/layout/eviction.js";
-import { askForReports, reportSubjects } from "../../../src/streams/channels/report-relay.js";
 import { previous, previousBuild } from "../../released/releases.js";
 import { eventually } from "../../support/eventually.js";
 import { hosts, Machines, nodes, servers } from "../../support/joined-cluster.js";
@@ -18,7 +17,6 @@ import { guardKey, holdCeremony } from "../guards/guarded-key.js";
 import { streamsThat, withWorkstation } from "./conversion.js";
 import type { ClusterStatus } from "../../../src/diagnosis/index.js";
 
-const ignore = (): void => undefined;
 const title = `an upgrade from release ${previous.version} while Knot signs`;
 needs(releasedBuild(previous.commit)).describe(title, function () {
   this.timeout(900_000);
@@ -110,19 +108,6 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
         [...nodes, ...servers].map(() => softwareVersion),
       );
     },
-  );
-
-  step("lets the agents relay the machines' health reports without another restart", () =>
-    withWorkstation(machines, async (connection, name) => {
-      const relaying = new Set();
-      connection.subscribe(reportSubjects(name).relay, {
-        callback: (_, { headers }) => void relaying.add(headers?.get("Thsm-Server")),
-      });
-      await eventually("an answer of each agent", async () => {
-        await askForReports(connection, name, servers.length, ignore, ignore);
-        return servers.every((server) => relaying.has(server));
-      });
-    }),
   );
 
   step(
