@@ -4,10 +4,10 @@
  * final state. Each other line has an event, with its message hash and the code of its refusal, if it was refused.
  */
 import { readdirSync, readFileSync } from "node:fs";
-import type { Cluster } from "../../src/identity/cluster.js";
+import { Cluster } from "../../src/identity/cluster.js";
 import type { KeyEvent } from "../../src/streams/wire/keys.js";
 import { readKeyEvent } from "../../src/streams/wire/open.js";
-import { clusterOf, keyEvent } from "../simulator/members.js";
+import { fileOf, keyEvent } from "../simulator/members.js";
 
 const directory = new URL("../../../test/keys/recorded/", import.meta.url);
 
@@ -23,7 +23,7 @@ export const recordedStreams: RecordedStream[] = readdirSync(directory).map((nam
   const lines = readFileSync(new URL(name, directory), "utf8").trimEnd().split("\n");
   const [{ nodes, members, key, final }, ...entries] = lines.map((line) => JSON.parse(line));
   const parsed = entries.map((one) => ({ ...one, event: parse(one.event) }));
-  return { name, cluster: clusterOf(nodes, members), key, final, entries: parsed };
+  return { name, cluster: new Cluster(fileOf(nodes, members), "/"), key, final, entries: parsed };
 });
 
 function parse(body: { key: string }): KeyEvent | undefined {

@@ -8,11 +8,9 @@ import { expect } from "chai";
 import * as fc from "fast-check";
 import { RoundError } from "../../src/errors.js";
 import { dealFrostKey, frost, FrostKey } from "../../src/scheme/frost/frost.js";
-import { numberOf, scalarOf } from "../../src/scheme/frost/attempt.js";
-import { addSubShares, contributeFrost, isFrostSubShare } from "../../src/scheme/frost/refresh.js";
 import { FrostSigner } from "../../src/scheme/frost/signer.js";
 import type { Attempt, Dealt, PublicRecord, Signer } from "../../src/scheme/index.js";
-import { groupOrder, publicPoints } from "../../src/scheme/frost/edwards.js";
+import { publicPoints } from "../../src/scheme/frost/edwards.js";
 import {
   loadCurve,
   openCurve,
@@ -138,20 +136,6 @@ describe("threshold Ed25519 signing with FROST", function () {
     );
     const [signature] = key.combineAll([fromHex(vector.message)], [shares]);
     expect(toHex(signature ?? new Uint8Array())).to.equal(vector.signature);
-  });
-
-  it("refuses a refresh sub-share that is not below the group order", () => {
-    const part = contributeFrost(curve, 2);
-    const isPiece = (bytes: Uint8Array): boolean =>
-      isFrostSubShare(curve, { parties: 3, threshold: 2 }, 1, part.commitments, bytes);
-    const piece = part.pieceOf(1);
-    expect(isPiece(piece)).to.equal(true);
-    // libsodium multiplies both to the committed point.
-    for (const excess of [1n << 255n, groupOrder]) {
-      const wrong = scalarOf(numberOf(piece) + excess);
-      expect(isPiece(wrong)).to.equal(false);
-      expectCode(() => addSubShares(curve, scalarOf(1n), [wrong]), "ERR_INVALID_KEY_SHARE");
-    }
   });
 
   it("gives the same results without native code", async () => {

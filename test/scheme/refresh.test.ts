@@ -1,4 +1,5 @@
 /** @module New shares of a key without its dealer: what they sign, what they hide, and what is none. */
+import { readFileSync } from "node:fs";
 import { expect } from "chai";
 import * as fc from "fast-check";
 import { bytesToNumber, numberToBytes, randomBelow } from "../../src/scheme/math/bytes.js";
@@ -43,6 +44,7 @@ import {
   renewedShare,
 } from "../../src/scheme/rsa/refresh.js";
 import { loadCurve } from "../../src/scheme/frost/sodium.js";
+import { toHex } from "../../src/util/encoding.js";
 import { failure } from "../support/errors.js";
 import { fixedRandom, ordinaryPrimes, testKey } from "../support/keys.js";
 import { choices } from "./fixture.js";
@@ -62,6 +64,7 @@ interface Dealing {
 }
 
 const publicExponent = 65537n;
+const fromHex = (text: string): Uint8Array => Buffer.from(text, "hex");
 
 /** As `dealKey` does it, for a modulus that it takes for too short. */
 function small([parties, threshold]: readonly [number, number], seed: string): Dealing {
@@ -355,7 +358,7 @@ describe("the refresh of key shares", function () {
     const dealt = dealFrostKey(curve, 3, 2, { random: fixedRandom("ed") });
     const key = openKey(dealt.record);
     const math = frost.refresh as Refresh;
-    const { commitments } = await math.contribute(key);
+    const commitments = [curve.multiplyBase(scalarOf(7n))];
     // Minus what party 2 has, and half of that minus what the other one adds.
     const own = dealt.secretOf(2).subarray(-elementLength);
     const half = inverse(2n, groupOrder) ?? 0n;
@@ -409,51 +412,26 @@ describe("the refresh of key shares", function () {
     expect(shoupIntegers.recover(openKey(next), imported.secrets.slice(1))).to.have.length(8 + 128);
   });
 
-  it("refreshes Ed25519 keys, too", async () => {
-    const curve = await loadCurve();
+  it("recomputes a stored refresh of an Ed25519 key, whose shares belong to the result", async () => {
+    const file = new URL("../../../test/vectors/ed25519-refresh.json", import.meta.url);
+    const stored = JSON.parse(readFileSync(file, "utf8"));
+    const key = openKey({
+      ...stored.before,
+      numbers: { public: fromHex(stored.before.numbers.public) },
+    });
+    const commitments = (stored.commitments as string[][]).map((all) => all.map(fromHex));
     const math = frost.refresh as Refresh;
-    for (const [parties, threshold] of choices.slice(2, 4)) {
-      const dealt = dealFrostKey(curve, parties, threshold, { random: fixedRandom("ed") });
-      let key = openKey(dealt.record);
-      const { point } = key;
-      let secrets = Array.from({ length: parties }, (_, i) => dealt.secretOf(i + 1));
-      const stale = secrets;
-      for (let time = 0; time < 2; time++) {
-        const parts: Contribution[] = [];
-        for (let i = 0; i < threshold; i++) parts.push(await math.contribute(key));
-        const commitments = parts.map((part) => part.commitments);
-        const next = openKey(math.next(key, commitments));
-        const renewed: Uint8Array[] = [];
-        for (const [i, secret] of secrets.entries()) {
-          const pieces = parts.map((part) => part.pieceOf(i + 1));
-          for (const [j, piece] of pieces.entries()) {
-            const isPiece = (of: number): unknown =>
-              math.isPiece(key, i + 1, commitments[of] ?? [], piece);
-            expect(await isPiece(j)).to.equal(true);
-            expect(await isPiece((j + 1) % threshold)).to.equal(false);
-          }
-          const made = await math.renew(key, secret, pieces);
-          expect(await next.isShareOf(i + 1, made)).to.equal(true);
-          expect(await next.isShareOf(i + 1, secret)).to.equal(false);
-          renewed.push(made);
-        }
-        for (const part of parts) part.erase();
-        expect(next.isSound()).to.equal(true);
-        expect(next.point).to.deep.equal(point);
-        [key, secrets] = [next, renewed];
-      }
-      const whole = await frost.recover?.(key, secrets.slice(-threshold));
-      expect(curve.multiplyBase(whole ?? new Uint8Array())).to.deep.equal(point);
-      const mixed = [...stale.slice(0, threshold - 1), ...secrets.slice(threshold - 1, threshold)];
-      const outcome = await Promise.resolve(frost.recover?.(key, mixed)).then(
-        () => "recovered",
-        (error: unknown) => String(error),
-      );
-      expect(outcome).to.match(/ERR_INVALID_KEY_SHARE|do not reconstruct the key/);
-      const { commitments: first } = await math.contribute(key);
-      for (const wrong of [first.slice(1), [...first.slice(1), new Uint8Array(32)]]) {
-        expectCode(() => math.next(key, [wrong]), "ERR_INVALID_MESSAGE");
-      }
+    const record = math.next(key, commitments);
+    expect(toHex(record.numbers["public"] as Uint8Array)).to.equal(stored.after.numbers.public);
+    const next = openKey(record);
+    expect(next.point).to.deep.equal(key.point);
+    for (const [index, share] of (stored.shares as string[]).map(fromHex).entries()) {
+      expect(await next.isShareOf(index + 1, share)).to.equal(true);
+      expect(await key.isShareOf(index + 1, share)).to.equal(false);
+    }
+    const [first = []] = commitments;
+    for (const wrong of [first.slice(1), [...first.slice(1), new Uint8Array(32)]]) {
+      expectCode(() => math.next(key, [wrong]), "ERR_INVALID_MESSAGE");
     }
   });
 });

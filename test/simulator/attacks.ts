@@ -1,6 +1,6 @@
 /** @module What the attacker does with the clients and nodes that it owns. It reads THSM_KEY through an honest client's records. */
 import { custodianSetFields } from "../../src/keys/backups.js";
-import { dealingsOf, redealsOf, refreshesOf, type KeyRecord } from "../../src/keys/key-record.js";
+import { dealingsOf, redealsOf, jointsOf, type KeyRecord } from "../../src/keys/key-record.js";
 import { needsResharing } from "../../src/keys/dealing.js";
 import { nextEpoch } from "../../src/keys/epochs.js";
 import { chainStart } from "../../src/streams/wire/envelope.js";
@@ -30,7 +30,7 @@ export const attacks: Actions = {
       const { record, name } = pickKey(world, dice, "proposed", "active", "destroyed") ?? {};
       if (record === undefined) return undefined;
       const { hash, lastDecision } = record;
-      const [redeals, refreshes] = [redealsOf(record), refreshesOf(record)];
+      const [redeals, joints] = [redealsOf(record), jointsOf(record)];
       const reason = "hostile";
       const event = dice.pick<{ type: string; [field: string]: unknown }>([
         // Releases up to 0.2.0 name no earlier decision.
@@ -40,7 +40,7 @@ export const attacks: Actions = {
         { type: "revived", after: lastDecision },
         { type: "abandoned", reason },
         { type: "redeal-ended", proposal: redeals.at(-1)?.hash ?? hash, reason },
-        { type: "refresh-ended", proposal: refreshes.at(-1)?.hash ?? hash, reason },
+        { type: "joint-ended", proposal: joints.at(-1)?.hash ?? hash, reason },
       ]);
       const client = pickIdentity(world, dice);
       asClient(world, client, record.keyId, { proposal: hash, ...event });

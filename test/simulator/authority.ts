@@ -32,7 +32,7 @@ export function authorisedDestructions(
   history: readonly StoredMessage[],
   honestNodes: readonly string[],
   everMembers: ReadonlySet<string>,
-  rosterClients: readonly (readonly string[] | undefined)[] = [],
+  rosterClients: readonly (readonly string[] | undefined)[],
 ): Destruction[] {
   const decisions = new Map<string, Decision>();
   for (const [position, message] of history.entries()) {

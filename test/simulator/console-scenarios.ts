@@ -195,7 +195,7 @@ async function rejectedMove(world: World): Promise<void> {
 
 async function endOfProposal(world: World): Promise<void> {
   const { proposal, facts } = propose(world, { tokens: [{ name: token, clients: ["alice"] }] });
-  const rosters = world.rosters!;
+  const rosters = world.rosters;
   await seconds(world, 2);
   publish(world, "n3", { type: "roster-rejected", node: "n3", roster: facts.hash });
   await seconds(world, 2);
@@ -238,5 +238,5 @@ export const consoleScenarios: Readonly<Record<string, Plan>> = {
     await world.tick(1000);
     await rejectedMove(world);
   }),
-  "console: end of a proposal": withKey(three, endOfProposal, { hasRoster: true, hostileNodes: 1 }),
+  "console: end of a proposal": withKey(three, endOfProposal, { hostileNodes: 1 }),
 };

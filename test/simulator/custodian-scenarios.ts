@@ -10,7 +10,7 @@ import type { World } from "./world.js";
 
 const parties = ["n1", "n2", "n3"];
 const quorum = ["n1", "n2"];
-const setup = { nodes: 3, threshold: 2, hasRoster: true };
+const setup = { nodes: 3, threshold: 2 };
 
 /** Returns whether n1 has adopted the change. */
 async function approve(
@@ -22,7 +22,7 @@ async function approve(
   await seconds(world, 2);
   for (const node of approvers) approveRoster(world, node, facts);
   await seconds(world, 4);
-  return world.rosters!.of("n1") === facts;
+  return world.rosters.of("n1") === facts;
 }
 
 async function adopt(...args: Parameters<typeof approve>): Promise<void> {

@@ -18,7 +18,7 @@ import {
 import type { World } from "./world.js";
 
 const parties = ["n1", "n2", "n3"];
-const setup = { nodes: 3, threshold: 2, hasRoster: true };
+const setup = { nodes: 3, threshold: 2 };
 
 /** After a violation, the world delivers no more messages. */
 function assume(world: World, holds: boolean, what: string): void {
@@ -30,7 +30,7 @@ async function adopt(world: World, change: Partial<RosterChange>): Promise<void>
   await seconds(world, 2);
   for (const node of parties) approveRoster(world, node, facts);
   await seconds(world, 4);
-  const isAdopted = parties.every((node) => world.rosters!.of(node) === facts);
+  const isAdopted = parties.every((node) => world.rosters.of(node) === facts);
   assume(world, isAdopted, "all nodes adopt the roster");
 }
 

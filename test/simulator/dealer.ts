@@ -4,11 +4,9 @@ import { maxJointAttempts } from "../../src/client/changes/joint.js";
 import { HsmError } from "../../src/errors.js";
 import { generationFault } from "../../src/identity/key-settings.js";
 import { custodianSetFields, presentBackup } from "../../src/keys/backups.js";
-import { dealingsOf, redealsOf, refreshesOf, type KeyRecord } from "../../src/keys/key-record.js";
-import { proposedNumbers } from "../../src/keys/group-key.js";
+import { dealingsOf, redealsOf, type KeyRecord } from "../../src/keys/key-record.js";
 import { needsResharing, type DealingRecord } from "../../src/keys/dealing.js";
 import { nextEpoch } from "../../src/keys/epochs.js";
-import { usesResharing } from "../../src/keys/resharing.js";
 import { cutReason } from "../../src/streams/wire/fields.js";
 import { requiringVersion } from "../../src/streams/wire/key-event.js";
 import { createRecipientKey } from "../../src/streams/wire/sealing.js";
@@ -24,7 +22,7 @@ import {
 } from "./events.js";
 import { JointAttempt, type AttemptTerms } from "./joint-attempt.js";
 import { bodyOf, custodians, identityOf } from "./members.js";
-import { dealNumbers, numbersOf, refresh, shareOf } from "./scheme.js";
+import { dealNumbers, numbersOf, shareOf } from "./scheme.js";
 import { dealLifetimeMs } from "./surroundings.js";
 import type { World } from "./world.js";
 
@@ -80,7 +78,8 @@ export class Dealer {
 
   async generate(wanted: NewKey): Promise<void> {
     const fault = generationFault(this.#client.bus.cluster.keys, wanted.threshold, undefined);
-    if (fault === undefined && !wanted.isImported) return await this.#generateJointly(wanted);
+    const isJoint = fault === undefined && !wanted.isImported && !this.#world.usesDealers;
+    if (isJoint) return await this.#generateJointly(wanted);
     const imported = wanted.isImported ? { imported: true } : {};
     const limited = wanted.restrictions && {
       version: requiringVersion,
@@ -114,32 +113,9 @@ export class Dealer {
     });
   }
 
-  async refresh(before: KeyRecord, dealers: readonly number[]): Promise<void> {
-    const { dealing } = before;
-    if (usesResharing(this.#client.bus.cluster, before)) {
-      await this.#dealJointly({ proposal: dealing.hash, dealers });
-      if (!needsResharing(dealing)) this.#world.reach("dealt key refreshed jointly");
-      return;
-    }
-    const expires = this.#world.clock.time(dealLifetimeMs);
-    const redealRequest = { type: "refresh-proposed", proposal: dealing.hash, dealers, expires };
-    const attempt = await this.#say(redealRequest);
-    await this.#orEnd("refresh-ended", attempt, async () => {
-      const [record, dealt] = await this.#until((now) => {
-        const own = refreshesOf(now).find(({ hash }) => hash === attempt);
-        if (own?.end !== undefined) throw new HsmError("ERR_CONFLICT", own.end);
-        return own?.isDealt === true && ([now, own.dealt] as const);
-      });
-      const commitments = dealers.map((party) =>
-        (dealt.get(party) ?? []).map((one) => Buffer.from(one, "base64url")),
-      );
-      const numbers = proposedNumbers(refresh.next(this.#client.keys.key(record), commitments));
-      const own = { type: "refreshed", refresh: attempt, epoch: nextEpoch(record), ...numbers };
-      const proposal = await this.#say({ ...nextProposal(record, record.dealing), ...own });
-      await this.#dealing(proposal, ({ accepted, parties }) => accepted.size === parties.length);
-      await this.#activate({ type: "refreshed-activated", proposal });
-      this.#world.reach("refreshed");
-    });
+  async refresh({ dealing }: KeyRecord, dealers: readonly number[]): Promise<void> {
+    await this.#dealJointly({ proposal: dealing.hash, dealers });
+    if (!needsResharing(dealing)) this.#world.reach("dealt key refreshed");
   }
 
   async redeal(record: KeyRecord, move: Move): Promise<void> {
@@ -149,7 +125,7 @@ export class Dealer {
     const isJoint =
       approvers !== undefined &&
       move.wantsDealer !== true &&
-      usesResharing(this.#client.bus.cluster, record);
+      (needsResharing(record.dealing) || !this.#world.usesDealers);
     const backup = move.hasCustodians === true ? custodianSetFields(custodians) : {};
     const absent = move.absent?.length === 0 ? undefined : move.absent;
     const redealRequest = await this.#say({

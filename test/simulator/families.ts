@@ -3,9 +3,9 @@ import type { Dice } from "./dice.js";
 
 /** `percent` is a family's part of the seeds in long runs. */
 export const families = {
-  /** `[keys]`, a roster and guards. */
+  /** Guards, and replacements of nodes. */
   installed: { first: 4_000_000, size: 5_000_000, percent: 70 },
-  /** No `[keys]`. */
+  /** Clients deal the keys, as for RSA. */
   plain: { first: 1, size: 999_999, percent: 8 },
   joint: { first: 1_000_000, size: 1_000_000, percent: 4 },
   rosters: { first: 2_000_000, size: 1_000_000, percent: 8 },

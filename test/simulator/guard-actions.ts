@@ -101,9 +101,7 @@ export class Ceremonies {
       this.#say({ type: "statement-vetoed", text, veto: one.sign(text, "thsm-veto") });
   }
 
-  /** Seeds without a roster have programs for release 0.3.0, which report no SKRs. */
   report({ id }: Written, fields: { type: string; signedUntil?: number }): void {
-    if (this.world.rosters === undefined) return;
     this.#say({ ...fields, statement: id }, () => this.world.reach(fields.type));
   }
 

@@ -199,7 +199,7 @@ export class GuardLedger {
   #reach({ name }: SimulatedNode, state: string): void {
     const world = this.#world;
     world.reach(state);
-    if (world.rosters?.first.nodes.includes(name) === false) world.reach(`${state} on a new node`);
+    if (!world.rosters.first.nodes.includes(name)) world.reach(`${state} on a new node`);
   }
 
   #violate({ name }: SimulatedNode, text: string): void {

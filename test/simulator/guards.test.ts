@@ -2,7 +2,7 @@ import { expect } from "chai";
 import { gate, needs } from "../support/needs.js";
 import { passingFamily } from "./passing.js";
 
-needs(gate).describe("the simulation of a cluster without a roster", () => {
+needs(gate).describe("the simulation of a cluster whose nodes stay", () => {
   it("finds no invariant violation in runs with guarded keys", async function () {
     const summary = await passingFamily(this, "guards");
     const causes = [

@@ -94,7 +94,7 @@ export class Invariants {
       history,
       names,
       ledger.everMembers,
-      rosters?.clientsAlong(history),
+      rosters.clientsAlong(history),
     ).filter(({ endsSessionKey, revivals }) => !endsSessionKey || !isCopied || revivals.length > 0);
   }
 
@@ -132,7 +132,7 @@ export class Invariants {
     if (dealing === undefined) return;
     checkJointReport(this.#world, node.name, dealing, body);
     if (/^(redealt-)?(ready|accepted)$/.test(type))
-      this.#world.rosters?.checkDealer(node.name, proposal, `reports ${type}`);
+      this.#world.rosters.checkDealer(node.name, proposal, `reports ${type}`);
     if (body.reason?.includes("not listed as a dealer"))
       this.#world.reach("unlisted dealer refused");
     if (["rejected", "joint-rejected"].includes(type)) facts.rejected.add(dealing);
@@ -172,7 +172,7 @@ export class Invariants {
   /** An honest node has sent its share to the process that redeals. */
   onRelease(node: SimulatedNode, { proposal, sealingKey, ciphertext }: Body): void {
     const { ledger, honest } = this.#world;
-    this.#world.rosters?.checkDealer(node.name, proposal, "releases a share");
+    this.#world.rosters.checkDealer(node.name, proposal, "releases a share");
     const request = ledger.events.get(proposal);
     const dealing = ledger.dealingOfShare(Buffer.from(ciphertext, "base64url"));
     const approves = (name: string): boolean =>
@@ -277,8 +277,7 @@ export class Invariants {
       !closed.has(cause) && clock.nowMs - sinceMs >= destroyDelaySeconds * 1000;
     const read = node.link?.read ?? [];
     const isRemoved = ({ hash }: { hash: string }): boolean =>
-      this.#world.rosters?.of(node.name).clients.includes(ledger.events.get(hash)?.client ?? "") ===
-      false;
+      !this.#world.rosters.of(node.name).clients.includes(ledger.events.get(hash)?.client ?? "");
     const isCancelled = ({ revivals }: Destruction): boolean =>
       !key.isEnding && revivals.some((position) => position < digested);
     if (

@@ -10,7 +10,7 @@
  * `[keys]` allows that. Its envelopes go only to the cluster's custodians, or to those that all holders have approved.
  */
 import { nameOf, type Dealing } from "./ledger.js";
-import { custodians, unknownFeature, type Body } from "./members.js";
+import { unknownFeature, type Body } from "./members.js";
 import type { SimulatedNode } from "./node.js";
 import { pointIn } from "./scheme.js";
 import type { World } from "./world.js";
@@ -66,11 +66,11 @@ export function checkSubShare(
     : ledger.events.get(attempt.proposal);
   if (ledger.attackerKeys.has(sealingKey)) {
     world.violate("secrecy", `${name} seals an honest holder's sub-share to the attacker`);
-  } else if (blank !== undefined && blank.threshold < (cluster.keys?.threshold ?? Infinity)) {
+  } else if (blank !== undefined && blank.threshold < cluster.keys!.threshold) {
     world.violate("secrecy", `${name} generates a key that its [keys] does not allow`);
   } else if (attempt.redeal !== undefined) {
     if (hasApproved(world, name, attempt.redeal) && isApproved(world, attempt)) return;
-    if (world.rosters?.allowsSurvivors(name, attempt) === true) return;
+    if (world.rosters.allowsSurvivors(name, attempt)) return;
     world.violate("secrecy", `${name} deals in a resharing without enough approvals`);
   }
 }
@@ -79,10 +79,7 @@ export function checkSubShare(
 export function checkEnvelope(world: World, { name }: SimulatedNode, { joint = "" }: Body): void {
   const attempt = world.ledger.events.get(joint);
   const keys = attempt?.custodianKeys;
-  const isListed =
-    keys &&
-    (world.rosters?.allowsCustodians(name, joint, keys) ??
-      keys.every((key) => custodians.custodians.some((one) => one.key === key)));
+  const isListed = keys && world.rosters.allowsCustodians(name, joint, keys);
   if (attempt !== undefined && (isListed ?? isApproved(world, attempt)))
     world.reach("envelope sent");
   else world.violate("secrecy", `${name} encrypts its share to custodians that nobody allowed`);

@@ -3,10 +3,8 @@ import { gate, needs } from "../support/needs.js";
 import { passingFamily, purposes } from "./passing.js";
 
 const jointStates = [
-  "[keys] added",
-  "[keys] removed",
   "generated without a node",
-  "dealt key refreshed jointly",
+  "dealt key refreshed",
   "reshared at a later attempt",
   "envelope sent",
   "restored after a joint dealing",
@@ -25,13 +23,10 @@ const jointStates = [
   "signs after the faults",
 ];
 
-needs(gate).describe(
-  "the simulation of a cluster whose only optional feature is joint dealing",
-  () => {
-    it("finds no invariant violation in runs with joint dealings", async function () {
-      const summary = await passingFamily(this, "joint");
-      expect(summary.reached).to.include.keys(jointStates);
-      expect(summary.settled).to.have.keys(purposes);
-    });
-  },
-);
+needs(gate).describe("the simulation of attacks on joint dealings", () => {
+  it("finds no invariant violation in runs with joint dealings", async function () {
+    const summary = await passingFamily(this, "joint");
+    expect(summary.reached).to.include.keys(jointStates);
+    expect(summary.settled).to.have.keys(purposes);
+  });
+});

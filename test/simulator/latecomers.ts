@@ -38,7 +38,7 @@ export const latecomerActions: Actions = {
     run(world, dice) {
       const client = pickClient(world, dice);
       if (client === undefined) return undefined;
-      const [{ nodes: parties }, { threshold }] = [world.rosters!.of(), world.setup];
+      const [{ nodes: parties }, { threshold }] = [world.rosters.of(), world.setup];
       // The honest holders must be a quorum.
       const spare = [...world.serving(world.honest).slice(threshold), ...world.hostile];
       const absent = dice.some(spare, dice.pick([1, 1, 2])).map(({ name }) => name);
@@ -190,7 +190,6 @@ async function generateWithout(
 const setup = {
   nodes: 5,
   threshold: 3,
-  hasRoster: true,
   isBobStolen: true,
   areIdentitiesCopied: true,
 };
@@ -248,7 +247,7 @@ async function replace(world: World, replaces: string): Promise<readonly string[
   await seconds(world, 1);
   for (const node of facts.before!.nodes) approveRoster(world, node, facts);
   await seconds(world, 3);
-  requirePremise(world.rosters!.of() === facts, "the nodes adopt the replacement");
+  requirePremise(world.rosters.of() === facts, "the nodes adopt the replacement");
   return facts.nodes;
 }
 

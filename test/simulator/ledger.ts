@@ -102,7 +102,7 @@ export class Ledger {
     if (body.type === "joint-ready")
       this.attempts.set(body.sealingKey, this.events.get(body.proposal));
     if (Object.hasOwn(body, "public")) {
-      const request = this.events.get(body.redeal ?? body.refresh ?? body.joint ?? "");
+      const request = this.events.get(body.redeal ?? body.joint ?? "");
       const base = this.dealings.get(request?.proposal ?? "");
       const isRestored = request?.restores !== undefined;
       const receivers = body.parties.filter(

@@ -6,13 +6,13 @@ import type { CustodianSet } from "../../src/keys/key-record.js";
 import { signMessage, type SignedMessage } from "../../src/streams/wire/envelope.js";
 import { formatVersion } from "../../src/streams/wire/fields.js";
 import { formatSubject, streamNames } from "../../src/streams/wire/subjects.js";
+import { majorityOf } from "../../src/util/threshold.js";
 import { memoized } from "./memo.js";
 
 export const token = "zones";
 /** alice and bob run honest software. The attacker owns mallory, who starts outside the token. */
 const clients = ["alice", "bob", "mallory"];
 const identities = new Map<string, IdentityKey>();
-const clusters = new Map<string, Cluster>();
 
 /** No node has this capability. */
 export const unknownFeature = "time-travel";
@@ -30,37 +30,18 @@ export function identityOf(name: string): IdentityKey {
   return key;
 }
 
-export function clusterOf(
-  nodes: readonly string[],
-  members: readonly string[],
-  hasKeys = false,
-): Cluster {
-  const name = [...nodes, ...members, hasKeys].join();
-  const cluster = clusters.get(name) ?? new Cluster(fileOf(nodes, members, hasKeys), "/");
-  clusters.set(name, cluster);
-  return cluster;
+/** Each process needs its own, because it changes. `change` has the rosters after the first. */
+export function clusterOf(nodes: readonly string[], change: readonly object[]): Cluster {
+  const roster = { quorum: majorityOf(nodes.length), change };
+  const more = { keys: { custodians: custodians.custodians }, operator: [entryOf("op")], roster };
+  return new Cluster(Object.assign(fileOf(nodes, ["alice", "bob"]), more), "/");
 }
 
-/** Each process needs its own, because it changes. */
-export function rosterClusterOf(
-  nodes: readonly string[],
-  quorum: number,
-  change: readonly object[],
-): Cluster {
-  const more = { operator: [entryOf("op")], roster: { quorum, change } };
-  return new Cluster(Object.assign(fileOf(nodes, ["alice", "bob"], true), more), "/");
-}
-
-function fileOf(
-  nodes: readonly string[],
-  members: readonly string[],
-  hasKeys: boolean,
-): ClusterFile {
+export function fileOf(nodes: readonly string[], members: readonly string[]): ClusterFile {
   return {
     version: 1,
     name: "simulated",
     servers: ["nats://127.0.0.1:4222"],
-    ...(hasKeys ? { keys: { custodians: custodians.custodians } } : {}),
     node: nodes.map(entryOf),
     client: clients.map(entryOf),
     token: [
@@ -103,7 +84,6 @@ export interface Body {
   readonly ends: string;
   readonly reason?: string;
   readonly redeal?: string;
-  readonly refresh?: string;
   readonly restores?: string;
   readonly token: string;
   readonly joint?: string;

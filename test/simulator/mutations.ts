@@ -220,14 +220,14 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     ".filter((hash) => active.has(hash))",
   ),
   "a receipt without a list waits for unrecorded shares": one(
-    "receipts: a lost refresh without [keys]",
+    "receipts: a lost redeal by a dealer",
     "node/keys/erasures.js",
     "!listsShares && isHiding",
     "false",
   ),
   "a successor has the same public key": one(1_000_079, "keys/settlement.js", "isSameKey && ", ""),
   "a key's state stays until its last share is erased": one(
-    4_000_003,
+    4_000_002,
     "node/keys/erasures.js",
     "if (store.hasShareOf(key))\n            return;",
     "",
@@ -394,7 +394,7 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "",
   ),
   "exit: a former holder can be declared lost": one(
-    3_000_000,
+    3_000_002,
     "keys/redeal.js",
     ", ...sharingNodes(before)",
     "",

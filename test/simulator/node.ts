@@ -137,7 +137,7 @@ export class SimulatedNode {
 
   start(): void {
     this.stop();
-    this.cluster = this.#world.rosters?.clusterOf(this.name) ?? this.cluster;
+    this.cluster = this.#world.rosters.clusterOf(this.name);
     const link = new Link(this.#world.broker, this.name);
     link.onSend = (subject, payload) => {
       this.#world.onSent(this.name, subject, payload);

@@ -124,14 +124,9 @@ export const operations: Actions = {
       return `${client.name} ${record.state === "active" ? "keeps" : "revives"} ${name}`;
     },
   },
-  "change the token's clients": {
-    weight: 3,
-    async run(world, dice) {
-      const honest = dice.pick([["alice", "bob"], ["alice"], ["bob"]]);
-      world.members = dice.oneIn(2) ? [...honest, "mallory"] : honest;
-      return `the token gets [${world.members.join()}]; ${await distribute(world, dice)}`;
-    },
-  },
+};
+
+export const slowOperations: Actions = {
   "administrator order": {
     weight: 2,
     async run(world, dice) {
@@ -172,25 +167,14 @@ export const operations: Actions = {
 };
 
 export const jointOperations: Actions = {
-  "add or remove [keys]": {
+  "start or stop using dealers": {
     weight: 1,
-    async run(world, dice) {
-      world.hasKeys = !world.hasKeys;
-      world.reach(world.hasKeys ? "[keys] added" : "[keys] removed");
-      return `cluster.toml ${world.hasKeys ? "gets" : "loses"} [keys]; ${await distribute(world, dice)}`;
+    run(world) {
+      world.usesDealers = !world.usesDealers;
+      return `the clients ${world.usesDealers ? "start" : "stop"} using dealers`;
     },
   },
 };
-
-/** Brings the newest cluster.toml to the clients, and usually to all nodes. */
-async function distribute(world: World, dice: Dice): Promise<string> {
-  const count = dice.oneIn(4) ? dice.below(world.nodes.length) : world.nodes.length;
-  const restarted = dice.some(world.nodes, count);
-  for (const node of restarted) world.startNode(node);
-  await world.run(1);
-  for (const name of world.clients.keys()) world.startClient(name);
-  return `[${restarted.map(({ name }) => name).join()}] restart`;
-}
 
 export async function wait(world: World, jumps: number): Promise<void> {
   if (jumps > 0) await world.run();

@@ -6,7 +6,7 @@ import { passingFamily } from "./passing.js";
 const states = [
   "generated",
   "imported",
-  "refreshed",
+  "dealt key refreshed",
   "redealt",
   "restored",
   "kept",
@@ -38,7 +38,7 @@ const states = [
   "redeal without a restriction",
 ];
 
-needs(gate).describe("the simulation of a cluster without joint dealings", () => {
+needs(gate).describe("the simulation of keys that clients deal", () => {
   it("finds no violation of an invariant, in runs that reach every state of interest", async function () {
     const summary = await passingFamily(this, "plain");
     expect(summary.reached).to.include.keys(states);

@@ -2,19 +2,26 @@
 import type { Action, Actions } from "./action.js";
 import { attacks } from "./attacks.js";
 import { Dice } from "./dice.js";
-import { families, hasSnapshots } from "./families.js";
+import { families, hasSnapshots, isOf } from "./families.js";
 import { brokerFaults, machineFaults } from "./faults.js";
 import { jointAttacks } from "./joint-attacks.js";
-import { jointOperations, longActions, operations } from "./operations.js";
+import { jointOperations, longActions, operations, slowOperations } from "./operations.js";
 import { latecomerActions } from "./latecomers.js";
 import { protectionActions } from "./protections.js";
 import { sessionActions } from "./sessions.js";
 import type { Setup } from "./world.js";
-import { rosterActions } from "./roster-actions.js";
+import { rosterActions, tokenActions } from "./roster-actions.js";
 import { lossPlanOf } from "./roster-losses.js";
 import { guardActions } from "./guard-actions.js";
 
-const general: Actions = { ...operations, ...machineFaults, ...brokerFaults, ...attacks };
+const general: Actions = {
+  ...operations,
+  ...tokenActions,
+  ...slowOperations,
+  ...machineFaults,
+  ...brokerFaults,
+  ...attacks,
+};
 const withJoint: Actions = { ...general, ...jointOperations, ...jointAttacks };
 export const actions: Actions = {
   ...withJoint,
@@ -49,7 +56,7 @@ const jointTopics: typeof topics = [
   ["refresh", "impersonate a holder", "redeal", "restore"],
   ["two histories", "redeal", "refresh", "roll back"],
   ["crash at a write", "generate", "hide the next decision", "interrupt after a report"],
-  ["refresh", "forged restore", "redeal", "add or remove [keys]"],
+  ["refresh", "forged restore", "redeal", "start or stop using dealers"],
 ];
 
 const guardTopics: typeof topics = [
@@ -68,9 +75,9 @@ const rosterTopics: typeof topics = [
   ["replace a node", "resharing beyond a replacement", "follow a replacement"],
   ["replace a node", "replace a node", "follow a replacement", "hostile roster"],
   ["crash at a write", "replace a node", "repair", "follow a replacement"],
-  ["hostile decision", "change the token by roster", "hostile decision", "restart nodes"],
-  ["let go", "keep", "change the token by roster", "lose the store"],
-  ["destroy", "change the token by roster", "roll back", "hostile decision"],
+  ["hostile decision", "change the token's clients", "hostile decision", "restart nodes"],
+  ["let go", "keep", "change the token's clients", "lose the store"],
+  ["destroy", "change the token's clients", "roll back", "hostile decision"],
   ["hostile roster", "rival proposals"],
   ["withhold", "rival proposals", "roll back", "rival proposals"],
 ];
@@ -87,7 +94,7 @@ const mixedTopics: typeof topics = [
   ["replace a node", "crash at a write", "follow under a guard", "repair", "guard"],
   ["ceremony", "replace a node", "veto", "follow under a guard", "roll back", "submit again"],
   ["recover the guard", "replace a node", "wait", "follow under a guard", "hostile statement"],
-  ["ceremony", "change the token by roster", "veto", "hostile roster", "lose the store"],
+  ["ceremony", "change the token's clients", "veto", "hostile roster", "lose the store"],
   ["two histories", "replace a node", "guard", "move under a guard"],
   ["replace a node", "restore", "guard", "ceremony"],
 ];
@@ -144,13 +151,12 @@ export function planOf(seed: number): Plan {
   if (seed >= families.losses.first) return lossPlanOf(seed);
   const dice = new Dice(-seed);
   const plan = planOfFamily(seed, dice);
+  const replacesNodes = isOf("installed", seed) || isOf("rosters", seed);
   // These steps come last and concern only some seeds, so the seeds that have found defects keep their plans.
   if (seed % 20 === 15) return withTopics(plan, 2, protectionTopics, dice);
-  if (seed % 20 === 8 && plan.setup.hasRoster === true)
-    return withTopics(plan, 2, dealerTopics, dice);
-  if (seed % 20 === 18 && plan.setup.hasRoster === true)
-    return withTopics(plan, 2, custodianTopics, dice);
-  if (seed % 20 === 19 && plan.setup.hasRoster === true)
+  if (seed % 20 === 8 && replacesNodes) return withTopics(plan, 2, dealerTopics, dice);
+  if (seed % 20 === 18 && replacesNodes) return withTopics(plan, 2, custodianTopics, dice);
+  if (seed % 20 === 19 && replacesNodes)
     return withTopics(
       plan,
       2,
@@ -162,30 +168,23 @@ export function planOf(seed: number): Plan {
 }
 
 function planOfFamily(seed: number, dice: Dice): Plan {
-  const plan = planWithoutRoster(seed);
+  const plan = basicPlan(seed);
   if (seed >= families.installed.first) {
-    const { setup, steps } = withRoster(withGuards(plan, dice));
+    const { setup, steps } = forReplacements(withGuards(plan, dice));
     return withTopics({ setup: { ...setup, checksState: true }, steps }, 2, mixedTopics, dice);
   }
   if (seed >= families.guards.first)
     return withTopics(withGuards(plan, dice), 2, guardTopics, dice);
   return seed >= families.rosters.first
-    ? withTopics(withRoster(plan), 1, rosterTopics, dice)
+    ? withTopics(forReplacements(plan), 1, rosterTopics, dice)
     : plan;
 }
 
-function withRoster({ setup, steps }: Plan): Plan {
-  const byFile = new Set(["change the token's clients", "add or remove [keys]"]);
-  const all = steps.map((step) =>
-    byFile.has(step.action) ? Object.assign(step, { action: "change the token by roster" }) : step,
-  );
-  // A quorum is a majority. Copies of q identity keys are a quorum, so the attacker signs no roster with them.
-  const nodes = 2 * setup.threshold - 1;
+function forReplacements({ setup, steps }: Plan): Plan {
+  // Copies of q identity keys are a quorum, so the attacker signs no roster with them.
   const areIdentitiesCopied = setup.hasGuards === true;
-  return {
-    setup: { ...setup, nodes, hasKeys: true, hasRoster: true, areIdentitiesCopied },
-    steps: all,
-  };
+  const nodes = 2 * setup.threshold - 1;
+  return { setup: { ...setup, nodes, usesDealers: false, areIdentitiesCopied }, steps };
 }
 
 function withGuards({ setup, steps }: Plan, dice: Dice): Plan {
@@ -215,7 +214,7 @@ function withTopics({ setup, steps }: Plan, from: number, choice: typeof topics,
   return { setup, steps: all };
 }
 
-function planWithoutRoster(seed: number): Plan {
+function basicPlan(seed: number): Plan {
   const dice = new Dice(seed);
   const [nodes, threshold] = dice.pick<[number, number]>([
     [3, 2],
@@ -231,7 +230,8 @@ function planWithoutRoster(seed: number): Plan {
     hostileNodes: dice.oneIn(nodes === 5 ? 4 : 2) ? 0 : threshold - 1,
     isBobStolen: dice.oneIn(nodes === 5 || isJoint ? 2 : 4),
     destroyDelaySeconds: dice.pick([0, 80, 80]),
-    ...(isJoint ? { hasKeys: !dice.oneIn(4), areIdentitiesCopied: dice.oneIn(2) } : {}),
+    usesDealers: !isJoint || dice.oneIn(4),
+    areIdentitiesCopied: isJoint && dice.oneIn(2),
   };
   // Swarm testing: a run that repeats a few kinds of actions finds more than one that mixes them all.
   const chosen = dice
@@ -271,14 +271,14 @@ function planWithoutRoster(seed: number): Plan {
       steps.splice(at + 2 + dice.below(steps.length - at), 0, stepOf(action, dice.oneIn(3)));
     }
   }
-  if (setup.hasKeys === false)
-    steps.splice(1 + dice.below(4), 0, stepOf("add or remove [keys]", dice.oneIn(3)));
+  if (isJoint && setup.usesDealers === true)
+    steps.splice(1 + dice.below(4), 0, stepOf("start or stop using dealers", dice.oneIn(3)));
   // Only a key that a client has dealt has a place for an inserted backup, so chance alone rarely gets this far.
   if (isJoint && setup.hostileNodes > 1 && setup.isBobStolen && dice.oneIn(2)) {
-    const opening = ["generate", "add or remove [keys]", "refresh", "forged restore"].map(
+    const opening = ["generate", "start or stop using dealers", "refresh", "forged restore"].map(
       (action) => stepOf(action, false),
     );
-    return { setup: { ...setup, hasKeys: false }, steps: [...opening, ...steps.slice(1)] };
+    return { setup: { ...setup, usesDealers: true }, steps: [...opening, ...steps.slice(1)] };
   }
   if (seed % 50 === 2) {
     const at = 1 + dice.below(steps.length);

@@ -20,6 +20,7 @@ import {
   requirePremise,
   requireSigning,
   requireSuccess,
+  reshare,
   scripted,
   show,
   withKey,
@@ -93,26 +94,28 @@ function forgedShares(hasLastProof: boolean): Plan {
   });
 }
 
-/** The store loses a refresh that the nodes have accepted. The next refresh must not report success until those shares are erased. */
-function lostRefresh(hasKeys: boolean): Plan {
-  return scripted({ nodes: 3, threshold: 2, hasKeys }, async (world) => {
+/** The store loses a dealing that the nodes have accepted. The next one must not report success until those shares are erased. */
+function lostDealing(usesDealers: boolean): Plan {
+  const renew = (world: World): Promise<void> =>
+    usesDealers ? reshare(world, parties) : refresh(world);
+  return scripted({ nodes: 3, threshold: 2, usesDealers }, async (world) => {
     await generate(world, parties);
     await world.tick(1000);
     const before = copyOf(world.broker.main);
     world.broker.intercept = (payload) => {
       const { type } = bodyOf({ payload });
-      if (["joint-activated", "refreshed-activated"].includes(type))
+      if (["joint-activated", "redealt-activated"].includes(type))
         for (const one of world.nodes) one.stop();
       return false;
     };
-    await refresh(world);
+    await renew(world);
     await show(world, before, true);
-    await refresh(world);
+    await renew(world);
     await wait(world, 1);
     const pending = (): readonly string[] =>
       receiptsOf(world.clients.get("alice")!.keys.record(world.keyIds[0]!), []).pending;
-    requirePremise(recordOf(world)?.dealing.epoch === 1, "the second refresh succeeds");
-    if (pending().length < 3) world.violate("honest reports", "the lost refresh is not reported");
+    requirePremise(recordOf(world)?.dealing.epoch === 1, "the second dealing succeeds");
+    if (pending().length < 3) world.violate("honest reports", "the lost dealing is not reported");
     for (const node of world.nodes) await order(world, node, "erase", node.kept[0]!);
     await wait(world, 1);
     requireNoStrayShare(world, []);
@@ -146,8 +149,8 @@ export const proofScenarios: Readonly<Record<string, Plan>> = {
   "proofs: an undestroyable key is restored": dealtAgain(undefined, true),
   "proofs: k−1 forged shares, and no last proof": forgedShares(false),
   "proofs: k−1 forged shares, and a false last proof": forgedShares(true),
-  "receipts: a lost joint refresh": lostRefresh(true),
-  "receipts: a lost refresh without [keys]": lostRefresh(false),
+  "receipts: a lost joint refresh": lostDealing(false),
+  "receipts: a lost redeal by a dealer": lostDealing(true),
   "proofs: a missing confirmation": withKey(parties, missingConfirmation),
   "proofs: many refreshes": withKey(["n1", "n2"], manyRefreshes),
 };

@@ -78,7 +78,7 @@ function refuseAt(world: World, type: string, blames?: string[]): void {
 
 /** Starts with a 3-of-5 key that n4 and n5 have missed. They then return. */
 function afterOutage(script: (world: World) => Promise<void>): Plan {
-  return scripted({ nodes: 5, threshold: 3, hasRoster: true }, async (world) => {
+  return scripted({ nodes: 5, threshold: 3 }, async (world) => {
     for (const node of ["n4", "n5"]) world.node(node).stop();
     await generateWithThoseUp(world);
     requireHolders(world, "n1,n2,n3", "recovery");

@@ -31,7 +31,7 @@ export async function checkRecovery(world: World): Promise<void> {
   repair(world, world.entropy);
   await world.run();
   // Two rosters take a change by hand, which is not simulated. The other invariants have held up to here.
-  if (world.rosters?.isForked === true) return;
+  if (world.rosters.isForked) return;
   const isRecovered = !broker.hasLostEvents || (await recoverStore(world));
   if (!isRecovered && !ledger.haveDiverged) {
     world.violate(
@@ -44,7 +44,7 @@ export async function checkRecovery(world: World): Promise<void> {
   await wait(world, 2);
   const hasDelays = world.honest.some(({ kept }) => kept.some((one) => "secondsLeft" in one));
   if (hasDelays && (broker.hasLostEvents || world.entropy.oneIn(2))) await wait(world, 2);
-  if (isRecovered) world.rosters?.checkAgreement();
+  if (isRecovered) world.rosters.checkAgreement();
   checkLeftovers(world);
   invariants.checkStatus();
   for (const key of ledger.keys) {
@@ -53,14 +53,12 @@ export async function checkRecovery(world: World): Promise<void> {
   }
 }
 
-/** Restarts the nodes that run with an earlier cluster.toml. Returns a client of the token. */
+/** Restarts the nodes, and lets them finish a change of the roster. Returns a client of the token. */
 async function completeChange(world: World): Promise<SimulatedClient> {
-  for (const node of world.nodes) {
-    if (node.cluster !== world.cluster) world.startNode(node);
-  }
+  for (const node of world.nodes) world.startNode(node);
   await world.run();
   // The nodes publish the approvals and rosters that are still due.
-  for (let second = 0; world.rosters !== undefined && second < 6; second++) {
+  for (let second = 0; second < 6; second++) {
     await world.tick(1000);
     await world.run();
   }

@@ -25,18 +25,21 @@ import type { World } from "./world.js";
 type Change = Partial<RosterChange>;
 const names = ["n6", "n7", "na", "nb"];
 
-export const rosterActions: Actions = {
-  "change the token by roster": {
-    weight: 4,
+export const tokenActions: Actions = {
+  "change the token's clients": {
+    weight: 3,
     async run(world, dice) {
       const change = tokenChange(dice);
       return `the operator proposes the clients [${change.tokens?.[0]?.clients.join()}], ${await carryOut(world, dice, [change])}`;
     },
   },
+};
+
+export const rosterActions: Actions = {
   "change the dealers": {
     weight: 0,
     async run(world, dice) {
-      const isLifted = world.rosters!.of().dealers !== undefined && dice.oneIn(3);
+      const isLifted = world.rosters.of().dealers !== undefined && dice.oneIn(3);
       const change: Change = isLifted
         ? { anyDealer: true }
         : { dealers: dice.pick([["alice"], ["bob"], []]) };
@@ -61,7 +64,7 @@ export const rosterActions: Actions = {
       const change = replacement(world, dice);
       if (change === undefined) return undefined;
       // The members refuse this now, and must still refuse it in a replay that knows the new node.
-      const parties = [...world.rosters!.of().nodes, change.add![0]!.name];
+      const parties = [...world.rosters.of().nodes, change.add![0]!.name];
       asClient(world, "mallory", dice.bytes(16).toString("hex"), {
         ...firstProposal({ parties, threshold: parties.length }),
         token: "other",
@@ -79,7 +82,7 @@ export const rosterActions: Actions = {
       if (client === undefined || record === undefined || parties === undefined) return undefined;
       if (guardInForce(record) !== undefined) world.reach("replacement without the approvers");
       const late = dice.oneIn(2) ? world.nodeNames : [];
-      for (const node of late) approveRoster(world, node, world.rosters!.of(node));
+      for (const node of late) approveRoster(world, node, world.rosters.of(node));
       await seconds(world, 1);
       const { dealing: base } = record;
       const lost = base.parties.filter((node) => !parties.includes(node) && dice.oneIn(2));
@@ -142,7 +145,7 @@ export const rosterActions: Actions = {
       const hostile = world.hostile.map(({ name }) => name);
       const serving = hostile.filter((node) => facts.nodes.includes(node));
       const careless = dice
-        .some(world.honest, world.setup.threshold - 1 - serving.length)
+        .some(world.honest, world.rosters.quorum - 1 - serving.length)
         .map(({ name }) => name);
       for (const node of careless) approveRoster(world, node, facts);
       await seconds(world, 1);
@@ -178,7 +181,7 @@ function tokenChange(dice: Dice): Change {
 
 function replacement(world: World, dice: Dice): Change | undefined {
   const name = names.find((one) => !world.nodeNames.includes(one));
-  const replaces = dice.pick(world.rosters!.of().nodes)!;
+  const replaces = dice.pick(world.rosters.of().nodes)!;
   return name === undefined
     ? undefined
     : {
@@ -194,7 +197,7 @@ async function carryOut(world: World, dice: Dice, changes: readonly Change[]): P
   const lists = proposed.map((facts) => {
     const approvers = dice.some(
       facts.before!.nodes,
-      world.setup.threshold + dice.pick([-1, 0, 0, 1, 2, 2]),
+      world.rosters.quorum + dice.pick([-1, 0, 0, 1, 2, 2]),
     );
     for (const node of approvers) approveRoster(world, node, facts);
     for (const node of facts.before!.nodes.filter((one) => !approvers.includes(one)))
@@ -204,13 +207,13 @@ async function carryOut(world: World, dice: Dice, changes: readonly Change[]): P
     return `[${approvers.join()}]`;
   });
   await seconds(world, dice.pick([1, 3, 3, 3]));
-  world.rosters!.checkRejections();
+  world.rosters.checkRejections();
   return `approved by ${lists.join(" and ")}`;
 }
 
 export function propose(world: World, change: Change): { proposal: string; facts: RosterFacts } {
   const proposal = proposalFor(world.cluster.roster!, change);
-  const facts = world.rosters!.proposed(proposal);
+  const facts = world.rosters.proposed(proposal);
   announce(world, proposal);
   return { proposal, facts };
 }

@@ -21,8 +21,9 @@ import { proposalHash, type RosterChange } from "../../src/identity/roster-chang
 import { KeyTracker } from "../../src/keys/key-tracker.js";
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";
 import { isRejected } from "../../src/keys/roster-tracker.js";
+import { majorityOf } from "../../src/util/threshold.js";
 import type { Dealing } from "./ledger.js";
-import { bodyOf, custodians, rosterClusterOf, type Body } from "./members.js";
+import { bodyOf, clusterOf, custodians, type Body } from "./members.js";
 import type { World } from "./world.js";
 
 /** The scheme in which (k+1)/2 shares determine a key. */
@@ -44,6 +45,7 @@ export interface RosterFacts {
 
 export class RosterLedger {
   readonly first: RosterFacts;
+  readonly quorum: number;
   /** The rosters of the member that has the most. */
   newest: readonly RosterStep[] = [];
   isForked = false;
@@ -56,7 +58,8 @@ export class RosterLedger {
 
   constructor(world: World, nodes: readonly string[]) {
     this.#world = world;
-    const { hash } = rosterClusterOf(nodes, world.setup.threshold, []).roster!;
+    this.quorum = majorityOf(nodes.length);
+    const { hash } = clusterOf(nodes, []).roster!;
     this.first = {
       hash,
       nodes,
@@ -75,7 +78,7 @@ export class RosterLedger {
   }
 
   clusterAfter(steps: readonly RosterStep[]): Cluster {
-    return rosterClusterOf(this.first.nodes, this.#world.setup.threshold, steps);
+    return clusterOf(this.first.nodes, steps);
   }
 
   /** What a member reads at its start. */
@@ -122,11 +125,11 @@ export class RosterLedger {
       const signers = inForce.nodes.filter((node) =>
         approvals.some((one) => one.startsWith(`${node} `)),
       );
-      if (next?.before === inForce && signers.length >= this.#world.setup.threshold) {
+      if (next?.before === inForce && signers.length >= this.quorum) {
         adopters.add(sender + next.hash).add(sender + newest);
         const hasQuorum = [next, this.#facts.get(newest) ?? next].some(
           ({ nodes, hash }) =>
-            nodes.filter((one) => adopters.has(one + hash)).length >= this.#world.setup.threshold,
+            nodes.filter((one) => adopters.has(one + hash)).length >= this.quorum,
         );
         if (known.has(sender) || hasQuorum) {
           inForce = next;
@@ -273,7 +276,7 @@ export class RosterLedger {
       (node) => approvers.has(node) || world.hostile.some(({ name }) => name === node),
     );
     const required = change.custodians ? before!.nodes.filter((node) => nodes.includes(node)) : [];
-    if (support.length < world.setup.threshold || required.some((node) => !support.includes(node)))
+    if (support.length < this.quorum || required.some((node) => !support.includes(node)))
       world.violate(
         "membership",
         `${member} adopts a roster that only [${support.join()}] approved`,

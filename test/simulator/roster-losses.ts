@@ -46,7 +46,7 @@ export function lossPlanOf(seed: number): Plan {
     .flatMap((action) => (dice.oneIn(4) ? [dice.pick([...faults, "refresh"])!, action] : [action]))
     .map((action) => stepOf(action, dice.oneIn(4) ? dice.below(12) : Infinity));
   const first = stepOf(seed % 2 === 0 ? generateForAll : "generate", Infinity);
-  return { setup: { ...setup, hasKeys: true, hasRoster: true }, steps: [first, ...steps] };
+  return { setup, steps: [first, ...steps] };
 }
 
 function generateForAll(world: World, dice: Dice): string {
@@ -81,7 +81,7 @@ async function survive(world: World, dice: Dice): Promise<string | undefined> {
   const lost = record.dealing.parties.filter((node) => !parties.includes(node));
   const survivors = holderNames(record.dealing).filter((node) => parties.includes(node));
   for (const node of lost) world.node(node).stop();
-  for (const node of survivors) approveRoster(world, node, world.rosters!.of(node));
+  for (const node of survivors) approveRoster(world, node, world.rosters.of(node));
   await seconds(world, 1);
   const say: Publish = (fields) => client.say(record.keyId, fields);
   const request = { ...requestFor(world, dice, record, parties), lost, survivors };
@@ -106,7 +106,7 @@ async function overreach(world: World, dice: Dice): Promise<string | undefined> 
     );
     return { survivors, ...(lost.length > 0 && { lost }) };
   };
-  const spare = world.rosters!.of().nodes.filter((node) => !dealing.parties.includes(node));
+  const spare = world.rosters.of().nodes.filter((node) => !dealing.parties.includes(node));
   const [what, parties, dealers, more, approvers] = dice.pick([
     ["omits a holder", moved, fewer, leaving(fewer, moved), fewer],
     ["declares a holder lost", [...fewer, ...spare], fewer, leaving(fewer, []), fewer],
@@ -132,8 +132,7 @@ async function overreach(world: World, dice: Dice): Promise<string | undefined> 
       [],
     ],
   ] as const)!;
-  if (dice.oneIn(2))
-    for (const node of holders) approveRoster(world, node, world.rosters!.of(node));
+  if (dice.oneIn(2)) for (const node of holders) approveRoster(world, node, world.rosters.of(node));
   await seconds(world, 1);
   const say: Publish = (fields) => asClient(world, "bob", keyId, fields);
   const request = { ...requestFor(world, dice, record, parties), ...more };

@@ -17,7 +17,6 @@ export function scripted(
     hostileNodes: 0,
     isBobStolen: false,
     destroyDelaySeconds: 0,
-    hasKeys: true,
     ...choices,
   };
   const run = (world: World): Promise<string> => script(world).then(() => "the script runs");

@@ -28,8 +28,7 @@ export interface Surroundings {
   readonly snapshotInterval: number | undefined;
   /** @see Setup.checksState */
   readonly checksState: boolean;
-  /** Undefined in a cluster without a roster. */
-  readonly rosters: { clusterOf(member: string): Cluster } | undefined;
+  readonly rosters: { clusterOf(member: string): Cluster };
   readonly invariants: { onForgotten(node: string, key: string): void };
   logOf(member: string): Logger;
   /** A member has signed an event of THSM_KEY, or the attacker has forged one. */

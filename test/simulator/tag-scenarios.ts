@@ -1,12 +1,9 @@
 /** @module Runs in which a key begins to require round tags, and a client or the broker tries to undo that. */
-import { roundTagsField } from "../../src/client/keys/round-tags.js";
 import { requiresRoundTags } from "../../src/keys/dealing.js";
 import { addScheme, schemeOf } from "../../src/scheme/index.js";
 import { addJointScheme, jointSchemeOf } from "../../src/scheme/party-schemes.js";
-import { signClusterEvent } from "../../src/streams/wire/cluster-events.js";
 import { copyOf } from "./broker.js";
 import { Dealer } from "./dealer.js";
-import { identityOf } from "./members.js";
 import type { Plan } from "./plan.js";
 import { seconds } from "./roster-actions.js";
 import { schemeName } from "./scheme.js";
@@ -29,10 +26,10 @@ const redealBy =
   };
 const [reshare, restore] = [redealBy(sharing.parties), redealBy()];
 
-/** Returns whether the key has a new dealing. By default, the product decides whether its record has the field. */
-async function change(world: World, work: Work, fields?: object): Promise<boolean> {
+/** Returns whether the key has a new dealing. */
+async function change(world: World, work: Work, roundTags?: true): Promise<boolean> {
   const [alice, before] = [world.clients.get("alice")!, recordOf(world)?.dealing.hash];
-  const own = { ...ecdsa, ...(fields ?? roundTagsField(alice.bus, ecdsa.algorithm)) };
+  const own = { ...ecdsa, roundTags };
   world.command(alice, () => work(new Dealer(world, alice, world.keyIds.at(-1)!, own), world));
   await world.run();
   await seconds(world, 3);
@@ -40,10 +37,7 @@ async function change(world: World, work: Work, fields?: object): Promise<boolea
 }
 
 async function turnOn(world: World, work: Work): Promise<void> {
-  const event = signClusterEvent(identityOf("bob"), { type: "tags-required", client: "bob" });
-  world.broker.publish("bob", event);
-  await seconds(world, 2);
-  if (!(await change(world, work))) world.violate("recovery", "a dealing with tags fails");
+  if (!(await change(world, work, true))) world.violate("recovery", "a dealing with tags fails");
   requireTags(world);
 }
 
@@ -67,8 +61,8 @@ export const tagScenarios: Readonly<Record<string, Plan>> = {
   "tags: a client omits them": withUntaggedKey(async (world) => {
     await turnOn(world, refresh);
     for (const work of [refresh, reshare, restore]) {
-      if (!(await change(world, work, { roundTags: undefined })))
-        world.violate("recovery", "a client of the previous release cannot change the key");
+      if (!(await change(world, work)))
+        world.violate("recovery", "a client that omits the tags cannot change the key");
       requireTags(world);
     }
   }),

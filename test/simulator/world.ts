@@ -11,7 +11,7 @@ import type { Disk } from "./disk.js";
 import { Invariants } from "./invariants.js";
 import { checkEnvelope, checkSubShare } from "./joint-invariants.js";
 import { Ledger } from "./ledger.js";
-import { bodyOf, clusterOf, type Body } from "./members.js";
+import { bodyOf, type Body } from "./members.js";
 import { SimulatedNode } from "./node.js";
 import type { Invariant, Surroundings } from "./surroundings.js";
 import { Protections } from "./protections.js";
@@ -29,10 +29,8 @@ export interface Setup {
   readonly snapshotInterval?: number;
   /** Each tick includes the job that keeps the inventory. Its writes would shift the crashes of the seeds that have found defects. */
   readonly checksState?: boolean;
-  /** The first cluster.toml has the section `[keys]`. */
-  readonly hasKeys?: boolean;
-  /** It also has `[roster]`, with the threshold as its quorum. */
-  readonly hasRoster?: boolean;
+  /** At first, clients generate and redeal the keys, as they do for RSA. */
+  readonly usesDealers?: boolean;
   /** Its keys may get guards, and some are born locked. */
   readonly hasGuards?: boolean;
   /** The attacker has copies of the honest nodes' identity keys. `joint-invariants.ts` lists what it signs with them. */
@@ -53,7 +51,7 @@ export class World implements Surroundings {
   readonly broker: Broker = new Broker(this.clock);
   readonly ledger: Ledger = new Ledger();
   readonly invariants: Invariants = new Invariants(this);
-  readonly rosters: RosterLedger | undefined;
+  readonly rosters: RosterLedger;
   readonly guards: GuardLedger | undefined;
   readonly nodes: SimulatedNode[];
   readonly honest: SimulatedNode[];
@@ -63,10 +61,10 @@ export class World implements Surroundings {
   readonly protections: Protections = new Protections(this);
   readonly keyIds: string[] = [];
   readonly reached: Set<string> = new Set<string>();
-  /** The clients of the token in the newest cluster.toml. */
+  /** The clients of the token in the newest roster. */
   members: readonly string[] = ["alice", "bob"];
-  /** Whether that file has the section `[keys]`. */
-  hasKeys: boolean;
+  /** @see Setup.usesDealers */
+  usesDealers: boolean;
   /** Each step has its own, so that removing a step changes little of the others. */
   entropy: Dice = new Dice(0);
   violation: Violation | undefined;
@@ -78,11 +76,11 @@ export class World implements Surroundings {
   constructor(setup: Setup, trace?: (line: string) => void) {
     this.setup = setup;
     this.trace = trace;
-    this.hasKeys = setup.hasKeys ?? false;
+    this.usesDealers = setup.usesDealers ?? false;
     const names = Array.from({ length: setup.nodes }, (_, index) => `n${index + 1}`);
-    this.rosters = setup.hasRoster === true ? new RosterLedger(this, names) : undefined;
+    this.rosters = new RosterLedger(this, names);
     this.guards = setup.hasGuards === true ? new GuardLedger(this) : undefined;
-    this.nodes = names.map((name) => new SimulatedNode(this, name, clusterOf(names, this.members)));
+    this.nodes = names.map((name) => new SimulatedNode(this, name, this.cluster));
     this.honest = this.nodes.slice(0, setup.nodes - setup.hostileNodes);
     this.hostile = this.nodes.slice(this.honest.length);
     for (const node of this.nodes) {
@@ -102,12 +100,9 @@ export class World implements Surroundings {
     return this.setup.snapshotInterval;
   }
 
-  /** The newest cluster.toml. */
+  /** With the newest roster. */
   get cluster(): Cluster {
-    return (
-      this.rosters?.clusterAfter(this.rosters.newest) ??
-      clusterOf(this.nodeNames, this.members, this.hasKeys)
-    );
+    return this.rosters.clusterAfter(this.rosters.newest);
   }
 
   get nodeNames(): string[] {
@@ -122,7 +117,7 @@ export class World implements Surroundings {
 
   /** Without the retired ones. */
   serving(nodes: readonly SimulatedNode[]): SimulatedNode[] {
-    return nodes.filter(({ name }) => this.rosters?.of().nodes.includes(name) !== false);
+    return nodes.filter(({ name }) => this.rosters.of().nodes.includes(name));
   }
 
   diskOf(machine: string): Disk {
@@ -138,17 +133,15 @@ export class World implements Surroundings {
     node.start();
   }
 
-  /** Starts a node with the newest cluster.toml. */
   startNode(node: SimulatedNode): void {
-    node.cluster = this.cluster;
     for (const member of this.members) this.ledger.everMembers.add(member);
     node.start();
   }
 
-  /** Starts a client with the newest cluster.toml. That ends its running commands. */
+  /** A restart ends the client's running commands. */
   startClient(name: string): SimulatedClient {
     this.clients.get(name)?.stop();
-    const client = new SimulatedClient(this, name, this.rosters?.clusterOf(name) ?? this.cluster);
+    const client = new SimulatedClient(this, name, this.rosters.clusterOf(name));
     this.clients.set(name, client);
     return client;
   }
@@ -199,7 +192,7 @@ export class World implements Surroundings {
       `    ${body.node ?? body.client} signs ${body.type} ${about} = ${message.hash.slice(0, 6)} ${body.reason ?? ""}`,
     );
     this.ledger.signed(message);
-    this.rosters?.onSigned(message.hash, body);
+    this.rosters.onSigned(message.hash, body);
     this.eavesdropper?.(body, message.hash);
     if (isForged) return;
     if (body.type === "joint-confirmed") this.ledger.proved(body.node ?? "", body.proposal);
