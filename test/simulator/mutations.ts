@@ -120,7 +120,7 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "false",
   ),
   "one complaint makes no node absent": one(
-    "quorum: a node keeps accusing one other",
+    "quorum: a node keeps accusing all others",
     "client/changes/disputes.js",
     "opponents.size >= this.#quorum",
     "opponents.size >= 1",
