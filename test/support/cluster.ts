@@ -1,5 +1,5 @@
 /**
- * @module A whole cluster but for its nodes: a real nats-server with the rendered permissions,
+ * @module A whole cluster but for its nodes: a roster, a real nats-server with the agent's server.conf,
  * provisioned streams, identities in files. What answers is up to the test.
  */
 import { existsSync, mkdtempSync } from "node:fs";
@@ -10,8 +10,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { jetstreamManager } from "@nats-io/jetstream";
 import { createUser } from "@nats-io/nkeys";
 import type { NatsConnection } from "nats";
+import { defaultMaxBytes } from "../../src/deployment/nats-config.js";
 import { provisioner } from "../../src/deployment/nats-permissions.js";
-import { renderNatsConfig } from "../../src/deployment/nats-config.js";
 import { parseCluster, readCluster, type Cluster } from "../../src/identity/cluster.js";
 import { createIdentityFile, readIdentityFile } from "../../src/identity/identity-file.js";
 import type { IdentityKey } from "../../src/identity/identity-key.js";
@@ -25,8 +25,8 @@ import {
 } from "../../src/streams/layout/settings.js";
 import { streamNames } from "../../src/streams/wire/subjects.js";
 import { eventually } from "./eventually.js";
-import { startNatsServer, type NatsServer } from "./nats-server.js";
-import { reservePorts } from "./ports.js";
+import { planManagedServers } from "./managed-servers.js";
+import type { NatsServer } from "./nats-server.js";
 import { settled } from "./settled.js";
 import { majorityOf } from "../../src/util/threshold.js";
 
@@ -72,9 +72,9 @@ export interface TestClusterOptions {
   readonly nodes?: readonly string[];
   /** THSM_REQ as releases until 0.2.0 made it: one message a subject. */
   readonly isWriteOnce?: boolean;
-  /** The lines of the section `[keys]`. Default: no such section. */
+  /** The lines of the section `[keys]`. Default: none. */
   readonly keys?: readonly string[];
-  /** With a roster, an agent for each server, and an archive, for system tests. */
+  /** Runs an agent for each server, and archives once, for system tests. */
   readonly isManaged?: boolean;
   /** Leave the streams out. */
   readonly isBare?: boolean;
@@ -86,6 +86,7 @@ export interface TestClusterOptions {
 
 export async function startCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
   const { limits = testLimits, nodes = nodeNames, isBare = false, copies = 1 } = options;
+  const { isManaged = false, keys: keysSection = [] } = options;
   const dir = mkdtempSync(join(tmpdir(), "thsm-test-"));
   const logins = new Map<string, string>();
   const keys = new Map<string, IdentityKey>();
@@ -103,62 +104,26 @@ export async function startCluster(options: TestClusterOptions = {}): Promise<Te
       `[[${role}]]\nname = "${name}"\nidentity = "${text}"\nlogin = "${login.getPublicKey()}"`,
     );
   }
-  const users = (names: readonly string[]): { name: string; nkey: string }[] =>
-    names.map((name) => ({ name, nkey: logins.get(name) ?? "" }));
-  const writeClusterFile = async (urls: readonly string[]): Promise<void> => {
-    const tokens = [
-      `[[token]]\nname = "zones"\nclients = ["alice", "bob"]`,
-      `[[token]]\nname = "other"\nclients = ["eve"]`,
-    ];
-    const section = options.keys === undefined ? [] : ["[keys]", ...options.keys];
-    const terms = [`quorum = ${majorityOf(nodes.length)}`, `archiving = ["${auditorName}"]`];
-    const roster = options.isManaged ? ["[roster]", ...terms] : [];
-    const head = `version = 1\nname = "test"\nservers = ${JSON.stringify(urls)}`;
-    await writeFile(
-      join(dir, "cluster.toml"),
-      [head, ...members, ...tokens, ...section, ...roster].join("\n"),
-    );
-  };
-  const managed = options.isManaged
-    ? await (
-        await import("./managed-servers.js")
-      ).planManagedServers(dir, copies, options.natsServer)
-    : undefined;
-  if (managed !== undefined) await writeClusterFile(managed.urls);
+  const managed = await planManagedServers(dir, copies, options.natsServer);
+  const { urls } = managed;
+  const clusterFile = [
+    `version = 1\nname = "test"\nservers = ${JSON.stringify(urls)}`,
+    ...members,
+    `[[token]]\nname = "zones"\nclients = ["alice", "bob"]`,
+    `[[token]]\nname = "other"\nclients = ["eve"]`,
+    "[keys]",
+    ...keysSection,
+    `[roster]\nquorum = ${majorityOf(nodes.length)}\narchiving = ["${auditorName}"]`,
+  ];
+  await writeFile(join(dir, "cluster.toml"), clusterFile.join("\n"));
   // With more storage, the agents would raise the limits.
-  const storage = Object.values(limits).reduce((sum: number, one: number) => sum + one, 0);
-  const routes = copies === 1 ? [] : await reservePorts(copies);
+  const sum = Object.values(limits).reduce((total: number, one: number) => total + one, 0);
+  const storage = isManaged ? sum : defaultMaxBytes;
   const servers: NatsServer[] = [];
-  for (let i = 0; i < copies; i++) {
-    if (managed !== undefined) {
-      servers.push(await managed.startServer(i, logins.get(provisioner) ?? "", storage));
-      continue;
-    }
-    const port = routes[i];
-    const others = routes.filter((one) => one !== port).map((one) => `127.0.0.1:${one}`);
-    const advertise = `127.0.0.1:${port}`;
-    const config = renderNatsConfig({
-      serverName: `test-${i}`,
-      host: "127.0.0.1",
-      port: -1,
-      storeDir: join(dir, `store-${i}`),
-      nodes: users(nodes),
-      clients: users(clientNames),
-      operators: users([operatorName]),
-      auditors: users([auditorName]),
-      provisioner: logins.get(provisioner) ?? "",
-      archivers: [],
-      ...(port === undefined
-        ? {}
-        : { cluster: { name: "test", host: "127.0.0.1", port, advertise, routes: others } }),
-    });
-    const own = options.natsServer === undefined ? {} : { binary: options.natsServer(i) };
-    servers.push(await startNatsServer({ config, dir: join(dir, `nats-${i}`), ...own }));
-  }
+  for (let i = 0; i < copies; i++)
+    servers.push(await managed.startServer(i, logins.get(provisioner) ?? "", storage));
   const [server] = servers;
   if (server === undefined) throw new RangeError("a cluster has a server");
-  const urls = servers.map(({ url }) => url);
-  if (managed === undefined) await writeClusterFile(urls);
 
   const connections: NatsConnection[] = [];
   const connect = async (name: string): Promise<NatsConnection> => {
@@ -176,22 +141,22 @@ export async function startCluster(options: TestClusterOptions = {}): Promise<Te
     const path = join(dir, `${name}.toml`);
     const own = `version = 1\nname = "${name}"\ncluster = "cluster.toml"`;
     const files = `identityFile = "${name}.json"\nloginFile = "${name}.nk"`;
-    const archive = managed && name === auditorName ? ['archive = "archive"'] : [];
+    const archive = isManaged && name === auditorName ? ['archive = "archive"'] : [];
     await writeFile(path, [own, files, ...archive, ...lines].join("\n"));
     return path;
   };
   const stop = async (): Promise<void> => {
-    managed?.stopAgents();
+    managed.stopAgents();
     for (const connection of connections) await connection.close();
     for (const one of servers) await one.kill();
     await rm(dir, { recursive: true, force: true, maxRetries: 5 });
   };
   try {
     if (options.isWriteOnce === true) await makeWriteOnce(await connect(provisioner), limits);
-    const rules = { isTrimmed: managed !== undefined };
+    const rules = { isTrimmed: true };
     if (!isBare) await provisionWhenReady(await connect(provisioner), limits, nodes, copies, rules);
-    await managed?.startAgents(await writeConfig(auditorName, []));
-    if (managed !== undefined && !isBare) await untilRequestsArePushed({ connect });
+    if (isManaged) await managed.startAgents(await writeConfig(auditorName, []));
+    if (!isBare) await (isManaged ? untilRequestsArePushed({ connect }) : managed.pushRequests());
   } catch (error) {
     // A server that is left running keeps mocha from exiting.
     await stop();
@@ -211,7 +176,7 @@ export async function startCluster(options: TestClusterOptions = {}): Promise<Te
     clientConfig: (name, ...lines) => writeConfig(name, lines),
     configure(name, ...lines) {
       // As on a development cluster, nodes erase at once.
-      const isStated = !managed || lines.some((line) => line.includes("destroyDelayDays"));
+      const isStated = !isManaged || lines.some((line) => line.includes("destroyDelayDays"));
       const delay = isStated ? [] : ["destroyDelayDays = 0"];
       return writeConfig(name, [`dataDir = "data-${name}"`, ...delay, ...lines]);
     },

@@ -1,9 +1,14 @@
-/** @module The NATS servers, agents and archive of a test cluster that has a roster. */
+/** @module The NATS servers, agents and archive of a test cluster. */
 import { spawn, type ChildProcess } from "node:child_process";
 import { copyFile, mkdir } from "node:fs/promises";
 import { join } from "node:path";
+import { jetstreamManager } from "@nats-io/jetstream";
 import { findNatsServer } from "../../src/procedures/dev/programs.js";
 import { installAgent } from "../../src/deployment/agent-files.js";
+import { silentLogger } from "../../src/log.js";
+import { connectNats } from "../../src/streams/connection/connection.js";
+import { sharedConsumer } from "../../src/streams/layout/settings.js";
+import { streamNames } from "../../src/streams/wire/subjects.js";
 import { startNatsServer, type NatsServer } from "./nats-server.js";
 import { reservePorts } from "./ports.js";
 import { succeedThsm } from "./commands.js";
@@ -16,6 +21,8 @@ export interface ManagedServers {
   /** Needs the streams. Archives once, as the auditor's timer would. */
   startAgents(auditorConfig: string): Promise<void>;
   stopAgents(): void;
+  /** In place of the agents, creates the shared consumer. A single server forgets it when it restarts, and nodes then poll. */
+  pushRequests(): Promise<void>;
 }
 
 export async function planManagedServers(
@@ -31,8 +38,9 @@ export async function planManagedServers(
     for (const agent of agents) agent.kill("SIGKILL");
   };
   process.on("exit", stopAgents);
+  const urls = hosts.map((host) => `nats://${host}:${port}`);
   return {
-    urls: hosts.map((host) => `nats://${host}:${port}`),
+    urls,
     async startServer(i, provisioner, storage) {
       const [at, storeDir] = [join(dir, `nats-${i}`), join(dir, `store-${i}`)];
       for (const folder of [at, storeDir]) await mkdir(folder, { mode: 0o700 });
@@ -60,5 +68,20 @@ export async function planManagedServers(
       await succeedThsm(archive);
     },
     stopAgents,
+    async pushRequests() {
+      const connection = await connectNats({
+        servers: urls.slice(0, 1),
+        name: "agent-test-0",
+        loginFile: join(dir, "nats-0/agent.nk"),
+        log: silentLogger,
+        timeoutMs: 20_000,
+      });
+      try {
+        const { consumers } = await jetstreamManager(connection, { checkAPI: false });
+        await consumers.add(streamNames.requests, { ...sharedConsumer });
+      } finally {
+        await connection.close();
+      }
+    },
   };
 }

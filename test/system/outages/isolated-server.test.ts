@@ -42,7 +42,7 @@ describe("when one NATS server has lost its routes to the other two", function (
     nodes = await Promise.all(
       names.map(async (name) => startServing(await cluster.configure(name))),
     );
-    const auditor = ["--auditor", await cluster.clientConfig(auditorName)];
+    const auditor = ["--as", await cluster.clientConfig(auditorName)];
     tail = spawn(process.execPath, [...programOf("thsm"), "audit", "tail", ...auditor]);
     for (const stream of [tail.stdout, tail.stderr])
       stream?.on("data", (chunk: Buffer) => (tailed += chunk.toString("utf8")));
@@ -56,16 +56,13 @@ describe("when one NATS server has lost its routes to the other two", function (
       await until("the member is on the first server", () => isOnFirstServer(pid));
     await until("the client is on the first server", () => idle.connected);
     // The other two return with routes only to each other.
-    const ports = await reservePorts(3);
-    const files = [0, 1, 2].map((i) => join(cluster.dir, `nats-${i}/nats-server.conf`));
-    const confs = await Promise.all(files.map((file) => readFile(file, "utf8")));
-    const old = confs.map((conf) => /advertise: "?127\.0\.0\.1:(\d+)/.exec(conf)![1]!);
-    const oldPorts = new RegExp(`\\b(${old.join("|")})\\b`, "g");
-    for (const i of [1, 2])
-      await writeFile(
-        files[i]!,
-        confs[i]!.replace(oldPorts, (port) => `${ports[old.indexOf(port)]}`),
-      );
+    const [port] = await reservePorts(1);
+    for (const i of [1, 2]) {
+      const file = join(cluster.dir, `nats-${i}/server.conf`);
+      const conf = await readFile(file, "utf8");
+      const [, old] = /advertise: "[\d.]+:(\d+)/.exec(conf)!;
+      await writeFile(file, conf.replaceAll(`:${old}"`, `:${port}"`));
+    }
     for (const server of others) await server.restart();
     writer = await connect({ configFile: await cluster.clientConfig("bob") });
     await until("the other two have elected leaders", async () => {
