@@ -74,7 +74,6 @@ endif
 	for page in LICENSE *.md docs/*.md docs/*/* nats/* compose/README.md test/*.md test/*/README.md tools/README.md; do \
 	  install -D -m 644 "$$page" "$(DESTDIR)$(DOC)/$$page" || exit 1; \
 	done
-	$(call install_tree,dist/share/doc/threshold-hsm,$(DOC))
 ifneq ($(SITE),)
 	$(call install_tree,$(SITE),$(DOC)/html)
 endif

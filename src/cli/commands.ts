@@ -8,7 +8,7 @@ import { describeError, ErrorWithLog, HsmError, codeOf, withPath } from "../erro
 import { oneLine, printable } from "../util/one-line.js";
 import { withUserHint } from "../process/service-user.js";
 import { withFileAdvice } from "../process/file-errors.js";
-import { withDashedValues, withHelp } from "./parse.js";
+import { withDashedValues } from "./parse.js";
 import { addCommands, asksForOverview, createProgram } from "./program.js";
 import { rootWriterFlag, serveAsRootWriter } from "./root-writer.js";
 
@@ -33,7 +33,7 @@ export async function runCommand(): Promise<void> {
     const argv = withDashedValues(process.argv);
     const [name] = program.parseOptions(argv.slice(2)).operands;
     await addCommands(program, name, asksForOverview(argv.slice(2)));
-    await program.parseAsync(program.getOptionValue("helpAll") === true ? withHelp(argv) : argv);
+    await program.parseAsync(argv);
   } catch (cause) {
     const code = report(cause);
     process.exitCode = 2;

@@ -12,7 +12,6 @@ import type { DoctorFinding } from "../diagnosis/host/doctor-run.js";
 import { codeOf, describeError } from "../errors.js";
 import { isUnsettled, reportSoon } from "./report-soon.js";
 import { reportHost } from "../diagnosis/host-report.js";
-import { RenamedOption } from "./spellings.js";
 
 interface DoctorFlags extends DoctorOptions {
   readonly verbose?: boolean;
@@ -29,12 +28,9 @@ export function addDoctorCommand(program: Command): void {
       "configuration files, or directories that contain them (default: /etc/thsm, /etc/thsm-*, /etc/nats, and those of Knot, BIND and OpenDNSSEC)",
     )
     .option("--verbose", "also list the checks that were run")
-    .addOption(
-      new RenamedOption(
-        "--pin-source <file>",
-        "--pin-file",
-        "try a login with the PIN in this file, as the user who reads it, and use it for --sign (Knot's pin-source and pinSource in client.toml are tried anyway)",
-      ),
+    .option(
+      "--pin-source <file>",
+      "try a login with the PIN in this file, as the user who reads it, and use it for --sign (Knot's pin-source and pinSource in client.toml are tried anyway)",
     )
     .option("--sign <key>", "make a test signature with this key; it is recorded in the audit log")
     .option("--module <file>", "path of the PKCS#11 module (default: the installed one)")

@@ -101,11 +101,6 @@ export function withDashedValues(argv: readonly string[]): string[] {
   return values.length === 0 ? flags : [...flags, "--", ...values];
 }
 
-/** Adds --help where it applies to the last command. */
-export function withHelp(argv: readonly string[]): string[] {
-  return argv.toSpliced(argv.includes("--") ? argv.indexOf("--") : argv.length, 0, "--help");
-}
-
 /** Parses one value of the repeatable --token flag. */
 export function parseToken(text: string, before: readonly TokenPlan[]): readonly TokenPlan[] {
   const [, name, list = ""] = /^\s*([^=\s]+)\s*=([^=]+)$/.exec(text) ?? [];

@@ -9,12 +9,11 @@ import { chooseKey } from "../procedures/choose-key.js";
 import { withClient } from "../procedures/member-config.js";
 import { login, print, type GlobalOptions } from "./context.js";
 import { exitCodes } from "./exit-codes.js";
-import { RenamedOption } from "./spellings.js";
 
 interface SignFlags extends SignChoices {
   readonly key: string;
   readonly token?: string;
-  readonly output?: string;
+  readonly out?: string;
 }
 
 export function addSignCommand(program: Command): void {
@@ -31,13 +30,7 @@ export function addSignCommand(program: Command): void {
       ).choices([...hashes]),
     )
     .option("--pss", "RSA only: use RSASSA-PSS instead of PKCS#1 v1.5")
-    .addOption(
-      new RenamedOption(
-        "-o, --out <file>",
-        "--output",
-        "write the signature to this file instead of standard output",
-      ),
-    )
+    .option("-o, --out <file>", "write the signature to this file instead of standard output")
     .addHelpText(
       "after",
       `
@@ -64,11 +57,11 @@ ${exitCodes}`,
           printWarning("--hash has no effect, because Ed25519 signs the file itself");
         }
         const { signature, hash } = await signFile(client, key, file, flags);
-        if (flags.output !== undefined) await writeFile(flags.output, signature);
+        if (flags.out !== undefined) await writeFile(flags.out, signature);
         if (options.json === true) {
           const hashed = hash === undefined ? {} : { hash };
           print(options, { keyId: key.keyId, ...hashed, signature: toHex(signature) }, "");
-        } else if (flags.output === undefined) {
+        } else if (flags.out === undefined) {
           process.stdout.write(signature);
         }
       });

@@ -5,7 +5,6 @@ import { expect } from "chai";
 import * as api from "threshold-hsm";
 import * as admin from "threshold-hsm/admin";
 import * as audit from "threshold-hsm/audit";
-import * as scheme from "threshold-hsm/scheme";
 import { succeed } from "../support/run.js";
 
 interface Manifest {
@@ -20,19 +19,17 @@ describe("the npm package", function () {
   this.timeout(60_000);
 
   it("offers the client and its errors to programs", () => {
-    expect(api).to.include.keys("connect", "HsmError", "QuorumError", "verifyHistory");
+    expect(api).to.include.keys("connect", "HsmError", "QuorumError");
   });
 
   it("exports the audit and administration APIs separately, and exports no new internal name", () => {
     expect(audit)
       .to.include.keys("openHistory", "verifyHistory")
       .and.not.have.any.keys("connect", "hourMs");
-    expect(admin).to.include.keys("clusterStatus", "rotate").and.not.have.any.keys("oneLine");
-    expect(api).to.include.keys("WrongPinError", "hourMs").and.not.have.any.keys("recoverKeys");
-  });
-
-  it("exports the signature schemes separately", () => {
-    expect(scheme).to.include.keys("dealKey", "combine", "ShareSigner", "parseGroupKey");
+    expect(admin).to.include.keys("clusterStatus").and.not.have.any.keys("oneLine");
+    expect(api)
+      .to.include.keys("WrongPinError")
+      .and.not.have.any.keys("recoverKeys", "hourMs", "openHistory");
   });
 
   it("contains the files that its package.json refers to", async () => {

@@ -33,7 +33,7 @@ describe("thsm approver", function () {
   let quarter: SignStatement;
   let file: string;
   const thsm = (line: string): Promise<Outcome> =>
-    runThsm(["approver", ...line.split(" ")], { cwd, env });
+    runThsm(["ceremony", ...line.split(" ")], { cwd, env });
   const counts = async (dir = "q"): Promise<string[]> =>
     (await readStatements(join(cwd, dir)))
       .map(({ approvals, vetoes }) => `${approvals.length} for, ${vetoes.length} against`)
@@ -148,7 +148,7 @@ describe("thsm approver", function () {
 
   it("delivers no approvals with statement submit --veto", async () => {
     await writeFile(join(cwd, "q", "bob.sig"), sshSignerOf("bob").sign(formatStatement(quarter)));
-    const { code, text } = await runThsm(["statement", "submit", "q", "--veto"], { cwd, env });
+    const { code, text } = await runThsm(["ceremony", "submit", "q", "--veto"], { cwd, env });
     expect(text).to.include("q has no veto");
     expect(code).not.to.equal(0);
   });

@@ -31,7 +31,7 @@ export class AuditCommand {
 
   /** `thsm audit <words>` on the export. */
   async thsm(...words: readonly string[]): Promise<Outcome> {
-    const source = ["--auditor", this.path("auditor.toml"), "--offline", this.path("export")];
+    const source = ["--as", this.path("auditor.toml"), "--offline", this.path("export")];
     return await runThsm(["audit", ...words, ...source]);
   }
 

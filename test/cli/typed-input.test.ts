@@ -174,7 +174,7 @@ describe("the parser of typed and pasted command-line input", function () {
 
   it("drops no value of a repeated flag silently", async () => {
     const guard = async (...flags: string[]): Promise<string> =>
-      (await runThsm(["--config", dir, "key", "guard", "k", "--dir", dir, ...flags])).text;
+      (await runThsm(["--config", dir, "ceremony", "guard", "k", "--dir", dir, ...flags])).text;
     expect(await guard("--zone", "a.com", "--zone=b.com")).to.include("--zone takes one value");
     expect(await guard("--zone", "a.com", "--zone=a.com")).to.not.include("--zone");
     const lists = ["--config", dir, "key", "redeal", "k", "--nodes", "n1,n2", "--nodes", "n2,n3"];

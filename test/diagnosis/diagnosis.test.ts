@@ -110,7 +110,7 @@ describe("the diagnostic output of the thsm commands", () => {
       [`thsm init --dir ${none} --zone example.com`, 2, "warning: --zone has no effect"],
       [`thsm --config ${none} provision --dir d`, 2, "warning: --dir has no effect"],
       [`thsm --config c status --as ${none}`, 2, "warning: --config has no effect"],
-      [`thsm node clear n1 --operator ${none} --dir d`, 2, "warning: --dir has no effect"],
+      [`thsm node clear n1 --as ${none} --dir d`, 2, "warning: --dir has no effect"],
       [`thsm cluster recover --as ${none} --dir ${none}`, 2, "warning: --dir has no effect"],
       [
         "thsm dev up --dir /dev/null --destroy-delay 1",
@@ -127,12 +127,8 @@ describe("the diagnostic output of the thsm commands", () => {
       [`thsm --config ${none} pin unlock --new-pin-source f`, 2, "needs --recovery-source"],
       [`thsm --config ${none} node erase --yes`, 2, "--yes needs a key id"],
       [`thsm --config ${none} key show k --pem --ds example.com`, 1, "cannot be used with"],
-      [`thsm audit verify --auditor ${none} --offline d --server s`, 1, "cannot be used with"],
-      [
-        `thsm audit rotate ${none} --auditor ${none} --offline d`,
-        1,
-        "cannot be used with --offline",
-      ],
+      [`thsm audit verify --as ${none} --offline d --server s`, 1, "cannot be used with"],
+      [`thsm audit rotate ${none} --as ${none} --offline d`, 1, "cannot be used with --offline"],
     ] as const;
     for (const [line, exitCode, expected] of cases) {
       const [name = "", ...words] = line.split(" ");

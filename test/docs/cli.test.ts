@@ -7,7 +7,6 @@ const page = "docs/reference/cli.md";
 const introduction = `# Command reference
 
 This page has the \`--help\` output of \`thsm\` and of the daemons. The packages install it as man pages, such as \`man thsm-key-list\`.
-\`--help-all\` also lists the superseded commands and flags.
 
 <!-- Generated. To update it, run: npm run docs -->`;
 

@@ -2,7 +2,7 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join, normalize, relative } from "node:path";
 import { expect } from "chai";
-import { anchor } from "../../tools/manual/former-pages.js";
+import { anchor } from "../../tools/manual/anchor.js";
 
 /** A copy of the source may have no .git. */
 function filesIn(folder: string): string[] {
@@ -24,7 +24,6 @@ const prose = (page: string): string =>
   readFileSync(page, "utf8").replaceAll(/^ *```[^]*?^ *```$/gm, "");
 const titles = (page: string): string[] =>
   [...prose(page).matchAll(/^#+ (.+)$/gm)].map(([, title = ""]) => title);
-const namesFormerPages = ["tools/manual/former-pages.ts"];
 
 describe("the manual", () => {
   it("has no link that leads nowhere", () => {
@@ -47,7 +46,6 @@ describe("the manual", () => {
     for (const file of files.filter((one) =>
       /^(src|bin|packaging|compose|test|tools|Makefile)/.test(one),
     )) {
-      if (namesFormerPages.includes(file)) continue;
       const text = readFileSync(file, "utf8");
       // A text may go on in the next line of a string.
       for (const [, page = "", title] of text.matchAll(/\b(docs\/[\w/-]+\.md)(?:, “([^”]+)”)?/g)) {

@@ -52,7 +52,7 @@ describe("the output file for a newly generated passphrase", function () {
     `${custodian} paper`,
     `${custodian} link`,
     `${enroll} paper`,
-    "custodian create --name anna --out new --code-out paper",
+    "custodian create --name anna --out new --passphrase-out paper",
     "identity create --role client --name ns1 --out new --pin-source pin --recovery-out paper",
   ]) {
     it(`is not overwritten by thsm ${line}`, async () => {

@@ -246,8 +246,8 @@ needs(otherUsers).describe("a thsm command that runs as root", function () {
         "agent.toml": ["thsm-agent --config", "thsm agent show --config"],
         "pkcs11d.toml": ["thsm-pkcs11d --check --config", "thsm-pkcs11d --config"],
         "auditor.toml": [
-          "thsm audit verify --offline roots --auditor",
-          "thsm audit export out --server nats://127.0.0.1:1 --auditor",
+          "thsm audit verify --offline roots --as",
+          "thsm audit export out --server nats://127.0.0.1:1 --as",
         ],
         "operator.toml": ["thsm cluster recover log --as service/operator.toml --as"],
       };
@@ -262,7 +262,7 @@ needs(otherUsers).describe("a thsm command that runs as root", function () {
       const audit = await AuditCommand.over(honestHistory());
       try {
         execFileSync("chown", ["-R", `${nobody}:${nobody}`, audit.path("")]);
-        const source = `--auditor ${audit.path("auditor.toml")} --offline ${audit.path("export")}`;
+        const source = `--as ${audit.path("auditor.toml")} --offline ${audit.path("export")}`;
         await expectExit(0, `thsm audit verify ${source} --metrics roots/thsm.prom`);
         expect(readFileSync(at("roots/thsm.prom"), "utf8")).to.include("thsm_audit_findings 0");
         expect(ownerAt("roots/thsm.prom")).to.equal(0);
@@ -312,7 +312,7 @@ describe("the error for an output file in a missing directory", function () {
     await expectExit(0, "thsm init --dir c --parties 2 --threshold 2 --host 127.0.0.1 --port 1");
     for (const line of [
       "thsm --config c/operator/operator.toml dashboard --out missing/out",
-      "thsm custodian create --name anna --out anna --code-out missing/out",
+      "thsm custodian create --name anna --out anna --passphrase-out missing/out",
     ]) {
       const advice = "Correct the path, or create its directory (ERR_INVALID_ARGUMENT)";
       await expectExit(

@@ -8,7 +8,12 @@ import { until } from "./until.js";
 /** Returns their public files. `keyFlagsOf` names their secrets. */
 export async function createCustodians(scratch: TestCluster, names: string[]): Promise<string[]> {
   for (const name of names) {
-    const out = ["--out", scratch.path("custodians"), "--code-out", scratch.path(`${name}.code`)];
+    const out = [
+      "--out",
+      scratch.path("custodians"),
+      "--passphrase-out",
+      scratch.path(`${name}.code`),
+    ];
     await scratch.thsmJson("custodian", "create", "--name", name, ...out);
   }
   return names.map((name) => scratch.path("custodians", `${name}.custodian.toml`));

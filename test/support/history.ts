@@ -8,7 +8,7 @@ import { eventually } from "./eventually.js";
 import { auditorConfigOf, startNats } from "../../src/procedures/dev/cluster.js";
 import { parseCheckpoint } from "../../src/checkpoint/checkpoint.js";
 import { parseNote } from "../../src/checkpoint/note.js";
-import { openHistory, witnessedCheckpoint, type OpenHistory } from "../../src/index.js";
+import { openHistory, witnessedCheckpoint, type OpenHistory } from "../../src/api/audit.js";
 import type { VerifyOptions } from "../../src/audit/checks/verify.js";
 import { readCluster } from "../../src/identity/cluster.js";
 import { silentLogger } from "../../src/log.js";

@@ -64,7 +64,7 @@ export async function planManagedServers(
         const env = { ...process.env, THSM_NATS_SERVER: findNatsServer() };
         agents.push(spawn(process.execPath, args, { stdio: "ignore", env }));
       }
-      const archive = ["audit", "archive", "--auditor", auditorConfig, "--jobs", "1"];
+      const archive = ["audit", "archive", "--as", auditorConfig, "--jobs", "1"];
       await succeedThsm(archive);
     },
     stopAgents,

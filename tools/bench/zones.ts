@@ -84,7 +84,7 @@ async function measure({ zones, only, workers, ...given }: Options): Promise<voi
     }
     await knot.stop();
     note("auditing");
-    const text = await cluster.thsm("audit", "verify", "--auditor", cluster.hosts.auditorConfig);
+    const text = await cluster.thsm("audit", "verify", "--as", cluster.hosts.auditorConfig);
     if (!/^0 findings/m.test(text)) throw new Error(text);
     console.log("No call failed, every zone is valid, and the audit is clean.\n");
     if (!only.includes("softhsm")) return;

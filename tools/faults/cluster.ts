@@ -172,7 +172,7 @@ export class FaultCluster {
       this.#configured("thsm-pkcs11d", clientHost, "pkcs11d.toml"),
       1000,
     );
-    const flags = ["--auditor", this.auditorConfig, "--jobs", "1", "--every", `${archiveSeconds}`];
+    const flags = ["--as", this.auditorConfig, "--jobs", "1", "--every", `${archiveSeconds}`];
     const cache = { XDG_CACHE_HOME: this.#path("cache", auditorHost) };
     this.#add(
       auditorHost,

@@ -42,7 +42,7 @@ export async function examine(
   calls: readonly Call[],
   key: KeyObject,
 ): Promise<Findings> {
-  const auditor = ["--auditor", cluster.auditorConfig];
+  const auditor = ["--as", cluster.auditorConfig];
   const agents = await cluster.agentWarnings();
   await cluster.service(auditorHost).stop();
   const audits = [

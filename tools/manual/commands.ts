@@ -3,7 +3,21 @@ import { execFileSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import type { Command, Option } from "commander";
 import { pathOf } from "../../src/cli/help.js";
-import { addCommands, createProgram, generalNotes } from "../../src/cli/program.js";
+import { addCommands, createProgram } from "../../src/cli/program.js";
+
+/** Follows the global options in the man page and the reference. */
+const generalNotes = `
+These options apply to every command. Commands that sign or change keys read the
+PIN from $THSM_PIN or from pinSource in client.toml, or else prompt for it.
+
+Example: a first signature on a development cluster
+  eval "$(thsm dev up --detach --dir ./dev)"  # starts NATS, 5 nodes, the daemon
+  thsm key generate --label demo --algorithm ed25519
+  thsm sign --key demo -o file.sig file
+  thsm audit verify                           # verifies the audit log
+  thsm dev down --dir ./dev
+
+Exit codes: 0 success, 1 usage error, 2 failure, 3 a check found problems.`;
 
 export interface Parameter {
   /** As the help shows it, such as `-o, --out <file>` or `role`. */

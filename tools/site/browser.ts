@@ -1,20 +1,8 @@
-/** @module The script of every page: the menu, the drawings, and the redirect from a former page. */
+/** @module The script of every page: the menu and the drawings. */
 declare const mermaid: {
   initialize(settings: object): void;
   render(id: string, text: string): Promise<{ svg: string }>;
 };
-
-/** A stub links to the new page first, and then to each section that went elsewhere. */
-function redirect(): void {
-  const moved = [...document.querySelectorAll("main code")].find(
-    ({ textContent }) => `#${textContent}` === location.hash,
-  );
-  const url = new URL(
-    (moved?.parentElement ?? document.querySelector("main")!).querySelector("a")!.href,
-  );
-  if (moved === undefined && location.hash !== "") url.hash = location.hash;
-  location.replace(url);
-}
 
 async function draw(blocks: readonly Element[]): Promise<void> {
   mermaid.initialize({ startOnLoad: false, theme: "neutral", fontFamily: "sans-serif" });
@@ -30,7 +18,6 @@ async function draw(blocks: readonly Element[]): Promise<void> {
   document.querySelector(":target")?.scrollIntoView();
 }
 
-if (document.body.classList.contains("stub")) redirect();
 const menu = document.querySelector("details")!;
 const wide = matchMedia("(min-width: 60rem)");
 wide.addEventListener("change", () => (menu.open = wide.matches));

@@ -1,9 +1,8 @@
-/** @module Writes the site: the index, every file that it leads to, the stubs of former pages, and the search index. */
+/** @module Writes the site: the index, every file that it leads to, and the search index. */
 import { cpSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import { Eleventy, type Configuration } from "@11ty/eleventy";
 import MiniSearch from "minisearch";
-import { formerPages } from "../manual/former-pages.js";
 import { indexPage, markdown, outlineOf, outputOf, type Outline } from "./markdown.js";
 import { indexOptions, type Entry } from "./search.js";
 
@@ -39,15 +38,15 @@ function markdownOf(file: string): string {
 }
 
 /** Fails if a link leads nowhere. */
-function readPages(stubs: ReadonlyMap<string, string>): Page[] {
+function readPages(): Page[] {
   const pages = new Map<string, Page>();
-  const files = new Set([indexPage, "README.md", ...stubs.keys()]);
+  const files = new Set([indexPage, "README.md"]);
   for (const file of files) {
     if (file.endsWith(".png")) {
       cpSync(file, join(out, file));
       continue;
     }
-    const text = stubs.get(file) ?? markdownOf(file);
+    const text = markdownOf(file);
     const outline = outlineOf(file, text);
     pages.set(file, { ...outline, text });
     for (const link of outline.links) files.add(link.split("#")[0]!);
@@ -126,20 +125,14 @@ function configure(eleventy: Configuration): void {
       title: passages[0]?.title,
       sections: passages.filter(({ parents, isRow }) => parents.length === 1 && !isRow),
       hasDrawing: text.includes("```mermaid"),
-      isStub: stubs.has(source),
     });
   }
 }
 
 const navigation = readNavigation();
-const stubs = formerPages();
-const pages = readPages(stubs);
+const pages = readPages();
 writeAssets();
-writeSearchIndex(
-  pages.filter(
-    ({ source }) => source.endsWith(".md") && source !== indexPage && !stubs.has(source),
-  ),
-);
+writeSearchIndex(pages.filter(({ source }) => source.endsWith(".md") && source !== indexPage));
 // All templates are virtual, so the input is a folder that has none.
 const input = relative(".", join(here, "../assets"));
 await new Eleventy(input, out, { quietMode: true, configPath: false, config: configure }).write();

@@ -3,7 +3,7 @@ import { statSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
 import MarkdownIt from "markdown-it";
 import type Token from "markdown-it/lib/token.mjs";
-import { anchor } from "../manual/former-pages.js";
+import { anchor } from "../manual/anchor.js";
 
 /** A section, or a row of a long table. */
 export interface Passage {

@@ -33,7 +33,7 @@ Exit codes:
   2  the accounting is not set up, or its state could not be read
   3  there is a finding, or the last check is more than five minutes old`,
     )
-    .action(async (flags: Pick<SourceFlags, "auditor">) => {
+    .action(async (flags: Pick<SourceFlags, "as">) => {
       const report = await readKskReport(actingFor(auditorOf(flags).configFile));
       if (report === undefined) {
         const text = "this auditor has no accounting.toml: follow docs/operate/accounting.md";

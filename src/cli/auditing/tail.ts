@@ -23,7 +23,7 @@ import { warnOfUnknownMembers } from "./source.js";
 import { auditorOption } from "../spellings.js";
 
 interface TailFlags {
-  readonly auditor?: string;
+  readonly as?: string;
   readonly dir?: string;
   readonly session?: string;
   readonly key?: string;
@@ -84,7 +84,7 @@ Exit codes:
     )
     .action(async (flags: TailFlags) => {
       const options = program.opts<GlobalOptions>();
-      const { auditor: _auditor, dir: _dir, last, cursorFile, ...filter } = flags;
+      const { as: _as, dir: _dir, last, cursorFile, ...filter } = flags;
       if (cursorFile !== undefined && options.quiet === true) {
         const text =
           "--quiet would discard the lines that --cursor-file records as printed: remove one of the two";

@@ -23,15 +23,9 @@ import {
 import type { KeyFile } from "../../ceremony/key-file.js";
 import { oneLine } from "../../util/one-line.js";
 import { showProgress } from "../progress.js";
-import {
-  type CeremonyOptions,
-  type CeremonyResult,
-  readCeremony,
-  signPlan,
-} from "../../procedures/ceremony/sign.js";
+import { type CeremonyResult, readCeremony, signPlan } from "../../procedures/ceremony/sign.js";
 import { chooseKey } from "../../procedures/choose-key.js";
 import { clusterFileOf, withClient } from "../../procedures/member-config.js";
-import { RenamedOption } from "../spellings.js";
 
 export function addDigests(ceremony: Command, program: Command): void {
   ceremony
@@ -173,13 +167,7 @@ export function addSign(parent: Command, program: Command): void {
     .command("sign")
     .description("submit the approvals, sign the planned key sets, and write the SKR")
     .argument("<dir>", "the directory from thsm ceremony plan, with the approvers' files")
-    .addOption(
-      new RenamedOption(
-        "-o, --out <file>",
-        "--output",
-        "write the signed key response to this file (required)",
-      ).makeOptionMandatory(),
-    )
+    .requiredOption("-o, --out <file>", "write the signed key response to this file (required)")
     .option("--token <name>", "search only this token")
     .addHelpText(
       "after",
@@ -195,14 +183,14 @@ Example:
 
 ${exitCodes}`,
     )
-    .action(async (dir: string, flags: CeremonyOptions) => {
+    .action(async (dir: string, { out, ...flags }: { out: string; token?: string }) => {
       const options = program.opts<GlobalOptions>();
       const ceremony = await readCeremony(dir, printWarning);
       await withClient(options, (client) =>
         signPlan(
           client,
           ceremony,
-          { ...flags, onWarning: printWarning },
+          { ...flags, output: out, onWarning: printWarning },
           {
             login: () => login(options, client),
             showProgress,

@@ -22,7 +22,7 @@ export async function archiveOnce(
   threads: number,
   onProgress: (text: string) => void,
 ): Promise<ArchiveRun> {
-  const configFile = options.auditor ?? defaultAuditorConfig();
+  const configFile = options.as ?? defaultAuditorConfig();
   if (configFile === undefined)
     throw new HsmError("ERR_INVALID_CONFIG", "specify the auditor: --as auditor.toml");
   const run = await runArchive({

@@ -19,7 +19,7 @@ import { installedConfig } from "../../deployment/layouts.js";
 import { auditorConfigOf, ensureNats } from "../dev/cluster.js";
 
 export interface SourceFlags {
-  readonly auditor?: string;
+  readonly as?: string;
   readonly dir?: string;
   readonly offline?: string;
   readonly server?: string;
@@ -28,13 +28,13 @@ export interface SourceFlags {
 }
 
 /** @throws HsmError `ERR_INVALID_CONFIG` if neither the flags nor the environment name a configuration */
-export function auditorOf(flags: Pick<SourceFlags, "auditor" | "dir">): {
+export function auditorOf(flags: Pick<SourceFlags, "as" | "dir">): {
   readonly configFile: string;
   readonly dir: string | undefined;
 } {
-  const dir = flags.dir ?? (flags.auditor === undefined ? process.env["THSM_DIR"] : undefined);
+  const dir = flags.dir ?? (flags.as === undefined ? process.env["THSM_DIR"] : undefined);
   const configFile =
-    flags.auditor ?? (dir === undefined ? defaultAuditorConfig() : auditorConfigOf(dir));
+    flags.as ?? (dir === undefined ? defaultAuditorConfig() : auditorConfigOf(dir));
   if (configFile === undefined) {
     throw new HsmError(
       "ERR_INVALID_CONFIG",

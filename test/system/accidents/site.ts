@@ -232,7 +232,7 @@ export class Site {
 
   archive(): ReturnType<TestCluster["thsm"]> {
     const config = auditorConfigOf(this.cluster.dir);
-    return this.cluster.thsmAtOnce("audit", "archive", "--now", "--jobs", "1", "--auditor", config);
+    return this.cluster.thsmAtOnce("audit", "archive", "--now", "--jobs", "1", "--as", config);
   }
 
   /** The administrator of `node` calls that of `witness`. */

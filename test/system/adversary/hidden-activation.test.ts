@@ -4,7 +4,8 @@
  */
 import { createHash } from "node:crypto";
 import { expect } from "chai";
-import { HsmError, type HsmClient, type KeyInfo } from "../../../src/index.js";
+import { HsmError } from "../../../src/index.js";
+import { type HsmClient, type KeyInfo } from "../../../src/index.js";
 import type { Packet } from "../../support/proxy.js";
 import { auditOf } from "../../support/history.js";
 import { approveAll } from "../../support/new-nodes.js";

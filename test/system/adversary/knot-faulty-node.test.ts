@@ -1,7 +1,8 @@
 /** @module Knot DNS signs a zone while one node of five lies. The long loop also compares its speed. */
 import { expect } from "chai";
 import { auditorConfigOf } from "../../../src/procedures/dev/cluster.js";
-import { clearNode, openHistory } from "../../../src/index.js";
+import { clearNode } from "../../../src/api/admin.js";
+import { openHistory } from "../../../src/api/audit.js";
 import type { SigningResult } from "../../../src/streams/wire/audit-events.js";
 import type { StoredMessage } from "../../../src/streams/wire/envelope.js";
 import { TestCluster } from "../../support/dev-cluster.js";

@@ -6,12 +6,8 @@ import { createHash } from "node:crypto";
 import { expect } from "chai";
 import { parseCheckpoint } from "../../../src/checkpoint/checkpoint.js";
 import { parseNote } from "../../../src/checkpoint/note.js";
-import {
-  witnessedCheckpoint,
-  type HsmClient,
-  type KeyInfo,
-  type SigningSession,
-} from "../../../src/index.js";
+import { witnessedCheckpoint } from "../../../src/api/audit.js";
+import { type HsmClient, type KeyInfo, type SigningSession } from "../../../src/index.js";
 import { HsmError } from "../../../src/errors.js";
 import { streamNames } from "../../../src/streams/wire/subjects.js";
 import type { Link, Packet } from "../../support/proxy.js";

@@ -214,7 +214,7 @@ for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
       const distinct = new Set((await storedAnswers(reader)).flatMap(({ shares = [] }) => shares));
       expect(distinct.size).to.equal(nodes.length * signatures);
       const auditor = site.at("aud/auditor.toml");
-      const { text } = await site.thsm("aud/auditor.toml", "audit", "verify", "--auditor", auditor);
+      const { text } = await site.thsm("aud/auditor.toml", "audit", "verify", "--as", auditor);
       // Bob's junk is the only finding.
       expect([...new Set(text.match(/^FINDING \w+/gm))], text).to.deep.equal([
         "FINDING AUDIT_BAD_MESSAGE",

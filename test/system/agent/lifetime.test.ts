@@ -134,7 +134,7 @@ describe("the renewal of TLS certificates over three years", function () {
         "aud/auditor.toml",
         "audit",
         "verify",
-        "--auditor",
+        "--as",
         site.at("aud/auditor.toml"),
       );
       expect(code, text).to.equal(0);

@@ -103,7 +103,7 @@ needs(installed("go")).describe(
       await thsm(
         "audit",
         "archive",
-        "--auditor",
+        "--as",
         site.at("aud/auditor.toml"),
         "--archive",
         site.at("archive"),

@@ -94,7 +94,7 @@ describe("the archiving of the audit log, when it is disrupted,", function () {
       // The nodes republish in the background, which would change the list between the two commands.
       for (const node of rig.nodes.values()) await node.kill();
       await archive();
-      const acknowledge = ["--json", "audit", "acknowledge", "--auditor", rig.auditorFile];
+      const acknowledge = ["--json", "audit", "acknowledge", "--as", rig.auditorFile];
       const listed = await runThsm(acknowledge);
       const list = JSON.parse(listed.stdout.toString()) as { code: string };
       const confirm = ["--confirm", list.code, "--reason", "the store was lost"];

@@ -62,7 +62,7 @@ describe("checkpoints, on a real cluster whose streams evict old entries,", func
       "op/operator.toml",
       "audit",
       "archive",
-      "--auditor",
+      "--as",
       rig.auditorFile,
       "--now",
     );

@@ -219,7 +219,7 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
       await history.acknowledge({ reason: "the auditor was away", findings: [gap] });
       await history.close();
       const start = await receipt();
-      const command = ["--quiet", "audit", "archive", "--auditor", rig.auditorFile, "--every", "1"];
+      const command = ["--quiet", "audit", "archive", "--as", rig.auditorFile, "--every", "1"];
       const timer = host.adopt(spawn(process.execPath, [thsmProgram, ...command]));
       // Small streams fill within one period of the timer, and would then evict what the audit has yet to read.
       const letAuditorCatchUp = async (): Promise<void> => {

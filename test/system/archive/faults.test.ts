@@ -196,7 +196,7 @@ describe("thsm audit archive", function () {
         "--now",
         "--jobs",
         "1",
-        "--auditor",
+        "--as",
         rig.auditorFile,
       ]);
       if (code === 0) break;

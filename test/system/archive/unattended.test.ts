@@ -27,7 +27,7 @@ describe("a cluster that archives and trims its audit log automatically", functi
 
   before(async () => {
     rig = await startRig(capacity, isSlow ? 3 : 1);
-    const command = ["--quiet", "audit", "archive", "--auditor", rig.auditorFile, "--every", "1"];
+    const command = ["--quiet", "audit", "archive", "--as", rig.auditorFile, "--every", "1"];
     archiver = spawn(process.execPath, [thsmProgram, ...command], { stdio: "inherit" });
   });
   after(async () => {
@@ -40,7 +40,7 @@ describe("a cluster that archives and trims its audit log automatically", functi
       "--json",
       "audit",
       ...command,
-      "--auditor",
+      "--as",
       rig.auditorFile,
     ]);
     expect(code, text).to.equal(0);

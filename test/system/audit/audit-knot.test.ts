@@ -10,7 +10,7 @@ import {
   type Question,
   type SigningStory,
   type ZoneReport,
-} from "../../../src/index.js";
+} from "../../../src/api/audit.js";
 import { rrsigOf, zoneRecords } from "../../../src/dns/master-file.js";
 import { toBase64url } from "../../../src/util/encoding.js";
 import { TestCluster } from "../../support/dev-cluster.js";

@@ -4,7 +4,7 @@ import { createHash } from "node:crypto";
 import { cpSync, readFileSync, writeFileSync } from "node:fs";
 import type { StoredMessage } from "../../../src/streams/wire/envelope.js";
 import { TestCluster } from "../../support/dev-cluster.js";
-import type { AuditReport } from "../../../src/index.js";
+import type { AuditReport } from "../../../src/api/audit.js";
 import type { Audited } from "../../audit/audited.js";
 import { auditOf, bodyOf, readHistory, republish, withoutReceipts } from "../../support/history.js";
 import { runsAll } from "../../support/slow.js";

@@ -147,7 +147,7 @@ describe("thsm ceremony", function () {
       4,
     );
     const flags = ["--skr", cluster.path("q.skr"), "--out", cluster.path("transcript")];
-    const audit = await cluster.thsm("audit", "ceremony", statementId(text), ...flags);
+    const audit = await cluster.thsm("ceremony", "audit", statementId(text), ...flags);
     expect(audit.code, audit.text).to.equal(0);
     expect(audit.text).to.include("36 RRSIGs").and.include("12 matching RRSIGs");
 
@@ -222,7 +222,7 @@ describe("thsm ceremony", function () {
     expect(warnings).to.have.length(1);
     expect(warnings[0]).to.include(`ignoring ${stale}`);
     const flags = ["--skr", output, "--out", cluster.path("api-transcript")];
-    const audit = await cluster.thsm("audit", "ceremony", statementId(text), ...flags);
+    const audit = await cluster.thsm("ceremony", "audit", statementId(text), ...flags);
     expect(audit.code, audit.text).to.equal(0);
     expect(audit.text).to.include("4 matching RRSIGs");
   });

@@ -98,13 +98,13 @@ describe(`a year of key ceremonies with ${programs.join(" and ")}`, function () 
     try {
       await until("the ZSKs have moved", async () => (await left()).length === 2);
       const move = zone.path("move");
-      const drafted = await cluster.thsm("node", "replace", "n2", "n6", "--lost", "--dir", move);
+      const drafted = await cluster.thsm("key", "move", "n2", "n6", "--lost", "--dir", move);
       expect(drafted.code, drafted.text).to.equal(2);
       await zone.approve(["alice", "bob"], { "--expect q1-digests.txt": "", q1: "move" });
       approving = approveAll(cluster, staying, over.signal);
       const guards = await readStatements(move);
       const [submitted] = await Promise.all([
-        cluster.thsm("statement", "submit", move),
+        cluster.thsm("ceremony", "submit", move),
         ...guards.map(({ text }) => decideGuard(cluster, staying, text)),
       ]);
       expect(submitted.code, submitted.text).to.equal(0);

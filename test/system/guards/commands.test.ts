@@ -43,7 +43,7 @@ describe("the thsm commands that manage a KSK's guard", function () {
       await succeed("ssh-keygen", ["-t", type, "-N", "", "-C", name, "-f", cluster.path(name)]);
     await Promise.all(
       ["eve", "fay", "gus"].map((name) =>
-        thsm(0, `custodian create --name ${name} --out c --code-out ${name}.code`),
+        thsm(0, `custodian create --name ${name} --out c --passphrase-out ${name}.code`),
       ),
     );
     // A script that approves every redeal must not approve a guard.
@@ -97,7 +97,7 @@ describe("the thsm commands that manage a KSK's guard", function () {
     const { text, data } = ceremonyFor(await currentKey(client, key));
     await writeStatement(cluster.path(dir), text);
     await approve(dir, "ann", "ben");
-    expect(await thsm(0, `statement submit ${dir}`)).to.include("is in force");
+    expect(await thsm(0, `ceremony submit ${dir}`)).to.include("is in force");
     await signRrset(client, key, data);
   }
 
@@ -106,7 +106,7 @@ describe("the thsm commands that manage a KSK's guard", function () {
     let screen = "";
     const running = thsm(
       0,
-      `key restore --exchange ${exchange} ${words}`,
+      `backup restore --all --exchange ${exchange} ${words}`,
       (text) => (screen += text),
     );
     const answer = async (name: string): Promise<void> => {
@@ -115,7 +115,7 @@ describe("the thsm commands that manage a KSK's guard", function () {
         () => /custodians: (\S+)\n +fingerprint (.*)\n/.exec(screen) ?? undefined,
         120_000,
       );
-      const flags = `--key c/${name}.custodian.key --code-source ${name}.code --fingerprint ${fingerprint.replaceAll(" ", "")}`;
+      const flags = `--key c/${name}.custodian.key --passphrase-source ${name}.code --fingerprint ${fingerprint.replaceAll(" ", "")}`;
       expect(await thsm(0, `custodian approve ${flags} ${file}`)).to.include("LOCKED");
     };
     return (await Promise.all([running, answer("eve"), answer("fay")]))[0];
@@ -135,7 +135,7 @@ describe("the thsm commands that manage a KSK's guard", function () {
     ).to.include("locked");
   }
 
-  const first = "key guard ksk --zone Example.com --approvers approvers.txt --quorum 2";
+  const first = "ceremony guard ksk --zone Example.com --approvers approvers.txt --quorum 2";
 
   step(
     "refuse to guard an imported RSA key without a backup, and can be repeated in one directory only with the same terms",
@@ -164,9 +164,9 @@ describe("the thsm commands that manage a KSK's guard", function () {
     "set a key's first guard after each node administrator has typed the guard's id",
     async () => {
       const { id, text } = await approve("g1", "ann", "ben");
-      expect(await thsm(2, "statement submit g1")).to.include("ask cleo");
-      await thsm(0, "approver approve g1 --key cleo --yes");
-      expect(await thsm(3, "statement submit g1 --wait 0")).to.include("not in force yet");
+      expect(await thsm(2, "ceremony submit g1")).to.include("ask cleo");
+      await thsm(0, "ceremony approve g1 --key cleo --yes");
+      expect(await thsm(3, "ceremony submit g1 --wait 0")).to.include("not in force yet");
       await shownGuard(cluster, "n1", text);
       const shown = await thsm(0, onNode("n1", "approve"));
       expect(shown).to.include("a first guard").and.not.include(id.slice(0, 8));
@@ -183,10 +183,10 @@ describe("the thsm commands that manage a KSK's guard", function () {
         thsm(0, onNode("n2", `approve --guard ${id}`)),
       ]);
       await eventually("the guard", async () => (await currentKey(client, key)).guard);
-      expect(await thsm(3, "statement submit g1 --wait 0")).to.match(
+      expect(await thsm(3, "ceremony submit g1 --wait 0")).to.match(
         /not yet stored by .*n3.* Start, upgrade/,
       );
-      await Promise.all([thsm(0, "statement submit g1"), decideGuard(cluster, ["n3"], text)]);
+      await Promise.all([thsm(0, "ceremony submit g1"), decideGuard(cluster, ["n3"], text)]);
       expect(await currentKey(client, key)).to.include({ epoch: 2, isUndestroyable: true });
       expect(await thsm(0, "key list")).to.include("guarded for example.com. by 2 of 3");
       expect(await thsm(0, "key show ksk")).to.match(/approver +ben SHA256:/);
@@ -195,24 +195,24 @@ describe("the thsm commands that manage a KSK's guard", function () {
   );
 
   step("fetch and veto a pending guard", async () => {
-    await thsm(0, "key guard ksk --quorum 1 --dir weak");
+    await thsm(0, "ceremony guard ksk --quorum 1 --dir weak");
     await approve("weak", "ann", "ben");
-    await thsm(3, "statement submit weak --wait 0");
-    const [, id] = /^(\w+) .* pending/m.exec(await thsm(0, "statement list")) ?? [];
-    await thsm(0, `statement fetch ${id} --dir v`);
-    await thsm(0, "approver veto v --key cleo --yes");
+    await thsm(3, "ceremony submit weak --wait 0");
+    const [, id] = /^(\w+) .* pending/m.exec(await thsm(0, "ceremony list")) ?? [];
+    await thsm(0, `ceremony fetch ${id} --dir v`);
+    await thsm(0, "ceremony veto v --key cleo --yes");
     writeFileSync(cluster.path("v/veto-reason.txt"), "Nobody ordered this guard.");
-    expect(await thsm(2, "statement submit v"))
+    expect(await thsm(2, "ceremony submit v"))
       .to.match(/veto against guard \w+ is complete/)
       .and.include("veto-reason.txt has no readable veto");
     rmSync(cluster.path("v/veto-reason.txt"));
-    expect(await thsm(0, "statement submit v")).to.match(/veto against guard \w+ is complete/);
-    expect(await thsm(2, "statement submit weak")).to.include("vetoed by cleo");
+    expect(await thsm(0, "ceremony submit v")).to.match(/veto against guard \w+ is complete/);
+    expect(await thsm(2, "ceremony submit weak")).to.include("vetoed by cleo");
   });
 
   step("replace the guard, and keep the terms that the command line does not specify", async () => {
     list("ann", "ben");
-    await thsm(0, "key guard ksk --approvers approvers.txt --delay 0 --dir g2");
+    await thsm(0, "ceremony guard ksk --approvers approvers.txt --delay 0 --dir g2");
     const { text, statement } = await approve("g2", "ann", "ben");
     expect(statement).to.include({
       quorum: 2,
@@ -220,8 +220,8 @@ describe("the thsm commands that manage a KSK's guard", function () {
       delay: 0,
       authority: "approvers",
     });
-    await Promise.all([thsm(0, "statement submit g2"), decideGuard(cluster, nodes, text)]);
-    expect(await thsm(2, "statement submit q1")).to.include("outdated");
+    await Promise.all([thsm(0, "ceremony submit g2"), decideGuard(cluster, nodes, text)]);
+    expect(await thsm(2, "ceremony submit q1")).to.include("outdated");
   });
 
   step(
@@ -232,14 +232,14 @@ describe("the thsm commands that manage a KSK's guard", function () {
         "thsm ceremony submit m1",
       );
       await approve("m1", "ann", "ben");
-      expect(await thsm(0, "statement submit m1")).to.include("fingerprint for the administrators");
+      expect(await thsm(0, "ceremony submit m1")).to.include("fingerprint for the administrators");
       expect((await currentKey(client, key)).parties).to.deep.equal(["n1", "n2"]);
       const backUp = `key redeal ksk ${custodians} c/gus.custodian.toml --backup new --dir m2`;
       await thsm(2, backUp);
       await approve("m2", "ann", "ben");
-      expect(await thsm(3, "statement submit m2")).to.include("new custodians");
+      expect(await thsm(3, "ceremony submit m2")).to.include("new custodians");
       await thsm(0, backUp);
-      await thsm(0, "statement submit m2");
+      await thsm(0, "ceremony submit m2");
       await signs("q2");
     },
   );
@@ -253,9 +253,9 @@ describe("the thsm commands that manage a KSK's guard", function () {
       await expectLocked();
       await thsm(0, "key redeal ksk --threshold 3");
       await expectLocked();
-      await thsm(0, "key guard ksk --dir g3");
+      await thsm(0, "ceremony guard ksk --dir g3");
       const { text } = await approve("g3", "ann", "ben");
-      await Promise.all([thsm(0, "statement submit g3"), decideGuard(cluster, nodes, text)]);
+      await Promise.all([thsm(0, "ceremony submit g3"), decideGuard(cluster, nodes, text)]);
       await signs("q3");
     },
   );
@@ -263,7 +263,7 @@ describe("the thsm commands that manage a KSK's guard", function () {
   step("move the guarded key to fewer nodes than its present threshold", async () => {
     await thsm(2, "key redeal ksk --nodes n1,n2 --threshold 2 --dir m3");
     await approve("m3", "ann", "ben");
-    await thsm(0, "statement submit m3");
+    await thsm(0, "ceremony submit m3");
     expect(await currentKey(client, key)).to.deep.include({ parties: ["n1", "n2"], threshold: 2 });
     await signs("q4");
   });
@@ -283,7 +283,7 @@ describe("the thsm commands that manage a KSK's guard", function () {
       const history = await thsm(0, `audit key ${key.keyId} --guards --jobs 1`);
       expect(history).to.match(/First guard.*VETOED by +cleo.*Operation: restore.*First guard/s);
       const [, id] = /^Ceremony (\w+)/m.exec(history) ?? [];
-      const screen = await thsm(0, `audit ceremony ${id} --out transcript --jobs 1`);
+      const screen = await thsm(0, `ceremony audit ${id} --out transcript --jobs 1`);
       expect(screen).to.match(/signed +1 RRSIG/);
       const commands = screen.match(/^ssh-keygen .*/gm) ?? [];
       expect(commands).to.have.length(2);
@@ -306,9 +306,9 @@ describe("the thsm commands that manage a KSK's guard", function () {
     async () => {
       await thsm(0, `key generate --label plain --algorithm ed25519 ${custodians} --backup plain`);
       await thsm(0, "key destroy plain");
-      expect(await thsm(2, "key restore --exchange x3 --as-new --locked plain")).to.include(
-        "not a directory",
-      );
+      expect(
+        await thsm(2, "backup restore --all --exchange x3 --as-new --locked plain"),
+      ).to.include("not a directory");
       await restore("x3", `--as-new --locked ${filesIn("plain")}`);
       await thsm(0, `${first.replace("ksk", "plain")} --dir g4`);
       expect((await approve("g4")).statement).to.include({ born: "open" });

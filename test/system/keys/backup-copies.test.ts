@@ -36,7 +36,7 @@ describe("an auditor's copies of the clients' key backups", function () {
     cluster.thsmJson("key", "generate", "--label", label, "--algorithm", "ed25519");
 
   async function archive(code: number = 0, ...flags: string[]): Promise<ArchiveRun> {
-    const words = ["--json", "audit", "archive", "--auditor", at("auditor", "auditor.toml")];
+    const words = ["--json", "audit", "archive", "--as", at("auditor", "auditor.toml")];
     const outcome = await cluster.thsm(...words, ...flags);
     expect(outcome.code, outcome.text).to.equal(code);
     return JSON.parse(outcome.stdout.toString()) as ArchiveRun;
@@ -101,7 +101,7 @@ describe("an auditor's copies of the clients' key backups", function () {
     async () => {
       await change("--backup-copies");
       // The agent and the daemon each follow the roster in their own time.
-      const run = ["audit", "archive", "--auditor", at("auditor", "auditor.toml")];
+      const run = ["audit", "archive", "--as", at("auditor", "auditor.toml")];
       const isCopied = async () => (await cluster.thsm(...run)).text.includes("backups copied to");
       await eventually("the copy", isCopied, 90_000);
       expect(await readFile(join(kept, nameOf(old)))).to.deep.equal(
@@ -171,7 +171,7 @@ describe("an auditor's copies of the clients' key backups", function () {
     const key = await generate("unarchived");
     await writeFile(cluster.path("no-directory"), "");
     const flags = [
-      "--auditor",
+      "--as",
       at("auditor", "auditor.toml"),
       "--archive",
       cluster.path("no-directory"),

@@ -59,7 +59,7 @@ describe("keys with a custodian backup", function () {
       people.map(async (name) => {
         const where = cluster.path(name);
         mkdirSync(where);
-        const code = ["--code-out", cluster.path(`${name}.code`)];
+        const code = ["--passphrase-out", cluster.path(`${name}.code`)];
         await run("custodian", "create", "--name", name, "--out", where, ...code);
       }),
     );
@@ -75,7 +75,7 @@ describe("keys with a custodian backup", function () {
   const opening = (name: string): string[] => [
     "--key",
     keyFile(name),
-    "--code-source",
+    "--passphrase-source",
     cluster.path(`${name}.code`),
   ];
   const guarded = (): string[] => [
@@ -168,7 +168,7 @@ describe("keys with a custodian backup", function () {
     expect(made[0]?.custodians?.join()).to.match(/^anna \(([0-9a-f]{4} ?){4}\),bert \(/);
     expect(await run("key", "list")).to.contain("(backup: any 2 of 3 custodians)");
 
-    expect(await run("key", "backup", "verify", backups)).to.match(/^none .*key plain/m);
+    expect(await run("backup", "verify", backups)).to.match(/^none .*key plain/m);
     // On a stick without owners everybody may read it.
     chmodSync(keyFile("bert"), 0o755);
     const checked = await run("custodian", "check", ...opening("bert"), backups);
@@ -178,7 +178,7 @@ describe("keys with a custodian backup", function () {
     mkdirSync(damaged);
     const text = readFileSync(join(backups, first), "utf8");
     writeFileSync(join(damaged, first), text.replace(/"label": "./, '"label": "x'));
-    const verified = await cluster.thsm("key", "backup", "verify", damaged);
+    const verified = await cluster.thsm("backup", "verify", damaged);
     expect(verified.code, verified.text).to.equal(3);
     expect(verified.text)
       .to.match(/^UNKNOWN/m)
@@ -192,7 +192,7 @@ describe("keys with a custodian backup", function () {
     for (const node of ["n1", "n2", "n3"]) await sayAt(configOf(cluster, node), "newer shares");
     await redealing;
     expect((await listed()).map(({ epoch }) => epoch)).to.deep.equal([1, 1, 1, 1, 1, 1]);
-    const verified = await run("key", "backup", "verify", backups);
+    const verified = await run("backup", "verify", backups);
     expect(verified.match(/^good/gm)).to.have.length(5);
     const { text: status } = await cluster.thsm("status");
     expect(status).to.match(
@@ -239,7 +239,7 @@ describe("keys with a custodian backup", function () {
       expect(destroyed).to.contain("custodians can still restore this key");
       expect(destroyed).to.not.contain("never sign again");
     }
-    expect((await cluster.thsm("key", "backup", "verify", backups)).text).to.match(/^DESTROYED/m);
+    expect((await cluster.thsm("backup", "verify", backups)).text).to.match(/^DESTROYED/m);
     const exchange = exchangeIn("again");
     const files = gone.map(({ keyId }) => join(backups, `${keyId}-0.backup`));
     const restore = ["key", "restore", "--exchange", exchange];
@@ -302,7 +302,7 @@ describe("keys with a custodian backup", function () {
     } finally {
       await client.close();
     }
-    expect(await run("key", "backup", "verify", backups)).to.match(/^older .*key ed/m);
+    expect(await run("backup", "verify", backups)).to.match(/^older .*key ed/m);
   });
 
   step("can have their restore rehearsed, which is logged and changes nothing", async () => {

@@ -115,7 +115,7 @@ describe("a zone that Knot signs with its default policy, and with keys that the
     async () => {
       await knot.whileSigning(() => addNodes(cluster, fresh));
       void approveAll(cluster, [...original, ...fresh], approving.signal);
-      await change("node", "replace", "n1", "n6");
+      await change("key", "move", "n1", "n6");
       await change(
         "key",
         "redeal",

@@ -217,14 +217,14 @@ describe("the backup of keys by the nodes, without a dealer,", function () {
 
   const thsm = (...words: string[]) => runThsm(words);
   const verify = (path: string) =>
-    thsm("--config", join(cluster.dir, "eve.toml"), "key", "backup", "verify", path);
+    thsm("--config", join(cluster.dir, "eve.toml"), "backup", "verify", path);
   const check = (path: string) =>
     thsm(
       "custodian",
       "check",
       "--key",
       join(directory, "anna.custodian.key"),
-      "--code-source",
+      "--passphrase-source",
       join(directory, "anna.code"),
       path,
     );

@@ -41,7 +41,7 @@ describe("joint dealing on real nodes", function () {
   after(async () => {
     await client.close();
     await cluster.settled();
-    const audit = await thsm("audit", "verify", "--auditor", await cluster.clientConfig("aud"));
+    const audit = await thsm("audit", "verify", "--as", await cluster.clientConfig("aud"));
     for (const node of nodes) await node.kill();
     await cluster.stop();
     expect(audit.code, audit.text).to.equal(0);
@@ -138,7 +138,7 @@ describe("joint dealing on real nodes", function () {
     expect(await redeal(await generate("rsa"), nodeNames)).to.include({ epoch: 1 });
     const [auditor, out] = [await cluster.clientConfig("aud"), join(cluster.dir, "export")];
     await cluster.settled();
-    await thsm("audit", "export", out, "--auditor", auditor);
+    await thsm("audit", "export", out, "--as", auditor);
     // The newest result is the test signature of the resharing.
     const script = commandsOf("Verify an export", -2).replace(
       "THSM_AUDIT.ndjson | head",
@@ -254,7 +254,7 @@ describe("joint dealing on real nodes", function () {
     it("agrees with the audit report, which names the machine that held a dealt key", async () => {
       const dealt = await generate("rsa");
       const [auditor, out] = [await cluster.clientConfig("aud"), join(cluster.dir, "report.html")];
-      const { code, text } = await thsm("audit", "report", "--auditor", auditor, "--html", out);
+      const { code, text } = await thsm("audit", "report", "--as", auditor, "--html", out);
       expect(code, text).to.equal(0);
       const rows = (await readFile(out, "utf8")).split("<tr");
       const rowsOf = ({ keyId }: KeyInfo) =>

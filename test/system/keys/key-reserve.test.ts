@@ -69,7 +69,7 @@ describe("the last tenth of THSM_KEY, which is reserved for repairing and destro
     await fill(0.86);
     for (const name of ["anna", "bert"]) {
       mkdirSync(cluster.path(name));
-      const files = ["--out", cluster.path(name), "--code-out", cluster.path(`${name}.code`)];
+      const files = ["--out", cluster.path(name), "--passphrase-out", cluster.path(`${name}.code`)];
       await thsm("custodian", "create", "--name", name, ...files);
     }
     const custodians = ["anna", "bert"].map((name) => cluster.path(name, `${name}.custodian.toml`));
@@ -107,7 +107,7 @@ describe("the last tenth of THSM_KEY, which is reserved for repairing and destro
     const [exchange, backups] = [cluster.path("exchange"), cluster.path("backups")];
     mkdirSync(exchange);
     const file = join(backups, readdirSync(backups)[0] ?? "");
-    const restoring = thsm("key", "restore", "--exchange", exchange, "--as-new", file);
+    const restoring = thsm("backup", "restore", "--all", "--exchange", exchange, "--as-new", file);
     const name = (): string | undefined =>
       readdirSync(exchange).find((one) => one.endsWith(".request"));
     await Promise.race([restoring, until("there is a request", () => name() !== undefined)]);
@@ -115,7 +115,7 @@ describe("the last tenth of THSM_KEY, which is reserved for repairing and destro
     const { fingerprint } = readRequest(readFileSync(request));
     for (const one of ["anna", "bert"]) {
       const own = ["--key", cluster.path(one, `${one}.custodian.key`)];
-      const code = ["--code-source", cluster.path(`${one}.code`)];
+      const code = ["--passphrase-source", cluster.path(`${one}.code`)];
       await thsm("custodian", "approve", ...own, ...code, "--fingerprint", fingerprint, request);
     }
     await restoring;

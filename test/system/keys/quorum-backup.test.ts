@@ -36,7 +36,14 @@ describe("keys that three of five nodes have generated", function () {
     const exchange = scratch.path("exchange");
     await mkdir(exchange);
     let screen = "";
-    const restore = ["key", "restore", "--exchange", exchange, join(cluster.dir, "client/backup")];
+    const restore = [
+      "backup",
+      "restore",
+      "--all",
+      "--exchange",
+      exchange,
+      join(cluster.dir, "client/backup"),
+    ];
     const restoring = cluster.thsmOnScreen((text) => (screen += text), ...restore);
     await Promise.race([
       restoring.then(({ text }) => expect.fail(text)),
@@ -52,7 +59,15 @@ describe("keys that three of five nodes have generated", function () {
         scratch.path(`custodians/${name}.custodian.key`),
         scratch.path(`${name}.code`),
       ];
-      await cluster.thsmJson("custodian", ...approve, "--key", key, "--code-source", code, file);
+      await cluster.thsmJson(
+        "custodian",
+        ...approve,
+        "--key",
+        key,
+        "--passphrase-source",
+        code,
+        file,
+      );
     }
     expect((await restoring).code, screen).to.equal(0);
 

@@ -79,7 +79,7 @@ describe("a key that is redealt to other nodes", function () {
 
   step("has its redeal approved with commands on the nodes' consoles", async () => {
     const elliptic = (await client.keys("dns")).filter(({ label }) => label === "e");
-    const mistyped = await cluster.thsm("node", "replace", "n0", "n6");
+    const mistyped = await cluster.thsm("key", "move", "n0", "n6");
     expect(mistyped.code).to.equal(2);
     expect(mistyped.text).to.contain(
       "node n0 holds no share of any key of this client's tokens (ERR_UNKNOWN_KEY)",
@@ -87,7 +87,7 @@ describe("a key that is redealt to other nodes", function () {
     await destroyNode(cluster, "n2");
     let screen = "";
     const onScreen = (text: string): void => void (screen += text);
-    const replacing = cluster.thsmOnScreen(onScreen, "node", "replace", "n2", "n6", "--lost");
+    const replacing = cluster.thsmOnScreen(onScreen, "key", "move", "n2", "n6", "--lost");
     const fingerprint = (): string | undefined =>
       /administrators of .*: ([0-9a-f ]{39})/.exec(screen)?.[1];
     await until("the fingerprint is shown", () => fingerprint() !== undefined);

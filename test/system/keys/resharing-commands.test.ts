@@ -73,7 +73,7 @@ describe("the thsm commands for keys that the nodes generate and reshare", funct
     await cluster.thsmJson("key", "refresh", "--all");
     expect(await show("ecdsa")).to.deep.include({ epoch: 1, exposures: [] });
     expect((await cluster.thsm("key", "show", "ecdsa")).text).to.match(/exposure +none/);
-    for (const words of ["key redeal ecdsa --dealer", "node replace n1 n1 --dealer"]) {
+    for (const words of ["key redeal ecdsa --dealer", "key move n1 n1 --dealer"]) {
       expect((await cluster.thsm(...words.split(" "))).text).to.include("never release");
     }
   });

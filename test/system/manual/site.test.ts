@@ -73,11 +73,6 @@ needs(slow, need(chromium !== undefined, "Chromium")).describe("the manual's sit
     }
   });
 
-  it("redirects a former path to the present section", async () => {
-    await open("docs/monitoring.html#status", "docs/operate/monitoring.html#status");
-    await open("docs/monitoring.html#margins", "docs/reference/status.html#margins");
-  });
-
   it("refuses a request that leaves file://", async () => {
     await open("index.html");
     await browser.evaluate('new Image().src = "http://elsewhere.test/image.png"');

@@ -99,7 +99,7 @@ describe("a cluster whose roster lists the clients that may deal keys", function
         scratch.path(`custodians/${name}.custodian.key`),
         scratch.path(`${name}.code`),
       ];
-      const flags = ["--fingerprint", fingerprint, "--key", key, "--code-source", code];
+      const flags = ["--fingerprint", fingerprint, "--key", key, "--passphrase-source", code];
       await cluster.thsmJson("custodian", "approve", ...flags, file);
     }
   }

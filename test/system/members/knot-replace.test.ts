@@ -55,7 +55,7 @@ needs(slow).describe("a zone whose nodes are lost and replaced one by one", func
       void approveAll(cluster, ["n1", "n3", "n5", ...fresh], approving.signal);
       for (const [old, next] of replacements) {
         await destroyNode(cluster, old);
-        const { code, text } = await cluster.thsm("node", "replace", old, next, "--lost");
+        const { code, text } = await cluster.thsm("key", "move", old, next, "--lost");
         expect(code, text).to.equal(0);
         expect(
           text.match(/the remaining nodes have erased their older shares/g),

@@ -243,7 +243,7 @@ describe("a cluster with a roster", function () {
   step(
     "can be audited by an auditor that has only the first roster, also from an export",
     async () => {
-      const auditor = ["--auditor", configOf("aud")];
+      const auditor = ["--as", configOf("aud")];
       await rig.settled();
       await succeedThsm(["audit", "export", join(rig.dir, "export"), ...auditor]);
       for (const source of [["--offline", join(rig.dir, "export")], []]) {
@@ -275,7 +275,7 @@ describe("a cluster with a roster", function () {
         }),
       ];
       const audit = async (): Promise<string> =>
-        (await thsm("audit", "verify", "--notes", "--auditor", configOf("aud"))).text;
+        (await thsm("audit", "verify", "--notes", "--as", configOf("aud"))).text;
       for (const name of ["n1", "op"]) await install(name, change);
       await start("n1");
       await eventually("the finding", async () => (await audit()).includes("AUDIT_ROSTER_INVALID"));

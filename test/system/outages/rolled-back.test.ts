@@ -5,7 +5,8 @@ import { createHash } from "node:crypto";
 import { expect } from "chai";
 import { parseCheckpoint } from "../../../src/checkpoint/checkpoint.js";
 import { parseNote, type Note } from "../../../src/checkpoint/note.js";
-import { connect, type HsmClient, type KeyInfo } from "../../../src/index.js";
+import { connect } from "../../../src/index.js";
+import { type HsmClient, type KeyInfo } from "../../../src/index.js";
 import { HsmError } from "../../../src/errors.js";
 import type { Outcome } from "../../support/run.js";
 import { TestCluster } from "../../support/dev-cluster.js";
@@ -99,7 +100,7 @@ describe("a rolled-back or altered audit log", function () {
     "on a second NATS server fails the audit against a checkpoint from the original server",
     async () => {
       const audit = (...words: string[]) =>
-        cluster.thsmAtOnce("audit", ...words, "--auditor", join(dir, "auditor/auditor.toml"));
+        cluster.thsmAtOnce("audit", ...words, "--as", join(dir, "auditor/auditor.toml"));
       // The same client is led to ask for more there than here: there are no nodes, but its requests are recorded.
       const client = await connect({ configFile: join(dir, "client/client.toml") });
       (await client.unlock(cluster.pin)).fill(0);

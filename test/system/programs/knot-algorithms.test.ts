@@ -3,7 +3,7 @@ import { expect } from "chai";
 import { createReadStream, readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { rrsigOf, zoneRecords } from "../../../src/dns/master-file.js";
-import type { ZoneReport } from "../../../src/index.js";
+import type { ZoneReport } from "../../../src/api/audit.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { Knot, zone } from "../../support/knot.js";
 import { procedure } from "../../support/steps.js";

@@ -250,7 +250,7 @@ function scenario(dealerless: boolean): void {
         name,
         "--out",
         cluster.path("custodians"),
-        "--code-out",
+        "--passphrase-out",
         cluster.path(name),
       );
     }
@@ -277,13 +277,13 @@ function scenario(dealerless: boolean): void {
         const own = [
           "--key",
           cluster.path(`custodians/${name}.custodian.key`),
-          "--code-source",
+          "--passphrase-source",
           cluster.path(name),
         ];
         await thsm("custodian", "approve", ...own, "--fingerprint", fingerprint, request);
       }
     };
-    await Promise.all([thsm("key", "restore", "--exchange", stick, backups), answer()]);
+    await Promise.all([thsm("backup", "restore", "--all", "--exchange", stick, backups), answer()]);
     await keepShares("redealt", of, 3);
   }
 

@@ -170,7 +170,7 @@ describe("elliptic keys on a cluster", function () {
       expect(
         verify("sha384", longest, { key, dsaEncoding: "ieee-p1363" }, readFileSync(signature)),
       ).to.equal(true);
-      await cluster.thsmJson("sign", "--key", "data", data, "--output", signature);
+      await cluster.thsmJson("sign", "--key", "data", data, "--out", signature);
       expect(verify("sha384", longest, key, readFileSync(signature))).to.equal(true);
     });
   });
