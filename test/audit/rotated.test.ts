@@ -1,14 +1,7 @@
 /** @module An operator let go of old entries: what an audit makes of it, with the export and without. */
-import { mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { expect } from "chai";
-import { connect } from "nats";
-import { planCuts, type Cut } from "../../src/audit/history/cuts.js";
 import type { Mark } from "../../src/audit/history/positions.js";
-import { Cluster } from "../../src/identity/cluster.js";
-import { startNatsServer } from "../support/nats-server.js";
-import { audited, memoryHistory } from "./audited.js";
+import { audited } from "./audited.js";
 import { noteOf, publish } from "./checkpoint-notes.js";
 import { honestHistory, type HistoryBuilder } from "./history.js";
 
@@ -140,65 +133,5 @@ describe("audit log entries that an operator has exported and removed from the s
     const { codes } = await audited(history);
     expect(codes).to.include("AUDIT_UNKNOWN_SENDER");
     expect(await gapOf(history)).to.contain("does not allow deletion");
-  });
-
-  it("never include an unresolved misbehaviour report, even if an older message that cleared the node is replayed", async () => {
-    const history = honestHistory();
-    const subject = { kind: "clear", operator: "oda", node: "ada" } as const;
-    const word = { version: 1, type: "node-cleared", operator: "oda", node: "ada" };
-    const old = history.store("oda", "THSM_AUDIT", subject, { ...word, time: history.time() });
-    const blame = { version: 1, type: "misbehaviour", client: "knot", node: "ada" };
-    const said = { verdict: "suspect", code: "silent", text: "", time: history.time() };
-    const about = { kind: "blame", client: "knot", node: "ada" } as const;
-    const { seq } = history.store("knot", "THSM_AUDIT", about, { ...blame, ...said });
-    const dir = await mkdtemp(join(tmpdir(), "thsm-rotated-"));
-    const server = await startNatsServer({ dir });
-    const connection = await connect({ servers: server.url });
-    const cutOfAudit = async (): Promise<number | undefined> => {
-      const options = { keepMs: 0, keepMessages: 0, without: history.nodes };
-      const exported = memoryHistory(history.streams);
-      const cuts = await planCuts(exported, history.cluster, connection, options);
-      return cuts.find(({ stream }) => stream === "THSM_AUDIT")?.upTo;
-    };
-    try {
-      history.put("THSM_AUDIT", old);
-      expect(await cutOfAudit()).to.equal(seq - 1);
-      const last = history.store("oda", "THSM_AUDIT", subject, { ...word, time: history.time() });
-      expect(await cutOfAudit()).to.equal(last.seq);
-    } finally {
-      await connection.close();
-      await server.stop();
-      await rm(dir, { recursive: true });
-    }
-  });
-
-  it("include only requests that every node has checkpointed, except nodes named with --without, in a cluster with a roster", async () => {
-    const history = honestHistory();
-    for (const [node, size] of [
-      ["ada", 5],
-      ["bob", 3],
-    ] as const)
-      publish(history, node, noteOf(history, node, size), size);
-    const file = Object.assign({}, history.clusterFile(), { roster: { quorum: 2 } });
-    const cluster = new Cluster(file, "/");
-    const dir = await mkdtemp(join(tmpdir(), "thsm-rotated-"));
-    const server = await startNatsServer({ dir });
-    const connection = await connect({ servers: server.url });
-    const cutOfRequests = async (...without: string[]): Promise<Cut | undefined> => {
-      const options = { keepMs: 0, keepMessages: 0, without };
-      const cuts = await planCuts(memoryHistory(history.streams), cluster, connection, options);
-      return cuts.find(({ stream }) => stream === "THSM_REQ");
-    };
-    try {
-      const held = await cutOfRequests();
-      expect(held?.upTo).to.equal(0);
-      expect(held?.heldBy).to.match(/^node cyd, .* no later checkpoint.* --without cyd$/);
-      expect(await cutOfRequests("cyd")).to.include({ upTo: 3 });
-      expect(await cutOfRequests("cyd", "bob")).to.include({ upTo: 5 });
-    } finally {
-      await connection.close();
-      await server.stop();
-      await rm(dir, { recursive: true });
-    }
   });
 });

@@ -38,7 +38,7 @@ describe("the position of a tail", () => {
     server = await startNatsServer({ dir: directory });
     connection = await connect({ servers: server.url });
     ({ streams } = await jetstreamManager(connection));
-    await provision(connection, limits, history.nodes, 1, { isTrimmed: true });
+    await provision(connection, limits, history.nodes, 1);
     saved = undefined;
   });
 

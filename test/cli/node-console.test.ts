@@ -1,5 +1,5 @@
 /** @module A node's administrator approves exactly the requests that the requester's fingerprint identifies. */
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
@@ -32,8 +32,10 @@ const request = (name: string, key: string, reason = "yearly renewal"): ShownRed
   approved: [],
 });
 const honest = [request("a", "1"), request("b", "2")];
-const requests = honest.map(({ hash }) => ({ hash, awaited: ["n1", "n2"] }));
-const fingerprint = fingerprintsOf(requests)[0]?.fingerprint ?? "";
+const byCode = (code: string): string[] => ["--kind", "redeal", "--code", code, "--confirm"];
+const codeOf = (...shown: ShownRedeal[]): string =>
+  fingerprintsOf(shown.map(({ hash }) => ({ hash, awaited: ["n1", "n2"] })))[0]!.fingerprint;
+const fingerprint = codeOf(...honest);
 
 describe("thsm node approve", function () {
   // The command waits five seconds for each request that it does not find.
@@ -60,35 +62,30 @@ describe("thsm node approve", function () {
 
   it("approves the requests that the given fingerprint covers, and no requests from another run of the client's command", async () => {
     await show([...honest, request("c", "3", "another run")]);
-    const approving = approve("--fingerprint", fingerprint.toUpperCase());
+    const approving = approve(...byCode(fingerprint.toUpperCase()));
     await eventually("both are approved", async () => (await approved()).length >= 2);
     await show([]);
     await approving;
     expect(await approved()).to.have.members(honest.map(({ hash }) => hash));
   });
 
-  for (const flags of [
-    ["--fingerprint", fingerprint],
-    ["--yes", ...honest.map(({ hash }) => hash)],
-  ]) {
-    it(`with ${flags[0]} waits for requests that the node has not listed yet`, async () => {
-      await show([]);
-      const requireListing = Reflect.get(Mailbox.prototype, "requireListing");
-      let looks = 0;
-      // The requests arrive only after the command has looked for them several times.
-      Mailbox.prototype.requireListing = async function (this: Mailbox<"redeal">) {
-        if (++looks === 6) await show(honest);
-        if ((await approved()).length === 2) await show([]);
-        return await requireListing.call(this);
-      };
-      try {
-        await approve(...flags);
-      } finally {
-        Mailbox.prototype.requireListing = requireListing;
-      }
-      expect(await approved()).to.have.members(honest.map(({ hash }) => hash));
-    });
-  }
+  it("waits for requests that the node has not listed yet", async () => {
+    await show([]);
+    const requireListing = Reflect.get(Mailbox.prototype, "requireListing");
+    let looks = 0;
+    // The requests arrive only after the command has looked for them several times.
+    Mailbox.prototype.requireListing = async function (this: Mailbox<"redeal">) {
+      if (++looks === 6) await show(honest);
+      if ((await approved()).length === 2) await show([]);
+      return await requireListing.call(this);
+    };
+    try {
+      await approve(...byCode(fingerprint));
+    } finally {
+      Mailbox.prototype.requireListing = requireListing;
+    }
+    expect(await approved()).to.have.members(honest.map(({ hash }) => hash));
+  });
 
   const forgeries: [string, ShownRedeal[]][] = [
     ["repeats a request with another one-time key", [...honest, request("c", "1")]],
@@ -98,42 +95,25 @@ describe("thsm node approve", function () {
   for (const [what, shown] of forgeries) {
     it(`approves nothing if a clone of the requesting client ${what}`, async () => {
       await show(shown);
-      await failure(() => approve("--fingerprint", fingerprint), "ERR_INVALID_ARGUMENT");
+      await failure(() => approve(...byCode(fingerprint)), "ERR_INVALID_ARGUMENT");
       expect((await approved()).length).to.equal(0);
     });
   }
 
-  for (const flags of [
-    ["--fingerprint", fingerprint],
-    ["--yes", ...honest.map(({ hash }) => hash)],
-    ["--kind", "redeal", "--code", fingerprint, "--confirm"],
-  ]) {
-    it(`with ${flags[0]} approves a redeal that needlessly uses a dealer only if --allow-dealer is given`, async () => {
-      await show([request("a", "1"), Object.assign(request("b", "2"), { avoidsResharing: true })]);
-      await failure(() => approve(...flags), "ERR_INVALID_ARGUMENT");
-      expect((await approved()).length).to.equal(0);
-      const approving = approve("--allow-dealer", ...flags);
-      await eventually("both are approved", async () => (await approved()).length === 2);
-      await show([]);
-      await approving;
-    });
-  }
-
-  it("accepts --fingerprint even if this node has already approved the requests automatically", async () => {
-    await show(honest.map((one) => Object.assign({}, one, { approved: ["n1"] })));
-    await approve("--fingerprint", fingerprint);
-    expect(await approved()).to.have.length(2);
-  });
-
-  it("writes verdicts in the format of release 0.3.0 while the node still runs that release", async () => {
-    const listing = { version: 1, node: "n1", fingerprint: "", redeals: honest };
-    writeFileSync(join(dataDir, "console", "state.json"), JSON.stringify(listing));
-    const approving = approve("--fingerprint", fingerprint);
+  it("approves a redeal that needlessly uses a dealer only if --allow-dealer is given", async () => {
+    await show([request("a", "1"), Object.assign(request("b", "2"), { avoidsResharing: true })]);
+    await failure(() => approve(...byCode(fingerprint)), "ERR_INVALID_ARGUMENT");
+    expect((await approved()).length).to.equal(0);
+    const approving = approve("--allow-dealer", ...byCode(fingerprint));
     await eventually("both are approved", async () => (await approved()).length === 2);
     await show([]);
     await approving;
-    for (const { hash } of honest)
-      expect(readFileSync(join(dataDir, "console", hash), "utf8")).to.equal("approve\n");
+  });
+
+  it("accepts the fingerprint even if this node has already approved the requests automatically", async () => {
+    await show(honest.map((one) => Object.assign({}, one, { approved: ["n1"] })));
+    await approve(...byCode(fingerprint));
+    expect(await approved()).to.have.length(2);
   });
 
   it("approves nothing if the typed code is of the wrong kind, is too short, or could be copied from the console", async () => {
@@ -178,11 +158,13 @@ describe("thsm node approve", function () {
         code,
         "--confirm",
       ]),
-      ...[[""], [id.slice(0, 47)], [id.slice(-16)], [id, statementId("other")]].map((ids) =>
-        ["--guard"].concat(ids),
-      ),
-      ["--fingerprint", hash],
-      ["--yes", id],
+      ...["", id.slice(0, 47), id.slice(-16)].map((code) => [
+        "--kind",
+        "guard",
+        "--code",
+        code,
+        "--confirm",
+      ]),
       ["--kind", "guard", "--code", id],
     ];
     await Promise.all(wrong.map((flags) => failure(approve(...flags), "ERR_INVALID_ARGUMENT")));
@@ -197,16 +179,18 @@ describe("thsm node approve", function () {
   }).timeout(60_000);
 
   it("refuses to approve a second request for a key while an approved request for that key is open", async () => {
-    await show([Object.assign(request("a", "1"), { approved: ["n1"] }), request("c", "1")]);
-    await approve("--yes", "a".repeat(64));
-    await failure(() => approve("--yes", "c".repeat(64)), "ERR_INVALID_ARGUMENT");
+    const first = Object.assign(request("a", "1"), { approved: ["n1"] });
+    const second = request("c", "1", "another run");
+    await show([first, second]);
+    await approve(...byCode(codeOf(first)));
+    await failure(() => approve(...byCode(codeOf(second))), "ERR_INVALID_ARGUMENT");
     expect(await approved()).to.deep.equal(["a".repeat(64)]);
   });
 
-  it("refuses to approve two request hashes for the same key", async () => {
+  it("refuses to approve two requests for the same key", async () => {
     const shown = [...honest, request("c", "1")];
     await show(shown);
-    await failure(() => approve("--yes", ...shown.map(({ hash }) => hash)), "ERR_INVALID_ARGUMENT");
+    await failure(() => approve(...byCode(codeOf(...shown))), "ERR_INVALID_ARGUMENT");
     expect((await approved()).length).to.equal(0);
   });
 });

@@ -22,12 +22,8 @@ describe("the flags of thsm", () => {
     ["cluster provision", "--wait 2m", "--wait 120"],
     ["key refresh", "--older-than 2w", "--older-than 14"],
     ["dev up", "--destroy-delay 12h", "--destroy-delay 0.5"],
-    ["audit verify", "--as a.toml", "--auditor a.toml"],
-    ["node clear", "--as o.toml", "--operator o.toml"],
-    ["sign", "--out file", "--output file"],
-    ["doctor", "--pin-source file", "--pin-file file"],
   ] as const) {
-    it(`treat ${path} ${present} the same as the released spelling ${released}`, async () => {
+    it(`treat ${path} ${present} the same as ${released}`, async () => {
       expect(await valuesOf(path, present))
         .to.deep.equal(await valuesOf(path, released))
         .and.not.deep.equal(await valuesOf(path, ""));

@@ -70,7 +70,12 @@ describe("the protection against symlinks in a service user's directory", () => 
       for (const name of ["console", "erasures"])
         await symlink(at(`other/${name}`), at(`service/${name}`));
       await chown(at("service"), nobody, nobody);
-      for (const line of ["approve --yes 00", "reject 00", "erase 00 --yes", "keep 00"]) {
+      for (const line of [
+        "approve --code 00 --confirm",
+        "reject 00",
+        "erase 00 --yes",
+        "keep 00",
+      ]) {
         const { cause } = await failure(thsm("node.toml", `node ${line}`), "ERR_INVALID_CONFIG");
         expect(cause, line).to.include({ code: "EACCES" });
       }

@@ -1,6 +1,7 @@
 /** @module A cluster with a roster, small streams, agents, three nodes and a client that signs. */
 import { randomBytes } from "node:crypto";
 import { appendFile, rm } from "node:fs/promises";
+import { jetstreamManager } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
 import {
   auditReport,
@@ -14,6 +15,8 @@ import type { HistoryOptions } from "../../../src/audit/auditor.js";
 import { agentFiles } from "../../../src/deployment/agent-config.js";
 import type { KeyInfo } from "../../../src/client/index.js";
 import { connect } from "../../../src/index.js";
+import { isRotated } from "../../../src/streams/layout/eviction.js";
+import { streamSettings } from "../../../src/streams/layout/settings.js";
 import { provision } from "../../../src/streams/layout/provision.js";
 import { StreamReader } from "../../../src/streams/access/read.js";
 import { nodeNames, spawnNode, type NodeProcess } from "../../node/harness.js";
@@ -85,11 +88,14 @@ async function startStreams(
     hosts.connect("provisioner").catch(() => undefined),
   );
   // Several servers elect a leader first.
-  await hosts.until("the streams", () =>
-    provision(provisioner, { ...small, keys }, nodeNames, hosts.servers.length, {
-      isTrimmed,
-    }).catch(() => undefined),
-  );
+  const [limits, replicas] = [{ ...small, keys }, hosts.servers.length];
+  const create = async (): Promise<unknown> => {
+    const { streams } = await jetstreamManager(provisioner, { checkAPI: false });
+    for (const { name = "", ...settings } of streamSettings(limits, replicas))
+      if (!isTrimmed && isRotated(name)) await streams.add({ ...settings, name, deny_purge: true });
+    return await provision(provisioner, limits, nodeNames, replicas);
+  };
+  await hosts.until("the streams", () => create().catch(() => undefined));
   await hosts.thsm("s1/agent.toml", "agent", "set", "--unlock");
   for (const server of hosts.servers) hosts.startAgent(server);
   await hosts.applied();
