@@ -191,9 +191,9 @@ export const errorAdvice: Readonly<Record<HsmErrorCode, ErrorAdvice>> = {
   ERR_STREAM_FULL: {
     meaning: "A stream has reached its size limit, or a token its maximum number of objects.",
     causes:
-      "The audit log has not been trimmed or rotated, for example because an archiving auditor is away. Key generation, import and refresh also leave a tenth of `THSM_KEY` free.",
+      "The audit log has not been trimmed, for example because an archiving auditor is away. Key generation, import and refresh also leave a tenth of `THSM_KEY` free.",
     advice:
-      "Rotate the audit log or raise the limit: see docs/repair/troubleshooting.md, “A full stream”. On a full token, delete unused certificates and data objects.",
+      "Repair that auditor, or raise the limit: see docs/repair/troubleshooting.md, “A full stream”. On a full token, delete unused certificates and data objects.",
   },
   ERR_JOURNAL: {
     meaning:

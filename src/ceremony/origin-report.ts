@@ -1,6 +1,6 @@
 /**
  * @module The planning host's report on where the ZSKs come from. It travels beside the statements, because nodes and approvers
- * of release 0.4.0 refuse a statement with an unknown line. Nobody signs it, so it may add warnings, but never removes another.
+ * refuse a statement with an unknown line. Nobody signs it, so it may add warnings, but never removes another.
  */
 import { memberName } from "../identity/names.js";
 import { validated } from "../validation/validate.js";

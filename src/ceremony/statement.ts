@@ -115,7 +115,7 @@ export function isSameKey(one: StatementKey, other: StatementKey | undefined): b
   return (["tag", "flags", "algorithm", "digest"] as const).every((of) => one[of] === other?.[of]);
 }
 
-/** Whether release 0.3.0 cannot parse the statement. */
+/** Whether release 0.3.0 could not parse the statement. The replay of stored guards depends on that. */
 export function needsUpgrade(statement: Statement): boolean {
   return statement.action === "sign"
     ? statement.dnskeys.some(({ algorithm }) => !statementAlgorithms.includes(algorithm))

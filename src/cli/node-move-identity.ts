@@ -19,9 +19,8 @@ like a share, moves its login and its TLS key to its data directory, and starts
 it again. Without systemd, stop the node yourself. If the command is
 interrupted, repeat it.
 
-The node cannot return to release 0.5.0 afterwards. Earlier copies of its
-configuration directory stay valid until you replace the node. See
-docs/install/upgrade.md.
+Earlier copies of the node's configuration directory stay valid until you
+replace the node. See docs/install/upgrade.md.
 
 Example:
   thsm node move-identity

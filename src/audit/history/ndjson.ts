@@ -28,7 +28,7 @@ class BoundsFile {
   @IsObject() readonly THSM_REQ!: object;
   @IsObject() readonly THSM_SHARE!: object;
   @IsObject() readonly THSM_AUDIT!: object;
-  /** Release 0.3.0 rejects the field, so it is written only after an eviction. */
+  /** Present only after an eviction. */
   @IsOptional() @IsArray() @IsArray({ each: true }) readonly evictions?: unknown[][];
 }
 

@@ -22,7 +22,7 @@ export interface Mark {
   readonly recombined: boolean;
   /** Whether that audit could read requests in subject slots. If not, it has not verified them. */
   readonly knowsSeats: boolean;
-  /** The audit could read requests for several keys. Release 0.3.0 rejects them, and verifies none of their shares. */
+  /** The audit could read requests for several keys. Absent in a mark of release 0.3.0, which has verified none of their shares. */
   readonly knowsParts?: boolean;
   readonly streams: Readonly<Record<KeptStream, Position>>;
   /** The entry at which each digest starts. Absent in a mark of release 0.2.0 or earlier, and then taken as 1. */

@@ -218,7 +218,7 @@ function stepOf(
     case "receipts":
       return `in force, and not yet stored by ${names}; any of them that has not accepted it yet ${condition}`;
     case "refresh":
-      return "refreshing the shares, so that no earlier release can use them";
+      return "refreshing the shares, so that those from before the guard become useless";
     case "move":
       return `the key has to move to ${names}, which needs a --wait above 0, and thsm node approve on each node that has not approved the guard`;
     case "backup":

@@ -21,7 +21,7 @@ export async function requireUnused(
   const key = (await client.keyCatalog()).get(keyId);
   const machine = await readMachine(configFile);
   const { cluster, servers, dir } = machine;
-  if (key === undefined || cluster.roster === undefined) return;
+  if (key === undefined) return;
   const viewer = await connectViewer(machine, servers, connectMs, true);
   const { outcome, reports } = await fetchReports(viewer, servers.length).finally(() =>
     viewer.connection.close(),

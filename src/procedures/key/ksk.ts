@@ -8,8 +8,8 @@ import { printMessage } from "../../process/terminal.js";
 const rsaSha256 = 8;
 
 /**
- * The algorithm if the output is not a terminal, where a person must choose. Scripts written for release 0.2.0 expect
- * RSASHA256 for a generated key, so they get it with a warning. The zone of an imported key may use an older algorithm.
+ * The algorithm if the output is not a terminal, where a person must choose. A script gets
+ * RSASHA256 for a generated key, with a warning. The zone of an imported key may use an older algorithm.
  */
 export function scriptDefault(key: KeyInfo): number | undefined {
   if (key.isImported === true) return undefined;
