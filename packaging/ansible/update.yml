@@ -11,7 +11,7 @@
         name: threshold_hsm
         tasks_from: update
 
-# This follows the last update, because a feature needs every machine on its release.
+# This follows the last update, because the steps need every machine on the new release.
 - name: Report the features that are off
   hosts: thsm_nodes:thsm_clients:thsm_servers:thsm_auditors:thsm_workstation
   become: true
@@ -27,5 +27,4 @@
     - name: Name the steps that finish the upgrade
       ansible.builtin.debug:
         msg: "{{ thsm_features.stdout_lines + thsm_features.stderr_lines }}"
-      # Release 0.5.0 lacks the command, and exits with 1.
-      when: thsm_features.rc | default(0) not in [0, 1]
+      when: thsm_features.rc | default(0) != 0

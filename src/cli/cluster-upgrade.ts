@@ -1,15 +1,18 @@
-/** @module `thsm cluster upgrade`: shows what separates this cluster from a new one, and asks before this host's steps. */
+/** @module `thsm cluster upgrade`: shows what separates this machine from one of a new cluster, and asks before each step. */
 import { InvalidArgumentError, type Command } from "commander";
-import { describeHosts, describeStep } from "../deployment/feature-state.js";
-import { features, type Feature } from "../deployment/features.js";
+import { HsmError } from "../errors.js";
+import { effects, type Step } from "../procedures/cluster/upgrade-steps.js";
 import {
   hostsToUpgrade,
+  migrate,
   openSteps,
   takeSteps,
-  type OpenStep,
+  type Upgraded,
 } from "../procedures/cluster/upgrade.js";
-import type { Host } from "../procedures/join/host.js";
+import { asHost } from "../procedures/join/host.js";
+import { describeResult } from "../procedures/roster/change.js";
 import { printMessage, prompted } from "../process/terminal.js";
+import { archivingOption, quorumOption } from "./cluster-flags.js";
 import { print, type GlobalOptions } from "./context.js";
 import { parseList } from "./parse.js";
 import { durationOption } from "./spellings.js";
@@ -20,13 +23,15 @@ interface UpgradeFlags {
   readonly yes?: boolean;
   readonly accept?: readonly string[];
   readonly skip?: readonly string[];
+  readonly quorum?: number;
+  readonly archiving?: readonly string[];
   readonly wait: number;
 }
 
 export function addUpgradeCommand(program: Command, cluster: Command): void {
   cluster
     .command("upgrade")
-    .description("on any host: show and turn on the features that a new cluster would have")
+    .description("on any host: give a cluster of an earlier release the features of a new one")
     .option("--dry-run", "only show the steps, and change nothing")
     .option("--yes", "take the steps that weaken no protection without a prompt")
     .option(
@@ -35,6 +40,8 @@ export function addUpgradeCommand(program: Command, cluster: Command): void {
       parseFeatures,
     )
     .option("--skip <feature>", "leave this feature as it is (repeatable)", parseFeatures)
+    .addOption(quorumOption("the threshold"))
+    .addOption(archivingOption("all"))
     .addOption(
       durationOption(
         "--wait",
@@ -51,67 +58,66 @@ export function addUpgradeCommand(program: Command, cluster: Command): void {
     .addHelpText(
       "after",
       `
-Once all machines run this release, run this on the admin workstation, and as
-root on every other host. The command takes this host's steps after you confirm
-them, and names those of other hosts. A change of the roster needs the usual
-approvals. The command restarts nothing, and you can repeat it. See
-docs/install/upgrade.md.
+Once all machines run this release, run this on the admin workstation, and then
+as root on every other host. The command restarts nothing, and you can repeat
+it. --quorum and --archiving apply only to a cluster that gets its first roster.
+See docs/install/upgrade.md.
 
 Examples:
   thsm cluster upgrade --dry-run
   thsm cluster upgrade --yes --accept automaticBackups
 
-Exit codes: 0 this host knows of no open step, 1 usage error, 2 failure,
-3 steps remain.`,
+Exit codes: 0 this host has no step left, 1 usage error, 2 failure, 3 steps
+remain.`,
     )
     .action((flags: UpgradeFlags) => upgrade(program.opts<GlobalOptions>(), flags));
 }
 
 async function upgrade(options: GlobalOptions, flags: UpgradeFlags): Promise<void> {
-  const results: { host: Host; open: OpenStep[] }[] = [];
+  const { quorum, archiving, skip = [] } = flags;
+  const [steps, texts]: [object[], string[]] = [[], []];
   let changed = false;
   for (const host of await hostsToUpgrade(flags.dir)) {
-    const find = async (): Promise<OpenStep[]> =>
-      (await openSteps(host)).filter(({ feature }) => !flags.skip?.includes(feature.name));
-    const open = await find();
-    const own = open.filter(({ state }) => state === "here" && !flags.dryRun);
-    const chosen = (await confirmed(host, own, flags)).map(({ step }) => step);
-    await takeSteps(host, chosen, flags.wait);
+    const find = async (): Promise<Step[]> =>
+      (await openSteps(host)).filter(({ name }) => !skip.includes(name));
+    let open = await find();
+    if (host.role === "workstation" && open[0]?.name !== "roster" && (quorum ?? archiving))
+      throw new HsmError(
+        "ERR_INVALID_ARGUMENT",
+        "this cluster has a roster: give --quorum and --archiving to thsm cluster change",
+      );
+    const chosen = flags.dryRun ? [] : await confirmed(host, open, flags);
     changed ||= chosen.length > 0;
-    results.push({ host, open: chosen.length > 0 ? await find() : open });
+    if (chosen[0]?.name === "roster") {
+      // The other steps need a running cluster.
+      const result = await asHost(host.dir, () => migrate(host.dir, { quorum, archiving }));
+      const { bundle, code } = result;
+      for (const action of result.steps)
+        steps.push({ seenBy: host.name, feature: "roster", action, state: "elsewhere" });
+      print(options, { version: 1, changed, steps, bundle, code }, describeResult(result));
+      process.exitCode = 3;
+      return;
+    }
+    await takeSteps(host, chosen, flags.wait);
+    if (chosen.length > 0) open = await find();
+    texts.push(describeOpen(host, open));
+    for (const { name: feature, weakens, action, obstacle } of open) {
+      const state = obstacle === undefined ? "here" : "blocked";
+      steps.push({ seenBy: host.name, feature, weakens, action, state, obstacle });
+    }
   }
-  const steps = results.flatMap(({ host, open }) =>
-    open.map(({ feature: { name, release, weakens }, step, state, obstacle }) => ({
-      seenBy: host.name,
-      feature: name,
-      release,
-      weakens,
-      on: step.on,
-      action: describeStep(step),
-      state,
-      obstacle,
-    })),
-  );
-  const isDone = steps.every(({ state }) => state === "unknown");
-  const text = [
-    ...results.map(({ host, open }) => describeOpen(host, open)),
-    ...(isDone
-      ? ["This host has no step left. You are done when every host prints this line."]
-      : []),
-  ].join("\n\n");
-  print(
-    options,
-    { version: 1, changed, steps },
-    flags.skip ? `${text}\nNot checked, because of --skip: ${flags.skip.join(", ")}` : text,
-  );
-  if (!isDone) process.exitCode = 3;
+  if (steps.length > 0) process.exitCode = 3;
+  else texts.push("This host has no step left. You are done when every host prints this line.");
+  if (skip.length > 0) texts.push(`Not checked, because of --skip: ${skip.join(", ")}`);
+  print(options, { version: 1, changed, steps }, texts.join("\n"));
 }
 
 async function confirmed(
-  host: Host,
-  own: readonly OpenStep[],
+  host: Upgraded,
+  open: readonly Step[],
   { yes, accept }: UpgradeFlags,
-): Promise<OpenStep[]> {
+): Promise<Step[]> {
+  const own = open.filter(({ obstacle }) => obstacle === undefined);
   const isAsked = !yes && process.stdin.isTTY;
   const agrees = async (question: string, flag: string): Promise<boolean> => {
     if (isAsked) return (await prompted(`${question} Type "yes" (default: no): `)).trim() === "yes";
@@ -119,11 +125,11 @@ async function confirmed(
     return false;
   };
   if (own.length > 0 && (isAsked || yes || accept)) printMessage(describeOpen(host, own));
-  const plain = own.filter(({ feature }) => feature.weakens === undefined);
-  const names = plain.map(({ feature }) => feature.name).join(", ");
+  const plain = own.filter(({ weakens }) => weakens === undefined);
+  const names = plain.map(({ name }) => name).join(", ");
   const chosen = names && (yes || (await agrees(`Turn on ${names}?`, "--yes"))) ? plain : [];
   for (const one of own) {
-    const { name, weakens } = one.feature;
+    const { name, weakens } = one;
     if (weakens === undefined) continue;
     const question = `Turn on ${name}, although ${weakens}?`;
     if (accept?.includes(name) || (await agrees(question, `--accept ${name}`))) chosen.push(one);
@@ -131,36 +137,19 @@ async function confirmed(
   return chosen;
 }
 
-function describeOpen({ role, name }: Host, open: readonly OpenStep[]): string {
-  const off = new Set(open.flatMap(({ state, feature }) => (state === "unknown" ? [] : feature)));
-  const others = open.filter(({ state }) => state === "unknown" || state === "elsewhere");
+function describeOpen(host: Upgraded, open: readonly Step[]): string {
   return [
-    `${role} ${name} finds ${off.size === 0 ? "no feature that is off." : "that these features are off:"}`,
-    ...[...off].flatMap((feature) => describeFeature(feature, open)),
-    ...[...new Set(others.map(({ step }) => step.on))].map((on) => {
-      const names = others.flatMap(({ step, feature }) => (step.on === on ? feature.name : []));
-      return `Run thsm cluster upgrade on ${describeHosts(on)}, where it checks ${names.join(", ")}.`;
-    }),
+    `${host.role} ${host.name} finds ${open.length === 0 ? "no feature that is off." : "that these features are off:"}`,
+    ...open.flatMap(({ name, weakens, action, obstacle }) => [
+      `  ${name}: ${effects[name]}`,
+      ...(weakens ? [`    WEAKENS a protection: ${weakens}`] : []),
+      `    ${action}${obstacle ? ` (${obstacle})` : ""}`,
+    ]),
   ].join("\n");
 }
 
-function describeFeature(feature: Feature, open: readonly OpenStep[]): string[] {
-  const { name, effect, weakens, release, endsReturnIf } = feature;
-  return [
-    `  ${name}: ${effect}`,
-    ...(weakens ? [`    WEAKENS a protection: ${weakens}`] : []),
-    `    ends the return to releases before ${release}${endsReturnIf ? ` if ${endsReturnIf}` : ""}`,
-    ...open
-      .filter((one) => one.feature === feature && one.state !== "unknown")
-      .map(
-        ({ step, state, obstacle }) =>
-          `    ${state === "elsewhere" ? `on ${describeHosts(step.on)}` : "here"}: ${describeStep(step)}${obstacle ? ` (${obstacle})` : ""}`,
-      ),
-  ];
-}
-
 function parseFeatures(text: string, earlier: string[] = []): string[] {
-  const [given, known] = [parseList(text, earlier), features.map(({ name }) => name)];
+  const [given, known] = [parseList(text, earlier), Object.keys(effects)];
   if (given.every((name) => known.includes(name))) return given;
   throw new InvalidArgumentError(`expected one of ${known.join(", ")}`);
 }

@@ -5,7 +5,7 @@
 import { stat } from "node:fs/promises";
 import { readCustodian } from "../custodians/key-file.js";
 import { HsmError } from "../errors.js";
-import { readCluster } from "../identity/cluster.js";
+import { readCluster, requireRoster } from "../identity/cluster.js";
 import { requireSecretFiles } from "../identity/secret-file.js";
 import { silentLogger, type Logger } from "../log.js";
 import type { HsmClient } from "./api.js";
@@ -72,6 +72,7 @@ export async function connect({
 }: ConnectOptions): Promise<HsmClient> {
   const config = await readClientConfig(configFile);
   const cluster = await readCluster(config.cluster);
+  requireRoster(cluster, config.cluster);
   const identity = await IdentityLock.of(config);
   // A count that others could set back, or that is none, shows now and not at the first login.
   await identity.pinState();

@@ -36,11 +36,11 @@ export class ServerSettings {
   @IsBoolean() readonly syncAlways!: boolean;
   @IsOptional() @IsInt() readonly storage?: number | undefined;
   @IsOptional() @IsInt() readonly keyStorage?: number | undefined;
-  /** Absent for `refuse`, so that release 0.3.0 reads the bundle. */
+  /** Absent for `refuse`. */
   @IsOptional() @IsIn(["evict"]) readonly whenFull?: "evict" | undefined;
-  /** Absent for the default, so that release 0.5.0 reads the bundle. */
+  /** Absent for the default. */
   @IsOptional() @Matches(retentionForm) readonly retention?: string | undefined;
-  /** As in the plan. Release 0.3.0 rejects it, and must: it would let NATS delete the single server's streams. */
+  /** As in the plan. */
   @IsOptional() @Equals(true) readonly isGrowing?: true | undefined;
   @Matches(userNKey) readonly provisioner!: string;
 }

@@ -1,4 +1,4 @@
-/** @module Writes the cluster.toml of a cluster with a roster. */
+/** @module Writes cluster.toml. */
 import { join } from "node:path";
 import { stringify } from "smol-toml";
 import { parseCluster, type ClusterFile, type Role } from "../identity/cluster.js";

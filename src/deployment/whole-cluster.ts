@@ -1,5 +1,5 @@
 /**
- * @module Generates the keys of a whole cluster on one machine, for `thsm init` and `thsm dev`. In production,
+ * @module Generates the keys of a whole cluster on one machine, for `thsm dev`. In production,
  * each participant generates its own with `thsm enroll`.
  */
 import { join } from "node:path";

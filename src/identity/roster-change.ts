@@ -71,16 +71,16 @@ export class RosterChange {
   @IsArray()
   @Matches(memberName, { each: true })
   readonly archiving?: readonly string[];
-  /** All clients that may deal, if they change. Release 0.4.0 rejects a proposal with this field. */
+  /** All clients that may deal, if they change. */
   @MayBeAbsent()
   @IsArray()
   @Matches(memberName, { each: true })
   readonly dealers?: readonly string[];
   /** Removes the list of dealers. An empty list would allow none. */
   @MayBeAbsent() @Equals(true) readonly anyDealer?: true;
-  /** Whether the archiving auditors keep the backup files, if that changes. Release 0.4.0 rejects this field too. */
+  /** Whether the archiving auditors keep the backup files, if that changes. */
   @MayBeAbsent() @IsBoolean() readonly backupCopies?: boolean;
-  /** All custodians and their threshold, if either changes. Release 0.4.0 rejects the following fields too. */
+  /** All custodians and their threshold, if either changes. */
   @MayBeAbsent() @IsArray() readonly custodians?: readonly object[];
   @MayBeAbsent() @IsInt() readonly custodianThreshold?: number;
   /** The hash of the bundle that carries this proposal, so that the proposal's code covers both. */

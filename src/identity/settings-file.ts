@@ -17,6 +17,8 @@ import { requireSafeDirectory, wrongMode, wrongOwner } from "./secret-file.js";
 /** A cluster.toml takes 150 bytes per member, and a plan.toml 1,500. */
 const maxSettingsBytes = 4 << 20;
 const maxReasonLength = 1000;
+/** Settings that a release accepted, and that have no effect now. A file that has one must not stop its service. */
+const retiredSettings: ReadonlySet<string> = new Set(["multiKeyRequests"]);
 
 /**
  * Reads a file that only its owner and root can change. A group-writable file causes only a warning.
@@ -82,7 +84,9 @@ export async function readConfig<T extends object>(
   try {
     const all = Object.entries(parseToml(await readSettings(path)));
     const known = new type();
-    const own = isShared ? all.filter(([field]) => Object.hasOwn(known, field)) : all;
+    const own = all.filter(
+      ([field]) => Object.hasOwn(known, field) || !(isShared || retiredSettings.has(field)),
+    );
     const config = validated(type, Object.fromEntries(own), "ERR_INVALID_CONFIG");
     const checks = getMetadataStorage().getTargetValidationMetadatas(type, "", false, false);
     for (const { propertyName: field, context } of checks) {

@@ -5,7 +5,7 @@ import { dirname, join } from "node:path";
 import { parseArgs } from "node:util";
 import { codeOf, describeError, HsmError, reasonOf, detailOf } from "../errors.js";
 import { collectSooner, limitHeapGrowth } from "../process/heap.js";
-import { readCluster, type Cluster } from "../identity/cluster.js";
+import { readCluster, requireRoster, type Cluster } from "../identity/cluster.js";
 import { readIdentityFile } from "../identity/identity-file.js";
 import type { IdentityKey, IdentityPublicKey } from "../identity/identity-key.js";
 import { lockDirectory } from "../identity/process-lock.js";
@@ -146,6 +146,7 @@ async function load(path: string): Promise<Loaded> {
   const cluster = await readCluster(config.cluster).catch((error: unknown) =>
     adviseJoin(config.cluster, error),
   );
+  requireRoster(cluster, config.cluster);
   const member = cluster.find("node", config.name);
   if (member === undefined) {
     throw new HsmError("ERR_INVALID_CONFIG", `${config.cluster}: no node is named ${config.name}`);

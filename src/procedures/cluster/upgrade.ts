@@ -1,144 +1,164 @@
-/** @module Finds the steps that separate a cluster from a new one, and takes those of this host. */
+/** @module The one migration: finds the steps that separate this machine from one of a new cluster, and takes them. */
 import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
-import { dirname, join, resolve } from "node:path";
+import { join, resolve } from "node:path";
 import { agentFiles } from "../../deployment/agent-config.js";
-import { isStepOf, missingFeatures, readFeatureFacts } from "../../deployment/feature-state.js";
-import {
-  features,
-  type Feature,
-  type FeatureFacts,
-  type FeatureStep,
-} from "../../deployment/features.js";
+import { isRetired, ofRole, readPlan } from "../../deployment/cluster-plan.js";
 import { findWorkstation } from "../../deployment/find-workstation.js";
-import { layouts } from "../../deployment/layouts.js";
-import { openWorkstation, operatorFile } from "../../deployment/workstation.js";
+import { layouts, type HostRole } from "../../deployment/layouts.js";
+import {
+  openWorkstation,
+  operatorFile,
+  requireAuthorities,
+  startRoster,
+  type RosterTerms,
+} from "../../deployment/workstation.js";
 import { statusOnHost } from "../../diagnosis/host-status.js";
-import type { ClusterStatus } from "../../diagnosis/cluster/types.js";
 import { codeOf, HsmError } from "../../errors.js";
+import { readCluster } from "../../identity/cluster.js";
 import { codeOfHash, proposalHash } from "../../identity/roster-change.js";
+import { parseToml, readText } from "../../identity/settings-file.js";
 import { printMessage } from "../../process/terminal.js";
-import { arithmeticOf } from "../../scheme/ecdsa/native.js";
-import { asHost, findHosts, type Host } from "../join/host.js";
-import { setValue } from "../join/set-value.js";
-import { pendingProposal, requestedFields } from "../roster/proposal.js";
-import { machinesBefore } from "../roster/releases.js";
 import { ecdsaCurves } from "../../scheme/ecdsa/curves.js";
+import { arithmeticOf } from "../../scheme/ecdsa/native.js";
+import { isDevelopmentCluster } from "../dev/layout.js";
+import { asHost, findHosts } from "../join/host.js";
+import { setValue } from "../join/set-value.js";
+import { joinEverywhere, writeBundle, type RosterResult } from "../roster/change.js";
+import { pendingProposal, requestedFields } from "../roster/proposal.js";
+import {
+  clientSteps,
+  nodeSteps,
+  serverSteps,
+  workstationSteps,
+  type Step,
+} from "./upgrade-steps.js";
 
-export interface OpenStep {
-  readonly feature: Feature;
-  readonly step: FeatureStep;
-  /** `here`: this command can take it. `unknown`: only another host can tell whether it is done. */
-  readonly state: "here" | "blocked" | "elsewhere" | "unknown";
-  readonly obstacle?: string;
+/** One role of this machine. The workstation's `dir` is the cluster's directory. */
+export interface Upgraded {
+  readonly role: HostRole | "workstation";
+  readonly name: string;
+  readonly dir: string;
 }
 
-/** This machine's roles, of which the workstation is its operator. @throws HsmError `ERR_INVALID_ARGUMENT` */
-export async function hostsToUpgrade(given: string | undefined): Promise<Host[]> {
+/** @throws HsmError `ERR_INVALID_ARGUMENT` */
+export async function hostsToUpgrade(given: string | undefined): Promise<Upgraded[]> {
   const dir = given ?? findWorkstation();
   if (dir === undefined || !existsSync(join(dir, "plan.toml")))
     return await findHosts(given && resolve(given));
-  const { plan } = await asHost(dir, () => openWorkstation(resolve(dir)));
-  const own = await findHosts(dirname(operatorFile(plan)));
-  if (given !== undefined) return own;
+  const { plan } = await asHost(dir, () => readPlan(resolve(dir)));
+  const own = { role: "workstation", name: plan.operator ?? plan.name, dir: plan.dir } as const;
+  if (given !== undefined) return [own];
   const installed = await findHosts(undefined).catch((error: unknown) => {
     if (codeOf(error) === "ERR_INVALID_ARGUMENT") return [];
     throw error;
   });
-  return [...installed, ...own];
+  return [...installed, own];
 }
 
-function configOf({ dir, role }: Host): string {
-  return join(dir, role === "server" ? agentFiles.config : `${role}.toml`);
-}
-
-/** @throws HsmError as `clusterStatus`, because no step is safe without the machines' releases */
-export async function openSteps(host: Host): Promise<OpenStep[]> {
-  const read = (): Promise<FeatureFacts> =>
-    asHost(host.dir, () => readFeatureFacts(host.role, host.dir));
-  const status = (await read()).cluster.roster && (await statusOnHost(configOf(host), [], true));
-  const facts = {
+/** Without a roster, that is the only step. @throws HsmError as `clusterStatus`, if a step depends on the cluster's state */
+export async function openSteps({ role, dir }: Upgraded): Promise<Step[]> {
+  const asOwner = <T>(action: () => Promise<T>): Promise<T> => asHost(dir, action);
+  if (role === "workstation") {
+    const { plan } = await asOwner(() => readPlan(dir));
+    if (plan.operator === undefined) {
+      const obstacle = isDevelopmentCluster(dir) ? "run thsm dev up instead" : undefined;
+      return [{ name: "roster", action: "write roster 1 and its bundle", obstacle }];
+    }
+    const status = await statusOnHost(operatorFile(plan), [], true);
     // The status may have fetched a roster.
-    ...(await read()),
-    hasRoundTags: status?.hasRoundTags,
-    agents: status?.agents?.length ? status.agents : undefined,
-    natsVersion: status?.server,
-    streams: status?.streams,
-    isArchived: status && hasCurrentReceipts(status),
-    hasConstantTime: ecdsaCurves.every((curve) => arithmeticOf(curve).isNative),
-  };
-  return stepsFor(facts, (release) => (status ? machinesBefore(release, status, []).older : []));
+    const cluster = await asOwner(() => readCluster(operatorFile(plan, "cluster.toml")));
+    return workstationSteps(plan, cluster, status);
+  }
+  const has = (file: string): boolean => existsSync(join(dir, file));
+  const read = async (file: string): Promise<Record<string, unknown>> =>
+    parseToml(await asOwner(() => readText(join(dir, file))));
+  // Before its migration, a server has only server.conf.
+  const cluster =
+    role === "server" && !has("cluster.toml")
+      ? undefined
+      : await asOwner(() => readCluster(join(dir, "cluster.toml")));
+  if (cluster?.roster === undefined) {
+    const obstacle = "thsm cluster upgrade writes that bundle on the workstation";
+    return [{ name: "roster", action: "run thsm join with the bundle of roster 1", obstacle }];
+  }
+  const file = configOf(role);
+  const own = await read(file);
+  if (role === "node") {
+    return nodeSteps(own, {
+      hasConstantTime: ecdsaCurves.every((curve) => arithmeticOf(curve).isNative),
+      hasIdentityFile: has("identity.json") && !["client.toml", "operator.toml"].some(has),
+    });
+  }
+  if (role !== "server" && role !== "client") return [];
+  const status = await statusOnHost(join(dir, file), [], true);
+  return role === "server"
+    ? serverSteps(own, cluster, status)
+    : clientSteps(own, has("pkcs11d.toml") ? await read("pkcs11d.toml") : undefined, status);
 }
 
-/** Each archiving auditor has a deadline once it has a receipt. */
-function hasCurrentReceipts({ deadlines = [], findings }: ClusterStatus): boolean {
-  return (
-    deadlines.some(({ kind }) => kind === "archive") &&
-    findings.every(({ code }) => !code.startsWith("archive-"))
-  );
+function configOf(role: HostRole): string {
+  return role === "server" ? agentFiles.config : `${role}.toml`;
 }
 
-/** `runningBefore` names the machines that run an earlier release than the given one. */
-export function stepsFor(
-  facts: FeatureFacts,
-  runningBefore: (release: string) => readonly string[],
-): OpenStep[] {
-  const missing = missingFeatures(facts);
-  return features.flatMap((feature) =>
-    feature.steps.flatMap((step): OpenStep | [] => {
-      const [isDone, isOwn] = [step.isDone(facts), isStepOf(step, facts)];
-      // A client need not have a daemon.
-      if (isDone ?? (isOwn && step.setting !== undefined)) return [];
-      if (!isOwn) return { feature, step, state: isDone === false ? "elsewhere" : "unknown" };
-      const { needs = "roster", release } = feature;
-      const older = runningBefore(release).join(", ");
-      const obstacle =
-        (step.manual && "take this step yourself") ||
-        (missing.includes(needs) && `first turn on ${needs}`) ||
-        (isDone === undefined && "its state is unknown: run thsm status") ||
-        (older && `first upgrade and restart ${older}`) ||
-        step.obstacle?.(facts);
-      return { feature, step, ...(obstacle ? { state: "blocked", obstacle } : { state: "here" }) };
-    }),
-  );
+/** Gives the workstation roster 1, and needs no NATS. @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_CONFIG` */
+export async function migrate(dir: string, terms: RosterTerms): Promise<RosterResult> {
+  const { plan, parts } = await readPlan(dir);
+  requireAuthorities(plan, parts);
+  const copy = ofRole(parts, "node")
+    .filter(({ name }) => !isRetired(plan, name))
+    .map((part) => join(dir, plan.folderOf(part), "identity.json"))
+    .find((file) => existsSync(file));
+  if (copy !== undefined) {
+    throw new HsmError(
+      "ERR_INVALID_ARGUMENT",
+      `${copy} is a node's identity key, with which this machine could approve rosters. Wipe all copies of the nodes' keys first`,
+    );
+  }
+  return await writeBundle(await startRoster(plan, parts, terms), [
+    joinEverywhere,
+    "Repeat thsm cluster upgrade here, and run it on every other machine",
+  ]);
 }
 
-/** Each step is atomic or can be repeated. `minutes` limits the wait for approvals. @throws HsmError `ERR_ABORTED` */
+/** Each step is atomic or can be repeated. `minutes` limits the wait for approvals. @throws HsmError `ERR_ABORTED`, `ERR_CONFLICT` */
 export async function takeSteps(
-  host: Host,
-  steps: readonly FeatureStep[],
+  { role, name, dir }: Upgraded,
+  steps: readonly Step[],
   minutes: number,
 ): Promise<void> {
-  const change = "cluster change ";
   const commands = steps.flatMap(({ command }) => command ?? []);
-  // The workstation keeps one proposal, so a second one would displace the first.
-  const flags = commands.flatMap((one) => (one.startsWith(change) ? one.slice(change.length) : []));
-  if (flags.length > 0) await requireNoOtherProposal(dirname(host.dir), steps);
-  if (flags.length > 0)
-    run(change + flags.join(" "), "--dir", dirname(host.dir), "--wait", String(minutes));
-  for (const one of commands) if (!one.startsWith(change)) run(one, "--config", configOf(host));
+  if (role === "workstation") {
+    if (commands.length === 0) return;
+    await asHost(dir, () => requireNoOtherProposal(dir, steps));
+    // The workstation keeps one proposal, so a second one would displace the first.
+    const joined = commands.join(" ").replaceAll(" cluster change", "");
+    return run(joined, "--dir", dir, "--wait", String(minutes));
+  }
+  for (const one of commands) run(one, "--config", join(dir, configOf(role)));
   // These come last, because an agent that awaits its server's restart applies nothing else.
   const settings = steps.flatMap(({ setting }) => setting ?? []);
-  for (const { file, name, value } of settings)
-    await asHost(host.dir, () => setValue(join(host.dir, file), name, value));
+  for (const one of settings)
+    await asHost(dir, () => setValue(join(dir, one.file), one.name, one.value));
   // Administrators who run this command at the same time must not stop signing.
-  const unit = layouts[host.role].units.find((one) => one.endsWith(".service"));
+  const unit = layouts[role].units.find((one) => one.endsWith(".service"));
   if (settings.length > 0 && unit !== undefined)
     printMessage(
-      `The settings apply after a restart. When thsm status shows that the cluster can spare ${host.name}, run: systemctl restart ${unit}`,
+      `The settings apply after a restart. When thsm status shows that the cluster can spare ${name}, run: systemctl restart ${unit}`,
     );
 }
 
+const rosterFields: Partial<Record<Step["name"], readonly string[]>> = {
+  rosterCustodians: ["custodians", "custodianThreshold"],
+  backupCopies: ["backupCopies"],
+};
+
 /** An open proposal, such as a retirement, must not be displaced either. That of these steps is resumed. */
-export async function requireNoOtherProposal(
-  dir: string,
-  steps: readonly FeatureStep[],
-): Promise<void> {
-  const proposal = await asHost(dir, async () => pendingProposal(await openWorkstation(dir)));
+export async function requireNoOtherProposal(dir: string, steps: readonly Step[]): Promise<void> {
+  const proposal = await pendingProposal(await openWorkstation(dir));
   if (proposal === undefined) return;
-  const taken = features.filter((one) => one.steps.some((step) => steps.includes(step)));
-  const own = new Set<string>(taken.flatMap(({ rosterFields = [] }) => rosterFields));
-  if ((await asHost(dir, () => requestedFields(dir))).every((name) => own.has(name))) return;
+  const own = new Set(steps.flatMap(({ name }) => rosterFields[name] ?? []));
+  if ((await requestedFields(dir)).every((name) => own.has(name))) return;
   throw new HsmError(
     "ERR_CONFLICT",
     `a change of the roster awaits the nodes' approval, with the code ${codeOfHash(proposalHash(proposal))}: repeat this command once it is in force. If it was rejected or has expired, remove ${join(dir, "proposal.json")}`,

@@ -1,12 +1,9 @@
-/**
- * @module `thsm cluster change` without approvals, on a development cluster. Scripts from the time before its roster expect
- * that the command rewrites all folders and returns.
- */
+/** @module `thsm cluster change` without approvals, on a development cluster: it rewrites all folders and returns. */
 import { resolve } from "node:path";
 import { isMemberRole, type PublicPart } from "../../deployment/public-part.js";
 import { openWorkstation } from "../../deployment/workstation.js";
 import { changeRoster, type RosterFlags, type RosterResult } from "../roster/change.js";
-import { custodiansToPropose } from "../roster/custodians.js";
+import { custodiansToPropose } from "../cluster/keys-plan.js";
 import { changesRoster } from "../roster/proposal.js";
 import { installEverywhere } from "./files.js";
 

@@ -6,9 +6,10 @@ import { serversIn, type Bundle } from "../../deployment/bundle.js";
 import { HsmError } from "../../errors.js";
 import { greetings, type Greeting } from "../../streams/connection/greetings.js";
 import {
-  canSync,
   interimServer,
+  isRecommended,
   needsInterimServer,
+  recommendedServer,
 } from "../../streams/connection/server-versions.js";
 import { oneLine } from "../../util/one-line.js";
 import { runProgram } from "../../diagnosis/host/services/programs.js";
@@ -19,7 +20,7 @@ const greetMs = 3000;
 /**
  * Returns whether to turn syncing on, which a cluster that began on nats-server 2.9 lacks. That needs a restart, so a mere
  * repetition of `thsm join` leaves it off.
- * @throws HsmError `ERR_CONFLICT` if the running servers are too old
+ * @throws HsmError `ERR_CONFLICT` if the packaged server or the running ones are too old
  */
 export async function prepareTakeover(
   { dir }: Host,
@@ -29,13 +30,23 @@ export async function prepareTakeover(
 ): Promise<boolean> {
   const { out } = await runProgram(packagedServer, ["--version"]);
   const [version = ""] = /\d+\.\d+\.\d+/.exec(out) ?? [];
+  requireRecommended(version);
   const config = join(dir, agentFiles.config);
   const names = serversIn(file).map(({ name }) => name);
   // A server that has been taken over must still be able to get a roster or a certificate.
   const { code } = await runProgram("systemctl", ["is-enabled", "thsm-nats.service"]);
   if (code !== 0) requireUpgradePath(names, await greetings(addresses, greetMs), version);
   const { syncAlways } = existsSync(config) ? await readAgentConfig(config) : file.nats;
-  return (code !== 0 || takesSettings) && !syncAlways && canSync(version);
+  return (code !== 0 || takesSettings) && !syncAlways;
+}
+
+/** @throws HsmError `ERR_CONFLICT`, also if the release is unknown */
+export function requireRecommended(version: string): void {
+  if (isRecommended(version)) return;
+  throw new HsmError(
+    "ERR_CONFLICT",
+    `nothing was changed: ${packagedServer} ${version ? `is release ${version}` : "does not run"}. Install threshold-hsm-nats with nats-server ${recommendedServer}`,
+  );
 }
 
 /** A single server can skip releases, because it replicates nothing. @throws HsmError `ERR_CONFLICT` */

@@ -21,6 +21,7 @@ import { fingerprintOf } from "../../deployment/public-part.js";
 import type { LocalSettings } from "../../deployment/roster-toml.js";
 import { HsmError } from "../../errors.js";
 import { ClusterFile, readCluster, type Cluster, type Member } from "../../identity/cluster.js";
+import type { CustodianTerms } from "../../identity/key-settings.js";
 import type { Membership } from "../../identity/membership.js";
 import type { Roster } from "../../identity/roster.js";
 import { codeOfHash, type StartingSettings } from "../../identity/roster-change.js";
@@ -93,7 +94,7 @@ export async function review(
   const isUnmigrated = !existsSync(path) && existsSync(join(host.dir, agentFiles.serverConf));
   if (isUnmigrated && certificates.changesAuthority)
     throw conflict(
-      "this server has another CA, so the bundle belongs to another cluster. To migrate, use thsm cluster change --roster",
+      "this server has another CA, so the bundle belongs to another cluster. To migrate, use thsm cluster upgrade",
     );
   if (!existsSync(path))
     return await withLosses(host, reviewFresh(host, bundle, start), takesSettings);
@@ -367,7 +368,15 @@ function migrated(held: Cluster, offered: Cluster): Merged {
       ),
     ...tokens.map((one) => `token ${one.name}=${one.clients.toSorted().join()}`),
   ];
-  const [ours, theirs] = [facts(held.name, held), facts(offered.name, first)];
+  // The roster overrides [keys], so a host that has other custodians would lose its backups.
+  const custodians = (terms: CustodianTerms | undefined): string[] =>
+    first.custodians && terms?.custodians.length
+      ? terms.custodians.map(
+          ({ name, key }) => `custodian ${name} ${key}, of ${terms.custodianThreshold} needed`,
+        )
+      : [];
+  const ours = [...facts(held.name, held), ...custodians(held.keys)];
+  const theirs = [...facts(offered.name, first), ...custodians(first.custodians)];
   const differences = [
     ...ours.filter((one) => !theirs.includes(one)).map((one) => `only here: ${one}`),
     ...theirs.filter((one) => !ours.includes(one)).map((one) => `only in the bundle: ${one}`),

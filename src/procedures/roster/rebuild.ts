@@ -162,7 +162,8 @@ function planFrom(
   cluster: Cluster,
   { bundles: [bundle], parts }: Sources,
 ): ClusterPlan {
-  const { name, servers, keys, tlsCa, rosters } = cluster;
+  const { name, servers, tlsCa, rosters } = cluster;
+  const keys = cluster.hasKeysSection ? cluster.keys : undefined;
   const settings =
     bundle?.settings ?? rosters.findLast(({ change }) => change?.settings)?.change?.settings;
   const { port, listen, storage, syncAlways = true, keyStorage, whenFull } = bundle?.nats ?? {};

@@ -9,7 +9,8 @@ import type { Cluster } from "../../identity/cluster.js";
  * Covers the cluster's name, its members, its tokens and `[keys]`. Comments and layout do not count, and order counts only among
  * nodes. `servers` and `tlsCa` do not count either, because sites may reach NATS by different names.
  */
-export function clusterDigest({ name, nodes, members, tokens, keys, roster }: Cluster): string {
+export function clusterDigest(cluster: Cluster): string {
+  const { name, nodes, members, tokens, keys, roster } = cluster;
   const meaning = [
     name,
     nodes.map((node) => node.name),
@@ -17,8 +18,7 @@ export function clusterDigest({ name, nodes, members, tokens, keys, roster }: Cl
       .map((one) => [one.role, one.name, one.identity.text, one.login, one.retired].join(" "))
       .toSorted(),
     tokens.map((token) => [token.name, ...new Set(token.clients.toSorted())].join(" ")).toSorted(),
-    // Without the section, the digest is the one that earlier builds compute.
-    ...(keys === undefined
+    ...(!cluster.hasKeysSection
       ? []
       : [
           keys.threshold,
