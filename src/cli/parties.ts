@@ -1,5 +1,5 @@
 /**
- * The --parties and --threshold flags of `thsm init` and `thsm dev up`.
+ * The --parties and --threshold flags of `thsm dev up`.
  *
  * @module
  */

@@ -28,6 +28,7 @@ import {
   writeSecretFile,
 } from "../../src/identity/secret-file.js";
 import * as files from "../../src/process/files.js";
+import { createFiles } from "../../src/procedures/dev/files.js";
 import { asCaller, asOwner, userWith } from "../../src/process/users.js";
 import { honestHistory } from "../audit/history.js";
 import { AuditCommand } from "../cli/audit-command.js";
@@ -40,6 +41,7 @@ import { run, type Outcome } from "../support/run.js";
 const nobody = 65_534;
 /** In the range of login accounts. */
 const administrator = 54_321;
+const smallCluster = { parties: 2, threshold: 2, token: "dns", port: 1 };
 
 let dir: string;
 const at = (path: string): string => join(dir, path);
@@ -192,7 +194,7 @@ needs(otherUsers).describe("a thsm command that runs as root", function () {
   it("creates an identity as the service user that owns the directory, and hides the recovery passphrase from that user", async () => {
     directory("empty", nobody);
     writeFileSync(at("pin"), "48291673-59302784", { mode: 0o600 });
-    const create = "thsm identity create --role client --name c --pin-source pin";
+    const create = "thsm enroll client c --pin-source pin";
     await expectExit(2, `${create} --out empty --recovery-out service/file`, "ERR_UNTRUSTED_FILE");
     await expectExit(2, `${create} --out service/folder/new`, "EACCES");
     await expectExit(0, `${create} --out empty --recovery-out code`);
@@ -200,43 +202,40 @@ needs(otherUsers).describe("a thsm command that runs as root", function () {
     expectUntouched();
   });
 
-  it("writes no files of a new cluster or custodian through a service user's symlink", async () => {
-    for (const line of ["init --dir", "custodian create --name anna --out"])
+  it("writes no files of a new member or custodian through a service user's symlink", async () => {
+    for (const line of ["enroll node n --out", "custodian create --name anna --out"])
       await expectExit(2, `thsm ${line} service/folder/new`, "root does not write");
     expectUntouched();
   });
 
   describe("on a cluster whose files belong to a service's user", () => {
     beforeEach(async () => {
-      await expectExit(
-        0,
-        `thsm init --dir c --parties 2 --threshold 2 --host 127.0.0.1 --owner ${nobody}:${nobody}`,
-      );
+      await createFiles(at("c"), smallCluster);
+      execFileSync("chown", ["-R", `${nobody}:${nobody}`, at("c")]);
     });
     const rootsFiles = (): string =>
-      execFileSync("find", [at("c/n1"), "-user", "root"], { encoding: "utf8" });
+      execFileSync("find", [at("c/nodes/n1"), "-user", "root"], { encoding: "utf8" });
     function setDataDir(path: string): void {
-      const text = readFileSync(at("c/n1/node.toml"), "utf8");
-      writeFileSync(at("c/n1/node.toml"), text.replace(/^dataDir.*/m, `dataDir = "${at(path)}"`));
+      const text = readFileSync(at("c/nodes/n1/node.toml"), "utf8");
+      writeFileSync(
+        at("c/nodes/n1/node.toml"),
+        text.replace(/^dataDir.*/m, `dataDir = "${at(path)}"`),
+      );
       chmodSync(at("c"), 0o755);
     }
 
-    it("renews certificates as the service's user", async () => {
-      plant("c/n1/cert.pem", "roots/file");
-      await expectExit(0, "thsm cluster renew --dir c");
-      expect(readFileSync(at("c/n1/cert.pem"), "utf8")).to.include("CERTIFICATE");
-      expect(rootsFiles()).to.equal("");
-      expectUntouched();
-    });
-
     it("runs thsm-node as the service's user", async () => {
-      setDataDir("c/n1/data");
-      await expectExit(0, "thsm-node --config c/n1/node.toml --accept-history");
-      expect(readdirSync(at("c/n1/data"))).to.include("lock.1");
+      setDataDir("c/nodes/n1/data");
+      await expectExit(0, "thsm-node --config c/nodes/n1/node.toml --accept-history");
+      expect(readdirSync(at("c/nodes/n1/data"))).to.include("lock.1");
       expect(rootsFiles()).to.equal("");
       setDataDir("roots");
       for (const flag of [" --accept-history", ""])
-        await expectExit(2, `thsm-node --config c/n1/node.toml${flag}`, "cannot write to dataDir");
+        await expectExit(
+          2,
+          `thsm-node --config c/nodes/n1/node.toml${flag}`,
+          "cannot write to dataDir",
+        );
       expectUntouched();
     });
 
@@ -309,7 +308,7 @@ describe("the error for an output file in a missing directory", function () {
   useDirectory();
 
   it("names the file, and has an error code and advice", async () => {
-    await expectExit(0, "thsm init --dir c --parties 2 --threshold 2 --host 127.0.0.1 --port 1");
+    await createFiles(at("c"), smallCluster);
     for (const line of [
       "thsm --config c/operator/operator.toml dashboard --out missing/out",
       "thsm custodian create --name anna --out anna --passphrase-out missing/out",
@@ -321,11 +320,7 @@ describe("the error for an output file in a missing directory", function () {
         `cannot use missing/out: no such file or directory (ENOENT). ${advice}`,
       );
     }
-    await expectExit(
-      2,
-      "thsm identity create --role node --name n --out c/plan.toml/n",
-      "(ENOTDIR). Correct the path",
-    );
+    await expectExit(2, "thsm enroll node n --out c/plan.toml/n", "(ENOTDIR). Correct the path");
     expect(existsSync(at("missing"))).to.equal(false);
   });
 });
