@@ -64,7 +64,7 @@ import type { IdentityLock } from "./identity-lock.js";
 import { importKey, type ImportContext } from "./import/import-key.js";
 import { boundBy, decideAll, relabelling } from "./keys/key-updates.js";
 import { KeyMaker } from "./keygen/key-maker.js";
-import { isLossAccepted, lossWarning } from "./keys/key-loss.js";
+import { lossWarning } from "./keys/key-loss.js";
 import type { KeyDecision } from "./keys/decisions.js";
 import { warnOfCustodians, withCustodianWarnings } from "./custodian-check.js";
 import { defaultBackup } from "./default-backup.js";
@@ -299,7 +299,7 @@ export class Client implements HsmClient {
     if (keyOptions.backup !== undefined || keyOptions.bond !== undefined) return keyOptions;
     this.#requireToken(keyOptions.token);
     // The newest roster may have other custodians, or the first ones.
-    if (this.#config.backupDirectory !== undefined && this.#cluster.roster !== undefined)
+    if (this.#config.backupDirectory !== undefined)
       await this.#current({ timeoutMs: keygenMs, ...keyOptions });
     const backup = await defaultBackup(this.#config, this.#cluster, (reason) => {
       keyOptions.onWarning?.(reason);
@@ -476,8 +476,7 @@ export class Client implements HsmClient {
   async keepKey(keyId: string, options: CallOptions = {}): Promise<void> {
     const bus = await this.#current(options);
     // The second event tells status that a person knows of the deletion.
-    const events = this.#cluster.roster === undefined ? 1 : 2;
-    for (let i = 0; i < events && this.#record(bus, keyId).state !== "destroyed"; i++)
+    for (let i = 0; i < 2 && this.#record(bus, keyId).state !== "destroyed"; i++)
       await this.#updateKey(keyId, () => [{ type: "kept" }], options);
     // Another client may have destroyed the key just before `kept` was stored.
     const record = this.#record(bus, keyId);
@@ -498,12 +497,8 @@ export class Client implements HsmClient {
     }
     const record = this.#record(bus, keyId);
     const { proposal, everHolders } = record.dealing;
-    const risk = lossWarning(this.#cluster, proposal, everHolders.length);
-    if (
-      risk &&
-      this.#cluster.isProduction &&
-      !isLossAccepted(this.#config.acceptKeyLoss ?? [], proposal.token)
-    )
+    const risk = lossWarning(proposal, everHolders.length, this.#config.acceptKeyLoss);
+    if (risk && this.#cluster.isProduction)
       throw new HsmError("ERR_REFUSED_BY_POLICY", `the key stays a session key: ${risk}`);
     await makePermanent(bus, this.name, record, names, options);
   }

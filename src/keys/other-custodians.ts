@@ -15,7 +15,7 @@ export function areFormerCustodians(
   { keys, custodianHistory }: CustodianSource,
   custodians: readonly Custodian[],
 ): boolean {
-  const present = keys?.custodians ?? [];
+  const present = keys.custodians;
   if (areSame(custodians, present)) return false;
   return custodianHistory.some(
     (earlier) =>

@@ -1,7 +1,6 @@
 /**
- * @module Who authorises a refresh: every holder announces a one-time key, and then k of them commit to their sub-shares.
- * Holders and auditors check separately that the new public record matches the commitments, and nodes take part only for
- * a client of the token.
+ * @module The rules for the stored refreshes of releases up to 0.6.0 that were no joint dealings: every holder announces a one-time key, and then k of them commit to their sub-shares.
+ * Auditors check separately that the new public record matches the commitments.
  */
 import { needsResharing, wasActivated, type DealingRecord } from "./dealing.js";
 import { endChanges, newestDealing, withChange } from "./epochs.js";

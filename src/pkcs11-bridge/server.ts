@@ -6,13 +6,7 @@ import { lstat, readFile, readlink } from "node:fs/promises";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { dirname } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import {
-  canGenerate,
-  keyAlgorithms,
-  requireSafeDirectory,
-  type HsmClient,
-  type KeyAlgorithm,
-} from "../client/index.js";
+import { requireSafeDirectory, type HsmClient } from "../client/index.js";
 import { HsmError, withDetail } from "../errors.js";
 import type { Logger } from "../log.js";
 import { Counts } from "../metrics/measures.js";
@@ -53,8 +47,6 @@ export interface ServerOptions extends ApplicationLimits {
   readonly savedObjects?: SavedObjects;
   /** The client, once there is one. */
   readonly client: () => HsmClient | undefined;
-  /** The algorithms that the client can generate. Default: all that this release can. */
-  readonly algorithms?: readonly KeyAlgorithm[];
 }
 
 /** Serves the PKCS#11 modules that pass both the socket's file permissions and the peer check. */
@@ -83,7 +75,6 @@ export class Pkcs11Server {
       applications: this.#applications,
       calls: allCalls(this.#applications, this.#directory, options),
       client: options.client,
-      algorithms: options.algorithms ?? keyAlgorithms.filter(canGenerate),
       allowImport: options.allowImport === true,
       isActivated: options.inherited !== undefined,
       stop: this.#stop.signal,

@@ -1,6 +1,6 @@
 /**
  * @module Public keys that applications store on a token. Each is kept as a data object that holds a
- * SubjectPublicKeyInfo, because members of earlier releases reject objects of other classes.
+ * SubjectPublicKeyInfo, the only form in which releases have stored one.
  */
 import { createPublicKey, type JsonWebKey } from "node:crypto";
 import { curveWith, ecdsaJwk } from "../dns/ecdsa-curves.js";

@@ -15,10 +15,9 @@ interface Call {
 
 describe("the client's merging of signing requests for different keys", () => {
   let requests: string[];
-  let capabilities: string[];
   let failure: Error | undefined;
   beforeEach(() => {
-    [requests, capabilities, failure] = [[], ["seats", "multi-key"], undefined];
+    [requests, failure] = [[], undefined];
   });
 
   function gathererOf(): Gatherer {
@@ -30,8 +29,7 @@ describe("the client's merging of signing requests for different keys", () => {
     let turn = 0;
     const rank = (nodes: readonly string[]): string[] =>
       turn++ % 2 === 0 ? [...nodes] : nodes.toReversed();
-    const haveAll = (capability: string): boolean => capabilities.includes(capability);
-    return new Gatherer({ requestAll }, { rank, haveAll });
+    return new Gatherer({ requestAll }, { rank });
   }
 
   /** Starts all calls in one turn. */
@@ -68,10 +66,8 @@ describe("the client's merging of signing requests for different keys", () => {
     expect(await requestsFor("abcdefghijklmnopqrst".split(""))).to.equal("a b cdefghijklmnopqr st");
   });
 
-  it("merges nothing if only one key signs, or while a node does not support multi-key requests", async () => {
+  it("merges nothing if only one key signs", async () => {
     expect(await requestsFor("aaaa".split(""))).to.equal("a a a a");
-    capabilities = ["seats"];
-    expect(await requestsFor("abcd".split(""))).to.equal("a b c d");
   });
 
   it("separates calls that cannot share a request", async () => {

@@ -194,62 +194,6 @@ describe("a client's tracking of the nodes' health", () => {
     expect(health.isPast(ends, 2)).to.equal(true);
   });
 
-  it("tracks the capabilities that all running nodes have announced since their last start", async () => {
-    let count = 0;
-    const say = (what: "beat" | "skills", boot: string): void => {
-      const { subject: on = "", body: usual } = examples[what] ?? {};
-      const beat = what === "beat" ? { beat: ++count } : {};
-      const time = new Date(Date.now()).toISOString();
-      const said = { ...usual, ...beat, boot: boot.repeat(22), time };
-      const message = signMessage(keys.n1, "", on, said);
-      send(message);
-    };
-    expect(health.haveAll("seats")).to.equal(false);
-    say("skills", "A");
-    await soon("the others are taken for dead", () => {
-      say("beat", "A");
-      return health.haveAll("seats");
-    });
-    // A heartbeat of another boot counts only if it is newer.
-    await clock.advance(1);
-    say("beat", "B");
-    expect(health.haveAll("seats"), "another life, of an earlier version").to.equal(false);
-  });
-
-  it("learns the capabilities of a node that restarts after its clock was ahead", async () => {
-    for (const [what, boot, aheadMs] of [
-      ["skills", "A", 300_000],
-      ["beat", "B", 0],
-      ["skills", "B", 0],
-    ] as const) {
-      const { subject: on = "", body: usual } = examples[what] ?? {};
-      const time = new Date(Date.now() + aheadMs).toISOString();
-      send(signMessage(keys.n1, "", on, { ...usual, boot: boot.repeat(22), time }));
-    }
-    // The other nodes then count as silent.
-    await clock.advance(2000);
-    expect([health.isAlive("n1"), health.haveAll("seats")]).to.deep.equal([true, true]);
-  });
-
-  it("treats a capability that enough nodes but not all have as available only after waiting 6 s for the other nodes", async () => {
-    const names = ["n1", "n2", "n3"] as const;
-    const say = (what: "beat" | "skills", node: MemberName, more: object): void => {
-      const { subject: on = "", body: usual } = examples[what] ?? {};
-      const said = { ...usual, node, time: new Date(Date.now()).toISOString(), ...more };
-      send(signMessage(keys[node], "", on.replace("n1", node), said));
-    };
-    for (const node of ["n1", "n2"] as const) say("skills", node, { skills: ["limits"] });
-    const enough: boolean[] = [];
-    for (let beat = 1; beat <= 7; beat++) {
-      for (const node of names) say("beat", node, { beat });
-      enough.push(health.haveEnough("limits", names, 2));
-      await clock.advance(1000);
-    }
-    expect(enough.indexOf(true)).to.equal(6);
-    expect(health.haveEnough("limits", names, 3)).to.equal(false);
-    expect(health.haveEnough("limits", ["n2", "n3"], 2), "n1 has no share").to.equal(false);
-  });
-
   it("soon tries a slow node again, and then ranks the node by its new response time", async () => {
     const names = ["n1", "n2", "n3"];
     const quick = (node: string): void => {

@@ -108,31 +108,17 @@ export class ScriptedNode {
     const common = { connection, consumer: nodeConsumer(this.name), log: silentLogger };
     const { signal } = this.#stop;
     const { cluster } = this.#cluster;
-    if (cluster.roster === undefined)
-      void consume({
-        ...common,
-        stream: streamNames.requests,
-        signal,
-        ignore: (_, junk) => junk.ack(),
-        handle: ({ message, ack }) => {
-          ack();
-          this.#take(message);
-        },
-      });
-    // Agents give a node of this release no consumer of its own.
-    else
-      receiveRequests({
-        ...common,
-        node: this.name,
-        reader,
-        cluster,
-        signal,
-        stored: 0,
-        seen: 0,
-        isOver: () => false,
-        record: () => Promise.resolve(),
-        handle: (entry) => "message" in entry && this.#take(entry.message),
-      });
+    receiveRequests({
+      connection,
+      reader,
+      cluster,
+      signal,
+      stored: 0,
+      seen: 0,
+      isOver: () => false,
+      record: () => Promise.resolve(),
+      handle: (entry) => "message" in entry && this.#take(entry.message),
+    });
     void consume({
       ...common,
       stream: streamNames.deals,

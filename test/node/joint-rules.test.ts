@@ -72,7 +72,6 @@ describe("the rules of joint dealings:", () => {
     beforeEach(() => rig.propose("ed25519", 2));
 
     for (const [reason, section, more] of [
-      ["no section [keys]", undefined, {}],
       ["a threshold of at least 3", { threshold: 3 }, {}],
       ["does not list custodian", {}, backup],
     ] as const) {
@@ -246,8 +245,7 @@ describe("the rules of joint dealings:", () => {
       expect(await refusal(rig.recordDealing({ minimum: 2 }))).to.contain("all parties");
     });
 
-    it("nodes refuse the old refresh protocol, which has no proofs, even after [keys] is removed from the settings", async () => {
-      for (const node of nodes) await rig.restart(node, undefined);
+    it("a request for the old refresh protocol, which has no proofs, ends at once", async () => {
       const { hash: proposal } = rig.record.dealing;
       await rig.publish("alice", {
         type: "refresh-proposed",

@@ -132,11 +132,7 @@ describe("a node's view of the keys in THSM_KEY", () => {
     expect(state()).to.equal("destroyed");
   });
 
-  it("keeps a session key that was made permanent although release 0.2.0 destroys it, and reports that once", () => {
-    const spared: string[] = [];
-    const onSpared = (_: string, client: string): void => void spared.push(client);
-    directory = new KeyDirectory({ cluster, node: "n1", ignored, onChange() {}, onSpared });
-    directory.markCaughtUp();
+  it("keeps a session key that was made permanent although release 0.2.0 destroys it", () => {
     const { hash } = propose();
     const owner = `${"a".repeat(32)}.1`;
     const bound = { version: 1, type: "bound", key, client: "alice", proposal: hash, owner };
@@ -147,7 +143,6 @@ describe("a node's view of the keys in THSM_KEY", () => {
     decide("destroyed", hash, "alice");
     decide("destroyed", hash, "bob");
     expect(state()).to.equal("active");
-    expect(spared).to.deep.equal(["alice"]);
   });
 
   it("does not activate an abandoned key", () => {

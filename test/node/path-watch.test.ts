@@ -19,10 +19,9 @@ function stream(name: string, config: object = {}, more: object = {}): StreamInf
   } as StreamInfo;
 }
 
-function consumer(changes: object = {}, index = 0): ConsumerInfo {
-  const [, config] = nodeConsumers("n1")[index]!;
-  const counts = { num_pending: 0, num_ack_pending: 0, delivered: { stream_seq: 7 } };
-  return { config, ...counts, ...changes } as ConsumerInfo;
+function consumer(): ConsumerInfo {
+  const [, config] = nodeConsumers("n1").find(([name]) => name === "THSM_DEAL")!;
+  return { config, num_pending: 0, num_ack_pending: 0 } as ConsumerInfo;
 }
 
 describe("a node's self-check that it can receive and answer signing requests", () => {
@@ -40,21 +39,20 @@ describe("a node's self-check that it can receive and answer signing requests", 
     const watch = new PathWatch({
       node: "n1",
       connection: { request, options: {} } as unknown as NatsConnection,
-      requests: () => ({ newest: 7, mayRead: true, isPolling: false }),
+      requests: () => ({ newest: 7, isPolling: false }),
       threads: () => idle,
       journal: () => idle,
     });
     await watch.check();
-    expect([asked, watch.faults]).to.deep.equal([6, []]);
+    expect([asked, watch.faults]).to.deep.equal([5, []]);
   });
 
-  function begin(mayRead = true, hasAgents = false) {
-    const node = { newest: 7, mayRead, isPolling: false, threads: idle, journal: idle };
+  function begin() {
+    const node = { newest: 7, isPolling: false, threads: idle, journal: idle };
     let now = 0;
     const watch = new PathWatch({
       node: "n1",
       connection: {} as NatsConnection,
-      hasAgents,
       requests: () => node,
       threads: () => node.threads,
       journal: () => node.journal,
@@ -64,7 +62,7 @@ describe("a node's self-check that it can receive and answer signing requests", 
     const look = (changes: Partial<PathAnswers> = {}): string => {
       now += 10_000;
       const streams = { requests: stream("THSM_REQ"), keys: stream("THSM_KEY") };
-      watch.judge({ ...streams, reader: consumer(), deals: consumer({}, 1), ...changes });
+      watch.judge({ ...streams, deals: consumer(), ...changes });
       return watch.faults.map(formatFault).join("\n");
     };
     return { node, look, watch, wait: (ms: number) => (now += ms) };
@@ -73,8 +71,8 @@ describe("a node's self-check that it can receive and answer signing requests", 
   const silent = { name: "s2", current: false, offline: false, active: 6e9 };
   const cases: [string, Partial<PathAnswers>, RegExp][] = [
     ["nothing if all is well", {}, /^$/],
-    ["nothing if NATS does not answer", { requests: undefined, reader: undefined }, /^$/],
-    ["a deleted stream", { requests: "absent", reader: "absent" }, /^stream-missing signing .*$/],
+    ["nothing if NATS does not answer", { requests: undefined, deals: undefined }, /^$/],
+    ["a deleted stream", { requests: "absent" }, /^stream-missing signing .*$/],
     ["a stream without room for a request", requests({ max_bytes: 7600 }), /^stream-full signing/],
     ["a limit on the number of messages", requests({ max_msgs: 7 }), /^stream-full signing/],
     ["a sealed stream", requests({ sealed: true }), /^stream-misconfigured signing .*is sealed/],
@@ -86,18 +84,11 @@ describe("a node's self-check that it can receive and answer signing requests", 
       /^stream-misconfigured nothing/,
     ],
     ["a silent replica", requests({}, { cluster: { replicas: [silent] } }), /^server-away .* s2 /],
-    ["a missing consumer", { reader: "absent" }, /^consumer-missing nothing .*THSM_REQ/],
     ["a missing consumer for key shares", { deals: "absent" }, /^consumer-missing .*THSM_DEAL/],
-    ["a paused consumer", { reader: consumer({ paused: true }) }, /^node-stalled signing .*paused/],
-    ["another filter", { reader: consumer({ config: { filter_subject: "x" } }) }, /^node-stalled/],
   ];
   for (const [what, answers, expected] of cases) {
     it(`detects ${what}`, () => expect(begin().look(answers)).to.match(expected));
   }
-
-  it("reports that a missing consumer stops signing if the node may not read the stream directly", () => {
-    expect(begin(false).look({ reader: "absent" })).to.match(/^consumer-missing signing/);
-  });
 
   it("reports stored requests that do not reach the node, but no fault if the node is merely behind", () => {
     const { node, look } = begin();
@@ -127,17 +118,10 @@ describe("a node's self-check that it can receive and answer signing requests", 
   });
 
   it("reports that the node gets requests only by polling, as a fault that does not stop signing", () => {
-    const { node, look } = begin(true, true);
-    expect(look({ reader: undefined })).to.equal("");
+    const { node, look } = begin();
+    expect(look()).to.equal("");
     node.isPolling = true;
-    expect(look({ reader: undefined })).to.match(/^consumer-missing nothing .* polls THSM_REQ/);
-  });
-
-  it("detects a consumer that is stalled waiting for acknowledgements", () => {
-    const { look } = begin();
-    const reader = consumer({ num_ack_pending: 1024 });
-    expect(look({ reader })).to.equal("");
-    expect(look({ reader })).to.match(/^node-stalled signing .*\$JS\.ACK/);
+    expect(look()).to.match(/^consumer-missing nothing .* polls THSM_REQ/);
   });
 
   for (const stage of ["threads", "journal"] as const) {

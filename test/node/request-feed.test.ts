@@ -3,7 +3,6 @@ import { expect } from "chai";
 import * as fc from "fast-check";
 import { HsmError } from "../../src/errors.js";
 import type { Cluster } from "../../src/identity/cluster.js";
-import { silentLogger } from "../../src/log.js";
 import { RequestFeed } from "../../src/node/signing/request-feed.js";
 import { RequestPoll } from "../../src/node/signing/request-poll.js";
 import { ReadDenied } from "../../src/streams/access/questions.js";
@@ -42,14 +41,13 @@ class World {
     return this.stream.length;
   }
 
-  start(seen = 0, hasAgents = true): this {
+  start(seen = 0): this {
     this.stop();
     [this.#run, this.handled] = [new AbortController(), []];
-    const cluster = { members, roster: hasAgents ? {} : undefined } as unknown as Cluster;
+    const cluster = { members } as unknown as Cluster;
     const common = { cluster, reader: this.#reader(), signal: this.#run.signal };
     this.feed = new RequestFeed({
       ...common,
-      log: silentLogger,
       stored: this.stream.length,
       seen,
       isOver: (time) => time <= timeOf(this.expired),
@@ -68,7 +66,7 @@ class World {
   push(seq: number, changes: Partial<StoredMessage> = {}, pending = 0): void {
     const message = { ...this.stream[seq - 1]!, ...changes };
     this.poll.delivered(seq, pending);
-    if (this.feed.admits(seq, message.subject)) void this.feed.take({ seq, message });
+    if (this.feed.admits(seq, message.subject)) this.feed.take({ seq, message });
   }
 
   get sorted(): number[] {
@@ -308,11 +306,8 @@ describe("a node's reader of signing requests from THSM_REQ", () => {
     );
   });
 
-  it("relies on the consumer alone if nodes may not read the stream, until an agent restores that permission", async () => {
+  it("polls again once an agent has restored the permission to read the stream", async () => {
     world.failure = new ReadDenied("THSM_REQ");
-    world.start(0, false);
-    await clock.advance(5000);
-    expect([world.reads, world.feed.mayRead]).to.deep.equal([1, false]);
     world.start().store();
     await clock.advance(5000);
     world.failure = undefined;

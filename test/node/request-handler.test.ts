@@ -70,7 +70,7 @@ describe("a node's handler of signing requests", () => {
   let now: number;
   let catchUp: () => Promise<void>;
 
-  async function begin(encodings: readonly string[], takesParts = true): Promise<void> {
+  async function begin(encodings: readonly string[]): Promise<void> {
     now = noon;
     dataDir = mkdtempSync(join(tmpdir(), "thsm-handler-"));
     published = [];
@@ -182,7 +182,6 @@ describe("a node's handler of signing requests", () => {
       maxRequestLifetimeMs: 120_000,
       clockToleranceMs: 30_000,
       requestsBefore: 3,
-      takesParts,
       catchUp: () => catchUp(),
       signal: new AbortController().signal,
       now: () => now,
@@ -279,11 +278,6 @@ describe("a node's handler of signing requests", () => {
     await deliver(message);
     expect([published.length, journal.last?.n, answers.size]).to.deep.equal([3, 1, 1]);
     expect(ignored.take()).to.deep.equal(["ERR_UNKNOWN_KEY 1"]);
-
-    await end();
-    await begin(["pkcs1v15"], false);
-    await deliver(stored(known));
-    expect([published, ignored.take()]).to.deep.equal([[], ["ERR_INVALID_MESSAGE 1"]]);
   });
 
   it("forgets an answer when its request has expired for certain", async () => {

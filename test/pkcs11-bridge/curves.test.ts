@@ -77,26 +77,13 @@ describe("elliptic-curve keys in the PKCS#11 module", function () {
       : createPublicKey({ key: bytes, format: "der", type: "spki" });
   }
 
-  it("have their mechanisms listed if the daemon supports them", async () => {
+  it("have their mechanisms listed", async () => {
     const listed = await succeed(bench.run("pkcs11-tool", ["--module", modulePath, "-M"]));
     for (const name of ["ECDSA-KEY-PAIR-GEN", "ECDSA-SHA256", "EC-EDWARDS-KEY-PAIR-GEN", "EDDSA"]) {
       expect(listed).to.contain(name);
     }
     expect(listed).to.match(/ EDDSA, keySize=\{255,255\}.* EC F_P/);
     expect(listed).to.contain(" ECDSA, keySize={256,384}");
-    const other = new Bench();
-    try {
-      await other.startDaemon({ algorithms: ["rsa", "ed25519"] });
-      const fewer = await other.run("pkcs11-tool", ["--module", modulePath, "-M"]);
-      expect(fewer.stdout).to.contain("EDDSA").and.not.to.contain("ECDSA");
-      const making = ["--keypairgen", "--key-type", "EC:secp256r1", "--mechanism", "0x1040"];
-      const refused = await other.pkcs11Tool(...making);
-      expect(refused.stderr)
-        .to.contain("CKR_MECHANISM_INVALID")
-        .and.contain("this token supports CKM_RSA");
-    } finally {
-      await other.close();
-    }
   });
 
   for (const bits of [256, 384])

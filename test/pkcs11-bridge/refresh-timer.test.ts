@@ -116,6 +116,6 @@ describe("the daemon's timer for automatic share refreshes", () => {
     await eventually("it has reached the last key", () => asked.length > 0).finally(() =>
       timer.close(),
     );
-    expect(asked[0]).to.deep.include({ keyIds: ["old"], schedule: "default" });
+    expect(asked[0]).to.deep.include({ keyIds: ["old"], isScheduled: true });
   });
 });

@@ -103,7 +103,7 @@ static void restart(uint32_t features)
 {
   (void)p11->C_Finalize(NULL);
   answer_from(NULL, 0);
-  surroundings = (struct surroundings){.more_features = features, .timeout_ms = 8000, .log = print_line};
+  surroundings = (struct surroundings){.features = features, .timeout_ms = 8000, .log = print_line};
   EXPECT(p11->C_Initialize(NULL), CKR_OK);
   EXPECT(open_session(CKF_RW_SESSION, &h), CKR_OK);
 }
@@ -181,8 +181,6 @@ static void walk_key_templates(void)
   REFUSED(GENERATE(FLAG(CKA_VENDOR_DEFINED, yes)), CKR_ATTRIBUTE_TYPE_INVALID);
   REFUSED(GENERATE(FLAG(CKA_SIGN, no)), CKR_TEMPLATE_INCONSISTENT);
   REFUSED(GENERATE(NUMBER(CKA_MODULUS_BITS, 512)), CKR_KEY_SIZE_RANGE);
-  REFUSED(GENERATE(NUMBER(CKA_ALLOWED_MECHANISMS, CKM_RSA_PKCS)), CKR_TEMPLATE_INCONSISTENT);
-  REFUSED(GENERATE(FLAG(CKA_DESTROYABLE, no)), CKR_TEMPLATE_INCONSISTENT);
   LOGS(0, GENERATE(FLAG(CKA_TOKEN, yes), FLAG(CKA_SIGN, yes), FLAG(CKA_DECRYPT, yes), BYTES(CKA_SUBJECT, 9)), CKR_OK);
   REFUSED(CREATE(CKO_PRIVATE_KEY, ON_P256), CKR_ATTRIBUTE_VALUE_INVALID);
   restart_as_user(FEATURE_IMPORT);
@@ -202,7 +200,6 @@ static void walk_objects(void)
   REFUSED(CREATE(CKO_SECRET_KEY, BYTES(CKA_VALUE, 16)), CKR_ATTRIBUTE_VALUE_INVALID);
   REFUSED(CREATE(CKO_PUBLIC_KEY, NUMBER(CKA_KEY_TYPE, CKK_DSA)), CKR_ATTRIBUTE_VALUE_INVALID);
   REFUSED(CREATE(CKO_PUBLIC_KEY, RSA_KEY(128), FLAG(CKA_TRUSTED, yes)), CKR_ATTRIBUTE_VALUE_INVALID);
-  REFUSED(CREATE(CKO_PUBLIC_KEY, RSA_KEY(128), FLAG(CKA_TOKEN, yes)), CKR_ATTRIBUTE_VALUE_INVALID);
   REFUSED(CREATE(CKO_PUBLIC_KEY, ON_P256, BYTES(CKA_EC_POINT, 33)), CKR_ATTRIBUTE_VALUE_INVALID);
   REFUSED(CREATE(CKO_CERTIFICATE, NUMBER(CKA_CERTIFICATE_CATEGORY, 4)), CKR_ATTRIBUTE_VALUE_INVALID);
   REFUSED(CREATE(CKO_DATA, FLAG(CKA_TOKEN, yes), FLAG(CKA_PRIVATE, yes)), CKR_ATTRIBUTE_VALUE_INVALID);
@@ -213,10 +210,9 @@ static void walk_objects(void)
   REFUSED(p11->C_DestroyObject(h, PUBLIC_HANDLE), CKR_ACTION_PROHIBITED);
   REFUSED(COPY(PUBLIC_HANDLE, FLAG(CKA_VERIFY, no)), CKR_ATTRIBUTE_READ_ONLY);
   REFUSED(COPY(PRIVATE_HANDLE, FLAG(CKA_TOKEN, no)), CKR_ACTION_PROHIBITED);
-  REFUSED(COPY(PRIVATE_HANDLE, FLAG(CKA_TOKEN, yes)), CKR_ACTION_PROHIBITED);
 
   /* Destroying the original after C_CopyObject does not reach the daemon. Destroying the token key does. */
-  restart_as_user(FEATURE_TEMPLATES);
+  restart_as_user(0);
   REFUSED(COPY(PRIVATE_HANDLE, FLAG(CKA_TOKEN, yes), FLAG(CKA_SENSITIVE, no)), CKR_ATTRIBUTE_READ_ONLY);
   LOGS(0, COPY(PRIVATE_HANDLE, FLAG(CKA_TOKEN, yes), FLAG(CKA_SENSITIVE, yes), BYTES(CKA_ID, 4)), CKR_OK);
   surroundings.codes[OP_DESTROY] = CKR_FUNCTION_FAILED;
@@ -239,13 +235,11 @@ static void walk_operations(void)
   REFUSED(sign(&(CK_MECHANISM){CKM_RSA_PKCS_PSS, NULL, 0}, 32), CKR_MECHANISM_PARAM_INVALID);
   REFUSED(sign(PSS(CKM_SHA256, CKG_MGF1_SHA1, 32), 32), CKR_MECHANISM_PARAM_INVALID);
   REFUSED(sign(PSS(CKM_SHA256, CKG_MGF1_SHA256, 223), 32), CKR_MECHANISM_PARAM_INVALID);
-  REFUSED(sign(PSS(CKM_SHA256, CKG_MGF1_SHA256, 222), 32), CKR_MECHANISM_PARAM_INVALID);
   REFUSED(sign(PSS(CKM_SHA256, CKG_MGF1_SHA256, 32), 31), CKR_DATA_LEN_RANGE);
   REFUSED(sign(WITH(CKM_EDDSA, struct eddsa, CK_TRUE, 0, NULL), 1), CKR_MECHANISM_PARAM_INVALID);
   REFUSED(sign(&rsa, MODULUS_SIZE), CKR_DATA_LEN_RANGE);
-  /* An older daemon closes the connection on a longer request. */
-  LOGS(0, sign(&eddsa, 65400), CKR_OK);
-  REFUSED(sign(&eddsa, 65401), CKR_DATA_LEN_RANGE);
+  LOGS(0, sign(&eddsa, 65535), CKR_OK);
+  REFUSED(sign(&eddsa, 65536), CKR_DATA_LEN_RANGE);
   REFUSED(p11->C_EncryptInit(h, OAEP(CKM_MD5, CKG_MGF1_SHA1, 0, NULL, 0), PUBLIC_HANDLE), CKR_MECHANISM_PARAM_INVALID);
   REFUSED(p11->C_EncryptInit(h, OAEP(CKM_SHA_1, CKG_MGF1_SHA1, 1, bytes, 257), PUBLIC_HANDLE), CKR_MECHANISM_PARAM_INVALID);
   EXPECT(CREATE(CKO_PUBLIC_KEY, RSA_KEY(8)), CKR_OK);
@@ -369,19 +363,19 @@ static void *use_new_object(void *none)
 
 static void walk_lists(void)
 {
-  restart_as_user(FEATURE_INDEX);
+  restart_as_user(0);
   answer_list("a new revision..", 1, 300);
   REFUSED(p11->C_FindObjectsInit(h, NULL, 0), CKR_DEVICE_ERROR);
 
   /* An older list that arrives late does not remove a new object from the cache. */
-  restart_as_user(FEATURE_INDEX);
+  restart_as_user(0);
   during(OP_KEYS, use_new_object);
   EXPECT(p11->C_FindObjectsInit(h, NULL, 0), CKR_OK);
   surroundings.codes[OP_KEYS] = CKR_DEVICE_ERROR;
   EXPECT(p11->C_GetObjectSize(h, 2, &size), CKR_OK);
 
   /* After one unanswered check, cached objects are not checked until the daemon has answered. */
-  restart_as_user(FEATURE_INDEX);
+  restart_as_user(0);
   answer_list("an old revision.", 2, 2);
   EXPECT(p11->C_GetObjectSize(h, 2, &size), CKR_OK);
   EXPECT(p11->C_GetObjectSize(h, PUBLIC_HANDLE, &size), CKR_OK);

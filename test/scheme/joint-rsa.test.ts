@@ -121,7 +121,10 @@ describe("joint dealing of RSA keys", () => {
       shoup.refresh.next(held.key, [...commitments.dealt.values()]),
     );
     const { key } = await reshare(held);
-    expectCode(() => shoup.refresh.contribute(key), "ERR_INVALID_MESSAGE");
+    expectCode(
+      () => shoup.refresh.next(key, [...commitments.dealt.values()]),
+      "ERR_INVALID_MESSAGE",
+    );
   });
 
   it("refuses to generate a key, to reshare to a single node, or to use more nodes than the public exponent allows", () => {

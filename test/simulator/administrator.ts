@@ -14,30 +14,18 @@ import type { World } from "./world.js";
 import type { RosterFacts } from "./roster-ledger.js";
 import type { Written } from "./guard-ledger.js";
 
-/**
- * Runs the real `thsm node approve`, to approve exactly this request. The administrator types the requester's
- * fingerprint. If the node lists other requests too, which that may not cover, they copy the hash from the requester's screen.
- */
+/** Runs the real `thsm node approve`. The administrator types the fingerprint of exactly this request. */
 export function approve(world: World, name: string, request: string): void {
   world.ledger.of(name).approved.add(request);
-  const node = world.node(name);
-  new AdminConsole(node.dataDir)
-    .state()
-    .then(({ redeals }) =>
-      runApprove(
-        node,
-        redeals.every(({ hash, isRestore }) => hash === request && isRestore !== true)
-          ? ["--fingerprint", approvalFingerprint([request])]
-          : ["--yes", request],
-      ),
-    )
-    .catch((error: unknown) => noteFailure(world, name, error));
+  runApprove(world.node(name), "redeal", approvalFingerprint([request])).catch((error: unknown) =>
+    noteFailure(world, name, error),
+  );
 }
 
 /** The administrator types the code of exactly this roster. */
 export function approveRoster(world: World, name: string, { hash, approvers }: RosterFacts): void {
   approvers.add(name);
-  runApprove(world.node(name), ["--code", hash.slice(0, 40), "--confirm"]).catch((error: unknown) =>
+  runApprove(world.node(name), "roster", hash.slice(0, 40)).catch((error: unknown) =>
     noteFailure(world, name, error),
   );
 }
@@ -45,7 +33,7 @@ export function approveRoster(world: World, name: string, { hash, approvers }: R
 /** The administrator types the id of exactly this guard. */
 export function approveGuard(world: World, name: string, { id, administrators }: Written): void {
   administrators.add(name);
-  runApprove(world.node(name), ["--guard", id]).catch((error: unknown) =>
+  runApprove(world.node(name), "guard", id).catch((error: unknown) =>
     noteFailure(world, name, error),
   );
 }
@@ -71,8 +59,16 @@ function noteFailure(world: World, name: string, error: unknown): void {
     world.violate("defect", describeError(error));
 }
 
-function runApprove(node: SimulatedNode, flags: readonly string[]): Promise<void> {
-  return runConsole(node, ["approve", "--allow-dealer", ...flags]);
+function runApprove(node: SimulatedNode, kind: string, code: string): Promise<void> {
+  return runConsole(node, [
+    "approve",
+    "--allow-dealer",
+    "--kind",
+    kind,
+    "--code",
+    code,
+    "--confirm",
+  ]);
 }
 
 async function runConsole({ dataDir }: SimulatedNode, command: readonly string[]): Promise<void> {

@@ -6,6 +6,7 @@ import { generationFault } from "../../src/identity/key-settings.js";
 import { custodianSetFields, presentBackup } from "../../src/keys/backups.js";
 import { dealingsOf, redealsOf, type KeyRecord } from "../../src/keys/key-record.js";
 import { needsResharing, type DealingRecord } from "../../src/keys/dealing.js";
+import { needsGuard } from "../../src/keys/guard-record.js";
 import { nextEpoch } from "../../src/keys/epochs.js";
 import { cutReason } from "../../src/streams/wire/fields.js";
 import { requiringVersion } from "../../src/streams/wire/key-event.js";
@@ -125,7 +126,7 @@ export class Dealer {
     const isJoint =
       approvers !== undefined &&
       move.wantsDealer !== true &&
-      (needsResharing(record.dealing) || !this.#world.usesDealers);
+      (needsResharing(record.dealing) || needsGuard(record) || !this.#world.usesDealers);
     const backup = move.hasCustodians === true ? custodianSetFields(custodians) : {};
     const absent = move.absent?.length === 0 ? undefined : move.absent;
     const redealRequest = await this.#say({

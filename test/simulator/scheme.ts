@@ -3,7 +3,7 @@
  * those numbers and its party, so the simulator can tell what each file holds.
  */
 import { hash as digestOf, randomBytes } from "node:crypto";
-import { addScheme, type PublicRecord, type Refresh } from "../../src/scheme/index.js";
+import { addScheme, type PublicRecord } from "../../src/scheme/index.js";
 import { toy, ToyKey } from "../keys/toy-scheme.js";
 
 /** Signing limits need a real algorithm's name. */
@@ -57,24 +57,9 @@ class TaggedKey extends ToyKey {
   }
 }
 
-export const refresh: Refresh = {
-  most: 1000,
-  contribute({ threshold }) {
-    const commitments = Array.from({ length: threshold - 1 }, () => randomBytes(tagLength));
-    return { commitments, pieceOf: () => Buffer.concat(commitments), erase: () => undefined };
-  },
-  next: ({ record }, commitments) => ({
-    ...record,
-    numbers: { public: refreshed(bytesIn(record), commitments.flat()) },
-  }),
-  renew: (_key, secret, pieces) =>
-    Buffer.concat([refreshed(secret.subarray(0, -1), pieces), secret.subarray(-1)]),
-  isPiece: (_key, _party, commitments, piece) => Buffer.concat(commitments).equals(piece),
-};
-
 /** The planning of a redeal only asks whether a scheme has this function. */
 function recover(): never {
   throw new TypeError("the simulator's dealers reconstruct no key");
 }
 
-addScheme({ ...toy, recover, ...schemeName, open: (record) => new TaggedKey(record), refresh });
+addScheme({ ...toy, recover, ...schemeName, open: (record) => new TaggedKey(record) });

@@ -14,7 +14,6 @@ import { exitCodes } from "../exit-codes.js";
 import { bareFingerprint } from "../../identity/approvals.js";
 import { inTokens } from "../../procedures/key/select.js";
 import { printFingerprint } from "../key/redeal.js";
-import { parseList } from "../parse.js";
 import { printMessage } from "../../process/terminal.js";
 import { readDeliverable, deliverAll, type Observer } from "../../procedures/ceremony/submit.js";
 import { withClient } from "../../procedures/member-config.js";
@@ -104,7 +103,6 @@ function rowOf({
 interface SubmitFlags {
   readonly veto?: boolean;
   readonly wait: number;
-  readonly without: string[];
 }
 
 const observer: Observer = {
@@ -130,12 +128,6 @@ export function addSubmit(parent: Command, program: Command): void {
         43_200,
       ).default(60),
     )
-    .option(
-      "--without <client>",
-      "do not wait for this client in a refresh or move (repeatable)",
-      parseList,
-      [],
-    )
     .addHelpText(
       "after",
       `
@@ -154,12 +146,12 @@ Example:
 
 Exit codes: 0 complete, 1 usage error, 2 failure, 3 delivered but not complete.`,
     )
-    .action(async (dir: string, { veto = false, wait, without }: SubmitFlags) => {
+    .action(async (dir: string, { veto = false, wait }: SubmitFlags) => {
       const options = program.opts<GlobalOptions>();
       const { statements, doubts } = await readDeliverable(dir, veto);
       await withClient(options, async (client) => {
         await login(options, client);
-        const run = { signal: untilInterrupted(), without, onFingerprint: printFingerprint };
+        const run = { signal: untilInterrupted(), onFingerprint: printFingerprint };
         const results = await deliverAll(
           client,
           statements,

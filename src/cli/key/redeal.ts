@@ -45,7 +45,6 @@ export interface RedealFlags {
   readonly token?: string;
   readonly threshold?: number;
   readonly reason?: string;
-  readonly without: readonly string[];
   readonly wait: number;
 }
 
@@ -242,7 +241,6 @@ export function withRedealFlags(command: Command, wait: number): Command {
       integerBetween(1, 99_999),
     )
     .option("--reason <text>", "the reason, which is shown to those who approve")
-    .option("--without <client>", "do not wait for this client (repeatable)", parseList, [])
     .addOption(
       durationOption("--wait", "how long to wait for approvals", "minutes", 1, 99_999).default(
         wait,
@@ -252,15 +250,14 @@ export function withRedealFlags(command: Command, wait: number): Command {
 
 async function redeal(
   program: Command,
-  flags: Pick<KeyRedealFlags, "reason" | "without" | "wait" | "lost" | "dealer" | "dir">,
+  flags: Pick<KeyRedealFlags, "reason" | "wait" | "lost" | "dealer" | "dir">,
   requestsOf: (client: HsmClient) => Promise<RedealWish[]>,
   task: ClusterTask | undefined,
   backup: Pick<RedealOptions, "backup"> = {},
 ): Promise<void> {
-  const { reason = "another choice of nodes", without, lost, dealer: usesDealer = false } = flags;
+  const { reason = "another choice of nodes", lost, dealer: usesDealer = false } = flags;
   const terms = {
     reason,
-    without,
     lost,
     usesDealer,
     timeoutMs: Math.round(flags.wait * 60_000),

@@ -95,9 +95,9 @@ async function replaceShares(
 ): Promise<string | undefined> {
   const { keyId, state, dealing } = record;
   if (state !== "active") return `the key is ${state}: run thsm key keep ${keyId}`;
-  const { without = [], waitMs: timeoutMs = defaultWaitMs, enrollmentMs, onFingerprint } = options;
+  const { waitMs: timeoutMs = defaultWaitMs, enrollmentMs, onFingerprint } = options;
   // Without this refresh, shares from before the guard would stay valid.
-  const refresh = { keyIds: [keyId], without, mayUseReserve: true };
+  const refresh = { keyIds: [keyId], mayUseReserve: true };
   if (awaits === "refresh") return (await refreshKeys(context, refresh, signal))[0]?.failure;
   const { threshold = dealing.threshold, move } = guardInForce(record)?.statement ?? {};
   const repair = move?.repair?.epoch === dealing.epoch ? move.repair.nodes : [];
@@ -106,6 +106,6 @@ async function replaceShares(
     lost: move?.lost ?? [],
     reason: "the move that the key's guard describes",
   };
-  const run = { without, timeoutMs, enrollmentMs, ...(onFingerprint && { onFingerprint }) };
+  const run = { timeoutMs, enrollmentMs, ...(onFingerprint && { onFingerprint }) };
   return (await redealKeys(context, { ...request, ...run }, signal))[0]?.failure;
 }

@@ -2,7 +2,6 @@
 import type { Cluster } from "../../identity/cluster.js";
 import { generationFault, type KeySettings } from "../../identity/key-settings.js";
 import type { Scheme } from "../../scheme/index.js";
-import { majorityOf } from "../../util/threshold.js";
 import type { BackupWish } from "../api.js";
 import { custodianSetOf } from "../changes/backup.js";
 
@@ -19,7 +18,7 @@ export function sharingOfNew(
   scheme: Scheme | undefined,
   least: number = 0,
 ): { threshold: number; minimum: number } {
-  const configured = settings.threshold ?? keys?.threshold ?? majorityOf(length);
+  const configured = settings.threshold ?? keys.threshold;
   const wanted = Math.max(configured, least);
   const threshold = scheme?.thresholdFor?.(wanted) ?? wanted;
   const minimum = settings.minimumAccepted ?? defaultMinimum(length, threshold);
@@ -43,7 +42,7 @@ export interface NewKey extends Pick<SharingSettings, "minimumAccepted"> {
  * stops signing. The backup takes the place of the spare share, so it must be for the cluster's custodians.
  */
 export function mayUseQuorum(
-  keys: KeySettings | undefined,
+  keys: KeySettings,
   threshold: number,
   { backup, minimumAccepted, isAttended = false }: NewKey,
 ): boolean {
@@ -51,7 +50,7 @@ export function mayUseQuorum(
     !isAttended &&
     minimumAccepted === undefined &&
     backup !== undefined &&
-    backup.custodians.length === keys?.custodians.length &&
+    backup.custodians.length === keys.custodians.length &&
     generationFault(keys, threshold, custodianSetOf(backup)) === undefined
   );
 }

@@ -7,7 +7,7 @@ import { ascending } from "../../util/threshold.js";
 import type { KeyAlgorithm, KeyPolicy } from "../api.js";
 
 /**
- * The limits that a policy asks for. An Ed25519 key with only a zone has none, so that release 0.2.0 can use it.
+ * The limits that a policy asks for. An Ed25519 key with only a zone has none, because its field `zone` is enough.
  * @throws HsmError `ERR_INVALID_ARGUMENT`
  */
 export function limitsOf(kind: KeyAlgorithm, policy: Partial<KeyPolicy>): Limits | undefined {

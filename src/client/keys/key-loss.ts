@@ -1,5 +1,4 @@
 /** @module How many lost disks a new key survives, the warning if it survives none, and the accepted risks. Pure. */
-import type { Cluster } from "../../identity/cluster.js";
 import { toleratedCompromises } from "../../keys/group-key.js";
 import { fewestSurvivors } from "../../keys/survivors.js";
 import { schemeOfNew } from "../../scheme/schemes.js";
@@ -31,13 +30,14 @@ export function toleranceOf(
   return { threshold, disksLost: nodes - needed, nodesCompromised: toleratedCompromises(key) };
 }
 
-/** For a key without a backup that is about to get `holders` shares. Undefined if one of them is spare. */
+/** For a key without a backup that is about to get `holders` shares. Undefined if one of them is spare, or if the risk is accepted. */
 export function lossWarning(
-  { roster, keys }: Pick<Cluster, "roster" | "keys">,
-  key: Pick<Proposal, "label" | "algorithm" | "scheme" | "threshold">,
+  key: Pick<Proposal, "token" | "label" | "algorithm" | "scheme" | "threshold">,
   holders: number,
+  accepted: readonly string[] = [],
 ): string | undefined {
-  if (holders > (roster && keys ? fewestSurvivors(key, holders) : key.threshold)) return undefined;
+  if (holders > fewestSurvivors(key, holders) || isLossAccepted(accepted, key.token))
+    return undefined;
   return `with ${holders} shares and no backup, key ${JSON.stringify(key.label)} is lost if one node loses its disk. Use more nodes, or back it up (${riskPage})`;
 }
 

@@ -45,9 +45,10 @@ export async function redealKeys(
     // One key of many may have been destroyed since the caller listed them.
     if (requests.length > 1 && bus.keys.record(request.keyId)?.state === "destroyed") continue;
     const { record, threshold, nodes } = planOf(request);
-    const { algorithm, scheme } = record.proposal;
-    const key = { label: record.label, algorithm, scheme, threshold };
-    const warning = lossWarning(cluster, key, nodes.length);
+    const warning = lossWarning(
+      { ...record.proposal, label: record.label, threshold },
+      nodes.length,
+    );
     if (!warning || backup || presentBackup(record)) continue;
     // A key that has no spare share loses nothing, and may have to leave a failing node.
     const hasSpare = holderNames(record.dealing).length > sharesToRecover(cluster, record);

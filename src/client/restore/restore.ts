@@ -78,7 +78,7 @@ async function restore(
       ({ protections }, i) => !protections.locked && chosen[i]?.record?.state !== "destroyed",
     );
     const isAnswered = options.locked !== undefined || options.isRehearsal === true;
-    if (doubtful.length > 0 && !isAnswered && context.cluster.roster !== undefined) {
+    if (doubtful.length > 0 && !isAnswered) {
       for (const { protections } of doubtful)
         for (const text of protections.remarks) onRemark?.(text);
       throw new HsmError(

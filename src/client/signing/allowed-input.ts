@@ -26,7 +26,7 @@ function limitFault({ input, preimage }: Task, record: KeyRecord): string | unde
   if (preimage === undefined && needsPreimage(record)) {
     return (
       "the key has signing limits or a guard, so the nodes need the RRSIG data and not only its digest: pass it as" +
-      " preimage, or use a mechanism that hashes with a PKCS#11 module of release 0.3.0 or later"
+      " preimage, or use a mechanism that hashes"
     );
   }
   const { algorithm, limits } = record.proposal;

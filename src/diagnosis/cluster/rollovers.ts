@@ -6,7 +6,7 @@ import {
   sharingOfNew,
   type SharingSettings,
 } from "../../client/keygen/minimum.js";
-import { isLossAccepted, lossWarning, riskPage } from "../../client/keys/key-loss.js";
+import { lossWarning, riskPage } from "../../client/keys/key-loss.js";
 import type { MarginView } from "../../client/keys/margins.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { hasWeakBackup, presentBackup } from "../../keys/backups.js";
@@ -83,13 +83,8 @@ export function findingsOfRollovers(
     const { threshold, minimum } = sharingOfNew(cluster, generator, schemeOf(proposal));
     const needed = mayUseQuorum(keys, threshold, generator) ? threshold : minimum;
     if (working < dealing.threshold) return undefined;
-    const { label, algorithm, scheme } = proposal;
-    const isAccepted = generator.backup ?? isLossAccepted(acceptKeyLoss ?? [], proposal.token);
-    if (
-      cluster.isProduction &&
-      !isAccepted &&
-      lossWarning(cluster, { label, algorithm, scheme, threshold }, minimum)
-    )
+    const risk = lossWarning({ ...proposal, threshold }, minimum, acceptKeyLoss);
+    if (cluster.isProduction && !generator.backup && risk)
       return `: a rollover will stop the zone, because clients refuse a new key that one lost disk would destroy (${riskPage})`;
     if (working >= needed) return failing.get(proposal.token);
     return `: a rollover will stop the zone, because a new key needs ${needed} nodes, and ${working} work. Start the others, or see ${page}`;

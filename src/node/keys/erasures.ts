@@ -223,11 +223,11 @@ export class Erasures {
 
   /** Writes to disk the facts that a later, truncated history must not undo. */
   async #remember(entry: KeyEntry): Promise<void> {
-    const { active, cluster, state, vault } = this.#options;
+    const { active, state, vault } = this.#options;
     const { record, binding, dealing, party } = entry;
     const isNewlyActive =
       isShownActive(dealing, party) && !active.has(dealing.hash) && (await vault.holds(binding));
-    if (cluster.roster !== undefined) await recordAbsences(active, dealing, isNewlyActive);
+    await recordAbsences(active, dealing, isNewlyActive);
     if (isNewlyActive) {
       if (dealing.epoch > 0 && requiresRoundTags(dealing))
         await active.add(taggedDealingOf(binding.key));

@@ -126,7 +126,7 @@ export class Health {
 
   /** Resolves with false at once if a check has just started. Never rejects. A routine check may spare NATS. */
   async check(isRoutine: boolean = false): Promise<boolean> {
-    const { shares, path, denials, cluster, certFile } = this.#parts;
+    const { shares, path, denials, certFile } = this.#parts;
     if (performance.now() - this.#checkedMs < minPauseMs) return false;
     this.#checkedMs = performance.now();
     // A slow command must not delay the other checks.
@@ -137,8 +137,7 @@ export class Health {
       isRoutine && path.mayRest ? undefined : path.check(),
       this.#checkGuards(),
     ]);
-    if (cluster.roster && certFile)
-      this.#overdue = await overdueCertificate(certFile).catch(() => []);
+    if (certFile) this.#overdue = await overdueCertificate(certFile).catch(() => []);
     this.#logChanges();
     return true;
   }

@@ -7,10 +7,7 @@ import type { RequestTree } from "../../checkpoint/request-tree.js";
 import { HsmError } from "../../errors.js";
 import { LeafFile, type Leaf, type LeafFileOptions } from "./leaf-file.js";
 
-/**
- * How many entries after a gap are kept. A node that is further behind reads the later ones again (`CheckpointResume`), or
- * gets them from its own consumer.
- */
+/** How many entries after a gap are kept. A node that is further behind reads the later ones again (`CheckpointResume`). */
 const farthest = 1 << 16;
 
 export interface RequestLogOptions extends LeafFileOptions {

@@ -1,6 +1,5 @@
 /* New objects: PKCS#11 v2.40 section 5.7. */
 #include "enter.h"
-#include "hello.h"
 #include "names.h"
 #include "new-key.h"
 #include "public-key.h"
@@ -92,10 +91,6 @@ static CK_RV keep_session_key(const struct entered *entered, const CK_ATTRIBUTE 
   if (object_is(entered->object, CKA_TOKEN) || !template_is_true(template, count, CKA_TOKEN)) {
     return module_leave_with(REFUSE(CKR_ACTION_PROHIBITED, "a private key cannot be duplicated: C_CopyObject can only "
                                     "turn a session key into a token key, with CKA_TOKEN = TRUE"));
-  }
-  if (!hello_offers(FEATURE_TEMPLATES)) {
-    return module_leave_with(REFUSE(CKR_ACTION_PROHIBITED, "the daemon is too old to turn a session key into a token "
-                                    "key: upgrade thsm-pkcs11d, or generate the key with CKA_TOKEN = TRUE"));
   }
   CK_RV result = entered->session->writable ? CKR_OK : needs_writable_session();
   for (CK_ULONG i = 0; result == CKR_OK && i < count; i++) {

@@ -4,7 +4,6 @@
 
 #include "clock.h"
 #include "hash.h"
-#include "hello.h"
 #include "module.h"
 #include "rpc.h"
 #include "secret.h"
@@ -163,20 +162,12 @@ CK_RV C_GetTokenInfo(CK_SLOT_ID slot, CK_TOKEN_INFO_PTR info)
   return module_leave_with(CKR_OK);
 }
 
-/* Connects once, because the daemon's welcome lists the key types that it supports. */
-static void ensure_hello(const struct target *target)
-{
-  if (!hello_completed()) (void)pin_flags(target);
-}
-
 CK_RV C_GetMechanismList(CK_SLOT_ID slot, CK_MECHANISM_TYPE_PTR types, CK_ULONG_PTR count)
 {
   CK_RV result = module_enter_slot(slot);
   if (result != CKR_OK) return result;
-  struct target target = module_target(slot);
   module_leave();
   if (count == NULL) return null_argument("the count");
-  ensure_hello(&target);
   struct mechanism_list all = mechanism_list(ANY_PURPOSE);
   bool fits = types == NULL || *count >= all.count;
   if (types != NULL && fits) memcpy(types, all.types, all.count * sizeof *types);
@@ -188,9 +179,7 @@ CK_RV C_GetMechanismInfo(CK_SLOT_ID slot, CK_MECHANISM_TYPE type, CK_MECHANISM_I
 {
   CK_RV result = module_enter_slot(slot);
   if (result != CKR_OK) return result;
-  struct target target = module_target(slot);
   module_leave();
   if (info == NULL) return null_argument("the info");
-  ensure_hello(&target);
   return mechanism_info(type, info) ? CKR_OK : ANSWER(CKR_MECHANISM_INVALID);
 }

@@ -2,7 +2,6 @@
 
 #include <string.h>
 
-#include "hello.h"
 #include "refusal.h"
 
 enum { DER_OCTET_STRING = 0x04, DER_PRINTABLE_STRING = 0x13, X962_UNCOMPRESSED = 0x04 };
@@ -12,12 +11,11 @@ static const struct {
   CK_KEY_TYPE type;
   CK_ULONG bits;
   size_t point_size, signature_size;
-  uint32_t feature;
 } curves[] = {
-  [CURVE_NONE] = {CKK_RSA, 0, 0, 0, 0},
-  [CURVE_P256] = {CKK_EC, 256, 65, 64, FEATURE_P256},
-  [CURVE_ED25519] = {CKK_EC_EDWARDS, 255, 32, 64, FEATURE_ED25519},
-  [CURVE_P384] = {CKK_EC, 384, 97, 96, FEATURE_P384},
+  [CURVE_NONE] = {CKK_RSA, 0, 0, 0},
+  [CURVE_P256] = {CKK_EC, 256, 65, 64},
+  [CURVE_ED25519] = {CKK_EC_EDWARDS, 255, 32, 64},
+  [CURVE_P384] = {CKK_EC, 384, 97, 96},
 };
 
 /* PKCS#11 v3.0 section 2.3.10 lets a curve be named by its OID or, with Edwards curves, by a text. */
@@ -69,10 +67,7 @@ struct bytes curve_point(enum curve curve, const uint8_t *value, size_t size)
 
 size_t curve_signature_size(enum curve curve) { return curves[curve].signature_size; }
 
-bool curve_suits(enum curve curve, CK_KEY_TYPE type)
-{
-  return curves[curve].type == type && (curve == CURVE_NONE || hello_offers(curves[curve].feature));
-}
+bool curve_suits(enum curve curve, CK_KEY_TYPE type) { return curves[curve].type == type; }
 
 struct curve_range curve_range(CK_KEY_TYPE type)
 {
@@ -87,8 +82,6 @@ struct curve_range curve_range(CK_KEY_TYPE type)
 
 CK_RV curve_refused(void)
 {
-  const char *curves_offered = hello_offers(FEATURE_P384)
-                                 ? "P-256, P-384 and Ed25519 (DNSSEC algorithms 13 to 15)"
-                                 : "P-256 and Ed25519. The daemon is too old for P-384: upgrade thsm-pkcs11d";
-  return REFUSE(CKR_CURVE_NOT_SUPPORTED, "CKA_EC_PARAMS names an unsupported curve: this token supports %s", curves_offered);
+  return REFUSE(CKR_CURVE_NOT_SUPPORTED, "CKA_EC_PARAMS names an unsupported curve: this token supports P-256, P-384 "
+                "and Ed25519 (DNSSEC algorithms 13 to 15)");
 }

@@ -13,8 +13,7 @@
 static const char magic[8] = {'t', 'h', 's', 'm', '-', 'p', '1', '1'};
 
 enum { VERSION = 2, FEATURES = 1 /* reads the reason in an error reply */, PROGRAM_MAX = 64, WELCOME_SIZE = 15 };
-static atomic_uint features = UINT32_MAX; /* of the newest welcome */
-static atomic_bool completed;
+static atomic_bool allows_import;
 
 enum status { STATUS_WELCOME = 0, STATUS_VERSION = 1, STATUS_BUSY = 2, STATUS_REFUSED = 3 };
 
@@ -50,13 +49,11 @@ static enum greeting parse_welcome(const uint8_t *frame, size_t size)
   if (status == STATUS_REFUSED) return refused();
   if (status == STATUS_BUSY) return GREETING_BUSY;
   if (status != STATUS_WELCOME) return GREETING_NONE;
-  atomic_store(&features, offered);
-  atomic_store(&completed, true);
+  atomic_store(&allows_import, (offered & FEATURE_IMPORT) != 0);
   return GREETING_WELCOME;
 }
 
-bool hello_offers(uint32_t feature) { return (atomic_load(&features) & feature) != 0; }
-bool hello_completed(void) { return atomic_load(&completed); }
+bool hello_allows_import(void) { return atomic_load(&allows_import); }
 
 enum greeting hello(int fd, const uint8_t application[HELLO_APPLICATION_SIZE], int64_t silence_ms, int64_t deadline)
 {

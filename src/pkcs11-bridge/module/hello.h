@@ -12,14 +12,11 @@ enum { SILENCE_MS = 10000 };
 
 enum greeting { GREETING_WELCOME, GREETING_NONE, GREETING_BUSY, GREETING_INCOMPATIBLE };
 
-/* Optional features of a daemon within this protocol version. A curve's feature includes its ops. */
-enum { FEATURE_PAIRS = 1, FEATURE_P256 = 2, FEATURE_ED25519 = 4, FEATURE_UNDESTROYABLE = 8 };
-/* FEATURE_IMPORT depends on the daemon's configuration. docs/reference/pkcs11-protocol.md lists what each feature includes. */
-enum { FEATURE_TEMPLATES = 16, FEATURE_IMPORT = 32, FEATURE_P384 = 64, FEATURE_INDEX = 256 };
+/* The only feature bit of the daemon that depends on its configuration. */
+enum { FEATURE_IMPORT = 32 };
 
 enum greeting hello(int fd, const uint8_t application[HELLO_APPLICATION_SIZE], int64_t silence_ms, int64_t deadline);
-/* Whether the most recently connected daemon has the feature. True before the first connection. */
-bool hello_offers(uint32_t feature);
-bool hello_completed(void);
+/* Whether the most recently connected daemon allows imports. False before the first connection. */
+bool hello_allows_import(void);
 
 #endif

@@ -3,7 +3,6 @@
 #include <string.h>
 
 #include "clock.h"
-#include "hello.h"
 #include "rpc.h"
 
 /* How long a slow daemon may delay a search if there is a cached list. */
@@ -105,7 +104,6 @@ static CK_RV fetch(struct refresh *refresh)
     write_fixed(&body, refresh->known, REVISION_SIZE);
     write_u32(&body, (uint32_t)refresh->list.count);
     struct call call = {.op = OP_KEYS, .body = &body, .deadline = limit_of(refresh), .once = refresh->accepts_cached};
-    call.basic_size = body.size;
     write_selector(&body, &refresh->selector);
     struct reply reply;
     CK_RV result = rpc_call(target->generation, &call, &reply);
@@ -241,8 +239,7 @@ CK_RV keys_fetch(const struct target *target, const struct selector *selector, e
   CK_RV result = module_enter_again(target->generation);
   if (result != CKR_OK) return result;
   struct token *token = &module.tokens[target->slot];
-  struct refresh refresh = {.target = *target};
-  if (hello_offers(FEATURE_INDEX)) refresh.selector = *selector;
+  struct refresh refresh = {.target = *target, .selector = *selector};
   /* Any request sent from now on reflects all earlier changes. */
   uint64_t wanted = token->asked + 1;
   bool is_current = token->answered >= token->needed;

@@ -79,16 +79,10 @@ static const struct {
 enum { KNOWN = sizeof table / sizeof table[0] };
 _Static_assert(sizeof table / sizeof table[0] <= (size_t)MECHANISMS_MAX, "a list has room for all");
 
-/* A daemon of another release may support fewer key types. */
-static bool is_offered(const struct known *known)
-{
-  return known->key_type == CKK_RSA || curve_range(known->key_type).max != 0;
-}
-
 static const struct known *find(CK_MECHANISM_TYPE type)
 {
   for (size_t i = 0; i < KNOWN; i++) {
-    if (table[i].type == type) return is_offered(&table[i]) ? &table[i] : NULL;
+    if (table[i].type == type) return &table[i];
   }
   return NULL;
 }
@@ -97,7 +91,7 @@ struct mechanism_list mechanism_list(CK_FLAGS purposes)
 {
   struct mechanism_list list = {.count = 0};
   for (size_t i = 0; i < KNOWN; i++) {
-    if ((table[i].flags & purposes) != 0 && is_offered(&table[i])) list.types[list.count++] = table[i].type;
+    if ((table[i].flags & purposes) != 0) list.types[list.count++] = table[i].type;
   }
   return list;
 }

@@ -4,12 +4,11 @@
 #include <string.h>
 
 #include "enter.h"
-#include "hello.h"
 #include "names.h"
 #include "unsupported.h"
 
-/* Daemons without FEATURE_TEMPLATES accept no longer salt, and no request over 64 KiB. */
-enum { SHORT_SALT_MAX = 64, SHORT_MESSAGE_MAX = 65400 };
+/* The longest digest. A shorter salt that does not fit is blamed on the key. */
+enum { SHORT_SALT_MAX = 64 };
 /* In place of a salt length: the length follows in two bytes. */
 enum { LONG_SALT = 255 };
 
@@ -120,11 +119,6 @@ static CK_RV check_padding_fits(const struct operation *operation)
   if (mechanism->salt > SHORT_SALT_MAX && mechanism->salt > salt_max) {
     return REFUSE(CKR_MECHANISM_PARAM_INVALID, "the PSS salt has %lu bytes, but this key and hash allow at most %zu",
                   mechanism->salt, salt_max);
-  }
-  if (mechanism->salt > SHORT_SALT_MAX && !hello_offers(FEATURE_TEMPLATES)) {
-    return REFUSE(CKR_MECHANISM_PARAM_INVALID,
-                  "the daemon is too old for a PSS salt of %lu bytes: use at most %d, or upgrade thsm-pkcs11d",
-                  mechanism->salt, SHORT_SALT_MAX);
   }
   if (mechanism_overhead(mechanism) <= size) return CKR_OK;
   return REFUSE(CKR_KEY_SIZE_RANGE,
@@ -263,7 +257,7 @@ CK_RV operation_give_back(struct work *work, CK_RV result)
 
 static CK_RV keep_message(struct operation *operation, const uint8_t *data, size_t size)
 {
-  size_t max = hello_offers(FEATURE_TEMPLATES) ? MESSAGE_MAX : SHORT_MESSAGE_MAX;
+  size_t max = MESSAGE_MAX;
   if (size > max || operation->message_size > max - size) {
     return REFUSE(CKR_DATA_LEN_RANGE, "the message is too long: it has at least %zu bytes, but %s sign at most %zu. Make "
                   "the RRset or document smaller, or use a P-256 or RSA key without limits", operation->message_size + size,

@@ -1,6 +1,5 @@
 #include "public-key.h"
 
-#include "hello.h"
 #include "stored.h"
 #include "template.h"
 
@@ -134,10 +133,7 @@ CK_RV public_key_store(const struct session *session, struct object *object, CK_
     }
     count++;
   }
-  CK_RV result = hello_offers(FEATURE_TEMPLATES)
-                   ? stored_send(session, CKO_PUBLIC_KEY, attributes, count, created)
-                   : module_leave_with(REFUSE(CKR_ATTRIBUTE_VALUE_INVALID, "the daemon is too old to store a public key "
-                                              "with CKA_TOKEN = TRUE: upgrade thsm-pkcs11d"));
+  CK_RV result = stored_send(session, CKO_PUBLIC_KEY, attributes, count, created);
   object_clear(object);
   return result;
 }

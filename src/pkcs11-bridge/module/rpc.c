@@ -44,15 +44,14 @@ static enum io send_request(int fd, uint32_t id, const struct call *call)
   /* The daemon gives up a little earlier, so that its own error arrives instead of silence. */
   int64_t left = call->deadline - clock_now();
   left = left > 0 ? left - left / 16 : 0;
-  size_t size = call->basic_size == 0 || hello_offers(FEATURE_INDEX) ? call->body->size : call->basic_size;
   uint8_t header[13];
   struct writer writer = writer_over(header, sizeof header);
-  write_u32(&writer, (uint32_t)(sizeof header - 4 + size));
+  write_u32(&writer, (uint32_t)(sizeof header - 4 + call->body->size));
   write_u32(&writer, id);
   write_u8(&writer, (uint8_t)call->op);
   write_u32(&writer, (uint32_t)left);
   struct iovec pieces[2] = {{.iov_base = header, .iov_len = sizeof header},
-                            {.iov_base = call->body->start, .iov_len = size}};
+                            {.iov_base = call->body->start, .iov_len = call->body->size}};
   return socket_send(fd, pieces, 2, call->deadline);
 }
 

@@ -12,7 +12,6 @@ enum op {
   OP_KEYS = 4,
   OP_SIGN = 5,
   OP_VERIFY = 6,
-  OP_GENERATE = 7,
   OP_DESTROY = 8,
   OP_DECRYPT = 9,
   OP_ENCRYPT = 10,
@@ -23,11 +22,9 @@ enum op {
   OP_PIN_STATE = 15,
   OP_CHECK_CODE = 16,
   OP_RESET_PIN = 17,
-  OP_GENERATE_PAIR = 18, /* these two with FEATURE_PAIRS */
   OP_END_SESSION = 19,
-  OP_GENERATE_ON_CURVE = 20, /* these with any curve's feature */
   OP_VERIFY_ON_CURVE = 21,
-  OP_GENERATE_RESTRICTED = 22, /* these two with FEATURE_TEMPLATES */
+  OP_GENERATE_RESTRICTED = 22,
   OP_KEEP = 23,
   OP_IMPORT = 24, /* with FEATURE_IMPORT */
   OP_COUNT
@@ -36,7 +33,6 @@ enum op {
 struct call {
   enum op op;
   const struct writer *body;
-  size_t basic_size; /* if not 0, a daemon without FEATURE_INDEX gets only this many bytes of the body */
   int64_t deadline; /* of the application's whole call, by clock_now(); it bounds all waits and retries */
   unsigned copies;  /* maximum number of transmissions, or 0 for no limit; failed connects do not count */
   bool once;        /* a broken or missing connection ends the call: no redial */

@@ -1,18 +1,13 @@
 /** @module The envelope of the protocol: hello, welcome, request and reply. */
-import type { KeyAlgorithm } from "../../client/index.js";
 import { HsmError } from "../../errors.js";
 import { Reader, Writer } from "./codec.js";
 
 export const protocolVersion = 2;
-/** Feature bits of the daemon. `pairs` stands for GENERATE-PAIR and END-SESSION. */
-const pairs = 1;
-const undestroyableKeys = 8;
-const templates = 16;
+/** Feature bits of the daemon. A module of release 0.6.0 needs those of `always`. */
+const always = 0x15f;
 const imports = 32;
-const selectors = 256;
 /** A feature of the module. */
 const errorReasons = 1;
-const curves: Readonly<Partial<Record<KeyAlgorithm, number>>> = { p256: 2, ed25519: 4, p384: 64 };
 /** Only the daemon knows this: its listen() makes it the socket's peer, in place of the service manager. */
 const activated = 128;
 const magic: Buffer = Buffer.from("thsm-p11", "ascii");
@@ -70,22 +65,9 @@ export function parseHello(payload: Uint8Array): Hello {
   return { version, application, pid, program: name, ...(readsReasons ? { readsReasons } : {}) };
 }
 
-/** The daemon's reply to a hello. `algorithms` lists the keys that it can generate. */
-export function encodeWelcome(
-  welcome: Welcome,
-  algorithms: readonly KeyAlgorithm[] = [],
-  allowImport = false,
-  isActivated = false,
-): Buffer {
-  const features = algorithms.reduce(
-    (bits, one) => bits | (curves[one] ?? 0),
-    pairs |
-      undestroyableKeys |
-      templates |
-      selectors |
-      (allowImport ? imports : 0) |
-      (isActivated ? activated : 0),
-  );
+/** The daemon's reply to a hello. */
+export function encodeWelcome(welcome: Welcome, allowImport = false, isActivated = false): Buffer {
+  const features = always | (allowImport ? imports : 0) | (isActivated ? activated : 0);
   const writer = new Writer().fixed(magic).u16(protocolVersion).u32(features);
   return writer.u8(welcomes[welcome]).finish();
 }

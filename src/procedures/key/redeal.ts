@@ -40,8 +40,7 @@ export async function redealKeys(
   const keys = new Map((await activeKeys(client)).map((key) => [key.keyId, key]));
   const chosen = requests.flatMap(({ keyId }) => keys.get(keyId) ?? []);
   requireEffect(lost, chosen);
-  const resharable = chosen.filter((one) => one.usesResharing === true);
-  for (const warning of resharingWarnings(resharable, usesDealer)) printMessage(oneLine(warning));
+  for (const warning of resharingWarnings(chosen, usesDealer)) printMessage(oneLine(warning));
   const backup = options.backup === undefined ? {} : { backup: options.backup };
   const deferred: RedealResult[] = [];
   for (const request of requests) {
@@ -57,7 +56,7 @@ export async function redealKeys(
   }
   const deferredIds = new Set(deferred.map(({ keyId }) => keyId));
   const due = requests.filter(({ keyId }) => !deferredIds.has(keyId));
-  onPlanned(due.length, new Set(usesDealer ? [] : resharable.map(({ keyId }) => keyId)));
+  onPlanned(due.length, new Set(usesDealer ? [] : chosen.map(({ keyId }) => keyId)));
   const results = await client.redealKeys({ ...options, wishes: due, onWarning: printWarning });
   if (options.backup !== undefined) {
     const done = results.filter((one) => one.failure === undefined).map(({ keyId }) => keyId);

@@ -157,8 +157,7 @@ static void write_good_body(struct writer *to, uint8_t op)
   case OP_DECRYPT:
     write_bytes(to, zeros, 32);
     break;
-  case OP_GENERATE:
-  case OP_GENERATE_ON_CURVE:
+  case OP_GENERATE_RESTRICTED:
     write_u64(to, PUBLIC_HANDLE);
     write_u64(to, PRIVATE_HANDLE);
     break;
@@ -202,7 +201,7 @@ static void answer_hello(void)
   write_u32(&to, 15);
   write_fixed(&to, "thsm-p11", 8);
   write_u16(&to, 2);
-  write_u32(&to, FEATURE_PAIRS | FEATURE_P256 | FEATURE_P384 | FEATURE_ED25519 | surroundings.more_features);
+  write_u32(&to, surroundings.features);
   write_u8(&to, surroundings.status);
   received_size = to.size;
   received_at = 0;

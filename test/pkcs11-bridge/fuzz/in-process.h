@@ -21,12 +21,12 @@ enum { MODULUS_SIZE = 256, PUBLIC_HANDLE = 0x1000, PRIVATE_HANDLE = 0x1001 };
 enum answer { ANSWER_GOOD, ANSWER_BODY, ANSWER_AFTER_ID, ANSWER_RAW, ANSWER_CODE, ANSWER_BROKEN, ANSWER_SILENCE, ANSWERS };
 void answer_from(const uint8_t *data, size_t size);
 
-/* How the surroundings differ from a good daemon of release 0.2.0. The fuzzers leave all of it at zero. */
+/* How the surroundings differ from a good daemon. The fuzzers leave all of it at zero. */
 extern struct surroundings {
   unsigned timeout_ms;
   enum io connecting;
   uint8_t status; /* of the welcome */
-  uint32_t more_features;
+  uint32_t features;
   uint32_t codes[OP_COUNT]; /* with which the daemon answers each op */
   const char *reason;       /* in an error reply */
   bool signs_only_pss;      /* the private key's policy */

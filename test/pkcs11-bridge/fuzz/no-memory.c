@@ -96,7 +96,6 @@ static void live(void)
 
 int main(void)
 {
-  surroundings.more_features = FEATURE_INDEX;
   live();
   for (int mode = 0; mode < 2; mode++) {
     fails_on = mode == 1;

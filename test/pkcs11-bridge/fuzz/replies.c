@@ -39,7 +39,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
   CK_BBOOL yes = CK_TRUE;
   CK_MECHANISM pair = {CKM_RSA_PKCS_KEY_PAIR_GEN, NULL, 0};
   CK_ATTRIBUTE public_template = {CKA_MODULUS_BITS, &bits, sizeof bits}, private_template = {CKA_TOKEN, &yes, 1};
-  surroundings.more_features = FEATURE_INDEX;
   answer_from(data, size);
   if (C_Initialize(NULL) != CKR_OK) __builtin_trap();
   if (C_OpenSession(0, CKF_SERIAL_SESSION | CKF_RW_SESSION, NULL, NULL, &session) != CKR_OK) __builtin_trap();

@@ -18,10 +18,6 @@ import { KeyTracker } from "../../../src/keys/key-tracker.js";
 import { StreamReader } from "../../../src/streams/access/read.js";
 import { allKeys, streamNames } from "../../../src/streams/wire/subjects.js";
 import { TestCluster, type ClusterOptions } from "../../support/dev-cluster.js";
-import {
-  connectProvisioner,
-  provisionerConfigOf,
-} from "../../../src/procedures/cluster/provision.js";
 import type { FromDealer, ToDealer } from "./dealer.js";
 import { copies, sightOf, type Crash } from "./key-points.js";
 import { testProgram } from "../../support/test-programs.js";
@@ -56,7 +52,14 @@ async function prepare(cluster: TestCluster, enrollmentMs: number): Promise<void
 }
 
 async function copyStoredMessages(cluster: TestCluster): Promise<void> {
-  const connection = await connectProvisioner(provisionerConfigOf(cluster.dir));
+  const { servers } = await readCluster(join(cluster.dir, "provisioner/cluster.toml"));
+  const loginFile = join(cluster.dir, "provisioner/login.nk");
+  const connection = await connectNats({
+    servers,
+    name: "provisioner",
+    loginFile,
+    log: silentLogger,
+  });
   const { streams } = await jetstreamManager(connection, { checkAPI: false });
   for (const kind of ["key", "req"]) {
     const republish = { src: `thsm.v1.${kind}.>`, dest: `${copies}${kind}.>` };

@@ -56,12 +56,11 @@ describe("the last tenth of THSM_KEY, which is reserved for repairing and destro
 
   step("is preceded by room for rollovers, which scheduled refreshes leave free", async () => {
     const { keyId } = await client.generateKey({ ...keyOptions, label: "old" });
-    const scheduled = { keyIds: [keyId], schedule: "default" } as const;
+    const scheduled = { keyIds: [keyId], isScheduled: true } as const;
     await fill(0.75);
     expect((await client.refreshKeys(scheduled))[0]).to.include({ epoch: 1 });
     await fill(0.8 - 16_400 / capacity);
     await failure(client.refreshKeys(scheduled), "ERR_STREAM_FULL");
-    await failure(client.refreshKeys({ ...scheduled, schedule: "configured" }), "ERR_STREAM_FULL");
     expect((await client.refreshKeys({ keyIds: [keyId] }))[0]).to.include({ epoch: 2 });
   });
 

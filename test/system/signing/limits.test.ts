@@ -108,7 +108,7 @@ describe("signing limits on a cluster", function () {
         expect(key.policy).to.deep.include({ ...policy, dnssecAlgorithm: number });
         await expectRefusals(key, number);
         if (number !== 8 && number !== 15) return;
-        const [refreshed] = await client.refreshKeys({ keyIds: [key.keyId], without: ["bob"] });
+        const [refreshed] = await client.refreshKeys({ keyIds: [key.keyId] });
         expect(refreshed, refreshed?.failure).to.include({ epoch: 1 });
         await expectRefusals(key, number);
       });
