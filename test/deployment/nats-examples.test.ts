@@ -38,6 +38,20 @@ const single: NatsConfigInput = {
   provisioner: keys.provisioner,
   archivers: users("archiver"),
   systemUsers: users("system"),
+  agent: {
+    serverName: "nats",
+    user: { name: "agent-nats", nkey: "UAREPLACE2ME2BY2THE2KEY2OF2AGENTXXXXXXXXXXXXXXXXXXXXWJRI" },
+    receiptUser: {
+      name: "agent-receipts-nats",
+      nkey: "UAREPLACE2ME2BY2THE2KEY2OF2RECEIPTSXXXXXXXXXXXXXXXXXW6H6",
+    },
+    pidFile: "/var/lib/nats/nats-server.pid",
+    probe: "_INBOX_agent-nats.loaded.DIGEST",
+    nodes: ["n1"],
+    formerNodes: [],
+    createsStreams: false,
+    isUnlocked: false,
+  },
 };
 
 const servers = ["nats-1", "nats-2", "nats-3"];
@@ -46,6 +60,7 @@ function clusterServer(serverName: string): NatsConfigInput {
   return {
     ...single,
     serverName,
+    agent: { ...single.agent, serverName },
     syncAlways: true,
     cluster: {
       name: "thsm",

@@ -66,6 +66,11 @@ for (const release of ["0.1.0", "0.2.0"]) {
       expect(existsSync(join(dir, "agent.create-streams"))).to.equal(false);
     });
 
+    it("accepts a permission that this release no longer grants, and drops it", async () => {
+      await install(original.replace('"$JS.API.INFO"', '$&\n"thsm.v1.former"'));
+      expect(await readFile(join(dir, "server.conf"), "utf8")).to.not.include("thsm.v1.former");
+    });
+
     it("copies a manually raised max_file limit into agent.toml", async () => {
       await install(original.replaceAll(/max_file: \d+/g, "max_file: 7GB"));
       expect((await readAgentConfig(join(dir, "agent.toml"))).storage).to.equal(7 * 2 ** 30);
@@ -74,10 +79,7 @@ for (const release of ["0.1.0", "0.2.0"]) {
     it("shows manual edits that it cannot keep, and leaves the file unchanged", async () => {
       const edits = {
         "- max_connections: 999": original.replace("max_connections: 256", "max_connections: 999"),
-        '- "$JS.API.STREAM.UPDATE.THSM_REQ"': original.replace(
-          '"$JS.API.INFO"',
-          '$&\n"$JS.API.STREAM.UPDATE.THSM_REQ"',
-        ),
+        '- "thsm.v1.own"': original.replace("subscribe: {", '$&\ndeny: [\n"thsm.v1.own"\n]'),
         "+ { nkey": original.replace(/# node n2\n[^]*?\} \}/, ""),
         "- { user: me, password: …\n": `${original}{ user: me, password: secret }\n`,
       };

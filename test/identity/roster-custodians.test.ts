@@ -13,7 +13,6 @@ import { otherCustodiansText } from "../../src/keys/other-custodians.js";
 import { refusalOf } from "../../src/node/keys/roster-review.js";
 import { failure } from "../support/errors.js";
 import { adding, advance, rosterCluster, stepOf, type Change } from "../support/rosters.js";
-import { missingFeatures } from "../../src/deployment/feature-state.js";
 
 const custodian = (name: string): Custodian => ({
   name,
@@ -40,12 +39,8 @@ describe("the custodians in a roster", () => {
     expect(clusterWith(terms(""), terms("ab")).keys).to.deep.include(terms(""));
     const cluster = clusterWith({}, terms("ab"));
     expect(cluster.keys).to.deep.include(terms("ab"));
-    expect(missingFeatures({ role: "node", cluster, files: {} })).to.include("rosterCustodians");
     advance(adopt(cluster, terms("cde", 3)), { retire: ["eve"] });
     expect(cluster.keys).to.deep.include(terms("cde", 3));
-    expect(missingFeatures({ role: "node", cluster, files: {} })).to.not.include(
-      "rosterCustodians",
-    );
   });
 
   it("are covered by the first roster's hash, and written to cluster.toml", () => {
@@ -128,6 +123,16 @@ describe("the custodians in a roster", () => {
     const next = cluster.roster!.preview(proposalFor(cluster.roster!, change));
     const own = { cluster, destroyDelaySeconds: 0, now: () => 0 };
     expect(refusalOf(own, next.change!)).to.include("custodian c");
+  });
+
+  it("are not needed in the settings of a new member if the cluster has no [keys]", () => {
+    const settings = { destroyDelayDays: 7 };
+    const refusalIn = (cluster: Cluster): string | undefined => {
+      const next = cluster.roster!.preview(proposalFor(cluster.roster!, { settings }));
+      return refusalOf({ cluster, destroyDelaySeconds: 0, now: Date.now }, next.change!);
+    };
+    expect(refusalIn(rosterCluster({ keys: undefined } as object))).to.equal(undefined);
+    expect(refusalIn(clusterWith({}))).to.include("without the section [keys]");
   });
 
   it("are shown to the approvers with their whole fingerprints", () => {

@@ -7,7 +7,11 @@ import { fileURLToPath } from "node:url";
 import { connect } from "../../src/client/index.js";
 import { describeError } from "../../src/errors.js";
 import { run } from "../support/run.js";
-import { createWholeCluster } from "../../src/procedures/no-roster/index.js";
+import { writeConfigs } from "../../src/deployment/cluster-files.js";
+import { issueCertificates } from "../../src/deployment/cluster-certificates.js";
+import { writeClusterToml } from "../../src/deployment/roster-toml.js";
+import { createAllMembers } from "../../src/deployment/whole-cluster.js";
+import { startRoster } from "../../src/deployment/workstation.js";
 import { needs, root } from "../support/needs.js";
 
 const nodeProgram = fileURLToPath(new URL("../../programs/thsm-node.js", import.meta.url));
@@ -40,7 +44,7 @@ describe("a secret file that", function () {
 
   before(async () => {
     dir = mkdtempSync(join(tmpdir(), "thsm-secrets-"));
-    await createWholeCluster({
+    const { plan, parts } = await createAllMembers({
       dir,
       folderOf: ({ name }) => name,
       name: "c",
@@ -58,6 +62,16 @@ describe("a secret file that", function () {
     });
     const write = (file: string, text: string): void =>
       writeFileSync(join(dir, file), text, { mode: 0o600 });
+    const { rosters } = await startRoster(plan, parts);
+    const local = { name: "c", servers: ["tls://127.0.0.1:4222"], tlsCa: "ca.pem" };
+    for (const part of parts.filter(({ name }) => name === "n1" || name === "c1")) {
+      await writeConfigs(plan, [part]);
+      await writeClusterToml(join(dir, part.name), local, rosters);
+      for (const { file, cert, caFile, ca } of await issueCertificates(dir, part, false)) {
+        write(join(part.name, file), cert);
+        write(join(part.name, caFile), ca);
+      }
+    }
     mkdirSync(join(dir, "n1/data/keys"), { recursive: true, mode: 0o700 });
     write("n1/data/secret", "0".repeat(32));
     write(`n1/data/keys/${"0".repeat(32)}.share`, "THSMKS\0\u0001".padEnd(100));

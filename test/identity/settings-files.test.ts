@@ -64,6 +64,14 @@ describe("a file with settings", () => {
     }
   });
 
+  it("may have a retired setting, but no unknown one", async () => {
+    const own = 'version = 1\nname = "n1"\ncluster = "c"\nloginFile = "l"\ndataDir = "d"\n';
+    writeFileSync(path, `${own}multiKeyRequests = false\n`);
+    await readNodeConfig(path);
+    writeFileSync(path, `${own}multiKeyRequest = false\n`);
+    expect((await rejection(readNodeConfig(path), HsmError)).message).to.include("multiKeyRequest");
+  });
+
   it("that lacks a setting gives an error with the file's name and the setting", async () => {
     writeFileSync(path, "version = 1\n");
     const { message } = await rejection(readClientConfig(path), HsmError);

@@ -1,4 +1,4 @@
-/** @module The table of features and the servers' common settings, on a cluster whose services do not run. */
+/** @module The steps of `thsm cluster upgrade` and the servers' common settings, on a cluster whose services do not run. */
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -10,8 +10,6 @@ import { protectionsOf } from "../../src/node/config.js";
 import { rotatedStreams } from "../../src/streams/layout/eviction.js";
 import { limitsFor } from "../../src/streams/layout/settings.js";
 import { parseBundle } from "../../src/deployment/bundle.js";
-import { missingFeatures, readFeatureFacts } from "../../src/deployment/feature-state.js";
-import { features, serverSettingsFeature, type Feature } from "../../src/deployment/features.js";
 import type { HostRole } from "../../src/deployment/layouts.js";
 import { partLine, readPart } from "../../src/deployment/public-part.js";
 import {
@@ -20,13 +18,17 @@ import {
   stricter,
 } from "../../src/deployment/server-settings.js";
 import { openWorkstation, saveWorkstation } from "../../src/deployment/workstation.js";
-import { RosterChange } from "../../src/identity/roster-change.js";
 import { createCluster } from "../../src/procedures/cluster/create.js";
 import {
-  requireNoOtherProposal,
-  stepsFor,
-  takeSteps,
-} from "../../src/procedures/cluster/upgrade.js";
+  clientSteps,
+  nodeSteps,
+  serverSteps,
+  workstationSteps,
+  type Observed,
+  type Step,
+} from "../../src/procedures/cluster/upgrade-steps.js";
+import { requireNoOtherProposal, takeSteps } from "../../src/procedures/cluster/upgrade.js";
+import { readCluster } from "../../src/identity/cluster.js";
 import { existingIdentity, generateIdentity } from "../../src/procedures/identity.js";
 import { findHosts } from "../../src/procedures/join/host.js";
 import { install } from "../../src/procedures/join/install.js";
@@ -34,9 +36,15 @@ import { review } from "../../src/procedures/join/review.js";
 import { setValue } from "../../src/procedures/join/set-value.js";
 import { changeRoster } from "../../src/procedures/roster/change.js";
 import { proposalOf } from "../../src/procedures/roster/proposal.js";
-import { releaseNeededFor } from "../../src/procedures/roster/releases.js";
+import { custodiansToPropose } from "../../src/procedures/cluster/keys-plan.js";
+import { unpack } from "../released/releases.js";
 import { failure } from "../support/errors.js";
 import { reservePort } from "../support/ports.js";
+
+const quiet = { findings: [], hasRoundTags: true, server: "2.15.4" } as unknown as Observed;
+const fit = { hasConstantTime: true, hasIdentityFile: false };
+const names = (steps: readonly Step[]): string[] =>
+  steps.map(({ name, obstacle }) => (obstacle === undefined ? name : `${name} is blocked`));
 
 describe("the management of a cluster's optional features and NATS server settings", function () {
   this.timeout(120_000);
@@ -48,7 +56,9 @@ describe("the management of a cluster's optional features and NATS server settin
     aud: "auditor",
   } as const);
   let dir: string, code: string | undefined;
-  const at = (...names: string[]): string => join(dir, ...names);
+  const at = (...path: string[]): string => join(dir, ...path);
+  const read = async (file: string) => parse(await readFile(at(file), "utf8"));
+  const members = () => readCluster(at("n1/cluster.toml"));
   const flags = (more: object) => ({ dir: at("admin"), token: [], retire: [], ...more });
 
   async function enroll(role: HostRole, name: string) {
@@ -76,18 +86,19 @@ describe("the management of a cluster's optional features and NATS server settin
       token: [{ name: "dns", clients: ["ns"] }],
       port: await reservePort(),
       syncAlways: true,
-      bundles: true,
     }));
     for (const [name] of hosts) await joinOn(name);
   });
   after(() => rm(dir, { recursive: true }));
 
   it("turns every feature on for every host of a new cluster", async () => {
-    for (const [name, role] of [...hosts, ["admin/workstation", "operator"] as const]) {
-      const facts = await readFeatureFacts(role, at(name));
-      const hasRoundTags = facts.cluster.keys?.roundTags === true;
-      expect(missingFeatures({ ...facts, hasRoundTags }), name).to.deep.equal([]);
-    }
+    const [{ plan }, cluster] = [await openWorkstation(at("admin")), await members()];
+    expect([
+      ...workstationSteps(plan, cluster, quiet),
+      ...serverSteps(await read("s1/agent.toml"), cluster, quiet),
+      ...nodeSteps(await read("n1/node.toml"), fit),
+      ...clientSteps(await read("ns/client.toml"), await read("ns/pkcs11d.toml"), quiet),
+    ]).to.deep.equal([]);
   });
 
   it("does not enroll a node over private keys, or repeat the line of one whose keys are gone", async () => {
@@ -116,32 +127,31 @@ describe("the management of a cluster's optional features and NATS server settin
     await writeFile(at("n2", "node.toml"), config);
   });
 
-  it("does not turn a feature on if it would stop a node from signing, or if a machine's release is too old", async () => {
-    const facts = {
-      ...(await readFeatureFacts("node", at("n1"))),
-      files: { "node.toml": { requireConstantTime: false } },
-    };
-    const stateWith = (hasConstantTime: boolean, ...older: string[]) =>
-      stepsFor({ ...facts, hasConstantTime }, () => older).find(
-        ({ feature }) => feature.name === "requireConstantTime",
-      )?.state;
-    expect([stateWith(true), stateWith(false), stateWith(true, "n2")]).to.deep.equal([
-      "here",
-      "blocked",
-      "blocked",
-    ]);
+  it("does not turn a feature on if the host could not run with it, or cannot tell", async () => {
+    const [node, agent] = [{ requireConstantTime: false }, { syncAlways: false }];
+    const client = { automaticBackups: true };
+    expect(
+      names([
+        ...nodeSteps(node, fit),
+        ...nodeSteps(node, { ...fit, hasConstantTime: false }),
+        ...serverSteps(agent, await members(), quiet),
+        ...serverSteps(agent, await members(), { ...quiet, server: "2.9.10" }),
+        ...clientSteps(client, undefined, { ...quiet, hasRoundTags: false }),
+        ...clientSteps(client, undefined, { findings: [] } as unknown as Observed),
+      ]),
+    ).to.deep.equal(
+      ["requireConstantTime", "syncAlways", "roundTags"].flatMap((one) => [
+        one,
+        `${one} is blocked`,
+      ]),
+    );
   });
 
   it("takes a missing line for the safe value, and asks about the two that give something up", async () => {
-    const missingIn = async (role: HostRole, name: string) => {
-      const facts = await readFeatureFacts(role, at(name));
-      const files = Object.fromEntries(Object.keys(facts.files).map((file) => [file, {}]));
-      return missingFeatures({ ...facts, files }, true);
-    };
-    expect(await missingIn("node", "n1")).to.deep.equal([]);
-    expect(await missingIn("server", "s1")).to.deep.equal([]);
-    expect(await missingIn("client", "ns")).to.deep.equal(["stayUnlocked", "automaticBackups"]);
-    const { cluster } = await readFeatureFacts("node", at("n1"));
+    const cluster = await members();
+    expect([...nodeSteps({}, fit), ...serverSteps({}, cluster, quiet)]).to.deep.equal([]);
+    const asked = clientSteps({}, {}, quiet).filter(({ weakens }) => weakens !== undefined);
+    expect(names(asked)).to.deep.equal(["stayUnlocked", "automaticBackups"]);
     expect(protectionsOf({}, cluster)).to.deep.equal({
       destroyDelayDays: 7,
       requireConstantTime: true,
@@ -159,28 +169,23 @@ describe("the management of a cluster's optional features and NATS server settin
   });
 
   it("lets evicting streams refuse only if they are archived, below half full, and safe to trim", async () => {
-    const own = await readFeatureFacts("server", at("s1"));
-    const three = { roster: own.cluster.roster, keys: own.cluster.keys, servers: ["a", "b", "c"] };
-    const stateWith = (last: object, more: object = {}) => {
+    const { roster } = await members();
+    const isOffered = (last: object, more: object = {}, servers = ["a", "b", "c"]): boolean => {
       const streams = rotatedStreams.map((stream, i) =>
         Object.assign({ stream, bytes: 49, maxBytes: 100 }, i === 2 && last),
       );
-      const files = { "agent.toml": { whenFull: "evict" } };
-      return stepsFor(
-        { ...own, cluster: three, files, streams, isArchived: true, ...more },
-        () => [],
-      ).find(({ feature }) => feature.name === "refuse")?.state;
+      const status = { ...quiet, streams, deadlines: [{ kind: "archive" }], ...more } as unknown as Observed;
+      const steps = serverSteps({ whenFull: "evict" }, { roster, servers }, status);
+      return names(steps).includes("refuse");
     };
+    expect([isOffered({}), isOffered({ deniesPurge: true }, {}, ["a"])]).to.not.include(false);
     expect([
-      stateWith({}),
-      stateWith({ deniesPurge: true }, { cluster: own.cluster }),
-    ]).to.deep.equal(["here", "here"]);
-    expect([
-      stateWith({ bytes: 50 }),
-      stateWith({ deniesPurge: true }),
-      stateWith({}, { isArchived: false }),
-      stateWith({}, { streams: undefined }),
-    ]).to.deep.equal(["blocked", "blocked", "blocked", "blocked"]);
+      isOffered({ bytes: 50 }),
+      isOffered({ deniesPurge: true }),
+      isOffered({}, { deadlines: [] }),
+      isOffered({}, { findings: [{ code: "archive-overdue" }] }),
+      isOffered({}, { streams: undefined }),
+    ]).to.not.include(true);
   });
 
   it("sizes the streams for two signings of a million delegations, unless the disk is too small", () => {
@@ -192,31 +197,6 @@ describe("the management of a cluster's optional features and NATS server settin
       (fittedStorage({ storage, keyStorage }, gibibytes * 2 ** 30)! - keyStorage) / 2 ** 30;
     expect([40, 32, 10, 1].map(fitted)).to.deep.equal([16, 8, 4, 2]);
     expect(fittedStorage({ storage: 2 ** 40, keyStorage }, 1), "a chosen size").to.equal(2 ** 40);
-  });
-
-  it("requires the newer release for a roster field that was added after 0.5.0, although the first roster already requires 0.5.0", async () => {
-    const { rosters } = await openWorkstation(at("admin"));
-    const table = features as Feature[];
-    table.push({
-      name: "later",
-      release: "0.10.0",
-      effect: "",
-      rosterFields: ["replaces"],
-      steps: [],
-    });
-    try {
-      expect(releaseNeededFor({ dealers: [] }, rosters)).to.equal(undefined);
-      expect(releaseNeededFor({ dealers: [], replaces: "n1" }, rosters)).to.equal("0.10.0");
-    } finally {
-      table.pop();
-    }
-  });
-
-  it("knows which release introduced each roster field that 0.3.0 lacks", () => {
-    const first =
-      "version predecessor nonce byHand add settings retire reinstate replaces loginUntil tokens quorum archiving";
-    const later = features.flatMap(({ rosterFields = [] }) => rosterFields);
-    expect(Object.keys(new RosterChange())).to.have.members([...first.split(" "), ...later]);
   });
 
   it("computes the same confirmation code for the bundle if servers.toml is missing", async () => {
@@ -260,14 +240,22 @@ describe("the management of a cluster's optional features and NATS server settin
 
   it("does not let thsm cluster upgrade replace a pending proposal", async () => {
     await proposalOf(await openWorkstation(at("admin")), [], flags({ quorum: 2 }));
-    const [host] = await findHosts(at("admin/workstation"));
-    await failure(takeSteps(host!, serverSettingsFeature.steps, 0), "ERR_CONFLICT");
+    const host = { role: "workstation", name: "workstation", dir: at("admin") } as const;
+    const steps = [{ name: "backupCopies", action: "", command: "cluster change" }] as const;
+    await failure(takeSteps(host, steps, 0), "ERR_CONFLICT");
     await proposalOf(await openWorkstation(at("admin")), [], flags({ backupCopies: false }));
     await failure(requireNoOtherProposal(at("admin"), []), "ERR_CONFLICT");
-    await requireNoOtherProposal(
-      at("admin"),
-      features.flatMap(({ steps }) => steps),
-    );
+    await requireNoOtherProposal(at("admin"), steps);
+  });
+
+  it("proposes the workstation's custodians if the roster has none", async () => {
+    await unpack("0.4.0-roster", at("old"), "ns/cluster.toml");
+    const old = await openWorkstation(at("old/admin"));
+    const [step] = workstationSteps(old.plan, { roster: old.rosters.at(-1), servers: [] }, quiet);
+    expect(step?.command).to.equal("cluster change --custodian-threshold 2");
+    const { custodians = [] } = (await custodiansToPropose(old, { custodianThreshold: 2 })) ?? {};
+    expect(custodians.map(({ name }) => name)).to.have.members(["one", "two", "three"]);
+    await failure(custodiansToPropose(old, { custodianThreshold: 4 }), "ERR_INVALID_ARGUMENT");
   });
 
   it("inserts a top-level setting above the tables of a TOML file", async () => {

@@ -11,11 +11,16 @@ import {
   readAgentConfig,
   writeAgentConfig,
 } from "../../src/deployment/agent-config.js";
+import { migrate } from "../../src/procedures/cluster/upgrade.js";
+import { caExpiry } from "../../src/procedures/cluster/renew.js";
+import { Authority } from "../../src/deployment/tls.js";
+import { dayMs } from "../../src/util/durations.js";
 import { freePort } from "../../src/procedures/dev/free-port.js";
 import { findHosts } from "../../src/procedures/join/host.js";
+import { requireRecommended } from "../../src/procedures/join/packaged-server.js";
 import { install } from "../../src/procedures/join/install.js";
 import { review, type Review, type ReviewOptions } from "../../src/procedures/join/review.js";
-import { changeRoster, migrate, synced, writeBundle } from "../../src/procedures/roster/change.js";
+import { changeRoster, synced, writeBundle } from "../../src/procedures/roster/change.js";
 import { proposalOf } from "../../src/procedures/roster/proposal.js";
 import { rebuildWorkstation, refreshBundle } from "../../src/procedures/roster/rebuild.js";
 import { bundleCode, parseBundle, type Bundle } from "../../src/deployment/bundle.js";
@@ -39,6 +44,7 @@ import type { IdentityKey } from "../../src/identity/identity-key.js";
 import { codeOfHash, proposalHash } from "../../src/identity/roster-change.js";
 import { readNodeConfig } from "../../src/node/config.js";
 import { packageFolder } from "../../src/package.js";
+import { unpack } from "../released/releases.js";
 import { programOf } from "../support/agents.js";
 import { failure } from "../support/errors.js";
 import { stepOf, type Change } from "../support/rosters.js";
@@ -74,12 +80,7 @@ describe("the installation of a host from a bundle with thsm join", function () 
     return part;
   }
 
-  async function create(
-    folder: string,
-    members = parts,
-    bundles = true,
-    dealerless = true,
-  ): Promise<void> {
+  async function create(folder: string, members = parts): Promise<void> {
     const token = [{ name: "dns", clients: ["alice"] }];
     await createCluster(members.map(partLine), {
       out: at(folder),
@@ -87,8 +88,6 @@ describe("the installation of a host from a bundle with thsm join", function () 
       token,
       port: await freePort(),
       syncAlways: true,
-      bundles,
-      dealerless,
     });
   }
 
@@ -504,29 +503,48 @@ describe("the installation of a host from a bundle with thsm join", function () 
   });
 
   it("refuses another cluster's bundle on a NATS server whose own cluster has no roster", async () => {
-    await create("old", parts, false);
-    await cp(at("old", "s1"), at("s1"), { recursive: true });
-    await create("other");
+    await unpack("0.6.0-no-roster", at("old"), "ns/cluster.toml");
+    await create("other", [...parts.slice(0, -1), await readPart(at("old/s1/s1.public.toml"))]);
     expect(
-      (await failure(reviewOn("s1", await bundleIn("other")), "ERR_CONFLICT")).message,
+      (await failure(reviewOn("old/s1", await bundleIn("other")), "ERR_CONFLICT")).message,
     ).to.include("another cluster");
   });
 
-  it("migrates a host to a first roster only if the roster has the members and tokens that the host knows, and no node's identity key is on the workstation", async () => {
-    await create("old", parts, false);
-    for (const host of ["n1", "n2"]) await cp(at("old", host), at(host), { recursive: true });
-    await writeFile(
-      at("n2", "cluster.toml"),
-      (await text("n2/cluster.toml")).replace(/clients = .*/, "clients = []"),
-    );
-    await cp(at("n3", "identity.json"), at("old", "n3", "identity.json"));
-    await failure(migrate(at("old"), {}), "ERR_INVALID_ARGUMENT");
-    await rm(at("old", "n3", "identity.json"));
-    await migrate(at("old"), {});
-    expect(await joinOn("n1", await bundleIn("old"))).to.match(/^MIGRATES.*operator workstation/);
-    expect(
-      (await failure(reviewOn("n2", await bundleIn("old")), "ERR_CONFLICT")).message,
-    ).to.include("only in the bundle: token dns=alice");
+  it("migrates a host to a first roster only if the roster has the members, tokens and custodians that the host knows, and no node's identity key is on the workstation", async () => {
+    await unpack("0.6.0-no-roster", at("old"), "ns/cluster.toml");
+    const edit = async (file: string, from: RegExp | string, to: string): Promise<void> =>
+      writeFile(at(file), (await text(file)).replace(from, to));
+    await edit("old/n2/cluster.toml", /clients = .*/, "clients = []");
+    await edit("old/n3/cluster.toml", 'name = "two"', 'name = "four"');
+    await cp(at("old/n3/identity.json"), at("old/admin/n3/identity.json"));
+    await failure(migrate(at("old/admin"), {}), "ERR_INVALID_ARGUMENT");
+    await rm(at("old/admin/n3/identity.json"));
+    await migrate(at("old/admin"), {});
+    const bundle = await bundleIn("old/admin");
+    expect(await joinOn("old/n1", bundle)).to.match(/^MIGRATES.*operator workstation/);
+    for (const [host = "", difference = ""] of [
+      ["old/n2", "only in the bundle: token dns=ns"],
+      ["old/n3", "only here: custodian four"],
+    ])
+      expect((await failure(reviewOn(host, bundle), "ERR_CONFLICT")).message).to.include(
+        difference,
+      );
+  });
+
+  it("requires a recommended release of the nats-server that it starts", async () => {
+    for (const version of ["2.14.11", "2.15.4", "2.16.0", "3.0.0"]) requireRecommended(version);
+    for (const version of ["", "2.9.10", "2.14.10", "2.15.3"])
+      await failure(() => requireRecommended(version), "ERR_CONFLICT");
+  });
+
+  it("warns at a renewal if the CA expires before the certificates", async () => {
+    expect(await caExpiry(at("admin"))).to.deep.equal([]);
+    const { now } = Date;
+    Date.now = () => now() - (30 * 365 - 824) * dayMs;
+    const { cert } = Authority.create("old").pem;
+    Date.now = now;
+    await writeFile(at("admin/ca/ca.crt"), cert);
+    expect((await caExpiry(at("admin"))).join()).to.match(/the CA expires on .* --new-ca/);
   });
 
   describe("after thsm cluster rebuild has replaced a lost workstation", () => {
@@ -635,8 +653,9 @@ describe("the installation of a host from a bundle with thsm join", function () 
     });
 
     it("warns on a client if new members would get a different default threshold for the keys that they deal", async () => {
-      await create("dealt", parts, true, false);
-      for (const host of ["n1", "alice"]) await joinOn(host, await bundleIn("dealt"));
+      const { keys: _, ...plan } = admin.plan;
+      await saveWorkstation({ ...admin, plan });
+      for (const host of ["n1", "alice"]) await joinOn(host, await bundleIn("admin"));
       const config = await text("alice/client.toml");
       await writeFile(
         at("alice", "client.toml"),
@@ -644,8 +663,9 @@ describe("the installation of a host from a bundle with thsm join", function () 
       );
       await rebuild("new", "n1", copyOn("n1"));
       expect(await joinOn("alice", await bundleIn("new"))).to.match(
-        /SETTINGS +DIFFER.*threshold of 3.*threshold of 2/s,
+        /SETTINGS +DIFFER.*threshold of at least 3.*threshold of at least 2/s,
       );
+      expect((await bundleIn("new")).file.settings).to.not.have.property("keys");
     });
 
     it("refuses to rebuild from another cluster's bundle, and a node refuses a bundle that was rebuilt from an outdated roster", async () => {
@@ -656,13 +676,6 @@ describe("the installation of a host from a bundle with thsm join", function () 
       await rebuild("new", "aud", copyOn("aud"));
       await failure(reviewOn("n1", await bundleIn("new")), "ERR_CONFLICT");
     });
-  });
-
-  it("sets no list of permitted dealers in a cluster without a [keys] section, where every key needs a dealer", async () => {
-    const flags = `--bundles --no-dealerless --name zones --token dns=alice`.split(" ");
-    await runThsm(["cluster", "create", "--out", at("plain"), ...flags, ...parts.map(partLine)]);
-    const change = ["cluster", "change", "--dir", at("plain"), "--by-hand", "--dealers", "alice"];
-    expect((await runThsm(change)).text).to.include("--dealerless before --dealers");
   });
 
   it("shows and installs a new cluster's list of permitted dealers", async () => {

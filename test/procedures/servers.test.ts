@@ -93,8 +93,6 @@ describe("a change of the NATS servers", function () {
       token,
       port,
       syncAlways: true,
-      bundles: true,
-      dealerless: true,
     });
     admin = { ...(await openWorkstation(at("admin"))), reached: "single" };
     const parts = [...admin.parts, s2, s3];

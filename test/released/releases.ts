@@ -7,10 +7,8 @@ import { succeed } from "../support/run.js";
 
 /** Each has stored a development cluster. */
 export const releases: readonly string[] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"];
-/** These have also stored a production cluster, as `RELEASE-roster`. */
+/** These have also stored a production cluster, `RELEASE-roster`. So are `0.6.0-no-roster` and `0.6.0-no-keys`. */
 export const releasesWithRoster: readonly string[] = releases.slice(releases.indexOf("0.3.0"));
-/** Production clusters of the two kinds that 0.6.0 was the last to create. The first has rotated its audit log. */
-export const olderKinds = ["0.6.0-no-roster", "0.6.0-no-keys"] as const;
 /** These archives have a state file beside each key's backups. */
 export const archivesWithStateFiles: readonly string[] = ["0.5.0", "0.5.0-roster"];
 export const releasedFolder: string = join(packageFolder, "test/released");

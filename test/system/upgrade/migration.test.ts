@@ -1,93 +1,148 @@
-/** @module A production cluster of the previous release gets its first roster while Knot signs. */
-import { cp } from "node:fs/promises";
+/** @module The stored clusters without a roster and without `[keys]` follow docs/install/upgrade.md. */
+import { existsSync } from "node:fs";
+import { join } from "node:path";
 import { expect } from "chai";
+import type { ClusterStatus } from "../../../src/diagnosis/index.js";
 import { packageFolder } from "../../../src/package.js";
 import { previous, previousBuild } from "../../released/releases.js";
-import type { Knot } from "../../support/knot.js";
-import { needs, releasedBuild, slow } from "../../support/needs.js";
+import { eventually } from "../../support/eventually.js";
+import { Machines } from "../../support/joined-cluster.js";
+import { needs, releasedBuild } from "../../support/needs.js";
+import { run, succeed } from "../../support/run.js";
 import { procedure } from "../../support/steps.js";
-import { hosts, Machines, nodes, servers } from "../../support/joined-cluster.js";
-import { convert } from "./conversion.js";
+import {
+  expectSigning,
+  finishUpgrade,
+  nodes,
+  rehearseRestore,
+  startAll,
+  startStored,
+  unpackStored,
+  upgradeOn,
+} from "./stored-cluster.js";
+import { untilNoneRepublishes } from "./workstation.js";
 
-needs(releasedBuild(previous.commit), slow).describe(
-  `the migration of a ${previous.version} cluster to a roster`,
-  suite,
-);
+const hashes = { p256: "sha256", p384: "sha384", ed: null, rsa: "sha256" };
 
-function suite(this: Mocha.Suite): void {
-  this.timeout(900_000);
+async function expectAllSigning(machines: Machines): Promise<void> {
+  for (const [key, hash] of Object.entries(hashes)) await expectSigning(machines, key, hash);
+}
+
+async function findings(machines: Machines): Promise<string[]> {
+  const operator = machines.at("admin/workstation/operator.toml");
+  const { stdout } = await machines.thsm("--json", "status", "--as", operator);
+  return (JSON.parse(stdout.toString()) as ClusterStatus).findings.map(({ code }) => code);
+}
+
+async function expectWhole(machines: Machines): Promise<void> {
+  await machines.ok("key", "refresh", "--all");
+  await expectAllSigning(machines);
+  await rehearseRestore(machines.root.env, machines.at("kept"), machines.at("ns-state/backup"));
+  await machines.ok("audit", "archive", "--now");
+  expect(await machines.ok("audit", "verify")).to.match(/^0 findings/m);
+}
+
+describe("a production cluster without a roster, whose audit log was rotated,", function () {
+  this.timeout(300_000);
   const step = procedure();
-  let machines: Machines, knot: Knot;
-
-  before(async () => {
-    machines = Object.assign(new Machines(), { build: previousBuild });
-    await machines.create(false);
-    for (const name of hosts) {
-      await cp(machines.at("admin", name), machines.at(name), { recursive: true });
-      const file = servers.includes(name)
-        ? "server.conf"
-        : nodes.includes(name)
-          ? "node.toml"
-          : name === "aud"
-            ? "auditor.toml"
-            : "client.toml";
-      await machines.edit(
-        `${name}/${file}`,
-        /\/var\/lib\/(nats|thsm-pkcs11d|thsm)/g,
-        machines.at(`${name}-state`),
-      );
-      await machines.edit(`${name}/${file}`, /\/etc\/nats/g, machines.at(name));
-      await machines.edit(`${name}/${file}`, /^http: .*/m, "");
-    }
-    await Promise.all(servers.map((name) => machines.start(name, false)));
-    await machines.ok("provision", "--dir", machines.at("admin"), "--wait", "120");
-    await Promise.all([...nodes, "client"].map((name) => machines.start(name)));
-    knot = await machines.startKnot();
-  });
+  let machines: Machines;
+  before(() => unpackStored((machines = new Machines()), "0.6.0-no-roster"));
   after(() => machines.root.close());
 
-  step("causes no signature to fail", async () => {
-    machines.build = packageFolder;
-    await knot.whileSigning(async () => {
-      const { text } = await machines.change("--roster", "--archiving", "aud");
-      const code = /^code: (.*)$/m.exec(text)?.[1] ?? expect.fail(text);
-      for (const name of hosts) {
-        await machines.join(name, code);
-        await machines.start(name);
-        if (servers.includes(name)) await machines.status(/^SIGNING WORKS.*servers: 3 of 3/);
-      }
-    });
+  step("has members that refuse to start, change nothing, and name the command", async () => {
+    const script = "find . -type f -exec sha256sum {} + | sort";
+    const files = async () => (await succeed("sh", ["-c", script], { cwd: machines.at() })).text;
+    await machines.edit("ns/pkcs11d.toml", /\/run\/thsm/, machines.at("ns"));
+    const before = await files();
+    for (const [program = "", ...words] of [
+      ["thsm-node", "--config", "n1/node.toml"],
+      ["thsm-pkcs11d", "--config", "ns/pkcs11d.toml"],
+      ["thsm", "key", "list"],
+      ["thsm", "audit", "verify"],
+      ["thsm", "cluster", "change", "--dir", "admin", "--retire", "n1"],
+      ["thsm", "cluster", "renew", "--dir", "admin"],
+      ["thsm", "cluster", "provision", "--dir", "admin"],
+    ]) {
+      const file = join(packageFolder, `dist/programs/${program}.js`);
+      const options = { cwd: machines.at(), env: machines.root.env };
+      const { code, text } = await run(process.execPath, [file, ...words], options);
+      expect(code, text).to.equal(2);
+      expect(text).to.match(/has no roster: run thsm cluster upgrade.*ERR_INVALID_CONFIG/);
+    }
+    for (const host of ["admin", "s1", "n1"]) {
+      const { code, text } = await upgradeOn(machines, host);
+      expect(code, text).to.equal(3);
+      expect(text).to.match(/^ +roster:/m);
+    }
+    expect(await files()).to.equal(before);
   });
 
-  step(
-    "lets the streams turn NATS republishing off and then eviction on, without a failed signature",
-    () => knot.whileSigning(() => convert(machines)),
-  );
+  step("can still audit its export offline", async () => {
+    await machines.ok("audit", "verify", "--offline", machines.at("kept/rotation"));
+  });
 
-  step(
-    "leaves a cluster that can change its roster, and still runs the earlier release's commands",
+  step("signs after thsm cluster upgrade, and thsm join on each machine", async () => {
+    const { text } = await upgradeOn(machines, "admin", "--yes");
+    const code = /^code: (.*)$/m.exec(text)?.[1] ?? expect.fail(text);
+    for (const host of ["s1", ...nodes, "ns", "aud", "op"]) await machines.join(host, code);
+    await startAll(machines);
+    await expectAllSigning(machines);
+    await untilNoneRepublishes(machines);
+  });
+
+  step("continues the rotation's export as its archive, and has no step left", async () => {
+    await machines.ok("audit", "archive", "--import", machines.at("kept/rotation"));
+    await finishUpgrade(machines);
+  });
+
+  step("refreshes its keys, opens its backups, and has a clean audit log", () =>
+    expectWhole(machines),
+  );
+});
+
+describe("a production cluster without [keys], whose keys a client has dealt,", function () {
+  this.timeout(300_000);
+  const step = procedure();
+  let machines: Machines;
+  before(() => startStored((machines = new Machines()), "0.6.0-no-keys"));
+  after(() => machines.root.close());
+
+  needs(releasedBuild(previous.commit)).it(
+    `agrees with a node of release ${previous.version}, and signs with it`,
     async () => {
-      const change = ["--token", "other=client"];
-      const { text } = await machines.change(...change, "--wait", "0");
-      await knot.whileSigning(() =>
-        machines.approve(/^code: (.*)$/m.exec(text)![1]!, nodes.slice(0, 3)),
-      );
-      const admin = ["--dir", machines.at("admin")];
-      const key = ["--token", "other", "new"];
-      for (const command of [
-        ["cluster", "change", ...admin, ...change],
-        ["cluster", "renew", ...admin],
-        ["provision", ...admin],
-        ["key", "generate", "--token", "other", "--label", "new", "--algorithm", "ed25519"],
-        ["key", "refresh", ...key],
-        ["sign", "--token", "other", "--key", "new", machines.bundle],
-        ["key", "destroy", ...key],
-        ["audit", "export", machines.at("export")],
-        ["audit", "archive", "--now"],
-        ["audit", "verify"],
-      ]) {
-        await machines.ok(...command);
+      machines.build = previousBuild;
+      await machines.start("n3").finally(() => (machines.build = packageFolder));
+      try {
+        await expectAllSigning(machines);
+        expect((await findings(machines)).join()).to.not.include("differs");
+      } finally {
+        await machines.start("n3");
       }
     },
   );
-}
+
+  step("gives its ECDSA keys round tags, and has no step left", async () => {
+    expect(await findings(machines)).to.include("key-lacks-tags");
+    await finishUpgrade(machines);
+    expect(await findings(machines)).to.not.include("key-lacks-tags");
+  });
+
+  step("refreshes its keys, opens its backups, and has a clean audit log", () =>
+    expectWhole(machines),
+  );
+
+  step("admits a new node, which agrees with the others", async () => {
+    const changing = machines.change(
+      "--wait",
+      "0",
+      await machines.identity("node", "n4", "--line"),
+    );
+    expect((await changing).code).to.equal(0);
+    const code = (await machines.codeOn("n4"))!;
+    await Promise.all([machines.join("n4", code), machines.approve(code, nodes)]);
+    await machines.start("n4");
+    await eventually("the roster", () => existsSync(machines.at("s1/cluster.roster-3.json")));
+    await machines.status(/^SIGNING WORKS; nodes: 4 of 4/);
+    expect((await findings(machines)).join()).to.not.include("differs");
+  });
+});

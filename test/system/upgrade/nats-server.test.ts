@@ -63,13 +63,7 @@ needs(need(debians !== "" && packaged !== "", "nats-server 2.9 and 2.15")).descr
       site.binary = packaged;
       await restart();
       await sign();
-      await succeeds(
-        "alice/client.toml",
-        "audit",
-        "verify",
-        "--auditor",
-        site.at("aud/auditor.toml"),
-      );
+      await succeeds("alice/client.toml", "audit", "verify", "--as", site.at("aud/auditor.toml"));
     });
 
     step("is reported by thsm doctor until it is configured to sync writes to disk", async () => {

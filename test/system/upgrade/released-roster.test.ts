@@ -12,8 +12,15 @@ import {
 import { eventually } from "../../support/eventually.js";
 import { Machines } from "../../support/joined-cluster.js";
 import { needs, releasedBuild, slow } from "../../support/needs.js";
-import { convert, streamsThat, withWorkstation } from "./conversion.js";
-import { expectSigning, nodes, startStored } from "./stored-cluster.js";
+import {
+  expectSigning,
+  finishUpgrade,
+  rehearseRestore,
+  startAll,
+  startStored,
+  upgradeOn,
+} from "./stored-cluster.js";
+import { untilNoneRepublishes } from "./workstation.js";
 
 for (const release of releasesWithRoster) {
   needs(!releasesInGate.includes(release) && slow).describe(
@@ -31,7 +38,7 @@ function opens(suite: Mocha.Suite, release: string): void {
 
   before(async () => {
     machines = new Machines();
-    await startStored(machines, release);
+    await startStored(machines, `${release}-roster`);
   });
   after(() => machines.root.close());
 
@@ -58,7 +65,7 @@ function opens(suite: Mocha.Suite, release: string): void {
     await writeFile(ksr, `${bundles.join("")};; KeySigningRequest 1.0 generated at now\n`);
     await machines.ok("ceremony", "plan", ksr, "--sign", "ksk", "--dir", dir);
     for (const approver of ["a1", "a2"])
-      await machines.ok("approver", "approve", dir, "--key", kept(approver), "--yes");
+      await machines.ok("ceremony", "approve", dir, "--key", kept(approver), "--yes");
     await machines.ok("ceremony", "sign", dir, "-o", skr);
     expect(await readFile(skr, "utf8")).to.match(/RRSIG\s+DNSKEY 15/);
   }
@@ -73,7 +80,8 @@ function opens(suite: Mocha.Suite, release: string): void {
   it("can adopt a further roster", async () => {
     const { text } = await machines.change("--token", "third=ns", "--wait", "0");
     await machines.approve(/^code: (.*)$/m.exec(text)?.[1] ?? expect.fail(text), ["n1", "n2"]);
-    await eventually("the agent's copy", () => existsSync(machines.at("s1/cluster.roster-3.json")));
+    const file = `s1/cluster.roster-${/^roster (\d+):/m.exec(text)?.[1]}.json`;
+    await eventually("the agent's copy", () => existsSync(machines.at(file)));
   });
 
   it("verifies and continues its archive", async () => {
@@ -82,22 +90,32 @@ function opens(suite: Mocha.Suite, release: string): void {
     expect(existsSync(machines.at("aud-state/000002"))).to.equal(true);
   });
 
-  if (release === "0.3.0") {
-    it("turns NATS republishing off for its streams, turns it on again on request, and can turn eviction on", async () => {
-      await convert(machines, ["s1"]);
-      await machines.ok("agent", "set", "--republish", "--config", machines.at("s1/agent.toml"));
-      await withWorkstation(machines, (connection) =>
-        eventually(
-          "streams that republish",
-          async () => (await streamsThat(connection, (one) => one.republish)).length === 3,
-          60_000,
-        ),
-      );
-      const doctor = await machines.thsm("doctor", "--config", machines.at("aud/auditor.toml"));
-      expect(doctor.text).to.include("note: the streams still republish");
-    });
-    return;
-  }
+  it("has the features of a new cluster once thsm cluster upgrade is confirmed, and a clean audit log", async () => {
+    const read = (file: string): Promise<string> => readFile(machines.at(file), "utf8");
+    const agent = ["--config", machines.at("s1/agent.toml")];
+    await machines.ok("agent", "set", "--retention", "365d", ...agent);
+    await machines.edit("n2/node.toml", /(?<=^destroyDelayDays = ).*/m, "0");
+    for (const flags of [[], ["--yes", "--dry-run"], ["--yes", "--skip", "destroyDelayDays"]]) {
+      expect((await upgradeOn(machines, "n2", ...flags)).code).to.equal(3);
+      expect(await read("n2/node.toml")).to.include("destroyDelayDays = 0");
+    }
+    await finishUpgrade(machines);
+    await untilNoneRepublishes(machines);
+    expect(await read("n2/node.toml")).to.include("destroyDelayDays = 7");
+    const { nats } = JSON.parse(await read("admin/cluster.bundle")) as { nats: object };
+    expect(nats).not.to.have.property("whenFull");
+    if (release !== "0.6.0") expect(nats).to.include({ retention: "365d" });
+    expect(await read("s1/agent.toml")).to.not.include("evict");
+    expect(await read("s1/server.conf")).to.match(/^ *sync_interval: always/m);
+    await expectSigning(machines, "p256", "sha256");
+    await expectSigning(machines, "p384", "sha384");
+    expect(await machines.ok("audit", "verify")).to.match(/^0 findings/m);
+  });
+
+  if (release === "0.3.0") return;
+
+  it("has backups that its custodians' keys open", () =>
+    rehearseRestore(machines.root.env, kept(""), machines.at("ns-state/backup")));
 
   it("has a sealed node, which opens with its sealing key or its recovery passphrase", async () => {
     // A P-256 signature needs all three nodes.
@@ -121,8 +139,7 @@ function opens(suite: Mocha.Suite, release: string): void {
       await machines.ok("key", "refresh", "p384");
       const restart = async (build: string): Promise<void> => {
         machines.build = build;
-        await machines.start("s1");
-        await Promise.all(nodes.map((name) => machines.start(name)));
+        await startAll(machines);
       };
       try {
         await restart(previousBuild);

@@ -5,16 +5,20 @@
  */
 import { verify } from "node:crypto";
 import { mkdtempSync } from "node:fs";
-import { mkdir, readdir, readFile, rm } from "node:fs/promises";
+import { readdir, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
+import { connect } from "../../../src/client/index.js";
+import { readCluster } from "../../../src/identity/cluster.js";
 import { releases, releasesInGate, unpack } from "../../released/releases.js";
-import { eventually } from "../../support/eventually.js";
+import { sayAt } from "../../support/new-nodes.js";
 import { run, succeed, type Outcome } from "../../support/run.js";
 import { runThsm, succeedThsm } from "../../support/commands.js";
 import { needs, slow } from "../../support/needs.js";
+import { rehearseRestore } from "./stored-cluster.js";
 
 const thsm = fileURLToPath(new URL("../../../programs/thsm.js", import.meta.url));
 
@@ -88,23 +92,10 @@ for (const release of releases) {
       });
 
       it("can redeal its old keys, which keep their public keys", async () => {
-        // In the later archives, the key has changed its shares once before.
-        const epoch = release === "0.1.0" ? 1 : 2;
-        const redealt = use("key", "redeal", "zsk");
+        const redealt = use("key", "redeal", "zsk", "--reason", "upgraded");
         const nodes = join(dir, "cluster", "nodes");
-        for (const name of ["n1", "n2"]) {
-          const onNode = ["--config", join(nodes, name, "node.toml"), "--json", "node", "approve"];
-          const hash = await eventually(`a wish on ${name}`, async () => {
-            const shown = JSON.parse((await use(...onNode)).stdout.toString()) as {
-              redeals: { hash: string }[];
-            };
-            return shown.redeals[0]?.hash;
-          });
-          await use(...onNode, "--yes", hash);
-        }
-        expect((await redealt).stdout.toString()).to.include(
-          `epoch ${epoch}); no older share is left`,
-        );
+        for (const name of ["n1", "n2"]) await sayAt(join(nodes, name, "node.toml"), "upgraded");
+        expect((await redealt).stdout.toString()).to.include("no older share is left");
         expect((await use("key", "show", "zsk", "--pem")).stdout).to.deep.equal(
           await read("zsk.pem"),
         );
@@ -113,8 +104,34 @@ for (const release of releases) {
         await use("audit", "verify");
       });
 
-      it("can generate new keys beside the old keys", async () => {
-        await use("key", "generate", "--label", "new", "--bits", "1024");
+      it("has a roster, and nodes that generate new keys beside the old keys", async () => {
+        const members = await readCluster(join(dir, "cluster/nodes/n1/cluster.toml"));
+        expect(members.roster?.archiving).to.deep.equal(["auditor"]);
+        await use("key", "generate", "--label", "new", "--algorithm", "p256", "--dealerless");
+      });
+
+      it("signs again in a session that has paused, which the streams of 0.1.0 refused", async () => {
+        const client = await connect({ configFile: env["THSM_CONFIG"] ?? "" });
+        try {
+          await client.unlock(env["THSM_PIN"] ?? "");
+          const { keyId } = (await client.keys("dns")).find(({ label }) => label === "zsk")!;
+          const session = await client.openSession("dns", "test");
+          // A session reuses its subjects after a second.
+          for (const pauseMs of [0, 1500, 1500]) {
+            await delay(pauseMs);
+            const data = Buffer.alloc(32, pauseMs);
+            await session.sign({ keyId, encoding: "pkcs1v15", hash: "sha256", data });
+          }
+        } finally {
+          await client.close();
+        }
+      });
+
+      it("can refresh its old keys, which then sign, and leave a clean audit log", async () => {
+        await use("key", "refresh", "--all");
+        await use("sign", "--key", "zsk", "-o", kept("again"), kept("message"));
+        expect(await read("again")).to.deep.equal(await read("zsk.sig"));
+        await use("audit", "verify");
       });
 
       if (release === "0.1.0") return;
@@ -141,35 +158,8 @@ for (const release of releases) {
         expect(text).to.include("example.com");
       });
 
-      it("can refresh its old keys", async () => {
-        await use("key", "refresh", "ed");
-        await expectSigning("ed");
-      });
-
-      it("has backups that its custodians' keys open", async () => {
-        const exchange = join(dir, "exchange");
-        await mkdir(exchange);
-        let screen = "";
-        const restore = ["key", "restore", "--rehearse", "--exchange", exchange, kept("backup")];
-        const onScreen = (text: string): void => void (screen += text);
-        const rehearsal = succeedThsm(restore, { env, onScreen });
-        const approve = async (): Promise<void> => {
-          const fingerprint = await eventually(
-            "the fingerprint",
-            () => /fingerprint (.+)\n/.exec(screen)?.[1],
-          );
-          const [request = ""] = (await readdir(exchange)).filter((name) =>
-            name.endsWith(".request"),
-          );
-          for (const name of ["one", "three"]) {
-            const key = ["--key", kept(`custodians/${name}.custodian.key`)];
-            const code = ["--code-source", kept(`custodians/${name}.code`)];
-            const approved = ["--fingerprint", fingerprint, join(exchange, request)];
-            await use("custodian", "approve", ...key, ...code, ...approved);
-          }
-        };
-        await Promise.all([rehearsal, approve()]);
-      });
+      it("has backups that its custodians' keys open", () =>
+        rehearseRestore(env, kept(""), kept("backup")));
 
       it("still prints every JSON field of that release", async () => {
         const commands = await readdir(kept("json"));

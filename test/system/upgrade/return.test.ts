@@ -81,7 +81,7 @@ function returns(suite: Mocha.Suite, servers: readonly string[], nodes: readonly
       await install(packageFolder, hosts);
       await generate("rsa", "--bits", "1024");
       await machines.ok("key", "refresh", "ec");
-      await machines.ok("key", "destroy", "mixed", "--wait");
+      await machines.ok("key", "destroy", "mixed", "--wait", "--force");
       await machines.change("--quorum", `${nodes.length}`, "--wait", "0");
       const config = ["--config", machines.at("n1/node.toml")];
       const [hash = ""] = await eventually("the proposal", async () => {

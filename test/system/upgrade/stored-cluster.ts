@@ -1,15 +1,19 @@
-/** @module Starts a production cluster that a release has stored. Its PINs and keys are examples. */
+/** @module Opens a production cluster that a release has stored, as docs/install/upgrade.md says. Its PINs and keys are examples. */
 import { verify } from "node:crypto";
-import { readFile } from "node:fs/promises";
+import { existsSync } from "node:fs";
+import { mkdtemp, readdir, readFile } from "node:fs/promises";
+import { join } from "node:path";
 import { expect } from "chai";
 import { findNatsServer } from "../../../src/procedures/dev/programs.js";
 import { unpack } from "../../released/releases.js";
+import { succeedThsm } from "../../support/commands.js";
+import { eventually } from "../../support/eventually.js";
 import type { Machines } from "../../support/joined-cluster.js";
-import { succeed } from "../../support/run.js";
+import { succeed, type Outcome } from "../../support/run.js";
 
 export const nodes: readonly string[] = ["n1", "n2", "n3"];
 
-/** The stored certificates expire in 2029, and their CA in 2036. This keeps their keys, names and extensions. */
+/** The oldest stored certificates expire in 2029, and their CA in 2036. This keeps their keys, names and extensions. */
 async function extendCertificates(machines: Machines): Promise<void> {
   const ca = ["-CA", machines.at("admin/ca/ca.crt"), "-CAkey", machines.at("admin/ca/ca.key")];
   const members = [...nodes, "ns", "aud", "admin/workstation", "admin/provisioner"];
@@ -24,9 +28,9 @@ async function extendCertificates(machines: Machines): Promise<void> {
   }
 }
 
-export async function startStored(machines: Machines, release: string): Promise<void> {
-  await unpack(`${release}-roster`, machines.at(), "ns/cluster.toml");
-  await extendCertificates(machines);
+export async function unpackStored(machines: Machines, archive: string): Promise<void> {
+  await unpack(archive, machines.at(), "ns/cluster.toml");
+  if (/^0\.[34]/.test(archive)) await extendCertificates(machines);
   Object.assign(machines.root.env, {
     THSM_NATS_SERVER: findNatsServer(),
     THSM_PIN: "48291673",
@@ -34,13 +38,86 @@ export async function startStored(machines: Machines, release: string): Promise<
     THSM_AUDITOR_CONFIG: machines.at("aud/auditor.toml"),
     XDG_STATE_HOME: machines.at("xdg"),
   });
+}
+
+export async function startAll(machines: Machines): Promise<void> {
   await machines.start("s1");
   await Promise.all(nodes.map((name) => machines.start(name)));
 }
 
-export async function expectSigning(machines: Machines, key: string, hash: string): Promise<void> {
+export async function startStored(machines: Machines, archive: string): Promise<void> {
+  await unpackStored(machines, archive);
+  await startAll(machines);
+}
+
+export function upgradeOn(machines: Machines, host: string, ...flags: string[]): Promise<Outcome> {
+  return machines.thsm("cluster", "upgrade", "--dir", machines.at(host), ...flags);
+}
+
+/** Does what `thsm cluster upgrade` prints on each host, until no host has a step left. */
+export async function finishUpgrade(machines: Machines): Promise<void> {
+  await machines.ok("audit", "archive", "--now");
+  const hosts = ["admin", "ns", ...nodes, "s1"];
+  const flags = ["--yes", "--accept", "automaticBackups,stayUnlocked", "--wait", "0"];
+  for (const host of hosts) {
+    const { code, text } = await upgradeOn(machines, host, ...flags);
+    expect(code, text).to.be.oneOf([0, 3]);
+    const [, proposal] = /type the code ([\da-f ]{49})/.exec(text) ?? [];
+    if (proposal !== undefined) await machines.approve(proposal, nodes);
+    const movesIdentity = text.includes("run thsm node move-identity");
+    if (movesIdentity) {
+      await machines.stop(host);
+      await machines.ok("node", "move-identity", "--config", machines.at(host, "node.toml"));
+    }
+    // The client runs no daemon here.
+    if (movesIdentity || (text.includes("systemctl restart") && host !== "ns"))
+      await machines.start(host);
+  }
+  await machines.status(/^SIGNING WORKS; nodes: 3 of 3/);
+  for (const host of [...hosts, "aud"]) {
+    const { code, text } = await upgradeOn(machines, host, "--dry-run");
+    expect(code, text).to.equal(0);
+  }
+}
+
+/** `hash` is null for Ed25519. */
+export async function expectSigning(
+  machines: Machines,
+  key: string,
+  hash: string | null,
+): Promise<void> {
   const kept = (name: string): string => machines.at("kept", name);
-  await machines.ok("sign", "--key", key, "--hash", hash, "-o", kept("again"), kept("message"));
+  const hashing = hash === null ? [] : ["--hash", hash];
+  await machines.ok("sign", "--key", key, ...hashing, "-o", kept("again"), kept("message"));
   const [message, pem] = [await readFile(kept("message")), await readFile(kept(`${key}.pem`))];
   expect(verify(hash, message, pem, await readFile(kept("again"))), key).to.equal(true);
+}
+
+/** Two custodians, whose files are in `kept`, open the backups of a folder. */
+export async function rehearseRestore(
+  env: NodeJS.ProcessEnv,
+  kept: string,
+  backups: string,
+): Promise<void> {
+  const exchange = await mkdtemp(join(kept, "exchange-"));
+  let screen = "";
+  const restore = ["backup", "restore", "--rehearse", "--exchange", exchange, backups];
+  const onScreen = (text: string): void => void (screen += text);
+  const rehearsal = succeedThsm(restore, { env, onScreen });
+  const approve = async (): Promise<void> => {
+    const fingerprint = await eventually(
+      "the fingerprint",
+      () => /fingerprint (.+)\n/.exec(screen)?.[1],
+    );
+    const [request = ""] = (await readdir(exchange)).filter((name) => name.endsWith(".request"));
+    for (const name of ["one", "three"]) {
+      const [passphrase = ""] = [`${name}.passphrase`, `custodians/${name}.code`]
+        .map((file) => join(kept, file))
+        .filter((file) => existsSync(file));
+      const key = join(kept, `custodians/${name}.custodian.key`);
+      const own = ["--key", key, "--passphrase-source", passphrase, "--fingerprint", fingerprint];
+      await succeedThsm(["custodian", "approve", ...own, join(exchange, request)], { env });
+    }
+  };
+  await Promise.all([rehearsal, approve()]);
 }

@@ -14,7 +14,7 @@ import { needs, releasedBuild } from "../../support/needs.js";
 import { run } from "../../support/run.js";
 import { procedure } from "../../support/steps.js";
 import { guardKey, holdCeremony } from "../guards/guarded-key.js";
-import { streamsThat, withWorkstation } from "./conversion.js";
+import { streamsThat, withWorkstation } from "./workstation.js";
 import type { ClusterStatus } from "../../../src/diagnosis/index.js";
 
 const title = `an upgrade from release ${previous.version} while Knot signs`;
