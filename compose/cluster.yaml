@@ -1,8 +1,6 @@
 # Three NATS servers with their agents, five nodes, an archiving auditor, the PKCS#11 daemon and Knot. Each node has its
 # own network, which it shares only with the NATS servers, so members can communicate only through NATS. Each container
 # sees only its own directory of the deployment and its own volume. See docs/install/containers.md, “Container directories”.
-#
-# The conditions in the commands are for a directory from `thsm init`, which has no roster, agents or archive.
 name: threshold-hsm
 
 x-hardened: &hardened
@@ -22,10 +20,7 @@ x-hardened: &hardened
 x-nats: &nats
   <<: *hardened
   image: ${THSM_IMAGE_PREFIX:-localhost/threshold-hsm-}nats:latest
-  command:
-    - sh
-    - -c
-    - test -e /etc/nats/agent.toml || exec nats-server -c /etc/nats/server.conf; exec thsm-agent --supervise --config /etc/nats/agent.toml
+  command: [thsm-agent, --supervise, --config, /etc/nats/agent.toml]
   environment: { GOGC: "50" }
   networks: [bus, n1, n2, n3, n4, n5, client]
   healthcheck:
@@ -63,10 +58,7 @@ services:
 
   auditor:
     <<: *thsm
-    command:
-      - sh
-      - -c
-      - test -e /etc/thsm/auditor.public.toml || exec sleep infinity; exec thsm audit archive --auditor /etc/thsm/auditor.toml --every 60
+    command: [thsm, audit, archive, --as, /etc/thsm/auditor.toml, --every, "60"]
     # The home directory is the archive, which must not hold the snapshot of the receipts.
     environment: { XDG_CACHE_HOME: /tmp }
     networks: [bus]
@@ -76,17 +68,6 @@ services:
         "archive:/var/lib/thsm",
         "backups:/var/lib/thsm-backup",
       ]
-
-  # Creates the streams if there are no agents, and exits.
-  provision:
-    <<: *thsm
-    command:
-      - sh
-      - -c
-      - test ! -e /etc/thsm/provisioner.toml || exec thsm provision --config /etc/thsm/provisioner.toml --wait 120
-    restart: "no"
-    networks: [bus]
-    volumes: ["${THSM_DEPLOYMENT:-./deployment}/provisioner:/etc/thsm:ro"]
 
   n1:
     <<: *node
@@ -144,7 +125,7 @@ services:
       timeout: 5s
 
 networks:
-  # For the routes between the NATS servers, and for the provisioner, operators and auditors.
+  # For the routes between the NATS servers, and for operators and auditors.
   bus: { internal: true }
   n1: { internal: true }
   n2: { internal: true }

@@ -1,7 +1,5 @@
 # One NATS server with its agent, five nodes, an archiving auditor, the PKCS#11 daemon and Knot, for `compose/up --single`.
 # Each container sees only its own directory of the deployment and its own volume. See docs/install/containers.md, “Container directories”.
-#
-# The conditions in the commands are for a directory from `thsm init`, which has no roster, agent or archive.
 name: threshold-hsm
 
 x-hardened: &hardened
@@ -29,10 +27,7 @@ services:
   nats:
     <<: *hardened
     image: ${THSM_IMAGE_PREFIX:-localhost/threshold-hsm-}nats:latest
-    command:
-      - sh
-      - -c
-      - test -e /etc/nats/agent.toml || exec nats-server -c /etc/nats/server.conf; exec thsm-agent --supervise --config /etc/nats/agent.toml
+    command: [thsm-agent, --supervise, --config, /etc/nats/agent.toml]
     environment: { GOGC: "50" }
     volumes:
       - ${THSM_DEPLOYMENT:-./deployment}/nats:/etc/nats
@@ -46,27 +41,13 @@ services:
 
   auditor:
     <<: *node
-    command:
-      - sh
-      - -c
-      - test -e /etc/thsm/auditor.public.toml || exec sleep infinity; exec thsm audit archive --auditor /etc/thsm/auditor.toml --every 60
+    command: [thsm, audit, archive, --as, /etc/thsm/auditor.toml, --every, "60"]
     # The home directory is the archive, which must not hold the snapshot of the receipts.
     environment: { XDG_CACHE_HOME: /tmp }
     volumes:
       - ${THSM_DEPLOYMENT:-./deployment}/auditor:/etc/thsm
       - archive:/var/lib/thsm
       - backups:/var/lib/thsm-backup
-
-  # Creates the streams if there is no agent, and exits.
-  provision:
-    <<: *node
-    command:
-      - sh
-      - -c
-      - test ! -e /etc/thsm/provisioner.toml || exec thsm provision --config /etc/thsm/provisioner.toml --wait 120
-    restart: "no"
-    volumes:
-      - ${THSM_DEPLOYMENT:-./deployment}/provisioner:/etc/thsm:ro
 
   n1:
     <<: *node

@@ -20,10 +20,6 @@ deployment=$work/deployment
 zone=threshold.example
 export COMPOSE_PROJECT_NAME=$project THSM_DNS_ADDRESS=10.77.0.1:53
 
-if [ "$1" = init ]; then
-  say "thsm init"
-  logged node dist/programs/thsm.js init --dir "$deployment" --compose --host nats-1 nats-2 nats-3 --zone "$zone"
-fi
 say "compose/up --local"
 compose/up --local "$deployment" "$zone" >"$work/told" 2>"$work/log" || {
   tail -n 30 "$work/log" >&2
@@ -106,18 +102,16 @@ resolves
 say "all come back"
 logged podman start "$(container nats-2)" "$(container n2)" "$(container n4)"
 for node in n2 n4; do wait_log 60 "$node" 2 '"msg":"serving"'; done
-if [ "$1" = cluster ]; then
-  podman top "$(container nats-2)" args | grep 'thsm-agent --supervise' >/dev/null || fail "nats-2 has no agent"
-  podman exec "$(container auditor)" ls /var/lib/thsm/000001/receipt >/dev/null ||
-    fail "the auditor has archived nothing: $(podman logs "$(container auditor)" 2>&1)"
-  say "the certificates are renewed"
-  cp "$deployment/n1/cert.pem" "$work/cert.pem"
-  logged podman run --rm --pull never --network "${project}_bus" -v "$deployment/admin:/admin" \
-    localhost/threshold-hsm-thsm thsm cluster renew --dir /admin
-  timeout 120 sh -c 'while cmp -s "$0" "$1"; do sleep 1; done' "$deployment/n1/cert.pem" "$work/cert.pem" ||
-    fail "n1 has not stored its new certificate"
-fi
-podman exec "$(container auditor)" thsm audit verify --auditor /etc/thsm/auditor.toml >"$work/audit" 2>&1 || {
+podman top "$(container nats-2)" args | grep 'thsm-agent --supervise' >/dev/null || fail "nats-2 has no agent"
+podman exec "$(container auditor)" ls /var/lib/thsm/000001/receipt >/dev/null ||
+  fail "the auditor has archived nothing: $(podman logs "$(container auditor)" 2>&1)"
+say "the certificates are renewed"
+cp "$deployment/n1/cert.pem" "$work/cert.pem"
+logged podman run --rm --pull never --network "${project}_bus" -v "$deployment/admin:/admin" \
+  localhost/threshold-hsm-thsm thsm cluster renew --dir /admin
+timeout 120 sh -c 'while cmp -s "$0" "$1"; do sleep 1; done' "$deployment/n1/cert.pem" "$work/cert.pem" ||
+  fail "n1 has not stored its new certificate"
+podman exec "$(container auditor)" thsm audit verify --as /etc/thsm/auditor.toml >"$work/audit" 2>&1 || {
   cat "$work/audit" >&2
   fail "the audit found something"
 }

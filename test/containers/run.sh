@@ -2,7 +2,6 @@
 # Tries compose/ on a machine without an image registry, and needs root on Debian. Takes some minutes.
 #   run.sh              compose.yaml: one NATS server, images of compose/Containerfile on a base made by debootstrap
 #   run.sh cluster      cluster.yaml: what compose/up does in one command, and goes on while things are killed
-#   run.sh init         the same on a directory from `thsm init`, as earlier releases of compose/up made it
 #   KEEP=1              leave the images for the next run, which is then quicker
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -14,9 +13,9 @@ fi
 case ${1:-single} in
   single) script=single own=() ;;
   # With network, mounts and process ids of its own: nothing of it is seen outside, and all of it ends with it.
-  cluster | init) script=cluster own=(unshare --net --mount --pid --fork --kill-child --mount-proc) ;;
+  cluster) script=cluster own=(unshare --net --mount --pid --fork --kill-child --mount-proc) ;;
   *)
-    sed -n '2,6s/^# //p' "$0" >&2
+    sed -n '2,5s/^# //p' "$0" >&2
     exit 1
     ;;
 esac
@@ -26,7 +25,7 @@ flock --nonblock 9 || { echo "another run is under way" >&2; exit 1; }
 bin/setup --with-system --with-containers --with-nats-servers
 # In a process group of its own: the end of time, or a signal to us, reaches all that runs, and
 # the script's trap cleans up.
-timeout --kill-after=60 1200 "${own[@]}" bash "test/containers/$script.sh" "${1:-}" 9>&- &
+timeout --kill-after=60 1200 "${own[@]}" bash "test/containers/$script.sh" 9>&- &
 bounded=$!
 trap 'kill "$bounded"' INT TERM
 wait "$bounded" || wait "$bounded"

@@ -50,7 +50,7 @@ for node in n2 n4; do wait_log 60 "$node" 2 '"msg":"serving"'; done
 
 say "the auditor reads the history"
 wait_log 120 auditor 1 'its receipt is on THSM_KEY'
-podman exec "$(container auditor)" thsm audit verify --auditor /etc/thsm/auditor.toml >"$work/audit" 2>&1 || {
+podman exec "$(container auditor)" thsm audit verify --as /etc/thsm/auditor.toml >"$work/audit" 2>&1 || {
   cat "$work/audit" >&2
   fail "the audit found something"
 }

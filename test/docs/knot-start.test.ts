@@ -1,14 +1,13 @@
 /** @module One zone that waits for the cluster must not hold up Knot's start, or make systemd stop Knot. */
 import { readdirSync, readFileSync } from "node:fs";
 import { expect } from "chai";
-import { knotConfig } from "../../src/deployment/knot-files.js";
 
 describe("Knot's start-up, as our examples configure it,", () => {
   it("is asynchronous in every published configuration of a server", () => {
     const pages = readdirSync("docs", { recursive: true, encoding: "utf8" })
       .filter((name) => name.endsWith(".md"))
       .map((name) => readFileSync(`docs/${name}`, "utf8"));
-    const sections = [...pages, knotConfig("example", "dns")].flatMap(
+    const sections = [...pages, readFileSync("compose/create", "utf8")].flatMap(
       (text) => text.match(/^server:\n( .*\n)+/gm) ?? [],
     );
     expect(sections).to.have.length.of.at.least(4);

@@ -1,7 +1,6 @@
 /** @module With Knot's default of one thread, the cluster gets no batches, and signs a zone many times slower. */
 import { readdirSync, readFileSync } from "node:fs";
 import { expect } from "chai";
-import { knotConfig } from "../../src/deployment/knot-files.js";
 import { guidePolicyOf } from "../../tools/bench/guide-policy.js";
 import { ownBuild } from "../../tools/faults/build.js";
 
@@ -17,7 +16,7 @@ describe("the settings for Knot's signing threads", () => {
       .flatMap((entry) => (entry.isFile() ? `${entry.parentPath}/${entry.name}` : []))
       .filter((file) => file !== withoutZone);
     const texts = ["README.md", ...files].map((file) => readFileSync(file, "utf8"));
-    const policies = [...texts, knotConfig("example", "dns")]
+    const policies = texts
       .flatMap((text) => text.match(/^policy:\n( .*\n)+/gm) ?? [])
       .filter((policy) => policy.includes("keystore:"));
     expect(policies).to.have.length.of.at.least(6);

@@ -14,7 +14,6 @@ needs(slow, root).describe("the containers of compose/", () => {
   for (const [file, what] of [
     ["single", "lose two nodes"],
     ["cluster", "lose a NATS server, two nodes and the daemon"],
-    ["init", "lose the same without a roster"],
   ] as const) {
     it(`sign a zone, ${what}, sign it again, and leave a clean audit log`, async function () {
       this.timeout(1_300_000);
