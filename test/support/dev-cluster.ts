@@ -39,10 +39,6 @@ const mark = "THSM_E2E";
 export interface ClusterOptions {
   readonly parties?: number;
   readonly threshold?: number;
-  /** False leaves `[keys]` out, for tests of the dealer and of the refresh of release 0.2.0. */
-  readonly dealerless?: boolean;
-  /** False leaves `roundTags` out of `[keys]`, and newer fields out of the roster, as in a cluster that release 0.4.0 has created. */
-  readonly roundTags?: boolean;
   /** The public files of the custodians in `[keys]`. */
   readonly custodians?: readonly string[];
   /** Default: none. */
@@ -53,8 +49,6 @@ export interface ClusterOptions {
   readonly prepare?: (cluster: TestCluster) => Promise<unknown>;
   /** False for tests that do not use PKCS#11: `up` then leaves the daemon out. */
   readonly daemon?: boolean;
-  /** False only for tests of clusters without a roster. */
-  readonly roster?: boolean;
   /** False for tests whose NATS administrator edits server.conf, which the agent would undo. Nothing is archived then. */
   readonly agent?: boolean;
   /** False for tests of the recovery passphrase, which programs open only at the product's scrypt cost. */
@@ -117,10 +111,8 @@ export class TestCluster {
       threshold = 3,
       limits,
       prepare,
-      dealerless = true,
       custodians,
       daemon = true,
-      roster = true,
       agent = true,
       cheapPin = true,
     } = this.#options;
@@ -134,16 +126,14 @@ export class TestCluster {
       threshold,
       token: "dns",
       destroyDelayDays: this.#options.destroyDelayDays ?? 0,
-      keys: { dealerless, ...(custodians && { custodians }) },
+      keys: { dealerless: true, ...(custodians && { custodians }) },
       onStep,
       onCreated: async () => {
-        if (this.#options.roundTags === false) await removeRoundTags(this.dir);
         if (this.#options.pin !== undefined) await changePin(this.dir, this.#options.pin);
         await prepare?.(this);
       },
       daemon,
-      roster,
-      olderRoster: this.#options.roundTags === false,
+      roster: true,
       agent,
       port: await reservePort(),
       ...sizes,
@@ -306,14 +296,6 @@ export class TestCluster {
     const isOurs = environment.split("\0").includes(`${mark}=${this.root}`);
     if (!isOurs && !command.includes(this.root)) return undefined;
     return command === "" ? undefined : `${pid} ${command.replaceAll("\0", " ")}`;
-  }
-}
-
-async function removeRoundTags(dir: string): Promise<void> {
-  for (const name of await readdir(dir, { recursive: true })) {
-    if (!name.endsWith(".toml")) continue;
-    const text = await readFile(join(dir, name), "utf8");
-    await writeFile(join(dir, name), text.replace("roundTags = true\n", ""));
   }
 }
 
