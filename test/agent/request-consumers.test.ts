@@ -1,56 +1,29 @@
-/** @module What the agent of the stream's leader does to the consumers of THSM_REQ. NATS and the clock are simulated. */
+/** @module What the agent of the stream's leader does to the shared consumer of THSM_REQ. NATS and the clock are simulated. */
 import type { JetStreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
 import type { NatsConnection } from "nats";
-import { RequestConsumers, type ConsumerGoal } from "../../src/agent/request-consumers.js";
+import { RequestConsumers } from "../../src/agent/request-consumers.js";
 import { silentLogger } from "../../src/log.js";
-import { messageHeaders } from "../../src/streams/connection/headers.js";
 import { sharedConsumer } from "../../src/streams/layout/settings.js";
-import { signMessage } from "../../src/streams/wire/envelope.js";
-import { entryOf, keyOf, rosterCluster } from "../support/rosters.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 
-const nodes = ["n1", "n2", "n3"];
-const [previous, current] = ["0.4.0", "0.5.0-dev"];
-const cluster = rosterCluster({ node: nodes.map(entryOf), roster: { quorum: 2 } });
-
-describe("the agent's management of the nodes' NATS consumers of THSM_REQ", () => {
+describe("the agent's management of the shared consumer of THSM_REQ", () => {
   const clock = new VirtualClock();
   let present: Set<string>;
   let calls: string[];
   let leader: string;
   let shared: object | undefined;
-  /** Node → its release, and the node whose key signs its heartbeat, and that heartbeat's age. */
-  let running: Record<string, [software: string, signer?: string, ageMs?: number]>;
-  let goal: ConsumerGoal;
+  let mayLead: boolean;
   let keeper: RequestConsumers;
 
   beforeEach(() => {
     clock.install();
-    [present, calls, leader, shared, running] = [new Set(["nodes"]), [], "s1", {}, {}];
-    goal = { nodes, agents: [{ software: current }, { software: current }], mayLead: true };
+    [present, calls, leader, shared, mayLead] = [new Set(["nodes"]), [], "s1", {}, true];
     const connection = {
       info: { server_id: "run", server_name: "s1", version: "2.15.3" },
       request(subject: string, body: string) {
         if (subject.includes("STEPDOWN")) calls.push(`step down ${body}`);
         return Promise.resolve({ json: () => ({ consumers: [...present] }) });
-      },
-      subscribe(subject: string, { callback }: { callback: (...args: unknown[]) => void }) {
-        const node = subject.split(".").at(-1)!;
-        const [software, signer = node, ageMs = 0] = running[node] ?? [];
-        const counts = { beat: 1, queued: 0, activeKeys: 0 };
-        const body = {
-          version: 1,
-          node,
-          boot: "A".repeat(22),
-          ...counts,
-          software,
-          time: new Date(Date.now() - ageMs).toISOString(),
-        };
-        const message = signMessage(keyOf(signer), "", subject, body);
-        if (software)
-          callback(null, { subject, data: message.payload, headers: messageHeaders(message) });
-        return { unsubscribe: () => undefined };
       },
     } as unknown as NatsConnection;
     const manager = {
@@ -74,14 +47,14 @@ describe("the agent's management of the nodes' NATS consumers of THSM_REQ", () =
         },
       },
     } as unknown as JetStreamManager;
-    keeper = new RequestConsumers({ connection, manager, cluster, log: silentLogger });
+    keeper = new RequestConsumers({ connection, manager, log: silentLogger });
   });
 
   /** Returns the changes of that time. */
   async function run(seconds: number): Promise<string[]> {
     let passing: Promise<void> | undefined;
     for (let second = 0; second < seconds || passing; second++) {
-      if (second < seconds) passing ??= keeper.pass(goal).finally(() => (passing = undefined));
+      if (second < seconds) passing ??= keeper.pass(mayLead).finally(() => (passing = undefined));
       await clock.advance(1000);
     }
     return calls.splice(0);
@@ -92,34 +65,6 @@ describe("the agent's management of the nodes' NATS consumers of THSM_REQ", () =
     expect(await run(15)).to.deep.equal([]);
     leader = "s1";
     expect(await run(15)).to.deep.equal(["create nodes"]);
-  });
-
-  it("removes a node's own consumer after the node's upgrade, recreates it after a downgrade, and keeps a silent node's consumer", async () => {
-    for (const node of nodes) present.add(`node-${node}`);
-    running = { n1: [current], n2: [previous] };
-    expect(await run(5)).to.deep.equal(["remove node-n1"]);
-    running = { n1: [previous], n2: [current] };
-    expect(await run(15)).to.deep.equal(["create node-n1", "remove node-n2"]);
-  });
-
-  it("ignores a node's heartbeat that another node has signed", async () => {
-    present.add("node-n1");
-    running = { n1: [current, "n3"], n2: [previous, "n3"] };
-    expect(await run(40)).to.deep.equal([]);
-  });
-
-  it("ignores a replayed heartbeat", async () => {
-    running = { n1: [previous, "n1", 3_600_000] };
-    expect(await run(40)).to.deep.equal([]);
-  });
-
-  it("removes no consumer while a silent agent, or an agent of the previous release, might create the consumer again", async () => {
-    present.add("node-n1");
-    running = { n1: [current] };
-    for (const agents of [[{ software: current }, { software: previous }], undefined]) {
-      goal = { ...goal, agents };
-      expect(await run(40)).to.deep.equal([]);
-    }
   });
 
   const faults = {
@@ -148,9 +93,9 @@ describe("the agent's management of the nodes' NATS consumers of THSM_REQ", () =
   it("moves the shared consumer's leader to the stream's leader, at most once a minute and only if leader placement is on", async () => {
     const replicas = ["s1", "s3"].map((name) => ({ name, active: 1e6 }));
     shared = { cluster: { leader: "s2", replicas } };
-    goal = { ...goal, mayLead: false };
+    mayLead = false;
     expect(await run(15)).to.deep.equal([]);
-    goal = { ...goal, mayLead: true };
+    mayLead = true;
     expect(await run(55)).to.deep.equal(['step down {"placement":{"preferred":"s1"}}']);
     shared = { cluster: { leader: "s2", replicas: [replicas[0], { name: "s3", offline: true }] } };
     expect(await run(70)).to.deep.equal([]);

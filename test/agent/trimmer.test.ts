@@ -2,6 +2,7 @@
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { jetstreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
 import { connect, type NatsConnection } from "nats";
 import { sleepUnlessAborted } from "../../src/agent/session.js";
@@ -25,7 +26,7 @@ import { CheckpointResume } from "../../src/node/storage/checkpoint-resume.js";
 import { Checkpoints } from "../../src/node/storage/checkpoints.js";
 import { signClusterEvent } from "../../src/streams/wire/cluster-events.js";
 import { chainStart, signMessage, type SignedMessage } from "../../src/streams/wire/envelope.js";
-import { provision } from "../../src/streams/layout/provision.js";
+import { developmentLimits, streamSettings } from "../../src/streams/layout/settings.js";
 import { StreamReader } from "../../src/streams/access/read.js";
 import type { Archived } from "../../src/streams/wire/receipt-event.js";
 import { entryHash, witnessedTree } from "../../src/streams/topics/receipts.js";
@@ -106,9 +107,10 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
       auditor: ["aud", "aud2"].map(entryOf),
       roster: { quorum: 3, archiving: ["aud", "aud2"] },
     });
-    await provision(connection, { requests: 110_000, shares: 110_000, audit: 110_000 }, [], 1, {
-      isTrimmed,
-    });
+    const limits = { ...developmentLimits, requests: 110_000, shares: 110_000, audit: 110_000 };
+    const { streams } = await jetstreamManager(connection);
+    for (const { name = "", ...settings } of streamSettings(limits, 1))
+      await streams.add({ ...settings, name, ...(!isTrimmed && { deny_purge: true }) });
     const fillers = (stream: RotatedStream, subject: string): SignedMessage[] =>
       Array.from({ length: 200 }, (_, i) =>
         signMessage(keyOf("alice"), stream, `thsm.v1.${subject}`, { i }),

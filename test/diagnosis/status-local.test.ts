@@ -12,7 +12,7 @@ import { knotOf, openDnssecOf } from "../../src/diagnosis/host/token/application
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { userWith } from "../../src/process/users.js";
 import { commonOffsetMs } from "../../src/client/clocks.js";
-import { createWholeCluster } from "../../src/procedures/no-roster/index.js";
+import { createWholeCluster } from "../support/cluster-files.js";
 import { otherUsers, skipWithout } from "../support/needs.js";
 import { checkOwnHost } from "../../src/diagnosis/host-status.js";
 import { findingsIn, withHostFaults } from "../../src/diagnosis/cluster/machines.js";

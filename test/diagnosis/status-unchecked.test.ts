@@ -3,7 +3,7 @@ import { expect } from "chai";
 import { observe } from "../../src/diagnosis/cluster/observe.js";
 import {
   findingsOfStreams,
-  lookAtConsumers,
+  lookAtConsumer,
   lookAtStreams,
   type Asker,
 } from "../../src/diagnosis/cluster/streams.js";
@@ -35,11 +35,11 @@ describe("thsm status, when NATS does not answer some queries,", function () {
   it("reports the streams and consumers as unchecked if its login lacks the permission to query them", async () => {
     const asker = await start("operator");
     const seen = await lookAtStreams(asker, true);
-    expect(seen.views).to.deep.equal([]);
+    expect(seen.views.map(({ stream }) => stream)).to.deep.equal(["THSM_KEY"]);
     const [first] = findingsOfStreams(seen, [], true);
     expect(first?.code).to.equal("unchecked");
-    expect(first?.text).to.include("THSM_KEY").and.include("does not permit");
-    const { findings } = await lookAtConsumers(asker, "n1");
+    expect(first?.text).to.include("THSM_REQ").and.include("does not permit");
+    const findings = await lookAtConsumer(asker, "n1");
     expect(findings.map(({ code }) => code)).to.deep.equal(["unchecked"]);
   });
 

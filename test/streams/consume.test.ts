@@ -26,13 +26,12 @@ describe("a node whose consumer does not respond", () => {
     };
     const consuming = consume({
       connection,
-      stream: "THSM_REQ",
+      stream: "THSM_DEAL",
       consumer: nodeConsumer("n1"),
       log,
       signal: stop.signal,
       handle: () => undefined,
       ignore: () => undefined,
-      heartbeatMs: 500,
     });
     try {
       await eventually("a second pull", () => pulls > 1);

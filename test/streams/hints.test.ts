@@ -1,17 +1,14 @@
-/** @module Hints make readers prompt. They cost little, and one that NATS denies does no harm. */
-import { join } from "node:path";
+/** @module Hints make readers prompt, and cost little. */
 import { expect } from "chai";
 import type { NatsConnection } from "nats";
-import { silentLogger, type Logger } from "../../src/log.js";
-import { Denials } from "../../src/node/monitoring/denials.js";
-import { connectNats } from "../../src/streams/connection/connection.js";
+import { silentLogger } from "../../src/log.js";
+import { messageHeaders } from "../../src/streams/connection/headers.js";
 import { signMessage } from "../../src/streams/wire/envelope.js";
 import { StreamFollower } from "../../src/streams/access/follow.js";
-import { provision } from "../../src/streams/layout/provision.js";
 import { Publisher } from "../../src/streams/access/publish.js";
 import { StreamReader } from "../../src/streams/access/read.js";
 import { allKeys, storedSubject, type StreamName } from "../../src/streams/wire/subjects.js";
-import { startCluster, testLimits, type TestCluster } from "../support/cluster.js";
+import { startCluster, type TestCluster } from "../support/cluster.js";
 import { eventually } from "../support/eventually.js";
 
 describe("the notifications that tell a stream's readers of newly stored messages", () => {
@@ -20,8 +17,7 @@ describe("the notifications that tell a stream's readers of newly stored message
   let auditor: NatsConnection;
 
   before(async () => {
-    cluster = await startCluster({ nodes: ["n1", "n2"], isBare: true });
-    await provision(await cluster.connect("provisioner"), testLimits, [], 1, { isTrimmed: true });
+    cluster = await startCluster({ nodes: ["n1", "n2"] });
     auditor = await cluster.connect("aud");
     auditor.subscribe("thsm.v1.stored.>", {
       callback: (_, { subject, data }) =>
@@ -33,10 +29,10 @@ describe("the notifications that tell a stream's readers of newly stored message
   beforeEach(() => void (heard.length = 0));
 
   /** Like a short command, it disconnects right after the last acknowledgement. */
-  async function publish(name: string, subjects: string[], own?: TestCluster): Promise<void> {
+  async function publish(name: string, subjects: string[]): Promise<void> {
     const connection = await cluster.connect(name);
     const reader = new StreamReader(connection);
-    const publisher = new Publisher(connection, reader, name, undefined, own?.cluster);
+    const publisher = new Publisher(connection, reader, name);
     for (const subject of subjects) {
       const stream = `THSM_${subject.split(".")[0]?.toUpperCase()}` as StreamName;
       await publisher.publish(signMessage(cluster.key(name), stream, `thsm.v1.${subject}`, {}));
@@ -60,30 +56,6 @@ describe("the notifications that tell a stream's readers of newly stored message
     });
   }
 
-  it("are not sent in a cluster without a roster", async () => {
-    await publish("alice", ["key.first"], cluster);
-    await publish("alice", ["key.second"]);
-    await eventually("the hint", () => heard.length > 0);
-    expect(heard).to.deep.equal(["thsm.v1.stored.key.second SEQ"]);
-  });
-
-  it("cause no warning and no fault if NATS denies them", async () => {
-    const warnings: object[] = [];
-    const log: Logger = { ...silentLogger, info: () => {}, warn: (one) => void warnings.push(one) };
-    const loginFile = join(cluster.dir, "n1.nk");
-    const node = await connectNats({ servers: [cluster.server.url], name: "n1", loginFile, log });
-    try {
-      const denials = new Denials(node, "n1");
-      warnings.length = 0;
-      node.publish("thsm.v1.stored.audit.blame.alice.n2");
-      node.publish("thsm.v1.beat.n2");
-      await eventually("the other denial", () => JSON.stringify(denials.faults).includes("beat"));
-      expect([denials.faults.length, warnings.length]).to.deep.equal([1, 1]);
-    } finally {
-      await node.close();
-    }
-  });
-
   describe("for a reader that has caught up", () => {
     const subject = storedSubject("thsm.v1.key.k");
     const applied: number[] = [];
@@ -94,11 +66,15 @@ describe("the notifications that tell a stream's readers of newly stored message
 
     /** Stores an event, and sends the hint only if `isHinted`. Returns its sequence number. */
     async function store(isHinted: boolean): Promise<number> {
-      const own = isHinted ? undefined : cluster.cluster;
-      const publisher = new Publisher(alice!, new StreamReader(alice!), "alice", undefined, own);
       const body = { count: count++ };
       const message = signMessage(cluster.key("alice"), "THSM_KEY", "thsm.v1.key.k", body);
-      return (await publisher.publish(message)).seq;
+      if (isHinted)
+        return (await new Publisher(alice!, new StreamReader(alice!), "alice").publish(message))
+          .seq;
+      const options = { headers: messageHeaders(message), timeout: 20_000 };
+      return (await alice!.request(message.subject, message.payload, options)).json<{
+        seq: number;
+      }>().seq;
     }
     const reach = (seq: number) => eventually("the event", () => follower.applied === seq);
 
@@ -128,7 +104,7 @@ describe("the notifications that tell a stream's readers of newly stored message
 
     for (const [name, payloadOf] of [
       ["the newest number", (seq: number) => `${seq}`],
-      ["no number, as release 0.5.0 sends it", () => ""],
+      ["no number, as a stream that republishes sends it", () => ""],
       ["a number beyond the stream's end", () => "999999999999999"],
       ["other content", (seq: number) => `{"stream":"THSM_KEY","seq":${seq}}`],
     ] as const) {

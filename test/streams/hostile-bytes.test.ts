@@ -5,12 +5,10 @@ import * as fc from "fast-check";
 import type { NatsConnection } from "nats";
 import { connectScratch } from "../../src/audit/auditor.js";
 import { recoverKeys } from "../../src/audit/history/recover.js";
-import { silentLogger } from "../../src/log.js";
-import { consume } from "../../src/streams/access/consume.js";
+import { onPushedRequest } from "../../src/streams/access/consume.js";
 import { formatEntry } from "../../src/streams/files/entry-line.js";
 import { signMessage } from "../../src/streams/wire/envelope.js";
 import { StreamReader, type Entry } from "../../src/streams/access/read.js";
-import { nodeConsumer } from "../../src/streams/layout/settings.js";
 import { allKeys, subSharesTo, streamNames } from "../../src/streams/wire/subjects.js";
 import { startCluster, type TestCluster } from "../support/cluster.js";
 import { eventually } from "../support/eventually.js";
@@ -107,21 +105,11 @@ describe("the handling of hostile NATS messages", () => {
     const reader = new StreamReader(n1);
     const consumed = new Map<number, (hash: string) => void>();
     const early = new Map<number, string>();
-    const take = (seq: number, hash: string, ack: () => void): void => {
-      ack();
-      early.set(seq, hash);
-      consumed.get(seq)?.(hash);
-    };
-    const stop = new AbortController();
-    const consuming = consume({
-      connection: n1,
-      stream,
-      consumer: nodeConsumer("n1"),
-      log: silentLogger,
-      signal: stop.signal,
-      handle: ({ message, ack }) => take(message.seq, message.hash, ack),
-      ignore: (_, { seq, ack }) => take(seq, "junk", ack),
+    const subscription = onPushedRequest(n1, ({ seq, read }) => {
+      early.set(seq, hashOf(read()));
+      consumed.get(seq)?.(hashOf(read()));
     });
+    await n1.flush();
     const { subject, payload, signature } = request(cluster.key("alice"));
     const signed = `Thsm-Sig: ${signature}`;
     const line = fc.oneof(
@@ -160,8 +148,7 @@ describe("the handling of hostile NATS messages", () => {
         { numRuns: 200, examples: [[forgedStream, ""]], endOnFailure: true },
       );
     } finally {
-      stop.abort();
-      await consuming;
+      subscription.unsubscribe();
     }
     expect(outcomes.size).to.equal(2);
   });

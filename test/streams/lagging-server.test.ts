@@ -14,7 +14,7 @@ import { StreamFollower } from "../../src/streams/access/follow.js";
 import { Publisher } from "../../src/streams/access/publish.js";
 import { StreamReader, type Entry } from "../../src/streams/access/read.js";
 import { mayLag } from "../../src/streams/access/replies.js";
-import { allKeys, streamNames } from "../../src/streams/wire/subjects.js";
+import { allKeys, streamNames, storedSubject } from "../../src/streams/wire/subjects.js";
 import { startCluster, type TestCluster } from "../support/cluster.js";
 import { eventually } from "../support/eventually.js";
 import { failure } from "../support/errors.js";
@@ -204,6 +204,7 @@ describe("reading a stream from a NATS server whose replica lags", () => {
       const h = headers();
       h.set("Thsm-Sig", signature);
       await elsewhere.request(subject, payload, { headers: h, timeout: 20_000 });
+      elsewhere.publish(storedSubject(subject));
     }
 
     it("applies every event promptly", async () => {

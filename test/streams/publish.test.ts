@@ -21,10 +21,8 @@ describe("publishing into a stream", () => {
   let publisher: Publisher;
 
   before(async () => {
-    // The others are no harder.
     cluster = await startCluster({
       limits: { ...testLimits, audit: 16 * 1024, keys: 16 * 1024 },
-      isWriteOnce: true,
       nodes: ["n1", "n2"],
     });
     connection = await cluster.connect("alice");
@@ -71,14 +69,10 @@ describe("publishing into a stream", () => {
     expect(Math.max(...seqs)).to.equal(before + 2000);
   });
 
-  it("treats a repeated message as stored, even after the duplicate window", async () => {
+  it("treats a repeated message as stored", async () => {
     const message = request(cluster.key("alice"));
     const first = await publisher.publish(message);
     expect(await publisher.publish(message)).to.deep.equal(first);
-    // Another message id on the same bytes is what a forgotten window looks like.
-    const forgotten = { ...message, hash: "00".repeat(32) };
-    const error = await failure(publisher.publish(forgotten), "ERR_CONFLICT");
-    expect(error.message).to.include("already holds another message");
   });
 
   it("stores a repeated key event only once, unless the caller sets isRepeat", async () => {
@@ -87,30 +81,6 @@ describe("publishing into a stream", () => {
     const { seq } = await publisher.publish(message);
     expect(await publisher.publish(message)).to.deep.equal({ seq });
     expect(await publisher.publish(message, { isRepeat: true })).to.deep.equal({ seq: seq + 1 });
-  });
-
-  it("recognises that a write-once subject already holds its own message", async () => {
-    const message = request(cluster.key("alice"));
-    const { seq } = await publisher.publish(message);
-    // The duplicate table is in memory of a server that forgot it: asked through a fresh id.
-    let hash = "11".repeat(32);
-    const shifting = {
-      ...message,
-      // The id that is sent, and then the hash that is compared.
-      get hash() {
-        const now = hash;
-        hash = message.hash;
-        return now;
-      },
-    };
-    expect(await publisher.publish(shifting)).to.deep.equal({ seq });
-  });
-
-  it("refuses a second message on a write-once subject", async () => {
-    const first = request(cluster.key("alice"), { n: 1 });
-    await publisher.publish(first);
-    const second = signMessage(cluster.key("alice"), first.stream, first.subject, { n: 2 });
-    await failure(publisher.publish(second), "ERR_CONFLICT");
   });
 
   it("does not advise thsm audit rotate if the full stream is THSM_KEY", async () => {
@@ -135,7 +105,7 @@ describe("publishing into a stream", () => {
       }
     };
     const error = await failure(fill(), "ERR_STREAM_FULL");
-    expect(error.message).to.match(/^THSM_AUDIT is full .*: export and rotate it, or raise/);
+    expect(error.message).to.match(/^THSM_AUDIT is full .*: archive it, or raise/);
   });
 
   it("does not report a stream as full when a message is merely too long", async () => {

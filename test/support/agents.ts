@@ -1,7 +1,7 @@
 /** @module A cluster with a roster and TLS on loopback addresses, whose NATS servers have real agents. */
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
-import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { jetstreamManager, type JetStreamManager } from "@nats-io/jetstream";
@@ -9,8 +9,6 @@ import type { NatsConnection } from "nats";
 import { asInstalled, findNatsServer } from "../../src/procedures/dev/programs.js";
 import { installAgent, type AgentSettings } from "../../src/deployment/agent-files.js";
 import { readAgentState, type AgentState } from "../../src/deployment/agent-state.js";
-import { issueCertificates } from "../../src/deployment/cluster-certificates.js";
-import { readPlan } from "../../src/deployment/cluster-plan.js";
 import { createMember } from "../../src/deployment/member-files.js";
 import type { PartRole, PublicPart } from "../../src/deployment/public-part.js";
 import { readCluster, type Cluster, type Role } from "../../src/identity/cluster.js";
@@ -26,15 +24,15 @@ import {
 import { connectNats } from "../../src/streams/connection/connection.js";
 import { Publisher } from "../../src/streams/access/publish.js";
 import { StreamReader } from "../../src/streams/access/read.js";
-import { provision } from "../../src/streams/layout/provision.js";
-import { limitsFor } from "../../src/streams/layout/settings.js";
+import { limitsFor, streamSettings } from "../../src/streams/layout/settings.js";
+import { storedSubject } from "../../src/streams/wire/subjects.js";
 import { eventually } from "./eventually.js";
 import { reservePort } from "./ports.js";
 import { stepOf, type Change } from "./rosters.js";
 import { runThsm } from "./commands.js";
 import type { Outcome } from "./run.js";
 import { settled, settledForAudit } from "./settled.js";
-import { assembleCluster } from "../../src/procedures/no-roster/index.js";
+import { assembleCluster, certify } from "./cluster-files.js";
 
 export interface AgentClusterOptions {
   readonly servers?: number;
@@ -99,21 +97,15 @@ export class AgentCluster {
       socket: this.at("socket"),
     };
     const tokens = [{ name: "zones", clients: ["alice", "bob"] }];
-    await assembleCluster(
+    this.parts = await assembleCluster(
       { ...paths, folderOf: ({ name }) => name, name: "test", keys: {}, tokens, port, tls: true },
       members,
+      this.#options.isArchiving ? ["aud"] : [],
     );
-    this.parts = (await readPlan(dir)).parts;
-    const archiving = JSON.stringify(this.#options.isArchiving ? ["aud"] : []);
-    const text = `${await readFile(this.at("op/cluster.toml"), "utf8")}\n[roster]\nquorum = 2\narchiving = ${archiving}\n`;
-    for (const { name } of this.parts)
-      await writeFile(this.at(name, "cluster.toml"), text, { mode: 0o644 });
     this.cluster = await readCluster(this.at("op/cluster.toml"));
     for (const [i, name] of this.servers.entries()) {
       const storeDir = this.at(name, "store");
       await mkdir(storeDir);
-      await rm(this.at(name, "server.conf"));
-      await this.#certify(members[i]!);
       const { storage = 64 << 20 } = this.#options;
       const provisioner = this.parts.at(-1)!.login!;
       this.settings.set(name, {
@@ -136,18 +128,10 @@ export class AgentCluster {
 
   /** Starts the servers and their agents, and waits for the streams and consumers. */
   async start(): Promise<void> {
-    for (const server of this.servers) {
-      this.startServer(server);
-      this.startAgent(server);
-    }
-    const { isMigrated, storage = 64 << 20 } = this.#options;
-    if (isMigrated) {
-      await this.until("the streams", () =>
-        this.connect("provisioner")
-          .then((one) => provision(one, limitsFor(storage), [], this.servers.length))
-          .catch(() => undefined),
-      );
-    }
+    for (const server of this.servers) this.startServer(server);
+    if (this.#options.isMigrated)
+      await this.until("the streams", () => this.#createOlderStreams().catch(() => undefined));
+    for (const server of this.servers) this.startAgent(server);
     await this.applied();
     const manager = await this.manager();
     await this.until("the consumers", () =>
@@ -230,7 +214,7 @@ export class AgentCluster {
   /** Creates a member's keys and certificate, and returns the change that adds it. */
   async adding(role: Role, name: string, login?: string): Promise<Change> {
     const part = await this.#create(role, name);
-    await this.#certify(part);
+    await certify(this.dir, this.at(name), part, this.servers.length > 1);
     return {
       add: [{ role, name, identity: part.identity!, login: login ?? part.login! }],
       settings: { destroyDelayDays: 0, keys: {} },
@@ -280,6 +264,22 @@ export class AgentCluster {
     return eventually(what, condition, 120_000);
   }
 
+  async #createOlderStreams(): Promise<true> {
+    const { streams } = await this.manager("provisioner");
+    const limits = limitsFor(this.#options.storage ?? 64 << 20);
+    for (const { name = "", ...settings } of streamSettings(limits, this.servers.length)) {
+      const [src = ""] = settings.subjects ?? [];
+      const republishes = name !== "THSM_DEAL" && name !== "THSM_SHARE";
+      await streams.add({
+        ...settings,
+        name,
+        ...(name !== "THSM_DEAL" && { deny_purge: true }),
+        ...(republishes && { republish: { src, dest: storedSubject(src) } }),
+      });
+    }
+    return true;
+  }
+
   async #create(role: PartRole, name: string, hosts?: string[]): Promise<PublicPart> {
     const pin = name === "bob" ? this.#options.pin : undefined;
     const protection = pin === undefined ? undefined : { pin };
@@ -297,17 +297,6 @@ export class AgentCluster {
         (await readIdentityFile(this.at(name, "identity.json"))).openUnprotected(),
       );
     return part;
-  }
-
-  async #certify(part: PublicPart): Promise<void> {
-    for (const { file, caFile, cert, ca } of await issueCertificates(
-      this.dir,
-      part,
-      this.servers.length > 1,
-    )) {
-      await writeFile(this.at(part.name, file), cert);
-      await writeFile(this.at(part.name, caFile), ca);
-    }
   }
 
   #spawn(

@@ -18,11 +18,7 @@ import type { IdentityKey } from "../../src/identity/identity-key.js";
 import { silentLogger } from "../../src/log.js";
 import { connectNats } from "../../src/streams/connection/connection.js";
 import { provision } from "../../src/streams/layout/provision.js";
-import {
-  sharedConsumerName,
-  streamSettings,
-  type StreamLimits,
-} from "../../src/streams/layout/settings.js";
+import { sharedConsumerName, type StreamLimits } from "../../src/streams/layout/settings.js";
 import { streamNames } from "../../src/streams/wire/subjects.js";
 import { eventually } from "./eventually.js";
 import { planManagedServers } from "./managed-servers.js";
@@ -70,8 +66,6 @@ export interface TestCluster {
 export interface TestClusterOptions {
   readonly limits?: StreamLimits;
   readonly nodes?: readonly string[];
-  /** THSM_REQ as releases until 0.2.0 made it: one message a subject. */
-  readonly isWriteOnce?: boolean;
   /** The lines of the section `[keys]`. Default: none. */
   readonly keys?: readonly string[];
   /** Runs an agent for each server, and archives once, for system tests. */
@@ -152,9 +146,7 @@ export async function startCluster(options: TestClusterOptions = {}): Promise<Te
     await rm(dir, { recursive: true, force: true, maxRetries: 5 });
   };
   try {
-    if (options.isWriteOnce === true) await makeWriteOnce(await connect(provisioner), limits);
-    const rules = { isTrimmed: true };
-    if (!isBare) await provisionWhenReady(await connect(provisioner), limits, nodes, copies, rules);
+    if (!isBare) await provisionWhenReady(await connect(provisioner), limits, nodes, copies);
     if (isManaged) await managed.startAgents(await writeConfig(auditorName, []));
     if (!isBare) await (isManaged ? untilRequestsArePushed({ connect }) : managed.pushRequests());
   } catch (error) {
@@ -210,13 +202,6 @@ export async function retire(
   const text = (await readFile(file, "utf8")).replace(names, "$&\nretired = true");
   const quorum = majorityOf(cluster.parties.length - nodes.length);
   return parseCluster(text.replace(/^quorum = .*$/m, `quorum = ${quorum}`), file);
-}
-
-async function makeWriteOnce(connection: NatsConnection, limits: StreamLimits): Promise<void> {
-  const settings = streamSettings(limits, 1).find(({ name }) => name === streamNames.requests);
-  const manager = await jetstreamManager(connection, { checkAPI: false });
-  const writeOnce = { max_msgs_per_subject: 1, discard_new_per_subject: true };
-  await manager.streams.add({ ...settings, name: streamNames.requests, ...writeOnce });
 }
 
 /** Several servers choose a leader first. */

@@ -126,14 +126,13 @@ export class TestCluster {
       threshold,
       token: "dns",
       destroyDelayDays: this.#options.destroyDelayDays ?? 0,
-      keys: { dealerless: true, ...(custodians && { custodians }) },
+      keys: { ...(custodians && { custodians }) },
       onStep,
       onCreated: async () => {
         if (this.#options.pin !== undefined) await changePin(this.dir, this.#options.pin);
         await prepare?.(this);
       },
       daemon,
-      roster: true,
       agent,
       port: await reservePort(),
       ...sizes,

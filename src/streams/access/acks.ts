@@ -23,8 +23,6 @@ export interface RefusedAck {
     | "no space"
     /** The stream has reached its configured limit. */
     | "full"
-    /** The stream is write-once, and the subject already has a message. */
-    | "occupied"
     | "final";
   readonly reason: string;
 }
@@ -77,7 +75,8 @@ function refusalOf(number: number, status: number, reason: string): RefusedAck["
 
 /** All storage errors share one code, so only the text distinguishes them. */
 function storeRefusal(reason: string): RefusedAck["refusal"] {
-  if (reason.includes("per subject")) return "occupied";
+  // An agent is about to remove this limit from a stream of release 0.2.0.
+  if (reason.includes("per subject")) return "transient";
   if (reason.includes("maximum")) return "full";
   if (/message too? large/.test(reason)) return "final";
   return reason.includes("space left") ? "no space" : "transient";

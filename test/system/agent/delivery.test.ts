@@ -9,7 +9,7 @@ import { sharedConsumerCalls } from "../../../src/deployment/agent-permissions.j
 import { onPushedRequest } from "../../../src/streams/access/consume.js";
 import { StreamReader } from "../../../src/streams/access/read.js";
 import { canChooseLeader } from "../../../src/streams/connection/server-versions.js";
-import { nodeConsumers, pushedRequests } from "../../../src/streams/layout/settings.js";
+import { pushedRequests } from "../../../src/streams/layout/settings.js";
 import { readShare } from "../../../src/streams/wire/open.js";
 import { evidenceLogger } from "../../support/evidence.js";
 import { AgentCluster } from "../../support/agents.js";
@@ -153,17 +153,6 @@ for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
         await eventually("the answer", isAnswered).catch((error: unknown) =>
           expect.fail(`${String(error)} of n3 to request ${before + 1}: ${answers.join(", ")}`),
         );
-      },
-    );
-
-    step(
-      "removes a node's own consumer after the node has been upgraded to use the shared consumer",
-      async () => {
-        const [, settings] = nodeConsumers("n1")[0]!;
-        await (await site.manager("provisioner")).consumers.add("THSM_REQ", settings);
-        await sign();
-        await site.until("the removal", async () => (await consumers()) === "nodes");
-        await sign();
       },
     );
 

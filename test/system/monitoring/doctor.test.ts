@@ -38,7 +38,7 @@ import { onSmallDisk } from "../../support/small-disk.js";
 import { fixture } from "../../support/steps.js";
 import { nodeProgram, TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { until } from "../../support/until.js";
-import { createWholeCluster } from "../../../src/procedures/no-roster/index.js";
+import { createWholeCluster } from "../../support/cluster-files.js";
 import { need, skipWithout } from "../../support/needs.js";
 import { clusterStatus } from "../../../src/diagnosis/index.js";
 import {
