@@ -174,7 +174,12 @@ describe("the management of a cluster's optional features and NATS server settin
       const streams = rotatedStreams.map((stream, i) =>
         Object.assign({ stream, bytes: 49, maxBytes: 100 }, i === 2 && last),
       );
-      const status = { ...quiet, streams, deadlines: [{ kind: "archive" }], ...more } as unknown as Observed;
+      const status = {
+        ...quiet,
+        streams,
+        deadlines: [{ kind: "archive" }],
+        ...more,
+      } as unknown as Observed;
       const steps = serverSteps({ whenFull: "evict" }, { roster, servers }, status);
       return names(steps).includes("refuse");
     };
