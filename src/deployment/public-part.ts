@@ -111,7 +111,7 @@ export function renderPart(part: PublicPart, directory?: string): string {
   const isNamed = directory !== undefined && !/\p{Cc}/u.test(directory);
   const place = isNamed ? `${directoryComment}${directory}\n` : "";
   // The fingerprint covers this comment, so its wording must never change.
-  return `# ${role} ${name} of a Threshold HSM cluster: public, for thsm cluster new\n${place}${stringify(part)}`;
+  return `# ${role} ${name} of a Threshold HSM cluster: public, for thsm cluster create\n${place}${stringify(part)}`;
 }
 
 /** A truncated SHA-256 of the part's text, grouped so that two people can compare it by telephone. */

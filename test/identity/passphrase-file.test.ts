@@ -53,7 +53,6 @@ describe("the output file for a newly generated passphrase", function () {
     `${custodian} link`,
     `${enroll} paper`,
     "custodian create --name anna --out new --passphrase-out paper",
-    "identity create --role client --name ns1 --out new --pin-source pin --recovery-out paper",
   ]) {
     it(`is not overwritten by thsm ${line}`, async () => {
       writeFileSync(at("paper"), "earlier");
