@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { folder, ofRole, type ClusterPlan } from "./cluster-plan.js";
 import { hostAndPort } from "./agent-config.js";
-import { directoryOf, type PublicPart } from "./public-part.js";
+import type { PublicPart } from "./public-part.js";
 import { writeFileDurably } from "../identity/secret-file.js";
 
 export function serversOf(
@@ -22,7 +22,7 @@ export async function writeNatsContexts(
 ): Promise<void> {
   for (const part of [...ofRole(parts, "auditor"), ...ofRole(parts, "operator")]) {
     const { role, name, archiver } = part;
-    const at = plan.memberDir?.(part) ?? directoryOf(part) ?? "/etc/thsm";
+    const at = plan.memberDir?.(part) ?? "/etc/thsm";
     const write = async (file: string, user: string, nkey: string): Promise<void> => {
       const context = {
         description: `${user} of Threshold HSM cluster ${plan.name}`,

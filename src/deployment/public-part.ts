@@ -61,17 +61,6 @@ export class PublicPart {
   @IsOptional() @IsString() readonly routeRequest?: string;
 }
 
-/**
- * Where an operator's or auditor's keys are, for its nats context. The file has this as a comment, because earlier
- * releases refuse unknown settings and would compute another fingerprint.
- */
-const directoryComment = "# directory on its host: ";
-const directories = new WeakMap<PublicPart, string>();
-
-export function directoryOf(part: PublicPart): string | undefined {
-  return directories.get(part);
-}
-
 /** @throws HsmError `ERR_INVALID_ARGUMENT` naming what is missing for the role */
 export function checkedPart(plain: object): PublicPart {
   const part = validated(PublicPart, plain, "ERR_INVALID_ARGUMENT");
@@ -106,12 +95,10 @@ export function requireHosts(hosts: readonly string[] = []): void {
   }
 }
 
-export function renderPart(part: PublicPart, directory?: string): string {
+export function renderPart(part: PublicPart): string {
   const { role, name } = part;
-  const isNamed = directory !== undefined && !/\p{Cc}/u.test(directory);
-  const place = isNamed ? `${directoryComment}${directory}\n` : "";
   // The fingerprint covers this comment, so its wording must never change.
-  return `# ${role} ${name} of a Threshold HSM cluster: public, for thsm cluster create\n${place}${stringify(part)}`;
+  return `# ${role} ${name} of a Threshold HSM cluster: public, for thsm cluster create\n${stringify(part)}`;
 }
 
 /** A truncated SHA-256 of the part's text, grouped so that two people can compare it by telephone. */
@@ -162,10 +149,7 @@ async function partsIn(source: string): Promise<PublicPart[]> {
     // A public file may have the prefix in a comment.
     const lines = /^\s*role\s*=/m.test(text) ? [] : linesIn(text);
     if (lines.length > 0) return lines;
-    const part = checkedPart(parseToml(text));
-    const place = text.split("\n").find((line) => line.startsWith(`${directoryComment}/`));
-    if (place !== undefined) directories.set(part, place.slice(directoryComment.length).trim());
-    return [part];
+    return [checkedPart(parseToml(text))];
   } catch (cause) {
     throw new HsmError("ERR_INVALID_ARGUMENT", fileProblem(source, cause), { cause });
   }
