@@ -4,8 +4,7 @@ import { dirname, join } from "node:path";
 import { agentFiles, readAgentConfig, type AgentConfig } from "../deployment/agent-config.js";
 import { serverSlots } from "../deployment/cluster-certificates.js";
 import { awaitsStreams } from "../deployment/server-store.js";
-import { HsmError } from "../errors.js";
-import { readCluster, type Cluster } from "../identity/cluster.js";
+import { readCluster, requireRoster, type Cluster } from "../identity/cluster.js";
 
 export class LocalFiles {
   readonly dir: string;
@@ -82,9 +81,6 @@ export class LocalFiles {
 async function clusterIn(dir: string): Promise<Cluster> {
   const file = join(dir, agentFiles.cluster);
   const cluster = await readCluster(file);
-  if (cluster.roster !== undefined) return cluster;
-  throw new HsmError(
-    "ERR_INVALID_CONFIG",
-    `${file} has no [roster]: install this server's bundle with thsm join`,
-  );
+  requireRoster(cluster, file);
+  return cluster;
 }

@@ -25,7 +25,7 @@ export const faultTable = {
     remedy: "repairServer",
     replaces: ["cannot-publish"],
   },
-  "server-stopped account": { doctor: "JETSTREAM_OFF", remedy: "editServers" },
+  "server-stopped account": { doctor: "JETSTREAM_OFF", remedy: "onAgents" },
   "server-behind": {
     meaning: "A NATS server has not replicated all messages.",
     urgency: "ticket",
@@ -104,7 +104,7 @@ export const faultTable = {
     meaning: "A node's consumer does not exist.",
     urgency: "ticket",
     doctor: "CONSUMER_WRONG",
-    remedy: "createConsumer",
+    remedy: "onAgents",
   },
   "permission-denied": {
     meaning: "NATS denies a member a subject that it needs.",
@@ -552,7 +552,7 @@ export const faultTable = {
   CERTIFICATE_WRONG: {
     meaning:
       "A certificate or its key is damaged, they do not belong together, or the host name differs.",
-    advice: "Install the certificate again, with `thsm join` if the cluster has a roster.",
+    advice: "Install the certificate again with `thsm join`.",
     blocksRestart: true,
     explains: ["server-away", "agent-down", "agent-warning", "report-missing"],
     remote: "a TLS certificate or key of {} is unusable",
@@ -591,8 +591,7 @@ export const faultTable = {
   },
   PERMISSION_LEFT: {
     meaning: "A temporary permission to change streams is still in `server.conf`.",
-    advice:
-      "Run `thsm agent set --lock` on that server. Without a roster, follow the printed command.",
+    advice: "Run `thsm agent set --lock` on that server.",
     isRisk: true,
   },
   JETSTREAM_OFF: {
@@ -602,10 +601,10 @@ export const faultTable = {
   STREAM_MISSING: {
     meaning: "A stream was never created, or NATS runs on an empty or foreign store.",
     advice:
-      "Mount or put back the store. If it is lost, see docs/repair/recovery.md. For a new cluster, run `thsm cluster provision`.",
+      "Mount or put back the store. If it is lost, see docs/repair/recovery.md. For a new cluster, run `thsm join` on all NATS servers.",
   },
   STREAM_ALTERED: {
-    meaning: "A stream's settings differ from those that `thsm cluster provision` gave it.",
+    meaning: "A stream's settings differ from those with which it was created.",
     advice:
       "Give the provisioner a temporary permission: see docs/operate/storage.md, “Allow stream changes temporarily”. Then restore the settings with `nats stream edit`.",
   },
@@ -617,7 +616,7 @@ export const faultTable = {
     meaning:
       "A stream is at least 80 % full, or will be full within 14 days. A full stream can stop signing.",
     advice:
-      "Raise the limit, or rotate a stream other than THSM_KEY: see docs/operate/storage.md, “Stream capacity”.",
+      "Raise the limit, or archive a stream other than THSM_KEY: see docs/operate/storage.md, “Stream capacity”.",
   },
   NODE_AWAY: {
     meaning: "A node is not running, or sends no heartbeats.",

@@ -54,7 +54,6 @@ export async function answer(
   const [certificate] = await readCertificates(certFile);
   const lines = counters.join(";");
   const ofLines = await signAsServer(signedBytes(question, "counters", lines, ""), keyFile);
-  // An agent of release 0.5.0 reads the first four fields.
   return [asked, whole, signature, certificate?.toString(), lines, ofLines].join();
 }
 

@@ -8,7 +8,7 @@ export interface Isolation extends Pick<ReplicaAssessment, "isolated" | "damage"
   readonly counted: readonly (readonly [stream: string, copy: CountedCopy])[];
 }
 
-/** An agent of release 0.5.0 reads the first two lines, which describe THSM_KEY. */
+/** The first two lines describe THSM_KEY. */
 export function markerOf({ isolated, damage = "", counted }: Isolation): string {
   const lines = counted.flatMap(([stream, copy]) => [lineOf(stream, copy.counters), copy.damage]);
   return `${[isolated, damage, ...lines].join("\n")}\n`;

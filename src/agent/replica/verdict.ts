@@ -21,7 +21,7 @@ export interface Leadership {
 
 export interface Observation {
   readonly copy: Pick<Copy, "last" | "summary" | "fault">;
-  /** The agents that are heard. Those of release 0.4.0 report no copy. */
+  /** The agents that are heard. */
   readonly peers: readonly Peer[];
   readonly led: Leadership | undefined;
   readonly isOnlyServer: boolean;

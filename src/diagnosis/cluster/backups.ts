@@ -63,7 +63,7 @@ export function notesOnBackups(
   { keys, isProduction }: Pick<Cluster, "keys" | "isProduction">,
   isOff: boolean,
 ): string[] {
-  const hasCustodians = (keys?.custodians.length ?? 0) > 0;
+  const hasCustodians = keys.custodians.length > 0;
   const notes: string[] = [];
   if (!isProduction && without.length > 0 && (guards.length > 0 || hasCustodians)) {
     const although = guards.length > 0 ? "other keys do" : "the cluster has custodians";

@@ -30,7 +30,7 @@ export interface Heard {
   readonly isTwice: boolean;
   /** Sent in an extra heartbeat, in addition to the regular ones or instead of them. */
   readonly lacks: Heartbeat["lacks"];
-  /** Undefined for release 0.4.0, which does not announce it. */
+  /** Undefined until the node has announced it. */
   readonly isSealed?: boolean | undefined;
 }
 

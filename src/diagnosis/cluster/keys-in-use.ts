@@ -11,14 +11,14 @@ const cancelledMs = 7 * dayMs;
 
 /** Keys that an application has deleted, although another client's signer needs them, or has used them since. */
 export function findingsOfDeletions(
-  cluster: Pick<Cluster, "mayUse" | "roster">,
+  cluster: Pick<Cluster, "mayUse">,
   { all, nowMs }: Reports,
   { summaries, times }: KeyOverview,
 ): StatusFinding[] {
   const names = KeyNames.of(all);
   return summaries.flatMap(({ keyId, id, label, state, token, letGo, ends }) => {
     const deleted = times.deleted.get(keyId);
-    if (state !== "active" || deleted === undefined || cluster.roster === undefined) return [];
+    if (state !== "active" || deleted === undefined) return [];
     // An earlier report may predate the end of a rollover.
     const needed = names.get(
       id,

@@ -91,7 +91,7 @@ export function machinesOf(
   });
 }
 
-/** Only a note, because older members and containers make no reports. The operators' hosts need not. */
+/** Only a note, because containers make no reports. The operators' hosts need not. */
 export function notesOnSilence(
   machines: readonly MachineStatus[],
   published: readonly MachineReport[],

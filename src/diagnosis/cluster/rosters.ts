@@ -11,7 +11,7 @@ import type { StatusFinding } from "../findings.js";
 
 const join = "thsm join with the current bundle";
 
-/** Empty unless this host or the node has a roster, and the two differ. */
+/** Empty unless this host and the node differ in their roster or `[keys]`. */
 export function rosterFindings(
   cluster: Cluster,
   node: string,
@@ -19,7 +19,7 @@ export function rosterFindings(
 ): StatusFinding[] {
   const text = difference(cluster, report);
   if (text !== undefined) return [{ code: "roster-differs", node, text: `node ${node} ${text}` }];
-  if (cluster.roster === undefined || report.cluster === clusterDigest(cluster)) return [];
+  if (report.cluster === clusterDigest(cluster)) return [];
   const advice = "run thsm join --settings on the host that is outdated";
   return [
     {
@@ -31,7 +31,8 @@ export function rosterFindings(
 }
 
 function difference({ roster, rosters }: Cluster, report: NodeHealthReport): string | undefined {
-  if (report.roster === undefined) return roster && `has no roster: run ${join} there`;
+  if (roster === undefined || report.roster === undefined)
+    return `has no roster: run ${join} there`;
   if (roster === undefined) return `has a roster, but this host has none: run ${join} here`;
   const [version, hash] = report.roster.split(" ");
   if (hash === roster.hash) return undefined;

@@ -19,7 +19,7 @@ import { isRotated } from "../../streams/layout/eviction.js";
 import { alarmShare } from "./streams.js";
 
 const fullWarningMs = 14 * dayMs;
-/** A segment is due at 15 %, and the hourly timer of release 0.3.0 may let another 25 % arrive. */
+/** Far above the 15 % at which a segment is due. */
 const unarchivedShare = 0.5;
 
 interface ServerView {
@@ -248,7 +248,7 @@ function findingsOfServers(
 
 function missingText(missing: readonly string[]): string {
   const remedy = missing.includes(streamNames.keys)
-    ? "If the cluster has signed before, mount or put back the store of the NATS servers; if the store is lost, run thsm cluster recover (docs/repair/recovery.md). For a new cluster, run thsm cluster provision or, with a roster, thsm join on all NATS servers"
+    ? "If the cluster has signed before, mount or put back the store of the NATS servers; if the store is lost, run thsm cluster recover (docs/repair/recovery.md). For a new cluster, run thsm join on all NATS servers"
     : "Signing stops soon, if it has not already. Confirm this with an operator's thsm status, then run thsm cluster provision with the sizes that you chose at installation (docs/repair/recovery.md)";
   return `missing streams: ${missing.join(", ")}. ${remedy}`;
 }

@@ -6,7 +6,7 @@ import type { ZoneStatus } from "./zone-status.js";
 
 interface Check {
   readonly timeMs: number;
-  /** Absent if the report is overdue, or comes from release 0.5.0. */
+  /** Absent if the report is overdue, or has no room for it. */
   readonly view: ZoneView | undefined;
 }
 

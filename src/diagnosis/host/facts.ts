@@ -4,11 +4,9 @@ import { softwareVersion } from "../../package.js";
 import type { Owner } from "../../process/users.js";
 import { formatVersion } from "../../streams/wire/fields.js";
 import {
-  backupDigits,
   copyMark,
   hostForm,
   longestFinding,
-  mostBackups,
   mostCopies,
   mostFindings,
   type MachineReport,
@@ -62,8 +60,6 @@ export class HostFacts {
   readonly jobs: Moment[] = [];
   /** The most urgent first. */
   zones: readonly CheckedZone[] = [];
-  /** The ids of the keys that have a file in `backupDirectory`. */
-  backups: readonly string[] | undefined;
   /** By member: the backup files that it has read. */
   readonly copies: Map<string, Listing> = new Map<string, Listing>();
   /** An application is set up to use the token, unlike on a ceremony host. */
@@ -106,7 +102,7 @@ export class HostFacts {
       return line.length > longestFinding ? `${line.slice(0, longestFinding - 1)}…` : line;
     };
     const isClient = role === "client";
-    const { zones, backups } = this;
+    const { zones } = this;
     return {
       version: formatVersion,
       name,
@@ -119,11 +115,6 @@ export class HostFacts {
       deadlines: linesOf(this.deadlines),
       jobs: linesOf(this.jobs),
       ...(isClient && zoneFieldsOf(zones, checked)),
-      ...(isClient &&
-        backups !== undefined &&
-        backups.length <= mostBackups && {
-          backups: backups.map((keyId) => keyId.slice(0, backupDigits)).join(""),
-        }),
       ...copiesIn(this.copies.get(name), mostCopies[isClient ? "client" : "auditor"]),
     };
   }

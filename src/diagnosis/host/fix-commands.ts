@@ -4,7 +4,7 @@
  *
  * @module
  */
-import { basename, dirname, join, resolve } from "node:path";
+import { basename, dirname, resolve } from "node:path";
 import { oneLine } from "../../util/one-line.js";
 import { currentUser, groupName, userWith, type Owner } from "../../process/users.js";
 import { namesOf, resolvePath, statOf } from "../../process/trust.js";
@@ -183,24 +183,15 @@ export function share(user: Owner, path: string): Fix {
   return `chgrp ${shellQuote(groupName(user.gid))} ${file} && chmod 640 ${file}`;
 }
 
-const origins: Readonly<Record<string, string>> = {
-  cluster: "first fetch the source from the admin workstation",
-  BACKUP: "BACKUP stands for your backup of this machine",
-};
-
 /** `source` must already be quoted. */
-export function copy(user: Owner, source: string, path: string, keepsFiles: boolean = false): Fix {
-  const isDirectoryCopy = source.endsWith("/.");
+export function copy(user: Owner, source: string, path: string): Fix {
   const command = (file: string, isExposed: boolean): string => {
-    const flags = isExposed && !isDirectoryCopy ? "-aT --remove-destination" : "-a";
-    return `cp ${flags}${keepsFiles ? "n" : ""} ${/^'?\./.test(file) ? '"$OLDPWD"/' : ""}${source} ${file}`;
+    const flags = isExposed ? "-aT --remove-destination" : "-a";
+    return `cp ${flags} ${/^'?\./.test(file) ? '"$OLDPWD"/' : ""}${source} ${file}`;
   };
-  // A whole directory is copied into `path`, where cp would follow links.
-  const authors = isDirectoryCopy ? controllersOf(user, join(path, "any")) : [];
-  if (authors.length > 0) return inspect(path, authors);
-  const [folder = ""] = source.split("/");
+  const origin = source.startsWith("BACKUP/") && "BACKUP stands for your backup of this machine";
   const isEdited = /\.(conf|toml)$/.test(path) && statOf(path) !== undefined;
-  const notes = [origins[folder], isEdited && "this discards local edits"].filter(Boolean);
+  const notes = [origin, isEdited && "this discards local edits"].filter(Boolean);
   const noted = (file: string, isExposed: boolean): string =>
     commandOf(chain([command(file, isExposed), ...notes].join(commentMark)));
   return rewriting(asRoot(user, path, noted, false));
@@ -213,11 +204,6 @@ export function restore(user: Owner, path: string): Fix {
 export function makeDirectory(user: Owner, path: string): Fix {
   const owners = `-o ${shellQuote(user.name)} -g ${shellQuote(groupName(user.gid))}`;
   return unlessUntrusted(user, path, `install -d ${owners} -m 700 ${shellQuote(path)}`);
-}
-
-/** The admin workstation's directory for a member whose name comes from a configuration. */
-export function folderOf(name: string | undefined): string {
-  return `cluster/${name !== undefined && /^[\w-]+$/.test(name) ? name : "NAME"}`;
 }
 
 /** Replaces text in a file. sed can run commands, so text with any special character is left to an editor. */

@@ -1,5 +1,4 @@
 /** @module Signs a machine's report, and passes it to the agents. */
-import { HsmError } from "../../errors.js";
 import { signReport, type MachineReport } from "../../streams/channels/machine-report.js";
 import { StreamReader } from "../../streams/access/read.js";
 import { publishReport, reportSubjects } from "../../streams/channels/report-relay.js";
@@ -12,7 +11,7 @@ const connectMs = 3000;
 
 /**
  * Also saves the names of keys that the name servers have reported.
- * @throws HsmError `ERR_BROKER_UNREACHABLE`; `ERR_REFUSED_BY_POLICY` if the agents are too old to take reports
+ * @throws HsmError `ERR_BROKER_UNREACHABLE`
  */
 export async function publishOwnReport({
   configFile,
@@ -25,12 +24,7 @@ export async function publishOwnReport({
   const viewer = await connectViewer(machine, machine.servers, connectMs, true);
   const { connection, cluster, name, role, login, tls, dir } = viewer;
   try {
-    const { outcome, reports } = await fetchReports(viewer, 1);
-    if (outcome === "denied")
-      throw new HsmError(
-        "ERR_REFUSED_BY_POLICY",
-        "the agents take no reports: upgrade the NATS servers' hosts",
-      );
+    const { reports } = await fetchReports(viewer, 1);
     const reader = new StreamReader(connection);
     const answers = (role === "client" ? cluster.parties : []).map(async ({ name: node }) => {
       const ms = await latencyOf(viewer, reader, node);

@@ -23,10 +23,9 @@ export async function requireUnused(
   const { cluster, servers, dir } = machine;
   if (key === undefined) return;
   const viewer = await connectViewer(machine, servers, connectMs, true);
-  const { outcome, reports } = await fetchReports(viewer, servers.length).finally(() =>
-    viewer.connection.close(),
+  const { isAnswered: isCurrent, reports } = await fetchReports(viewer, servers.length).finally(
+    () => viewer.connection.close(),
   );
-  const isCurrent = outcome === "answered";
   const names = isCurrent ? KeyNames.of(reports) : await KeyNames.read(dir);
   const clients = client.clientsOf(key.token);
   const use = names.get(toHex(key.id), (name) => clients.includes(name));

@@ -104,7 +104,7 @@ function causeOf(finding: Placed, host: Host | undefined): string {
 }
 
 /**
- * A name server also reports a zone's fault in the form that release 0.4.0 reads. Other findings have the same codes, and
+ * A name server reports a zone's urgent fault both as its state and as a finding. Other findings have the same codes, and
  * must stay, such as that of a lost key database.
  */
 function repeatsZone(

@@ -2,7 +2,7 @@
 import type { NatsConnection, Stats } from "nats";
 
 export const unitsPerSecond = 2000;
-/** Enough for a client of release 0.3.0, which does not pace itself, to send its full outbox at once. */
+/** Enough for a client to send its full outbox at once. */
 export const burstUnits = 60_000;
 const sentBytesPerUnit = 4096;
 /** Less than the reply to the read of an empty entry, and more than an acknowledgement. */

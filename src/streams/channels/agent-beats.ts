@@ -46,7 +46,6 @@ export class AgentBeat {
   @IsList(memberName, 0, 1024, 64) readonly suspended!: readonly string[];
   /** This server's setting. */
   @IsIn(whenFullModes) readonly whenFull!: WhenFull;
-  /** Absent up to release 0.5.0. */
   @MayBeAbsent() @Matches(retentionForm) readonly retention?: string | undefined;
   /** The time since the server or its agent started, or a roster was loaded. */
   @IsInt() readonly unchangedMs!: number;
@@ -57,13 +56,12 @@ export class AgentBeat {
   readonly warnings!: readonly string[];
   /** `last sum` of the server's copy of THSM_KEY. Absent while that is unchecked, corrupt or has a gap. */
   @MayBeAbsent() @Matches(/^\d{1,16} [0-9a-f]{1,16}$/) readonly copy?: string | undefined;
-  /** Of any stream, so that an agent of release 0.5.0 never isolates a second server. */
+  /** Of any stream. */
   @MayBeAbsent() @IsText(200) readonly damage?: string | undefined;
-  /** Absent up to release 0.5.0, which checks only THSM_KEY. */
   @MayBeAbsent()
   @IsList(/^THSM_[A-Z]+$/, 1, 16, 32)
   readonly damagedStreams?: readonly string[] | undefined;
-  /** `STREAM first last missing` for each large stream. Absent up to release 0.5.0, and without a monitoring port. */
+  /** `STREAM first last missing` for each large stream. Absent without a monitoring port. */
   @MayBeAbsent()
   @IsList(/^THSM_[A-Z]+ \d{1,16} \d{1,16} \d{1,16}$/, 1, 16, 100)
   readonly counters?: readonly string[] | undefined;
@@ -85,12 +83,11 @@ export function damagedStreamsOf({
 export function onAgentBeat(
   connection: NatsConnection,
   listener: (beat: AgentBeat) => void,
-  onDenied?: () => void,
 ): Subscription {
   const fields = new Set(Object.keys(new AgentBeat()));
   return connection.subscribe(agentBeatSubject("*"), {
     callback(error, message) {
-      if (error !== null) return onDenied?.();
+      if (error !== null) return;
       if (message.headers !== undefined || message.reply !== agentMark) return;
       const beat = unlessRefused(() => {
         // Later versions may add fields.

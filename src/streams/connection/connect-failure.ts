@@ -88,7 +88,7 @@ const failures: readonly (readonly [RegExp, FailureKind, cause: string, advice: 
     /maximum (account active )?connections/i,
     "connections",
     "the server has reached its connection limit",
-    "stop the program that holds the connections or, without a roster, raise max_connections in server.conf",
+    "stop the program that holds the connections",
   ],
   [
     /timeout|ETIMEDOUT|EHOSTUNREACH|ENETUNREACH|connect EINVAL|no response/i,

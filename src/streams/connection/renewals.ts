@@ -74,8 +74,8 @@ export class Renewals {
 
 /** Renews a member's certificate while its connection lasts. Resolves after the first attempt, and never rejects. */
 export async function keepCertificate(holder: Holder, files: Files | undefined): Promise<void> {
-  const { cluster, connection, log } = holder;
-  if (files === undefined || cluster.roster === undefined || connection.isClosed()) return;
+  const { connection, log } = holder;
+  if (files === undefined || connection.isClosed()) return;
   const renewals = new Renewals(holder, [files]);
   let [queue, isQueued, loggedAt] = [Promise.resolve(), false, -Infinity];
   const attempt = async (): Promise<void> => {

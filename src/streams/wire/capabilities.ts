@@ -1,10 +1,10 @@
 /**
- * @module The features of this release that earlier ones lack. A node announces this list beside its heartbeats, and a
- * dealing may name entries of it in `requires`. Clients of release 0.4.0 wait for entries that this version takes for granted.
+ * @module What a dealing may name in `requires`. A node also announces this list beside its heartbeats, because a client of
+ * release 0.6.0 waits for it.
  */
 
 export const capabilities = [
-  /** It reads requests on reusable subject slots. Announced only while THSM_REQ allows several messages per subject. */
+  /** It reads requests on reusable subject slots. */
   "seats",
   /** It accepts an RSA modulus of any size from 1024 to 4096 bits. */
   "any-modulus-size",
@@ -16,13 +16,13 @@ export const capabilities = [
   "dealerless",
   /** It enforces the `limits` of a proposal. */
   "limits",
-  /** It supports P-384. Released members reject a capability whose name has a digit. */
+  /** It supports P-384. A name may have no digit. */
   "larger-curve",
   /** It signs with such a key only what the approvers of its guard have approved. */
   "guard",
   /** Marks a locked key that was restored as a new key, so that its guard does not say that it was born locked. */
   "restored",
-  /** It answers a request that has parts for several keys. Announced only with the setting `multiKeyRequests`. */
+  /** It answers a request that has parts for several keys. */
   "multi-key",
   /** It takes ECDSA nonce points only with a tag that proves their sender's share. */
   "round-tags",
@@ -32,7 +32,7 @@ export const capabilities = [
 
 export type NodeCapability = (typeof capabilities)[number];
 
-/** Announced with the capabilities, because release 0.4.0 rejects a heartbeat with a further field. No dealing requires one. */
+/** Announced with the capabilities, because a heartbeat may have no further field. No dealing requires one. */
 export const secretMarks = { sealed: "sealed-secret", plain: "plain-secret" } as const;
 
 /** Why this release must not take, use or erase a share of a dealing with these requirements. Undefined if it may. */

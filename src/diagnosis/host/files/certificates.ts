@@ -1,6 +1,6 @@
 /** @module Whether a certificate, its key and its CA belong together, and are valid now. */
 import { createPrivateKey, type KeyObject } from "node:crypto";
-import { basename, dirname } from "node:path";
+import { dirname } from "node:path";
 import { isExhaustion } from "../../../errors.js";
 import { readSmallFile } from "../../../util/small-file.js";
 import {
@@ -9,27 +9,26 @@ import {
   fileExpiries,
   type Expiry,
 } from "../../../streams/connection/certificates.js";
-import { chmod, edit, restore, shellQuote, type Fix } from "../fix-commands.js";
+import { chmod, edit, restore, type Fix } from "../fix-commands.js";
 import type { DoctorRun } from "../doctor-run.js";
 import { resolvePath, statOf } from "../../../process/trust.js";
+import { remedy } from "../../remedies.js";
 
 /** The names of the CAs that `thsm` creates begin like this. */
 const clusterCa = /^CN=Threshold HSM /;
 const maxKeyBytes = 1 << 20;
 
-/** Returns whether a connection can succeed. `folder` holds the certificates on the admin workstation. */
+/** Returns whether a connection can succeed. `name` is the host's, and undefined for a CA. */
 export async function checkCertificates(
   run: DoctorRun,
   files: TlsFiles,
-  folder: string,
+  name: string | undefined,
   configFile: string,
 ): Promise<boolean> {
   const { certFile, keyFile, caFile } = files;
   run.recordCheck(`${certFile}, its key and its CA`);
   const fetch = (file: string): Fix =>
-    folder === "BACKUP"
-      ? restore(run.user, file)
-      : run.fetch(run.user, `${folder}/${shellQuote(basename(file))}`, file);
+    name === undefined ? restore(run.user, file) : remedy("rejoin");
   const [own] =
     (await run.attempt("CERTIFICATE_WRONG", fetch(certFile), () => readCertificates(certFile))) ??
     [];
@@ -46,8 +45,8 @@ export async function checkCertificates(
   // During a CA rollover, the CA file contains several certificates.
   const isIssued = authorities.some(({ publicKey }) => own.verify(publicKey));
   if (!own.checkPrivateKey(key)) {
-    // If this member's own certificate is in place, copying it again would change nothing.
-    const isOwn = folder.split("/")[1] === subject.replace(/^CN=/, "") && isIssued;
+    // If this member's own certificate is in place, installing it again would change nothing.
+    const isOwn = name === subject.replace(/^CN=/, "") && isIssued;
     const fault = `${certFile}, which was issued to ${subject}, is not for the key in ${keyFile}`;
     if (isOwn) {
       const text = `${fault}. The certificate is this machine's, so the key was replaced: restore it. Without a copy, replace the member (docs/operate/members.md)`;
@@ -63,7 +62,7 @@ export async function checkCertificates(
       const text = `${fault}. The setting for the CA (ca_file or tlsCa) must name the cluster's own CA, which is installed in ${dirname(certFile)}`;
       run.report("CERTIFICATE_CA", text, edit(configFile));
     } else if (clusterCa.test(own.issuer)) {
-      const text = `${fault}; if the CA is the right one, copy the certificate from ${folder} instead`;
+      const text = `${fault}; one of the two files is from another cluster`;
       run.report("CERTIFICATE_CA", text, fetch(caFile));
     } else {
       const text = `${fault}. Members accept only the cluster's CA: put its certificate back, and also the earlier ${keyFile} if that was replaced`;
@@ -73,7 +72,7 @@ export async function checkCertificates(
   }
   if (Date.parse(own.validFrom) > Date.now()) {
     const text = `${certFile} is not valid before ${own.validFrom}, and this machine's clock shows ${new Date().toISOString()}; if the clock is right, run thsm cluster renew`;
-    run.report("CLOCK_OFF", text, run.remedy("synchronise"));
+    run.report("CLOCK_OFF", text, remedy("synchronise"));
     return false;
   }
   const expiries = await fileExpiries(files);
@@ -92,7 +91,7 @@ export function reportExpiries(run: DoctorRun, expiries: readonly Expiry[]): voi
     run.report(
       "CERTIFICATE_ENDS",
       warning + clock,
-      run.remedy(kind === "ca" ? "replaceCa" : "renew"),
+      remedy(kind === "ca" ? "replaceCa" : "renew"),
       warning,
     );
   }

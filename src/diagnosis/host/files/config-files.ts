@@ -8,13 +8,14 @@ import { readdir, stat } from "node:fs/promises";
 import { basename, dirname, join, resolve } from "node:path";
 import { codeOf, HsmError, reasonOf } from "../../../errors.js";
 import { parseToml, readText } from "../../../identity/settings-file.js";
-import { copy, shellQuote } from "../fix-commands.js";
+import { shellQuote } from "../fix-commands.js";
 import { asOwner, currentUser } from "../../../process/users.js";
 import type { DoctorRun } from "../doctor-run.js";
 import { anybody, asAuthor, authorsOf } from "../../../process/trust.js";
 import { installedKnotConfig } from "../token/knot-settings.js";
 import { bundleName } from "../../../deployment/bundle.js";
 import { layouts, renewalTimers } from "../../../deployment/layouts.js";
+import { remedy } from "../../remedies.js";
 
 /**
  * "member": a configuration with a NATS login; "daemon": pkcs11d.toml; "server": nats-server's configuration;
@@ -137,12 +138,9 @@ async function filesIn(run: DoctorRun, path: string, depth: number): Promise<str
   const hasKeys =
     !entries.some(({ name }) => name === "secret") && entries.some(({ name }) => sign.test(name));
   if (hasKeys && !(await classifyFiles(run, files)).some((one) => one.kind === "member")) {
-    const text = `${path} has a member's keys, but not its node.toml, client.toml, operator.toml or auditor.toml: run thsm join with its bundle or, without a roster, copy the missing file from the admin workstation. Then restore your own settings. The workstation's copies lack automaticBackups and requireConstantTime`;
+    const text = `${path} has a member's keys, but not its node.toml, client.toml, operator.toml or auditor.toml: run thsm join with its bundle, and then restore your own settings`;
     const bundle = join(path, bundleName);
-    // The remaining files may have stricter settings than the workstation's copies.
-    const fix = existsSync(bundle)
-      ? `thsm join ${shellQuote(bundle)}`
-      : copy(currentUser(), "cluster/NAME/.", path, true);
+    const fix = existsSync(bundle) ? `thsm join ${shellQuote(bundle)}` : remedy("rejoin");
     run.report("FILE_MISSING", text, fix);
   }
   return files;

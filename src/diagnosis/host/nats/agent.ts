@@ -8,10 +8,11 @@ import { checkCertificates } from "../files/certificates.js";
 import { checkDirectory } from "../files/directories.js";
 import type { DoctorRun } from "../doctor-run.js";
 import { checkSecret } from "../files/files.js";
-import { edit, folderOf, runAs, shellQuote } from "../fix-commands.js";
+import { edit, runAs, shellQuote } from "../fix-commands.js";
 import { asOwner, type Owner } from "../../../process/users.js";
 import { processesOf } from "../services/processes.js";
 import { checkReplaced } from "../services/replaced-files.js";
+import { remedy } from "../../remedies.js";
 
 /** `owner` is the server's user. */
 export async function checkAgent(
@@ -25,7 +26,7 @@ export async function checkAgent(
     (name: string): string => join(dir, "tls", name),
   ];
   run.recordCheck(`${path} and the agent`);
-  const rejoin = run.remedy("rejoin");
+  const rejoin = remedy("rejoin");
   const config = await asOwner(owner, () =>
     run.attempt("SETTING_WRONG", edit(path), () => readAgentConfig(path)),
   );
@@ -42,7 +43,7 @@ export async function checkAgent(
   if (config?.tls === true) {
     await checkDirectory(run, owner, { path: tls(""), setting: "for renewed certificates" });
     const files = { certFile: tls("agent.crt"), keyFile: tls("server.key"), caFile: tls("ca.crt") };
-    await asOwner(owner, () => checkCertificates(run, files, `${folderOf(config.name)}/tls`, path));
+    await asOwner(owner, () => checkCertificates(run, files, config.name, path));
   }
   const state = await asOwner(owner, () => readAgentState(dir));
   const running = (await processesOf("thsm-agent", path)).filter(

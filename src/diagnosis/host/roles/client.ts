@@ -34,6 +34,7 @@ import { authorsOf } from "../../../process/trust.js";
 import { publicly } from "../public-text.js";
 import { existsSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
+import { remedy } from "../../remedies.js";
 
 /** An attempt counts as wrong until it has succeeded, so wait this long for a login in progress. */
 const loginMs = 2000;
@@ -79,7 +80,7 @@ export async function checkClient(
   const report = (text: string): void =>
     run.report("SETTING_WRONG", `${path}: ${text}`, edit(path));
   let backup: CustodianSet | undefined;
-  const hasCustodians = (config.custodians ?? login?.cluster.keys?.custodians ?? []).length > 0;
+  const hasCustodians = (config.custodians ?? login?.cluster.keys.custodians ?? []).length > 0;
   if (backupDirectory !== undefined && hasCustodians) {
     const setting =
       "backupDirectory, without which no key can be generated, so a rollover stops its zone";
@@ -107,16 +108,16 @@ export async function checkClient(
     run.report("SETTING_WRONG", text, edit(path));
   }
   const { keys } = login.cluster;
-  const fault = keys && generationFault(keys, config.threshold ?? keys.threshold, backup);
+  const fault = generationFault(keys, config.threshold ?? keys.threshold, backup);
   if (fault !== undefined) {
-    const text = `with the settings in ${path}, this machine deals elliptic-curve keys that the nodes could generate, because ${fault}. Change those settings, or change [keys] with thsm cluster change --dealerless`;
+    const text = `with the settings in ${path}, this machine deals elliptic-curve keys that the nodes could generate, because ${fault}. Change those settings, or change [keys] with thsm cluster change`;
     run.report("SETTING_WRONG", text, edit(path));
   }
   if (login.cluster.tokensOf(login.name).length === 0) {
-    const text = `no token in ${login.clusterFile} lists the client ${login.name}, so it cannot use any key; if the admin workstation has a newer cluster.toml, copy that instead`;
+    const text = `no token in ${login.clusterFile} lists the client ${login.name}, so it cannot use any key; if a newer roster lists it, run thsm join instead`;
     const [token] = login.cluster.tokens;
     const clients = [...(token?.clients ?? []), login.name].join(",");
-    const command = run.remedy("addClient", { TOKEN: `${token?.name}=${clients}` });
+    const command = remedy("addClient", { TOKEN: `${token?.name}=${clients}` });
     run.report("TOKEN_WRONG", text, command);
   }
   if (canCount) await checkAttempts(run, member, config);
@@ -162,7 +163,6 @@ async function checkBackups(
   const names = entries.flatMap((one) =>
     one.isFile() && one.name.endsWith(".backup") ? one.name : [],
   );
-  run.facts.backups = names.flatMap((name) => /[0-9a-f]{32}/.exec(name) ?? []);
   // `noteCopies` has just sorted the files.
   const newest = run.facts.copies.get(login?.name ?? "")?.copies.slice(0, newestBackups);
   for (const name of run.isLight ? (newest ?? []).map((one) => one.name) : names) {

@@ -30,7 +30,7 @@ export async function checkPlan(run: DoctorRun, planFile: string): Promise<void>
     ];
     if (!(await run.passes(keyFile, () => checkSecret(run, reader, keyFile)))) continue;
     await asOwner(reader, () =>
-      checkCertificates(run, { certFile, keyFile, caFile: certFile }, "BACKUP", planFile),
+      checkCertificates(run, { certFile, keyFile, caFile: certFile }, undefined, planFile),
     );
   }
 }

@@ -15,12 +15,12 @@ import { packagedServer } from "../../../deployment/agent-config.js";
 import { IsBoolean, IsString, IsInt, IsOptional } from "../../../validation/validators.js";
 import { open } from "../../../process/files.js";
 import { findProgram } from "../../../process/find-program.js";
-import { hasAgent } from "../../../deployment/layouts.js";
 import { harmlessEnvironment, isImpersonating } from "../../../process/users.js";
 import type { DoctorCode } from "../../faults.js";
 import { confirmCommand } from "../../../approvals/requests.js";
 import { edit, shellQuote, type Fix } from "../fix-commands.js";
 import type { DoctorRun } from "../doctor-run.js";
+import { remedy } from "../../remedies.js";
 
 const childMs = 30_000;
 const programs = join(packageFolder, "dist/programs");
@@ -73,7 +73,7 @@ export async function runNodeCheck(
     const advice = "See docs/repair/troubleshooting.md, “A node has lost files”";
     run.report("NODE_DATA", `node ${name}: ${message}. ${advice}`, command, configFile);
   } else if (code === "ERR_INVALID_KEY_SHARE") {
-    run.report("KEY_SHARES", `node ${name}: ${message}`, run.remedy("repairShares"), configFile);
+    run.report("KEY_SHARES", `node ${name}: ${message}`, remedy("repairShares"), configFile);
   } else {
     reportFromProgram(run, "SETTING_WRONG", message, cause, edit(configFile));
   }
@@ -87,7 +87,7 @@ export function reportLostSecret(
   fault: string,
 ): void {
   const text = `${fault}. Without that file, node ${name} loses its shares when it stops, so do not restart it. Put the file back if you can. Otherwise replace the node (docs/operate/members.md, “Replace a node”)`;
-  run.report("NODE_DATA", text, run.remedy("replaceNode", { NODE: name }), configFile);
+  run.report("NODE_DATA", text, remedy("replaceNode", { NODE: name }), configFile);
 }
 
 function noVerdict(command: string, error: string): HsmError {
@@ -143,8 +143,8 @@ export async function runDaemonCheck(run: DoctorRun, configFile: string): Promis
   for (const { what, text, cause } of findings.filter(
     (one) => !one.isGood && one.what !== "module",
   )) {
-    if (what === "cluster") run.report("DAEMON", text, run.remedy("status"));
-    else if (cause === "socket-directory") run.report("DAEMON", text, run.remedy("enableSocket"));
+    if (what === "cluster") run.report("DAEMON", text, remedy("status"));
+    else if (cause === "socket-directory") run.report("DAEMON", text, remedy("enableSocket"));
     else reportFromProgram(run, "SETTING_WRONG", text, cause, edit(configFile));
   }
 }
@@ -176,8 +176,8 @@ export async function trySigning(
 }
 
 /** The packages' server is not on the PATH. */
-export function natsServerFor(configFile: string): string | undefined {
-  return hasAgent(configFile) && existsSync(packagedServer)
+export function natsServerFor(): string | undefined {
+  return existsSync(packagedServer)
     ? packagedServer
     : process.env["THSM_NATS_SERVER"] || findProgram("nats-server");
 }
@@ -188,7 +188,7 @@ export async function runNatsServerCheck(
   configFile: string,
   command: Fix,
 ): Promise<void> {
-  const program = natsServerFor(configFile);
+  const program = natsServerFor();
   if (program === undefined) {
     run.note(`did not check the syntax of ${configFile}: nats-server is not on the PATH`);
     return;
@@ -224,7 +224,7 @@ export async function loadModule(
     run.report(
       "MODULE",
       `applications cannot load ${file}: ${why}`,
-      run.remedy("reinstallModule"),
+      remedy("reinstallModule"),
       basename(file),
     );
   return isLoaded;
@@ -244,7 +244,7 @@ export async function checkP11Kit(run: DoctorRun): Promise<void> {
     run.report(
       "MODULE",
       `p11-kit does not list the module that ${p11KitEntry} configures`,
-      run.remedy("reinstallModule"),
+      remedy("reinstallModule"),
     );
   }
 }

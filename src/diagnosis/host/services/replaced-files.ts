@@ -8,6 +8,7 @@ import type { Fix } from "../fix-commands.js";
 import { readProc } from "./processes.js";
 import { moduleName } from "./programs.js";
 import { publicly } from "../public-text.js";
+import { remedy } from "../../remedies.js";
 
 export interface Loaded {
   readonly name: string;
@@ -47,7 +48,7 @@ export async function checkReplaced(run: DoctorRun, loaded: Loaded): Promise<voi
   if (isForeign && files.every((file) => !existsSync(join(dirname(file), moduleName)))) {
     const text = publicly`the PKCS#11 module has been removed, and ${name} can sign only until it stops: do not restart it`;
     run.withdraw("MODULE", moduleName);
-    return run.of("module").report("MODULE", text, run.remedy("reinstallModule"), moduleName);
+    return run.of("module").report("MODULE", text, remedy("reinstallModule"), moduleName);
   }
   const text = publicly`${name} runs code that has been replaced on the disk (${[...new Set(files)].join(", ")}): see docs/install/upgrade.md, “Routine updates”`;
   run.reportAs("restart-needed", "RESTART_NEEDED", text, restart, `process ${pid}`);

@@ -15,7 +15,6 @@ import { checkReplaced, startMarginMs } from "./replaced-files.js";
 import { fatalLineOf, readLog } from "./service-log.js";
 import { resolvePath, statOf } from "../../../process/trust.js";
 import { findProgram } from "../../../process/find-program.js";
-import { hasAgent } from "../../../deployment/layouts.js";
 
 export interface Service {
   readonly program: "thsm-node" | "thsm-pkcs11d" | "nats-server";
@@ -41,11 +40,7 @@ export async function findService(
   const units = {
     "thsm-node": instance && `thsm-node@${instance}`,
     "thsm-pkcs11d": configFile === daemonConfig ? program : undefined,
-    "nats-server": configFile.startsWith("/etc/nats/")
-      ? hasAgent(configFile)
-        ? "thsm-nats"
-        : program
-      : undefined,
+    "nats-server": configFile.startsWith("/etc/nats/") ? "thsm-nats" : undefined,
   };
   const unit = findProgram("systemctl") === undefined ? undefined : units[program];
   const byDefault = program === "thsm-pkcs11d" ? daemonConfig : undefined;
@@ -80,8 +75,8 @@ export function sandboxOf({
   return first && { pid: first.pid, unit };
 }
 
-function executable(program: Service["program"], configFile: string): string {
-  return shellQuote((program === "nats-server" && natsServerFor(configFile)) || program);
+function executable(program: Service["program"]): string {
+  return shellQuote((program === "nats-server" && natsServerFor()) || program);
 }
 
 export function startCommand(
@@ -91,7 +86,7 @@ export function startCommand(
   if (unit !== undefined) {
     return `systemctl restart ${program === "thsm-pkcs11d" ? `${unit}.socket ` : ""}${unit}`;
   }
-  const start = `${runAs(owner)}${executable(program, configFile)} --config ${shellQuote(configFile)}`;
+  const start = `${runAs(owner)}${executable(program)} --config ${shellQuote(configFile)}`;
   const [first] = running;
   return first === undefined ? start : `kill ${first.pid}    # and when it has exited: ${start}`;
 }
@@ -104,7 +99,7 @@ export function applyCommand(service: Service, owner: Owner): Fix | undefined {
   const { program, configFile, running } = service;
   if (running.length === 0) return undefined;
   const flags = program === "nats-server" ? "-t -c" : "--check-files --config";
-  const check = `${runAs(owner)}${executable(program, configFile)} ${flags} ${shellQuote(configFile)}`;
+  const check = `${runAs(owner)}${executable(program)} ${flags} ${shellQuote(configFile)}`;
   return chain(program === "thsm-pkcs11d" ? "" : check, startCommand(service, owner));
 }
 

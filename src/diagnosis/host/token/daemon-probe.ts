@@ -15,7 +15,6 @@ const protocolVersion = 2;
 const ops = { login: 1, keys: 4, pinState: 15 } as const;
 const welcomes = { welcome: 0, busy: 2, refused: 3 } as const;
 const activated = 128;
-const selectors = 256;
 const stillWorking = 1;
 /** A reply's id, kind and return value. */
 const replyHeadBytes = 9;
@@ -68,7 +67,7 @@ export class DaemonProbe {
   /** Returns the PKCS#11 return value. */
   async listKeys(token: string): Promise<number> {
     // Selecting by a handle that no object has saves the daemon from listing every key.
-    const selector = (this.#features & selectors) === 0 ? [] : [integer(3, 1), Buffer.alloc(8)];
+    const selector = [integer(3, 1), Buffer.alloc(8)];
     const request = [...string(token), Buffer.alloc(16), integer(0, 4), ...selector];
     return (await this.#call(ops.keys, request)).code;
   }

@@ -24,6 +24,7 @@ import type { Daemon } from "./daemon.js";
 import type { DoctorRun } from "../doctor-run.js";
 import { startCommand } from "../services/service.js";
 import { authorsOf, isTrusted, namesOf, resolvePath } from "../../../process/trust.js";
+import { remedy } from "../../remedies.js";
 
 /** The other components that this run has found on the machine. */
 export interface LocalComponents {
@@ -51,11 +52,11 @@ export async function checkApplication(
   run.user = user;
   if (module === packagedModule && !existsSync(module)) {
     const text = `${name} cannot load ${module}, which does not exist`;
-    run.report("MODULE", text, run.remedy("reinstallModule"), moduleName);
+    run.report("MODULE", text, remedy("reinstallModule"), moduleName);
   } else if (module !== undefined) {
     const hint =
       module === packagedModule
-        ? run.remedy("reinstallModule")
+        ? remedy("reinstallModule")
         : chain(correct ?? "", comment(`the module is ${installedModule()}`));
     const isReadable = !module.includes("/") || (await canRead(run, user, module, "public", hint));
     if (isReadable) await loadIfTrusted(run, application, module, moduleFlag);
@@ -201,13 +202,13 @@ async function connectAs(
   if (code === "ERR_CONFLICT" && daemon !== undefined) {
     const { configFile } = daemon.service;
     const text = `${name} cannot open another connection to the daemon: raise or remove maxConnections, maxConnectionsPerUser and maxConnectionsPerApplication in ${configFile}, or stop the program that holds the connections`;
-    const apply = run.remedy("restartDaemon");
+    const apply = remedy("restartDaemon");
     run.reportWithRestart("DAEMON", text, edit(configFile), apply);
     return undefined;
   }
   if (code !== "EACCES" && code !== "ERR_REFUSED_BY_POLICY") {
     const text = `${name} cannot reach the daemon at ${socket}: ${String(outcome)}`;
-    run.report("DAEMON", text, run.remedy("restartDaemon"));
+    run.report("DAEMON", text, remedy("restartDaemon"));
     return undefined;
   }
   const listed = userWith(user.uid, user.gid);
@@ -294,7 +295,7 @@ function reportRefusal(
 ): void {
   const text = `the daemon refuses the login of ${name} with return value 0x${code.toString(16)}`;
   if (code === ckr.PIN_LOCKED) {
-    run.report("PIN_LOCKED", `${text}: the PIN is locked`, run.remedy("unlockPin"), "pin");
+    run.report("PIN_LOCKED", `${text}: the PIN is locked`, remedy("unlockPin"), "pin");
   } else if (code === ckr.PIN_INCORRECT && !isRight) {
     run.report("PIN_WRONG", `${text}: the PIN in ${source} is wrong`, command, source);
   } else {

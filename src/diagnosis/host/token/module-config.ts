@@ -1,13 +1,14 @@
 /** @module pkcs11.conf, read by the module's own code, and compared with the daemon's socket and the client's tokens. */
 import { loadAddon } from "../../../native/kernel.js";
 import { readerFor } from "../files/authors.js";
-import { edit, folderOf, substitute, chmod } from "../fix-commands.js";
+import { edit, substitute, chmod } from "../fix-commands.js";
 import { canRead } from "../files/files.js";
 import type { Member } from "../roles/member.js";
 import { asOwner, type Owner } from "../../../process/users.js";
 import type { DoctorRun } from "../doctor-run.js";
 import { stat } from "node:fs/promises";
 import { dirname } from "node:path";
+import { remedy } from "../../remedies.js";
 
 export interface ModuleSettings {
   readonly socket: string;
@@ -33,8 +34,7 @@ export async function readModuleConfig(
   if (author === undefined) return undefined;
   const user = application.uid === 0 ? author : application;
   run.user = user;
-  const fetch = run.fetch(user, `${folderOf(client?.file.name)}/pkcs11.conf`, path);
-  if (!(await canRead(run, user, path, "public", fetch))) return undefined;
+  if (!(await canRead(run, user, path, "public", remedy("rejoin")))) return undefined;
   const addon = loadAddon();
   const before = process.env[variable];
   process.env[variable] = path;

@@ -263,7 +263,7 @@ function reportFaults(run: DoctorRun, entries: readonly Entry[]): void {
     const text = publicly`${subject} ${names} ${words}`;
     const code = state === "unknown" ? "UNCHECKED" : watched.isKnot ? "KNOT_ZONE" : "ZONE";
     const fix = fixOf(cause, first);
-    // A report has the zones' states too. Release 0.4.0 reads only its findings.
+    // A report has the zones' states too, so it needs only the urgent findings.
     if (state === "failing" || state === "expiring") run.report(code, text, fix);
     else if (!run.isLight) run.reportRisk(code, text, fix);
   }
