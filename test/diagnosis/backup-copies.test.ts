@@ -88,14 +88,6 @@ describe("in thsm status, a key's backup", () => {
       expect(whereabouts(reports, setting).copies.size, JSON.stringify(reports)).to.equal(0);
   });
 
-  it("is reported missing if a machine of release 0.4.0 lists no file name for it, but a listed name does not count as a copy", () => {
-    const named = { backups: keyId.slice(0, 8) };
-    expect(codesOf({ alice: { backups: "" } })).to.equal("backup-missing");
-    expect(whereabouts({ alice: named }).copies.size).to.equal(0);
-    expect(codesOf({ alice: lacks, bob: named })).to.equal("");
-    expect(codesOf({ alice: { ...named, ...lacks } })).to.equal("backup-missing");
-  });
-
   it("is reported overdue if an auditor has no copy some minutes after the backup was made, or copying was turned on", () => {
     expect(codesOf({ alice: has, aud: lacks }, on)).to.equal("backup-not-copied");
     expect(codesOf({ aud: lacks }, on)).to.equal("backup-not-copied");

@@ -1,11 +1,9 @@
 /** @module The parts of the doctor and of the connection's errors that need no cluster. */
-import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
-import { existsSync } from "node:fs";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
-import { renewCertificates } from "../../src/procedures/cluster/renew.js";
 import { createCluster } from "../../src/procedures/cluster/create.js";
 import { shellQuote } from "../../src/diagnosis/host/fix-commands.js";
 import { examine } from "../../src/diagnosis/host/examine.js";
@@ -21,7 +19,6 @@ import { describeFailure, explainFailure } from "../../src/streams/connection/co
 import { knownVulnerabilities } from "../../src/streams/connection/server-versions.js";
 import { runThsm } from "../support/commands.js";
 import { run } from "../support/run.js";
-import { changeCluster, stepsAfterCreation } from "../../src/procedures/no-roster/index.js";
 import { identityFingerprint } from "../../src/identity/approvals.js";
 
 describe("the diagnostic output of the thsm commands", () => {
@@ -97,18 +94,13 @@ describe("the diagnostic output of the thsm commands", () => {
   });
 
   it("has a warning or an error for a flag that would have no effect", async () => {
-    const client = "identity create --role client --name a --out /dev/null/a";
+    const client = "enroll client a --out /dev/null/a";
     // No file exists below /dev/null, so a command that continues after its warning fails with 2.
     const none = "/dev/null/a";
     const cases = [
-      [
-        "thsm --config c identity show /dev/null",
-        2,
-        "warning: --config has no effect on thsm identity show",
-      ],
+      [`thsm --config c ${client}`, 2, "warning: --config has no effect on thsm enroll"],
       [`thsm --quiet ${client}`, 2, "warning: --quiet hides the recovery passphrase"],
-      [`thsm init --dir ${none} --zone example.com`, 2, "warning: --zone has no effect"],
-      [`thsm --config ${none} provision --dir d`, 2, "warning: --dir has no effect"],
+      [`thsm --config ${none} cluster provision --dir d`, 2, "warning: --dir has no effect"],
       [`thsm --config c status --as ${none}`, 2, "warning: --config has no effect"],
       [`thsm node clear n1 --as ${none} --dir d`, 2, "warning: --dir has no effect"],
       [`thsm cluster recover --as ${none} --dir ${none}`, 2, "warning: --dir has no effect"],
@@ -128,7 +120,6 @@ describe("the diagnostic output of the thsm commands", () => {
       [`thsm --config ${none} node erase --yes`, 2, "--yes needs a key id"],
       [`thsm --config ${none} key show k --pem --ds example.com`, 1, "cannot be used with"],
       [`thsm audit verify --as ${none} --offline d --server s`, 1, "cannot be used with"],
-      [`thsm audit rotate ${none} --as ${none} --offline d`, 1, "cannot be used with --offline"],
     ] as const;
     for (const [line, exitCode, expected] of cases) {
       const [name = "", ...words] = line.split(" ");
@@ -151,13 +142,7 @@ describe("the diagnostic output of the thsm commands", () => {
     expect(knownVulnerabilities("2.14.8")).not.to.include("before");
   });
 
-  it("prints the streams' sizes for the chosen storage", () => {
-    expect(stepsAfterCreation("c", { storage: 100 * 2 ** 30 })).to.include(
-      "--requests 13GiB --shares 62GiB --audit 18GiB --keys 1GiB",
-    );
-  });
-
-  it("matches a new cluster's files in fingerprints and paths, and reports a missing CA key but not a retired node's missing certificate", async () => {
+  it("matches a new cluster's fingerprints, and reports a missing CA key", async () => {
     const dir = await mkdtemp(join(tmpdir(), "thsm-desk-"));
     try {
       const pinSource = join(dir, "pin");
@@ -183,23 +168,9 @@ describe("the diagnostic output of the thsm commands", () => {
         flags,
       );
       expect(cluster.members[4]?.fingerprint).to.equal(made[4]?.fingerprint);
-      const context: unknown = JSON.parse(
-        await readFile(join(out, "aud", "nats-context.json"), "utf8"),
-      );
-      expect(context).to.include({
-        nkey: join(dir, "aud", "login.nk"),
-        inbox_prefix: "_INBOX_aud",
-      });
 
-      await changeCluster([], { dir: out, token: [], retire: ["n3"] });
-      for (const node of ["n2", "n3"]) await rm(join(out, node, "cert.pem"));
-      await renewCertificates(out);
-      expect(["n2", "n3"].map((node) => existsSync(join(out, node, "cert.pem")))).to.deep.equal([
-        true,
-        false,
-      ]);
-
-      await rm(join(out, "provisioner"), { recursive: true });
+      for (const name of ["provisioner", "workstation"])
+        await rm(join(out, name), { recursive: true });
       await rm(join(out, "ca", "ca.key"));
       const { findings } = await examine([out], { sign: "ksk" });
       expect(findings.map(({ code }) => code)).to.deep.equal(["FILE_MISSING", "UNCHECKED"]);

@@ -25,7 +25,7 @@ const [nobody, other] = [65_534, 54_321];
 describe("thsm doctor's advice", () => {
   it("for an unfinished redeal mentions thsm node reject, and never an approval", () => {
     const name = faults["redeal-unfinished"].remedy ?? "status";
-    expect(remedy(name, true)).to.include("thsm node reject").and.not.include("approve");
+    expect(remedy(name)).to.include("thsm node reject").and.not.include("approve");
   });
 
   it("never copies a command from an error message, but builds the command itself with the path quoted", () => {

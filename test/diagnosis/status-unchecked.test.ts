@@ -52,7 +52,7 @@ describe("thsm status, when NATS does not answer some queries,", function () {
         subject.includes(".audit.blame.") ? undefined : publish(subject, ...rest);
       const viewer = { ...(await readMachine(await cluster!.clientConfig("alice"))), connection };
       const relayed = Promise.resolve({
-        outcome: "unanswered",
+        isAnswered: false,
         silences: new Map(),
         reports: [],
       } as const);

@@ -42,7 +42,6 @@ export const programs: Readonly<Record<string, readonly Metric[]>> = {
     {
       node: "n1",
       software: "0.1.0",
-      skills: [],
       isConnected: true,
       halted: undefined,
       queued: 0,

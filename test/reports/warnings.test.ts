@@ -4,7 +4,6 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { stepsAfterRecovery } from "../../src/cli/cluster-recover.js";
-import { stepsAfterCreation } from "../../src/procedures/no-roster/index.js";
 import { ecdsaWarnings, notesOn } from "../../src/reports/key/new-key.js";
 import {
   describeReceipts,
@@ -73,14 +72,6 @@ describe("the warnings that thsm commands print", () => {
         false,
       ),
     ).to.deep.equal([]);
-  });
-
-  it("mention the CA only for a cluster with TLS", () => {
-    for (const flags of [{}, { server: ["tls://nats.example:4222"] }]) {
-      expect(stepsAfterCreation("/c", flags)).to.match(/ca\/.*renew certificates/);
-    }
-    const withoutTls = stepsAfterCreation("/c", { server: ["nats://127.0.0.1:4222"] });
-    expect(withoutTls).not.to.match(/ca\/|certificates/);
   });
 
   it("do not mention systemd after the recovery of a development cluster", () => {

@@ -83,7 +83,7 @@ describe("publishing into a stream", () => {
     expect(await publisher.publish(message, { isRepeat: true })).to.deep.equal({ seq: seq + 1 });
   });
 
-  it("does not advise thsm audit rotate if the full stream is THSM_KEY", async () => {
+  it("does not advise archiving if the full stream is THSM_KEY", async () => {
     const subject = formatSubject({ kind: "key", key: randomId() });
     const fill = async (): Promise<void> => {
       for (let i = 0; i < 40; i++) {

@@ -2,11 +2,14 @@
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
+import { Command } from "commander";
+import { addNewCommand } from "../../src/cli/cluster-new.js";
 import { packageFolder } from "../../src/package.js";
+import { createCluster, type ClusterFlags } from "../../src/procedures/cluster/create.js";
 import { TestCluster } from "./dev-cluster.js";
 import { Knot } from "./knot.js";
 import { eventually } from "./eventually.js";
-import { natsServers, versionOf } from "./nats-servers.js";
+import { natsServers } from "./nats-servers.js";
 import { reservePort } from "./ports.js";
 import { run, type Outcome } from "./run.js";
 import { settledForAudit } from "./settled.js";
@@ -16,6 +19,16 @@ export const servers: readonly string[] = ["s1", "s2", "s3"];
 export const nodes: readonly string[] = ["n1", "n2", "n3", "n4", "n5"];
 export const hosts: readonly string[] = [...servers, ...nodes, "client", "aud"];
 const natsServer = natsServers.at(-1)!;
+
+/** As `thsm cluster new`, which would require custodians and a spare node. */
+async function createAnyLayout(words: readonly string[]): Promise<void> {
+  const cluster = new Command().exitOverride();
+  addNewCommand(new Command(), cluster);
+  cluster.commands[0]!.action(async (lines: string[], flags: ClusterFlags) => {
+    await createCluster(lines, { ...flags, syncAlways: true });
+  });
+  await cluster.parseAsync(words, { from: "user" });
+}
 
 export class Machines {
   readonly root: TestCluster = new TestCluster();
@@ -49,24 +62,12 @@ export class Machines {
 
   identity(role: string, name: string, ...flags: string[]): Promise<string> {
     // As on a packaged host, a node's private keys go to its data directory.
-    if (role === "node" && flags.includes("--line") && this.build === packageFolder)
-      flags.push("--state", this.at(`${name}-state`));
-    return this.ok(
-      "identity",
-      "create",
-      "--role",
-      role,
-      "--name",
-      name,
-      "--out",
-      this.at(name),
-      ...flags,
-    );
+    const state = role === "node" ? ["--state", this.at(`${name}-state`)] : [];
+    return this.ok("enroll", role, name, "--out", this.at(name), ...state, ...flags);
   }
 
-  /** Creates all identities and the workstation's directory. With a roster, `names` may leave out servers and nodes. */
+  /** Creates all identities and the workstation's directory. `names` may leave out servers and nodes. */
   async create(
-    hasRoster: boolean,
     names: readonly string[] = [...servers, ...nodes],
     flags: readonly string[] = [],
     otherClients: readonly string[] = [],
@@ -74,40 +75,23 @@ export class Machines {
     const port = await reservePort();
     await mkdir(this.at(), { recursive: true });
     await writeFile(this.at("pin"), "48291673-59302784", { mode: 0o600 });
-    const line = hasRoster ? ["--line"] : [];
     // One after another, because concurrent commands each need a process.
     const lines: string[] = [];
     for (const [i, name] of servers.filter((one) => names.includes(one)).entries()) {
       const address = `127.${port >> 8}.${port & 255}.${i + 1}`;
-      lines.push(await this.identity("server", name, ...line, "--host", address));
+      lines.push(await this.identity("server", name, "--host", address));
     }
     for (const name of nodes.filter((one) => names.includes(one)))
-      lines.push(await this.identity("node", name, ...line));
+      lines.push(await this.identity("node", name));
     const clients = ["client", ...otherClients];
     for (const name of clients)
-      lines.push(await this.identity("client", name, ...line, "--pin-source", this.at("pin")));
-    lines.push(await this.identity("auditor", "aud", ...line));
-    const parts = hasRoster
-      ? ["--bundles", ...lines]
-      : hosts.map((name) => this.at(name, `${name}.public.toml`));
-    const sync = versionOf(natsServer).startsWith("2.9.") ? ["--no-sync-always"] : [];
-    await this.ok(
-      "cluster",
-      "create",
-      "--out",
-      this.at("admin"),
-      "--name",
-      "zones",
-      "--port",
-      `${port}`,
-      "--token",
-      `dns=${clients.join()}`,
-      ...sync,
-      ...parts,
-      ...flags,
-    );
+      lines.push(await this.identity("client", name, "--pin-source", this.at("pin")));
+    lines.push(await this.identity("auditor", "aud"));
+    const place = ["--out", this.at("admin"), "--name", "zones", "--port", `${port}`];
+    const words = ["new", ...lines, ...place, "--token", `dns=${clients.join()}`, ...flags];
+    await (this.build === packageFolder ? createAnyLayout(words) : this.ok("cluster", ...words));
     // Three servers cannot share the monitoring port of one machine.
-    for (const file of hasRoster ? ["plan.toml", "cluster.bundle"] : ["plan.toml"])
+    for (const file of ["plan.toml", "cluster.bundle"])
       await this.edit(`admin/${file}`, /^.*monitorPort.*\n/m, "");
     await writeFile(this.at("client", "pin"), "48291673-59302784", { mode: 0o600 });
     Object.assign(this.root.env, {
@@ -137,7 +121,7 @@ export class Machines {
     return readFile(this.#processes.logFile(name), "utf8").catch(() => "");
   }
 
-  /** Starts or restarts a host's service. Without a roster, a server has no agent. */
+  /** Starts or restarts a host's service. */
   async start(name: string, hasAgent: boolean = true): Promise<void> {
     await this.stop(name);
     await mkdir(this.at(`${name}-state`), { recursive: true, mode: 0o700 });

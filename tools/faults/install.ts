@@ -39,20 +39,16 @@ export interface ClusterOptions {
 export async function install(options: ClusterOptions): Promise<void> {
   const { dir, network, natsServer, storage } = options;
   const flooders = options.hasFlooder === true ? [flooderName] : [];
-  const { bundle = "", code = "" } = await createCluster(
-    await createIdentities(options, flooders),
-    {
-      out: join(dir, "admin"),
-      name: "faults",
-      token: [{ name: "dns", clients: [clientHost, ...flooders] }],
-      bundles: true,
-      port: await reservePort(),
-      storage,
-      whenFull: "evict",
-      // 2.9 does not start with this setting.
-      syncAlways: !versionOf(natsServer).startsWith("2.9."),
-    },
-  );
+  const { bundle, code } = await createCluster(await createIdentities(options, flooders), {
+    out: join(dir, "admin"),
+    name: "faults",
+    token: [{ name: "dns", clients: [clientHost, ...flooders] }],
+    port: await reservePort(),
+    storage,
+    whenFull: "evict",
+    // 2.9 does not start with this setting.
+    syncAlways: !versionOf(natsServer).startsWith("2.9."),
+  });
   for (const host of [...allHosts, ...flooders]) {
     const data = join(dir, "data", host);
     await mkdir(data, { recursive: true, mode: 0o700 });

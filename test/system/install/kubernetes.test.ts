@@ -60,19 +60,10 @@ describe("the Kubernetes example", function () {
         token: [{ name: "dns", clients: ["alice"] }],
         port: await reservePort(),
         syncAlways: true,
-        bundles: true,
       },
     );
-    const flags = [
-      "--dir",
-      "etc/thsm",
-      "--state",
-      "var/lib/thsm",
-      "--no-services",
-      "--code",
-      code!,
-    ];
-    await succeed(process.execPath, [...programOf("thsm"), "join", bundle!, ...flags], {
+    const flags = ["--dir", "etc/thsm", "--state", "var/lib/thsm", "--no-services", "--code", code];
+    await succeed(process.execPath, [...programOf("thsm"), "join", bundle, ...flags], {
       cwd: dir,
     });
   }
@@ -103,7 +94,7 @@ describe("the Kubernetes example", function () {
 
   it("creates no identity keys in a world-writable directory, which the node would refuse", async () => {
     await chmod(dir, 0o777);
-    const command = ["identity", "create", "--role", "node", "--name", "n1", "--out", dir];
+    const command = ["enroll", "node", "n1", "--out", dir];
     const { text } = await run(process.execPath, [...programOf("thsm"), ...command]);
     expect(text).to.include("ERR_UNTRUSTED_FILE");
     expect(await readdir(dir)).to.deep.equal([]);

@@ -25,7 +25,7 @@ describe("a production cluster with default settings", function () {
 
   before(async () => {
     machines = new Machines();
-    await machines.create(true, ["s1", ...nodes], ["--storage", "8MiB"]);
+    await machines.create(["s1", ...nodes], ["--storage", "8MiB"]);
     const code = (await machines.codeOn("s1"))!;
     for (const name of ["s1", ...nodes, "client", "aud"]) await machines.join(name, code);
     for (const name of nodes)

@@ -39,9 +39,9 @@ describe("thsm cluster create and thsm join", function () {
     await mkdir(machines.at());
     await writeFile(machines.at("pin"), "48291673-59302784", { mode: 0o600 });
     const lines = await Promise.all([
-      machines.identity("server", "s1", "--line", "--host", "127.0.0.1"),
-      ...["n1", "n2", "n3"].map((name) => machines.identity("node", name, "--line")),
-      machines.identity("client", "ns", "--line", "--pin-source", machines.at("pin")),
+      machines.identity("server", "s1", "--host", "127.0.0.1"),
+      ...["n1", "n2", "n3"].map((name) => machines.identity("node", name)),
+      machines.identity("client", "ns", "--pin-source", machines.at("pin")),
     ]);
     const files = await createCustodians(machines.root, ["anna", "bert", "carla", "dora"]);
     const create = (out: string, ...flags: string[]): Promise<string> => {

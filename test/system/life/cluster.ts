@@ -10,7 +10,7 @@ import { hosts, nodes, servers, type Machines } from "../../support/joined-clust
 
 export async function install(machines: Machines): Promise<void> {
   const custodians = await createCustodians(machines.root, ["anna", "bert"]);
-  await machines.create(true, [...servers, ...nodes], ["--custodians", ...custodians]);
+  await machines.create([...servers, ...nodes], ["--custodians", ...custodians]);
   const code = (await machines.codeOn("n1"))!;
   for (const name of hosts) await machines.join(name, code);
   await Promise.all(hosts.map((name) => machines.start(name)));

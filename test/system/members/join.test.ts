@@ -25,7 +25,7 @@ describe("a cluster that is installed with thsm join", function () {
   step(
     "signs after two commands on each of three servers, five nodes, a name server and an auditor",
     async () => {
-      await machines.create(true);
+      await machines.create();
       const code = (await machines.codeOn("n1"))!;
       await Promise.all(hosts.map((name) => machines.join(name, code)));
       await Promise.all(hosts.map((name) => machines.start(name)));
@@ -86,7 +86,7 @@ describe("a cluster that is installed with thsm join", function () {
       await machines.stop("s1");
       for (const dir of ["s1", "s1-state"]) await rm(machines.at(dir), { recursive: true });
       const { code, text } = await machines.change(
-        await machines.identity("server", "s1", "--line", "--host", ...addresses),
+        await machines.identity("server", "s1", "--host", ...addresses),
       );
       expect(code, text).to.equal(0);
       await machines.join("s1", (await machines.codeOn("s1"))!);

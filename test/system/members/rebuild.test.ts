@@ -29,7 +29,7 @@ describe("a cluster whose admin workstation is outdated or lost", function () {
   step(
     "can provision streams and consumers from a workstation that has missed a node's replacement",
     async () => {
-      await machines.create(true, ["s1", "n1", "n2", "n3"]);
+      await machines.create(["s1", "n1", "n2", "n3"]);
       await joinAll(["s1", "n1", "n2", "n3", "client", "aud"]);
       await replace("n3", "n4", ["n1", "n2"]);
       expect(await admin("provision")).to.match(/^consumers of n1, n2$/m);
@@ -40,13 +40,7 @@ describe("a cluster whose admin workstation is outdated or lost", function () {
     "gets a new workstation from the files of a host that has only the first bundle",
     async () => {
       await machines.ok("key", "generate", "--algorithm", "ed25519", "--label", "ksk");
-      await admin(
-        "cluster",
-        "change",
-        "--wait",
-        "0",
-        await machines.identity("operator", "op", "--line"),
-      );
+      await admin("cluster", "change", "--wait", "0", await machines.identity("operator", "op"));
       const code = (await machines.codeOn("op"))!;
       await Promise.all([machines.join("op", code), machines.approve(code, ["n1", "n2"])]);
       await machines.status(/nodes: 3 of 3 work/);

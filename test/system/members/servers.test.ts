@@ -25,7 +25,7 @@ describe("a cluster whose NATS servers change", function () {
   let machines: Machines, network: string, growth: string[], entries: unknown, singleStore: unknown;
 
   const enroll = (name: string, host: number): Promise<string> =>
-    machines.identity("server", name, "--line", "--host", `${network}.${host}`);
+    machines.identity("server", name, "--host", `${network}.${host}`);
   const sign = (): Promise<string> =>
     machines.ok(
       "sign",
@@ -97,7 +97,7 @@ describe("a cluster whose NATS servers change", function () {
   before(async () => {
     machines = new Machines();
     const hosts = ["s1", ...nodes, "client", "aud"];
-    await machines.create(true, hosts);
+    await machines.create(hosts);
     network = (await readPart(machines.at("s1", "s1.public.toml"))).hosts![0]!.replace(/\.1$/, "");
     await rejoin(hosts, (await machines.codeOn("n1"))!);
     await mkdir(machines.at("client-state"), { mode: 0o700 });
@@ -210,10 +210,7 @@ describe("a cluster whose NATS servers change", function () {
     async () => {
       await machines.stop("n2");
       for (const dir of ["s1", "s1-state"]) await rm(machines.at(dir), { recursive: true });
-      const lines = await Promise.all([
-        enroll("s1", 11),
-        machines.identity("node", "n4", "--line"),
-      ]);
+      const lines = await Promise.all([enroll("s1", 11), machines.identity("node", "n4")]);
       await machines.start("client");
       await machines.root.pkcs11Tool("--list-objects");
       const changing = machines.change("--replace", "n2", "--lost", ...lines);

@@ -39,7 +39,7 @@ describe("a second token that is added to a running name server", function () {
 
   before(async () => {
     machines = new Machines();
-    await machines.create(true, hosts);
+    await machines.create(hosts);
     const code = (await machines.codeOn("n1"))!;
     await Promise.all(hosts.map((name) => machines.join(name, code)));
     await Promise.all(hosts.map((name) => machines.start(name)));
@@ -95,13 +95,7 @@ describe("a second token that is added to a running name server", function () {
   step(
     "stops signing on that name server once it is assigned to another client, and the PKCS#11 slot numbers stay the same",
     async () => {
-      const other = await machines.identity(
-        "client",
-        "bob",
-        "--line",
-        "--pin-source",
-        machines.at("pin"),
-      );
+      const other = await machines.identity("client", "bob", "--pin-source", machines.at("pin"));
       await machines.change(other, "--token", "web=bob", "--wait", "0");
       const shown = await machines.thsm(
         "join",

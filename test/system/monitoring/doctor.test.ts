@@ -562,7 +562,7 @@ describe("thsm doctor", function () {
     await chown(pin, 0, 65_534);
     await chmod(pin, 0o640);
     await configure("root", "dns");
-    const round = await examine(paths, { pinFile: pin });
+    const round = await examine(paths, { pinSource: pin });
     expect(round.findings).to.deep.equal([]);
     expect(round.looked).to.include("a login of Knot as root to the token dns");
     await configure("root", "dnz");

@@ -124,7 +124,7 @@ describe("new nodes, which keep their identity keys in their vaults,", function 
     machines = new Machines();
     paper = mkdtempSync("/dev/shm/thsm-paper-");
     const custodians = await createCustodians(machines.root, ["anna", "bert"]);
-    await machines.create(true, ["s1", ...nodes], ["--custodians", ...custodians], ["stolen"]);
+    await machines.create(["s1", ...nodes], ["--custodians", ...custodians], ["stolen"]);
     enrolled = filesIn(...configDirs());
     const read = (name: string): string => readFileSync(state("n1", name), "utf8");
     secrets = {
@@ -302,7 +302,7 @@ describe("new nodes, which keep their identity keys in their vaults,", function 
     for (const node of former) await machines.stop(node);
     for (const node of former) rmSync(state(node), { recursive: true });
     const lines: string[] = [];
-    for (const node of nodes) lines.push(await machines.identity("node", node, "--line"));
+    for (const node of nodes) lines.push(await machines.identity("node", node));
     const retirements = former.flatMap((node) => ["--retire", node]);
     const { code, text } = await machines.change("--by-hand", ...retirements, ...lines);
     expect(code, text).to.equal(0);

@@ -58,7 +58,7 @@ function returns(suite: Mocha.Suite, servers: readonly string[], nodes: readonly
 
   before(async () => {
     machines = Object.assign(new all.Machines(), { build: previousBuild });
-    await machines.create(true, hosts);
+    await machines.create(hosts);
     const code = (await machines.codeOn("n1"))!;
     await Promise.all(hosts.map((name) => machines.join(name, code)));
     await install(previousBuild, hosts);

@@ -52,7 +52,7 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
 
   before(async () => {
     machines = Object.assign(new Machines(), { build: previousBuild });
-    await machines.create(true);
+    await machines.create();
     machines.root.env["THSM_PKCS11_MODULE"] = join(previousBuild, "dist/module/libthsm-pkcs11.so");
     const code = (await machines.codeOn("n1"))!;
     await Promise.all(hosts.map((name) => machines.join(name, code)));
