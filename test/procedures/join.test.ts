@@ -353,7 +353,7 @@ describe("the installation of a host from a bundle with thsm join", function () 
     expect(await joinOn("n1", weaker, { settings: true })).to.match(
       /delay of 7 days.*delay of 0 days/s,
     );
-    expect(await own()).to.deep.equal([0, undefined]);
+    expect(await own()).to.deep.equal([0, 2]);
     await rm(at("admin", "ca"), { recursive: true });
     expect(await joinOn("n1", await bundleAfter([]))).to.include("NEW CA");
   });
@@ -423,7 +423,7 @@ describe("the installation of a host from a bundle with thsm join", function () 
       expect(await text("alice/client.toml")).to.include("threshold = 3");
       await rm(at("n1", "cluster.toml"));
       const dealt = altered(first, { settings: { destroyDelayDays: 7 } });
-      expect(await joinOn("n1", dealt)).to.match(/ENDS +key generation by the nodes/);
+      expect(await joinOn("n1", dealt)).to.match(/ENDS +the section \[keys\]/);
     });
 
     it("keeps syncAlways on after the loss of agent.toml although the bundle turns it off, and reports which settings are lost", async () => {
@@ -448,7 +448,7 @@ describe("the installation of a host from a bundle with thsm join", function () 
     const settings = { destroyDelayDays: 1, keys: {} };
     const byHand = altered(await bundleAfter([{ byHand: true }]), { settings });
     expect(await joinOn("n1", byHand)).to.match(/SETTINGS +DIFFER.*delay of 1 days/s);
-    expect(await joinOn("n1", byHand, { settings: true })).to.match(/LOWERS.*\nENDS.*round tags/);
+    expect(await joinOn("n1", byHand, { settings: true })).to.match(/LOWERS.*deletion delay/);
   });
 
   it("shows a new host every earlier roster, and which parts of the bundle the confirmation code does not cover", async () => {
@@ -663,7 +663,7 @@ describe("the installation of a host from a bundle with thsm join", function () 
       );
       await rebuild("new", "n1", copyOn("n1"));
       expect(await joinOn("alice", await bundleIn("new"))).to.match(
-        /SETTINGS +DIFFER.*threshold of at least 3.*threshold of at least 2/s,
+        /SETTINGS +DIFFER.*threshold of 3.*threshold of 2/s,
       );
       expect((await bundleIn("new")).file.settings).to.not.have.property("keys");
     });

@@ -50,7 +50,8 @@ describe("a production cluster without a roster, whose audit log was rotated,", 
   after(() => machines.root.close());
 
   step("has members that refuse to start, change nothing, and name the command", async () => {
-    const script = "find . -type f -exec sha256sum {} + | sort";
+    // The doctor reads the last error of a service from such a file.
+    const script = "find . -type f ! -name '*.last-error' -exec sha256sum {} + | sort";
     const files = async () => (await succeed("sh", ["-c", script], { cwd: machines.at() })).text;
     await machines.edit("ns/pkcs11d.toml", /\/run\/thsm/, machines.at("ns"));
     const before = await files();
