@@ -172,7 +172,7 @@ groups:
         annotations:
           summary: "Node {{ $labels.node }} and a name server use different versions of cluster.toml"
           command: thsm status
-          manual: docs/install/older-clusters.md#clusters-without-a-roster
+          manual: docs/reference/status.md#warnings
       - alert: ThsmKeysNotMoved
         expr: max without (instance) (thsm_client_keys_on_retired_nodes) > 0
         for: 2h
@@ -203,10 +203,7 @@ groups:
           command: thsm status
           manual: docs/operate/monitoring.md#guarded-keys
       - alert: ThsmApprovalsEndSoon
-        # Release 0.3.0 writes only the second metric.
-        expr: >
-          min without (instance) (thsm_cluster_approvals_renew_timestamp_seconds or thsm_cluster_approvals_end_timestamp_seconds)
-          - time() < 7 * 86400
+        expr: min without (instance) (thsm_cluster_approvals_renew_timestamp_seconds) - time() < 7 * 86400
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.zone }} needs its next SKR within 7 days, or is overdue"

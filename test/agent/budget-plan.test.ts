@@ -145,7 +145,7 @@ describe("the agent's limits on each NATS login", () => {
     const honest: Record<string, [role: string, seconds: number, ...Rates[]]> = {
       "signing at any speed": ["client", 600, ours(sending(50_000, 760, 1500))],
       "a replay of empty entries": ["client", 600, ours(sending(50_000, 14, 127))],
-      "the full outbox of release 0.3.0": ["client", 1, ours(sending(50_000, 670, 35))],
+      "a full outbox": ["client", 1, ours(sending(50_000, 670, 35))],
       "the same, over five seconds": ["client", 5, ours(sending(10_000, 670, 35))],
       "eight paced processes": ["client", 600, ...Array(8).fill(ours(sending(1000, 0)))],
       "the same, beside a monitoring script": [

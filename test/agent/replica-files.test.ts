@@ -208,7 +208,6 @@ describe("the agent's check of the files in which NATS stores THSM_KEY", functio
       expect(await beside(counting("s2"))).to.include("monitorPort");
       for (const edit of [
         (text: string) => text.replace("THSM_REQ 1 89", "THSM_REQ 1 90"),
-        // As release 0.5.0 answers.
         (text: string) => text.split(",").slice(0, 4).join(),
       ])
         expect(await beside(edited(edit))).to.include("has signed no counters");

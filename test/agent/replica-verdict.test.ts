@@ -7,7 +7,7 @@ import {
 } from "../../src/agent/replica/verdict.js";
 
 describe("the agent's damage assessment of its NATS server's replica of THSM_KEY", () => {
-  const [intact, damaged, ofRelease] = [{ copy: "9 a" }, { damage: "a gap" }, {}];
+  const [intact, damaged, unchecked] = [{ copy: "9 a" }, { damage: "a gap" }, {}];
   const seen = (summary: string, peers: Peer[], fault?: string, isCurrent = true): Observation => ({
     copy: { last: parseInt(summary), summary, fault },
     peers,
@@ -43,7 +43,7 @@ describe("the agent's damage assessment of its NATS server's replica of THSM_KEY
     ],
     ["a gap", gap(intact), "isolated"],
     ["a gap in two copies", gap(intact, damaged), "reported"],
-    ["a gap beside agents of 0.4.0", gap(ofRelease, ofRelease), "reported"],
+    ["a gap beside unchecked copies", gap(unchecked, unchecked), "reported"],
     ["a gap on a single server", gap(), "reported"],
   ] as const) {
     it(`is "${expected}" for ${what}`, () => expect(outcome(lasting(one))).to.equal(expected));
@@ -70,7 +70,7 @@ describe("the agent's damage assessment of its NATS server's replica of THSM_KEY
 
   it("reports the damage, but does not isolate the server, if a second server finds its own replica damaged at the same time", () => {
     // A peer with an unconfirmed fault reports nothing.
-    const unaware = gap(intact, ofRelease);
+    const unaware = gap(intact, unchecked);
     const confirmed = judge(judge(sound, unaware, 1), unaware, 60_000);
     expect(outcome(confirmed)).to.equal("reported");
     expect(outcome(judge(confirmed, gap(intact, damaged), 70_000))).to.equal("reported");
@@ -90,7 +90,7 @@ describe("the agent's damage assessment of its NATS server's replica of THSM_KEY
     expect(later(seen("9 a", [equal]))).to.equal("reported");
     expect(later(seen("9 a", [equal, equal]))).to.equal("sound");
     expect(next(seen("10 d", [{ copy: "10 c" }]))).to.equal("reported");
-    expect(later(seen("9 a", [ofRelease, ofRelease]))).to.equal("sound");
+    expect(later(seen("9 a", [unchecked, unchecked]))).to.equal("sound");
     expect(later({ ...seen("9 a", []), isOnlyServer: true })).to.equal("sound");
   });
 

@@ -11,6 +11,7 @@ import { findingsOfJointKeys } from "../../src/diagnosis/cluster/joint-keys.js";
 import { idsNeedingRestore } from "../../src/procedures/key/select.js";
 import { resharedBytes, resharingsLeft, resharingStep } from "../../src/scheme/rsa/reshared.js";
 import { toBase64url } from "../../src/util/encoding.js";
+import { rosterCluster } from "../support/rosters.js";
 import { numbersOf, testKey } from "../support/keys.js";
 import {
   maxListedKeys,
@@ -48,6 +49,13 @@ function viewOf(nodes: string[], changes: Partial<NodeHealthReport> = {}): Margi
   const lists = { missing: [], causes: [], unrecorded: [], faults: [] };
   const report = { cluster: clusterDigest(cluster), lifetimeMs: 120_000, ...lists, ...changes };
   return { cluster, reports: new Map(nodes.map((node) => [node, report])), isWorking: () => true };
+}
+
+/** The same in a cluster whose nodes have this host's roster. */
+function memberViewOf(nodes: string[], changes: Partial<NodeHealthReport>): MarginView {
+  const own = rosterCluster();
+  const same = { cluster: clusterDigest(own), roster: `1 ${own.roster!.hash}` };
+  return { ...viewOf(nodes, { ...same, ...changes }), cluster: own };
 }
 
 describe("thsm status, when it evaluates the nodes' reports on their shares,", () => {
@@ -246,16 +254,6 @@ describe("the check of each key's redundancy in thsm status", () => {
         dealing: { ...one.dealing, proposal, threshold: 3, requires: ["round-tags"] },
       });
     });
-    const withRoster = (view: MarginView): MarginView => ({
-      ...view,
-      cluster: new Proxy(view.cluster, {
-        get: (target, name): unknown => {
-          const value: unknown = Reflect.get(target, name);
-          if (name === "roster" || name === "keys") return { custodians: [] };
-          return typeof value === "function" ? value.bind(target) : value;
-        },
-      }),
-    });
 
     it("names the nodes that have not yet erased old shares which sign without authenticated round messages", () => {
       const record = records[0]!;
@@ -268,21 +266,19 @@ describe("the check of each key's redundancy in thsm status", () => {
       expect(textWith("retired", [1, 2, 3])).to.equal(undefined);
     });
 
-    it("reports the key as at risk only in a cluster without a roster, where one lost share needs a restore", () => {
-      expect(judge(viewOf([]), records)[1]).to.deep.equal(["key-at-risk"]);
-      expect(judge(withRoster(viewOf([])), records)[1]).to.deep.equal([]);
-      expect(judge(viewOf(["n1"], lacks("missing")), records)[1]).to.include("key-needs-restore");
+    it("does not report the key as at risk while it has all shares", () => {
+      expect(judge(viewOf([]), records)[1]).to.deep.equal([]);
     });
 
     it("advises replacing a node after one share is lost, and reports the key as lost after two", () => {
-      const [, codes, text] = judge(withRoster(viewOf(["n1"], lacks("missing"))), records);
+      const [, codes, text] = judge(viewOf(["n1"], lacks("missing")), records);
       expect(codes).to.deep.equal(["key-without-quorum", "share-unusable", "key-at-risk"]);
       expect(text)
         .to.include("--replace")
         .and.not.match(/backup restore|is lost|--repair/);
-      const retired = withRoster({ ...viewOf([]), cluster: clusterWith(["n1"]) });
+      const retired = { ...viewOf([]), cluster: clusterWith(["n1"]) };
       expect(judge(retired, records)[2]).to.include("It is not lost");
-      const two = judge(withRoster(viewOf(["n1", "n2"], lacks("missing"))), records);
+      const two = judge(viewOf(["n1", "n2"], lacks("missing")), records);
       expect(two[2]).to.include("only 1 of the 2 necessary shares");
     });
   });
@@ -311,7 +307,7 @@ describe("the check of each key's redundancy in thsm status", () => {
     const offsets = [0, 20_000, 26_000, -90_000, -96_000];
     const refusing = offsets.map((clockMs) => isOutOfOrder(undefined, clockMs, 25_000));
     expect(refusing).to.deep.equal([false, false, true, false, true]);
-    const view = viewOf(["n1"], { lifetimeMs: 1000 });
+    const view = memberViewOf(["n1"], { lifetimeMs: 1000 });
     expect(isOutOfOrder(view.reports.get("n1"), 0, 25_000)).to.equal(true);
     const [finding] = findingsOfMembers([{ node: "n1", alive: true, clockMs: 0 }], view, 25_000);
     expect(finding).to.include({ code: "request-lifetime", node: "n1" });
@@ -319,13 +315,14 @@ describe("the check of each key's redundancy in thsm status", () => {
 });
 
 describe("the warnings of thsm status on members and unfinished work", () => {
-  it("blame the host whose cluster.toml differs from that of the other hosts", () => {
-    const blamed = (...nodes: string[]): (string | undefined)[] =>
-      findingsOfMembers([], viewOf(nodes, { cluster: clusterDigest(withoutEve) }), 1).map(
-        ({ node }) => node,
+  it("name a node that has another roster or another section [keys]", () => {
+    const codes = (changes: Partial<NodeHealthReport>): string[] =>
+      findingsOfMembers([], memberViewOf(["n2"], changes), 1).map(
+        ({ code, node }) => `${code} ${node}`,
       );
-    expect(blamed("n2")).to.deep.equal(["n2"]);
-    expect(blamed("n1", "n2", "n3")).to.deep.equal([undefined]);
+    expect(codes({})).to.deep.equal([]);
+    expect(codes({ cluster: "0".repeat(32) })).to.deep.equal(["cluster-file-differs n2"]);
+    expect(codes({ roster: `2 ${"0".repeat(64)}` })).to.deep.equal(["roster-differs n2"]);
   });
 
   it("name a client that is retired or has lost its token", () => {
@@ -348,7 +345,6 @@ describe("the warnings of thsm status on members and unfinished work", () => {
         [...viewOf(agreeing, full).reports.values(), ...viewOf(others).reports.values()],
       ).length;
     expect([count(["n1"], ["n2", "n3"]), count(["n1", "n2"], ["n3"])]).to.deep.equal([0, 1]);
-    // Nodes of release 0.2.0 send no report.
     expect(count(["n1"], [])).to.equal(0);
     const advice = { faults: ["stream-full signing THSM_REQ is full: delete it"] };
     const reports = [viewOf(["n1", "n2"], full), viewOf(["n3"], advice)];

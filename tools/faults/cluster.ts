@@ -397,7 +397,6 @@ export class FaultCluster {
   }
 }
 
-/** The number of consumers on THSM_REQ depends on the build. */
 function isComplete(groups: ReadonlyMap<string, string>): boolean {
   const consumersOf = (stream: string): number =>
     [...groups.keys()].filter((name) => name.startsWith(`${stream} `)).length;

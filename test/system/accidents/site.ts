@@ -47,7 +47,7 @@ const services = ["nats", "agent", ...nodes, "pkcs11d"];
 /** A signature that takes longer is tried again, as Knot does. */
 const signingMs = 10_000;
 
-/** Sets what `thsm cluster create` sets: NATS syncs every message, erasures have a delay, and the nodes' vaults have their identities. Checkpoints come every second. */
+/** Sets what `thsm cluster new` sets: NATS syncs every message, erasures have a delay, and the nodes' vaults have their identities. Checkpoints come every second. */
 export async function asInProduction({ dir }: TestCluster): Promise<void> {
   const agent = join(dir, "nats/agent.toml");
   const settings = (await readFile(agent, "utf8")).replace(/^syncAlways.*\n/m, "");

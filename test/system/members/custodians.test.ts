@@ -1,7 +1,6 @@
-/** @module A change of custodians that some hosts miss, with and without the custodians in the roster. */
+/** @module A change of custodians that some hosts miss. */
 import { generateKeyPairSync } from "node:crypto";
-import { appendFile, copyFile, mkdir, readFile, writeFile } from "node:fs/promises";
-import { join } from "node:path";
+import { appendFile, mkdir, readFile, writeFile } from "node:fs/promises";
 import { expect } from "chai";
 import type { ClusterStatus } from "../../../src/diagnosis/index.js";
 import { readCustodian } from "../../../src/custodians/key-file.js";
@@ -10,12 +9,9 @@ import { readCluster } from "../../../src/identity/cluster.js";
 import { custodianFingerprint } from "../../../src/identity/custodian.js";
 import { createCustodians } from "../../support/custodians.js";
 import { TestCluster } from "../../support/dev-cluster.js";
-import { failure } from "../../support/errors.js";
 import { eventually } from "../../support/eventually.js";
 import { Machines } from "../../support/joined-cluster.js";
-import { configOf } from "../../support/new-nodes.js";
 import { procedure } from "../../support/steps.js";
-import { guardKey, holdCeremony } from "../guards/guarded-key.js";
 
 const nodes = ["n1", "n2", "n3"];
 const namesIn = (set?: { readonly custodians: readonly { name: string }[] }): string =>
@@ -183,91 +179,6 @@ describe("a change of the custodians in the roster", function () {
       const cluster = await readCluster(file);
       expect(namesIn(cluster.keys)).to.equal("b1,b2");
       expect(areFormerCustodians(cluster, earlier)).to.equal(true);
-    },
-  );
-});
-
-describe("a change of custodians in a cluster that release 0.4.0 has created", function () {
-  this.timeout(240_000);
-  const step = procedure();
-  let scratch: TestCluster;
-  let cluster: TestCluster;
-  let files: string[];
-  before(async () => {
-    scratch = new TestCluster();
-    files = await createCustodians(scratch, ["a1", "a2", "b1", "b2"]);
-    const options = { parties: 2, threshold: 2, daemon: false, roundTags: false };
-    cluster = await TestCluster.start({ ...options, custodians: files.slice(0, 2) });
-  });
-  after(() => Promise.all([scratch.close(), cluster.close()]));
-
-  const change = (...flags: string[]): Promise<{ code: string; roster: number }> =>
-    cluster.thsmJson("cluster", "change", "--dir", cluster.dir, ...flags);
-  const clientFile = (): string => join(cluster.dir, "client", "cluster.toml");
-
-  step(
-    "does not change the roster, and a host that missed the change warns that its backups may be for former custodians",
-    async () => {
-      await copyFile(clientFile(), cluster.path("outdated"));
-      expect((await change("--custodians", ...files.slice(2, 4))).roster).to.equal(1);
-      await cluster.down();
-      await cluster.up();
-      await copyFile(cluster.path("outdated"), clientFile());
-      const doubt = /^warning: .*may be for former custodians/m;
-      expect(await importKey(cluster, "stale")).to.match(doubt);
-      const verify = ["backup", "verify", join(cluster.dir, "client", "backup")];
-      expect((await cluster.thsm(...verify)).text).to.match(doubt);
-      const operator = join(cluster.dir, "workstation", "operator.toml");
-      expect(await warningsOf(cluster, "--as", operator)).to.match(/key stale.*other custodians/);
-    },
-  );
-
-  step(
-    "moves the custodians into the roster on request, after which a running client uses them and a key's guard stays in force",
-    async () => {
-      const client = await cluster.client();
-      try {
-        const [stale] = await client.keys("dns");
-        const guarded = await guardKey(cluster, client, stale!);
-        const { code } = await change("--roster-custodians", "--wait", "0");
-        for (const node of ["n1", "n2"])
-          await cluster.thsmJson(
-            "node",
-            "approve",
-            "--config",
-            configOf(cluster, node),
-            "--code",
-            code,
-            "--confirm",
-          );
-        await eventually(
-          "the roster",
-          async () =>
-            (await readCluster(configOf(cluster, "n1").replace("node.toml", "cluster.toml"))).roster
-              ?.version === 2,
-          60_000,
-        );
-        const key = await client.generateKey({
-          token: "dns",
-          label: "k",
-          algorithm: "ed25519",
-          isDealerless: true,
-        });
-        expect(namesIn(key.backup)).to.equal("b1,b2");
-        const warnings = await warningsOf(cluster, "--as", cluster.env["THSM_CONFIG"]!);
-        expect(warnings, warnings).to.match(/^key stale\b.*FORMER[^\n]*$/);
-
-        await holdCeremony(client, guarded);
-        const backup = { custodians: key.backup!.custodians, directory: cluster.path("new") };
-        const wishes = [{ keyId: guarded.keyId, nodes: guarded.parties }];
-        const refusal = await failure(
-          client.redealKeys({ wishes, backup, reason: "test" }),
-          "ERR_REFUSED_BY_POLICY",
-        );
-        expect(refusal.message).to.include("approvers");
-      } finally {
-        await client.close();
-      }
     },
   );
 });

@@ -160,7 +160,7 @@ describe("a token that two name servers share", function () {
         (await standby.keys("dns")).some((key) => key.keyId === keyId),
       );
       const results = await Promise.all(
-        [first, standby].map((one) => one.refreshKeys({ keyIds: [keyId], schedule: "configured" })),
+        [first, standby].map((one) => one.refreshKeys({ keyIds: [keyId] })),
       );
       expect(Math.max(...results.flat().map(({ epoch }) => epoch))).to.equal(1);
     } finally {
@@ -176,7 +176,7 @@ describe("a token that two name servers share", function () {
     );
     await failure(sign(keyId), "ERR_REFUSED_BY_POLICY");
     const config = ["--config", join(cluster.dir, "client2", "client.toml")];
-    const terms = ["--dealer", "--client", "c2", "--without", "c1", "--reason", "c1 is lost"];
+    const terms = ["--dealer", "--client", "c2", "--reason", "c1 is lost"];
     const [{ code, text }] = await Promise.all([
       cluster.thsm(...config, "key", "redeal", keyId, ...terms),
       ...["n1", "n2", "n3"].map((node) => sayAt(configOf(cluster, node), "c1 is lost")),
@@ -194,7 +194,7 @@ describe("a token that two name servers share", function () {
     const options = { token: "dns", algorithm: "ed25519", label: "wanted" } as const;
     const { keyId, parties } = await standby.generateKey(options);
     const wishes = [{ keyId, nodes: parties }];
-    const redeal = standby.redealKeys({ wishes, reason: "honest", without: ["c1"] });
+    const redeal = standby.redealKeys({ wishes, reason: "honest" });
     const cancelled = failure(redeal, "ERR_CONFLICT");
     const honest = await eventually("the honest request", async () =>
       (await storedBodies(cluster, "THSM_KEY", "reshare-proposed")).find(

@@ -22,6 +22,7 @@ import { createUser } from "@nats-io/nkeys";
 import { examine, type DoctorOptions } from "../../../src/diagnosis/host/examine.js";
 import { installedModule } from "../../../src/diagnosis/host/services/programs.js";
 import { readCluster } from "../../../src/identity/cluster.js";
+import { readConfig } from "../../../src/identity/settings-file.js";
 import type { StreamLimits } from "../../../src/streams/layout/settings.js";
 import type { Processes } from "../../../src/procedures/dev/processes.js";
 import type { DoctorFinding } from "../../../src/diagnosis/host/doctor-run.js";
@@ -42,7 +43,8 @@ import { createWholeCluster } from "../../support/cluster-files.js";
 import { need, skipWithout } from "../../support/needs.js";
 import { clusterStatus } from "../../../src/diagnosis/index.js";
 import {
-  connectProvisioner,
+  login,
+  ProvisionerConfig,
   provisionCluster,
   provisionerConfigOf,
 } from "../../../src/procedures/cluster/provision.js";
@@ -51,7 +53,11 @@ import { runThsm, succeedThsm } from "../../support/commands.js";
 const isRoot = process.geteuid?.() === 0;
 const newest = natsServers.at(-1) ?? "nats-server";
 const mebibyte = 2 ** 20;
+const agentProgram = join(nodeProgram, "..", "thsm-agent.js");
 const daemonProgram = join(nodeProgram, "..", "thsm-pkcs11d.js");
+
+/** Only the healthy cluster has an agent, which would undo the faults of the others. Its folder's copies have none either. */
+const isPlanted = ({ code }: DoctorFinding): boolean => code !== "SERVER_OLD" && code !== "AGENT";
 
 /** A 2-of-2 cluster with TLS, and one folder for each member. */
 interface Site {
@@ -83,9 +89,7 @@ describe("thsm doctor", function () {
     looking: ReturnType<typeof doctor>,
   ): Promise<void> {
     const outcome = await looking;
-    const isOld = (one: DoctorFinding): boolean => one.code === "SERVER_OLD";
-    const found =
-      code === "SERVER_OLD" ? outcome.findings : outcome.findings.filter((one) => !isOld(one));
+    const found = outcome.findings.filter((one) => one.code === code || isPlanted(one));
     expect(
       found.map((one) => one.code),
       outcome.text,
@@ -166,6 +170,11 @@ describe("thsm doctor", function () {
   /** Tests leave this cluster healthy. They copy from "originals", because running members rename files. */
   const healthy = fixture(async () => {
     const site = await startWithNodes("c");
+    const args = [agentProgram, "--config", site.at("nats", "agent.toml")];
+    await site.processes.start({ name: "agent", command: process.execPath, args, env: root.env });
+    await until("the agent has its consumer", async () =>
+      (await readFile(site.processes.logFile("agent"), "utf8")).includes('"consumer-created"'),
+    );
     const copy = (member: string): Promise<void> =>
       cp(site.at(member), root.path("originals", member), {
         recursive: true,
@@ -219,11 +228,7 @@ describe("thsm doctor", function () {
       async () => {
         const folder = await copyOf("operator");
         await writeFile(join(folder, "ca.pem"), Authority.create("another").pem.cert);
-        await expectFinding(
-          "CERTIFICATE_CA",
-          /^cp -a \S+ca\.pem \S+ca\.pem +# first fetch the source from the admin workstation$/,
-          doctor([folder]),
-        );
+        await expectFinding("CERTIFICATE_CA", /^thsm join BUNDLE /, doctor([folder]));
       },
       async () => {
         const folder = await copyOf("client");
@@ -402,31 +407,29 @@ describe("thsm doctor", function () {
       await client.request(`thsm.v1.req.c1.s.${i}`, Buffer.alloc(60_000), { timeout: 60_000 });
     }
     await client.close();
-    await expectFinding("STREAM_FILLS", /^thsm audit rotate /, doctor([at("n2")]));
+    await expectFinding("STREAM_FILLS", /^thsm audit archive --now /, doctor([at("n2")]));
   });
 
   it("reports a missing NATS permission", async () => {
-    const site = await healthy();
+    const site = await startSite("denied");
     const text = await readFile(site.at("nats", "server.conf"), "utf8");
     const reduced = text.replace(/^.*"thsm\.v1\.audit\.operator\.op",?\n/m, "");
     expect(reduced).not.to.equal(text);
     await reloadNats(site, reduced);
     const outcome = await doctor([site.at("operator")]);
-    await reloadNats(site, text);
-    const cure = /^thsm cluster change --dir \S+ --token dns=c1 +# on the admin workstation; /;
+    const cure = /^thsm doctor +# on each NATS server/;
     const found = outcome.findings.find(({ code }) => code === "PERMISSION_MISSING");
     expect(found?.command, outcome.text).to.match(cure);
     expect(found?.text).to.include("thsm.v1.audit.operator.op");
   });
 
-  it("reports a NATS limit on subscriptions that is too low, under which thsm status is not healthy either", async () => {
+  it("leaves it to thsm status to report a NATS limit on subscriptions that is too low", async () => {
     const site = await startSite("limited");
     const conf = site.at("nats", "server.conf");
     const text = await readFile(conf, "utf8");
     await reloadNats(site, text.replace("  THSM {\n", "$&    limits { max_subs: 6 }\n"));
     const { findings } = await clusterStatus(site.at("operator", "operator.toml"));
     expect(findings.map((one) => one.text).join()).to.include("fewer subscriptions");
-    expectAll(await findingsOf([conf]), /^SETTING_WRONG .* max_subs: 6/);
   });
 
   /** In this process, which saves the start of a program. Each finding is "CODE text → command". */
@@ -436,7 +439,7 @@ describe("thsm doctor", function () {
   ): Promise<string[]> {
     const { findings } = await examine(paths, wishes);
     return findings
-      .filter(({ code }) => code !== "SERVER_OLD")
+      .filter(isPlanted)
       .map(({ code, text, command }) => `${code} ${text} → ${command}`);
   }
 
@@ -456,7 +459,7 @@ describe("thsm doctor", function () {
     const faults: [plant: (dir: string) => Promise<void>, finding: RegExp][] = [
       [take("login.nk"), /^KEY_WRONG \S+login\.nk .* belongs to node n2/],
       [take("identity.json"), /^KEY_WRONG \S+identity\.json .* belongs to node n2/],
-      [take("cert.pem"), /^CERTIFICATE_WRONG .*CN=n2.* → cp -a cluster\/n1\/cert\.pem /],
+      [take("cert.pem"), /^CERTIFICATE_WRONG .*CN=n2.* → thsm join /],
       [take("key.pem"), /^CERTIFICATE_WRONG .* the key was replaced.* → cp -a BACKUP\/key\.pem /],
       [
         async (dir) => {
@@ -468,7 +471,7 @@ describe("thsm doctor", function () {
             Authority.create("Corp").certify(request, subject),
           );
         },
-        /^CERTIFICATE_CA .* issued by CN=Corp.* → cp -a cluster\/n1\/cert\.pem /,
+        /^CERTIFICATE_CA .* issued by CN=Corp.* → thsm join /,
       ],
       [(dir) => chmod(join(dir, "ca.pem"), 0o666), /^FILE_MODE .* → chmod go-w \S+ca\.pem$/],
       [
@@ -495,10 +498,14 @@ describe("thsm doctor", function () {
         (dir) => replaceIn(join(dir, "node.toml"), /$/, "maxRequestLifetimeMs = 5000\n"),
         /^SETTING_WRONG .* maxRequestLifetimeMs = 5000/,
       ],
+      [
+        (dir) => replaceIn(join(dir, "cluster.toml"), /\[roster\][^]*/, ""),
+        /^SETTING_WRONG .* has no roster.* → thsm cluster upgrade /,
+      ],
       [empty("key.pem"), /^CERTIFICATE_WRONG \S+key\.pem does not contain/],
       [empty("node.toml"), /^SETTING_WRONG \S+node\.toml: .* is missing/],
-      [(dir) => rm(join(dir, "node.toml")), /^FILE_MISSING .* not its node\.toml.* → .*cp -an /],
-      [(dir) => rm(join(dir, "ca.pem")), /^FILE_MISSING .* → cp -a cluster\/n1\/ca\.pem /],
+      [(dir) => rm(join(dir, "node.toml")), /^FILE_MISSING .* not its node\.toml.* → thsm join /],
+      [(dir) => rm(join(dir, "ca.pem")), /^FILE_MISSING .* → thsm join /],
       [
         (dir) => replaceIn(join(dir, "cluster.toml"), 'name = "n1"', 'name = "n7"'),
         /^SETTING_WRONG .* its keys are those of node n7/,
@@ -611,7 +618,7 @@ describe("thsm doctor", function () {
   });
 
   it("reports a revoked NATS login, and a NATS permission that should have been removed", async () => {
-    const site = await healthy();
+    const site = await startSite("revoked");
     const conf = site.at("nats", "server.conf");
     const text = await readFile(conf, "utf8");
     const other = createUser().getPublicKey();
@@ -621,12 +628,10 @@ describe("thsm doctor", function () {
         .replace(/(# auditor\n *\{ nkey: ")\w+/, `$1${other}`)
         .replace('"$JS.API.STREAM.CREATE.THSM_REQ"', '$&\n"$JS.API.STREAM.UPDATE.THSM_REQ"'),
     );
-    const found = await findingsOf([conf, site.at("auditor"), site.at("provisioner")]);
-    await reloadNats(site, text);
+    const found = await findingsOf([site.at("auditor"), site.at("provisioner")]);
     expectAll(
       found,
-      /^PERMISSION_LEFT \S+server\.conf still permits \S+UPDATE\.THSM_REQ,/,
-      /^SERVER_REFUSES auditor .* rejects the login.* → nats-server --signal reload /,
+      /^SERVER_REFUSES auditor .* rejects the login.* → thsm doctor /,
       /^PERMISSION_LEFT the NATS server .* still permits \S+UPDATE\.THSM_REQ,/,
     );
   });
@@ -640,9 +645,9 @@ describe("thsm doctor", function () {
       certFile: at("operator", "cert.pem"),
       keyFile: at("operator", "key.pem"),
     };
-    const login = { servers, name: "op", loginFile: at("operator", "login.nk"), log: silentLogger };
+    const own = { servers, name: "op", loginFile: at("operator", "login.nk"), log: silentLogger };
     const failureWith = (files: Partial<typeof tls>): Promise<string> =>
-      connectNats({ ...login, tls: { ...tls, ...files }, timeoutMs: 3_600_000 }).then(
+      connectNats({ ...own, tls: { ...tls, ...files }, timeoutMs: 3_600_000 }).then(
         () => expect.fail("connected"),
         (error: Error) => error.message,
       );
@@ -675,7 +680,8 @@ describe("thsm doctor", function () {
       (await readFile(conf, "utf8")).replace('"$JS.API.STREAM.CREATE.THSM_REQ"', permitted),
     );
     const configFile = provisionerConfigOf(at());
-    const connection = await connectProvisioner(configFile);
+    const config = await readConfig(ProvisionerConfig, configFile);
+    const connection = await login({ config, cluster: await readCluster(config.cluster) });
     await connection.request("$JS.API.STREAM.DELETE.THSM_SHARE", "", { timeout: 60_000 });
     await connection.close();
     expectAll(await findingsOf([configFile]), /^STREAM_MISSING .*THSM_SHARE.* --shares 1240MiB$/);
@@ -690,7 +696,7 @@ describe("thsm doctor", function () {
     const { at, processes } = site;
     await startNode(site, "n1", at("n1"));
     await processes.stop("nats");
-    const cure = /^systemctl restart nats-server$/;
+    const cure = /^systemctl restart thsm-nats$/;
     await expectFinding("SERVER_AWAY", cure, doctor([at("n1")]));
   });
 });

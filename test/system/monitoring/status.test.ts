@@ -10,7 +10,7 @@ import { writeMetrics } from "../../../src/reports/metrics-file.js";
 import type { KeyInfo } from "../../../src/client/index.js";
 import { silentLogger } from "../../../src/log.js";
 import { connectNats } from "../../../src/streams/connection/connection.js";
-import { nodeConsumers } from "../../../src/streams/layout/settings.js";
+import { dealConsumer } from "../../../src/streams/layout/settings.js";
 import { run } from "../../support/run.js";
 import { softwareVersion } from "../../../src/package.js";
 import { reservePort } from "../../support/ports.js";
@@ -261,10 +261,9 @@ describe("thsm status", function () {
         comesTo("fails stream-filling stream-full", [operator]),
       );
       await andThen(full, () => streams.update("THSM_AUDIT", { max_bytes: config.max_bytes }));
-      const [, [stream, settings] = []] = nodeConsumers("n3");
-      await consumers.delete(stream ?? "", "node-n3");
+      await consumers.delete("THSM_DEAL", "node-n3");
       await andThen(comesTo("works consumer-missing"), () =>
-        consumers.add(stream ?? "", settings ?? {}),
+        consumers.add("THSM_DEAL", dealConsumer("n3")),
       );
       await until("n3 has logged the end of its fault", async () =>
         /self-check-passed(?!.*self-check-failed)/s.test(await cluster.log("n3")),

@@ -60,7 +60,7 @@ for (const release of ["oldest", "newest"] as const) {
         }
       });
 
-    // One of 2.9 that comes back makes the others forget what they had acknowledged (docs/reference/compatibility.md).
+    // One of 2.9 that comes back makes the others forget what they had acknowledged.
     if (release === "newest")
       it("keeps signing while one server is frozen", async () => {
         const { keyId } = await client.generateKey({

@@ -145,7 +145,6 @@ describe("new nodes, which keep their identity keys in their vaults,", function 
   async function restore(...flags: string[]): Promise<void> {
     const approving = new AbortController();
     const words = ["backup", "restore", ...flags, "--exchange", machines.at(`x${Date.now()}`)];
-    words.push("--without", "stolen");
     const consoles = approveAllAt(nodes.map(configOf), approving.signal);
     const { code, text } = await answered(
       (onScreen) =>
@@ -171,7 +170,7 @@ describe("new nodes, which keep their identity keys in their vaults,", function 
       await machines.ok("key", "import", "--label", "imported", file);
       await restore("--all");
       await machines.ok("key", "generate", "--label", "joint", "--algorithm", "p256");
-      await machines.ok("key", "refresh", "joint", "--without", "stolen");
+      await machines.ok("key", "refresh", "joint");
       await machines.settled();
       const auditor = await openHistory({ configFile: machines.at("aud", "auditor.toml") });
       history = [];

@@ -26,7 +26,7 @@ import { Recorder } from "../../support/recorder.js";
 import { Writer } from "../../../src/pkcs11-bridge/rpc/codec.js";
 import { frame } from "../../../src/pkcs11-bridge/rpc/framing.js";
 import { opNumber, RawModule } from "../../pkcs11-bridge/raw-module.js";
-import { needs, root, slow } from "../../support/needs.js";
+import { needs, root } from "../../support/needs.js";
 import { storedBodies } from "../../support/stored-bodies.js";
 import { guardKey, holdCeremony } from "../guards/guarded-key.js";
 
@@ -50,15 +50,6 @@ async function readUnlessGone(file: string): Promise<Buffer> {
 
 describe("a cluster's secrets, such as shares, private keys and PINs,", function () {
   this.timeout(300_000);
-  scenario(true);
-});
-
-needs(slow).describe("the secrets of a cluster whose keys all come from a dealer", function () {
-  this.timeout(300_000);
-  scenario(false);
-});
-
-function scenario(dealerless: boolean): void {
   let cluster: TestCluster;
   let key: KeyInfo;
   /** Its label is the control. */
@@ -74,7 +65,6 @@ function scenario(dealerless: boolean): void {
 
   before(async () => {
     cluster = await TestCluster.start({
-      dealerless,
       parties: 3,
       threshold: 2,
       async prepare({ dir }) {
@@ -141,7 +131,7 @@ function scenario(dealerless: boolean): void {
     expect(await keep(cluster.pkcs11Tool("--keypairgen", ...pair))).to.equal(0);
     labelled = await keyOf(client, planted.toString("hex"));
     await useEd25519(client);
-    if (dealerless) await useP256(client);
+    await useP256(client);
     const wrong = ["--module", cluster.module, "--token-label", "dns", "--login", "--pin", "0"];
     expect(await keep(cluster.run("pkcs11-tool", ...wrong, "-O"))).to.equal(1);
     await keep(cluster.thsm("key", "list"));
@@ -185,7 +175,7 @@ function scenario(dealerless: boolean): void {
     const found = await keyOf(client, "k");
     whole = await reconstruct(found, (await dealingOf(found, 0, "proposed")).hash, dataDirs());
     expect(await keep(cluster.thsm("--debug", "key", "refresh", "k"))).to.equal(0);
-    await keepShares(dealerless ? "joint-recorded" : "refreshed", found, 1);
+    await keepShares("joint-recorded", found, 1);
     await redealAndRestore(found);
     return found;
   }
@@ -214,11 +204,7 @@ function scenario(dealerless: boolean): void {
 
   /** The private scalar, and the shares with their subset keys, which follow a header of six bytes. */
   async function keepElliptic(of: KeyInfo, epoch: number): Promise<void> {
-    const { record, shares } = await dealingOf(
-      of,
-      epoch,
-      dealerless ? "joint-recorded" : "proposed",
-    );
+    const { record, shares } = await dealingOf(of, epoch, "joint-recorded");
     for (const [i, share] of shares.entries())
       later.push({
         name: `x${i + 1} of ${of.label}, epoch ${epoch}`,
@@ -512,4 +498,4 @@ function scenario(dealerless: boolean): void {
     expect(said.every(({ length }) => length > 0)).to.equal(true);
     expect(needles.find(Buffer.concat(said))).to.deep.equal(["planted"]);
   });
-}
+});

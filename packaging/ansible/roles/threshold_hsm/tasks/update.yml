@@ -24,11 +24,8 @@
     thsm_has_newer: "{{ thsm_newer is changed }}"
     thsm_restarts: "{{ (thsm_doctor.stdout | from_json).findings | selectattr('code', '==', 'RESTART_NEEDED') | list }}"
     # A finding has no units while another fault makes the restart unsafe.
-    # Release 0.5.0 lacks that field, and names the units only in its commands, which no longer change.
     thsm_stale_units: >-
-      {{ thsm_restarts | map(attribute='units', default=[]) | flatten | map('regex_replace', '[.]service$', '') | list
-         + thsm_restarts | selectattr('units', 'undefined') | map(attribute='command')
-           | join(' ') | regex_findall('systemctl restart ([\w@-]+)') }}
+      {{ thsm_restarts | map(attribute='units', default=[]) | flatten | map('regex_replace', '[.]service$', '') | list }}
     # The doctor only selects among the known units. Root does not run its commands.
     thsm_stale: "{{ (thsm_units + thsm_restart_signers) | select('in', thsm_stale_units) | list }}"
   block:
