@@ -133,8 +133,8 @@ describe("a production cluster without [keys], whose keys a client has dealt,", 
   );
 
   step("admits a new node, which agrees with the others", async () => {
-    const changing = machines.change("--wait", "0", await machines.identity("node", "n4"));
-    expect((await changing).code).to.equal(0);
+    const proposed = await machines.change("--wait", "0", await machines.identity("node", "n4"));
+    expect(proposed.code, proposed.text).to.equal(0);
     const code = (await machines.codeOn("n4"))!;
     await Promise.all([machines.join("n4", code), machines.approve(code, nodes)]);
     await machines.start("n4");

@@ -35,7 +35,7 @@ needs(need(debians !== "" && packaged !== "", "nats-server 2.9 and 2.15")).descr
         "zsk",
         "-o",
         "/dev/null",
-        site.at("plan.toml"),
+        site.at("s1/agent.toml"),
       );
     const doctor = async (): Promise<string> => (await site.thsm("s1", "doctor")).text;
 

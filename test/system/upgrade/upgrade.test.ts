@@ -1,6 +1,6 @@
 /** @module The cluster of docs/install/install.md is upgraded from the previous release while Knot signs, as in docs/install/upgrade.md. */
 import { randomBytes } from "node:crypto";
-import { mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
 import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
@@ -110,34 +110,26 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
     },
   );
 
-  step(
-    "keeps eviction on and NATS republishing off for the streams, and can refresh a key",
-    async () => {
-      await withWorkstation(machines, async (connection) => {
-        expect(await streamsThat(connection, evicts)).to.have.lengthOf(3);
-        expect(await streamsThat(connection, (one) => one.republish)).to.deep.equal([]);
-      });
-      await machines.ok("key", "refresh", "ed");
-    },
-  );
-
-  step(
-    "moves the identity of a sealed node into its vault, after which that node signs with the guarded key",
-    async () => {
+  step("keeps eviction on until thsm cluster upgrade ends it, while Knot signs", async () => {
+    await machines.ok("audit", "archive", "--now");
+    await withWorkstation(machines, async (connection) => {
+      const evicting = async (): Promise<number> => (await streamsThat(connection, evicts)).length;
+      expect(await evicting()).to.equal(3);
       await knot.whileSigning(async () => {
-        await machines.stop("n1");
-        await machines.ok("node", "move-identity", "--config", machines.at("n1/node.toml"));
-        await machines.start("n1");
+        for (const host of ["admin", ...servers])
+          await machines.ok("cluster", "upgrade", "--yes", "--dir", machines.at(host));
+        await eventually("streams that refuse", async () => (await evicting()) === 0, 120_000);
       });
-      expect((await readdir(machines.at("n1"))).join()).to.not.match(
-        /identity\.json|\.nk|key\.pem/,
-      );
-      await machines.ok("node", "seal", "--check", "--config", machines.at("n1/node.toml"));
-      await Promise.all(["n2", "n3"].map((name) => machines.stop(name)));
-      await asClient((client) => holdCeremony(client, guarded));
-      await Promise.all(["n2", "n3"].map((name) => machines.start(name)));
-    },
-  );
+    });
+    await machines.ok("key", "refresh", "ed");
+  });
+
+  step("has a sealed node that signs with the guarded key", async () => {
+    await machines.ok("node", "seal", "--check", "--config", machines.at("n1/node.toml"));
+    await Promise.all(["n2", "n3"].map((name) => machines.stop(name)));
+    await asClient((client) => holdCeremony(client, guarded));
+    await Promise.all(["n2", "n3"].map((name) => machines.start(name)));
+  });
 
   step("continues the archive, and leaves an audit log that both releases find clean", async () => {
     await machines.ok("audit", "archive", "--now");
