@@ -36,7 +36,7 @@ export const errorAdvice: Readonly<Record<HsmErrorCode, ErrorAdvice>> = {
     meaning: "A message from NATS or from the daemon's socket is malformed.",
     causes: "The sender runs an incompatible version or is faulty, or the data is damaged.",
     advice:
-      "Compare the members' versions: see docs/reference/compatibility.md. Run `thsm audit verify` to find malformed messages in the streams.",
+      "Compare the members' versions: see docs/install/upgrade.md, “Identify a build”. Run `thsm audit verify` to find malformed messages in the streams.",
   },
   ERR_INVALID_SIGNATURE: {
     meaning: "A message is not signed by the member that it claims to come from.",

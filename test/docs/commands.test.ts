@@ -1,9 +1,9 @@
-/** @module The manual names only commands and flags that `--help` shows. Its page on older clusters may name the others. */
+/** @module The manual names only commands and flags that `--help` shows. */
 import { readdirSync, readFileSync } from "node:fs";
 import { expect } from "chai";
 import { readCommands, type CommandInfo } from "../../tools/manual/commands.js";
 
-const exempt = /older-clusters|compatibility|formats/;
+const exempt = /formats/;
 
 /** Each `thsm …` in a code span or an example, up to the end of that command. */
 function invocations(text: string): string[] {
@@ -40,7 +40,7 @@ describe("the commands in the manual", () => {
     expect(unknown).to.deep.equal(["init", undefined, "--yes"]);
   });
 
-  it("exist, and are not superseded", async () => {
+  it("exist", async () => {
     const program = await readCommands();
     const docs = readdirSync("docs", { recursive: true, encoding: "utf8" });
     const pages = ["README.md", "nats/README.md", ...docs.map((file) => `docs/${file}`)].filter(
