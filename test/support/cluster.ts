@@ -168,7 +168,7 @@ export async function startCluster(options: TestClusterOptions = {}): Promise<Te
     clientConfig: (name, ...lines) => writeConfig(name, lines),
     configure(name, ...lines) {
       // As on a development cluster, nodes erase at once.
-      const isStated = !isManaged || lines.some((line) => line.includes("destroyDelayDays"));
+      const isStated = lines.some((line) => line.includes("destroyDelayDays"));
       const delay = isStated ? [] : ["destroyDelayDays = 0"];
       return writeConfig(name, [`dataDir = "data-${name}"`, ...delay, ...lines]);
     },
