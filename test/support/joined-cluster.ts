@@ -225,7 +225,7 @@ export class Machines {
       old,
       "--lost",
       ...flags,
-      await this.identity("node", name, "--line"),
+      await this.identity("node", name),
     );
     await eventually(
       "the bundle",
