@@ -20,13 +20,7 @@ import { expiringFiles, expiriesOf } from "../streams/connection/certificates.js
 import { actingFor } from "../process/service-user.js";
 import { mkdir } from "../process/files.js";
 import { checkShares, checkStateFiles } from "./check-files.js";
-import {
-  identityPlaceOf,
-  NodeFile,
-  protectionsOf,
-  readNodeConfig,
-  type NodeConfig,
-} from "./config.js";
+import { identityPlaceOf, NodeFile, readNodeConfig, type NodeConfig } from "./config.js";
 import { retryOnFullDisk } from "./storage/full-disk.js";
 import { acceptHistory } from "./storage/history-check.js";
 import { verifyJournal } from "./storage/journal.js";
@@ -227,7 +221,7 @@ async function check(loaded: Loaded, isFullCheck: boolean, isJson: boolean): Pro
     throw new HsmError("ERR_INVALID_CONFIG", text);
   }
   // The doctor then advises no restart, after which this node would stop signing.
-  if (protectionsOf(config, cluster).requireConstantTime && usesReference("p256")) {
+  if (config.requireConstantTime && usesReference("p256")) {
     const text =
       "this machine has no constant-time arithmetic, so the node would refuse ECDSA keys: install a build for it, or set requireConstantTime = false";
     throw new HsmError("ERR_INVALID_CONFIG", text);

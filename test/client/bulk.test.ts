@@ -148,6 +148,7 @@ describe("a client's bulk operation on many keys", () => {
     const bus = {
       keys: { table: { groups }, record },
       cluster,
+      reader: { state: () => Promise.resolve(undefined) },
       identity: { isOpen: true },
       health,
       log: silentLogger,

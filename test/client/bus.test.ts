@@ -14,12 +14,11 @@ import { joinParts } from "../../src/streams/wire/parts.js";
 import { Publisher } from "../../src/streams/access/publish.js";
 import { StreamReader } from "../../src/streams/access/read.js";
 import { nodeConsumer } from "../../src/streams/layout/settings.js";
-import { answeredSubject, streamNames } from "../../src/streams/wire/subjects.js";
+import { answeredSubject, formatSubject, streamNames } from "../../src/streams/wire/subjects.js";
 import { startCluster, type TestCluster } from "../support/cluster.js";
 import { eventually } from "../support/eventually.js";
 import { failure } from "../support/errors.js";
 import { examples } from "../streams/examples.js";
-import { request } from "../streams/messages.js";
 import { reservePort } from "../support/ports.js";
 
 const hourMs = 3_600_000;
@@ -132,7 +131,10 @@ describe("the client's NATS layer", () => {
 
   it("receives unacknowledged messages again, and acknowledges junk messages", async () => {
     const publisher = new Publisher(alice, new StreamReader(alice), "alice");
-    const messages = [1, 2, 3].map((i) => request(cluster.key("alice"), { i }));
+    const messages = [1, 2, 3].map((i) => {
+      const subject = formatSubject({ kind: "deal", node: "n1", key: String(i).repeat(32) });
+      return signMessage(cluster.key("alice"), streamNames.deals, subject, { i });
+    });
     const ignored: string[] = [];
     const run = (handle: (delivery: Delivery) => void): AbortController => {
       const stop = new AbortController();
@@ -140,7 +142,7 @@ describe("the client's NATS layer", () => {
       const ignore = (error: HsmError): void => void ignored.push(error.code);
       void consume({
         connection: n1,
-        stream: streamNames.requests,
+        stream: streamNames.deals,
         consumer: nodeConsumer("n1"),
         log: silentLogger,
         signal,
@@ -171,7 +173,7 @@ describe("the client's NATS layer", () => {
     // A signal that fires while the consumer is looked up ends it all the same.
     const ended = consume({
       connection: n1,
-      stream: streamNames.requests,
+      stream: streamNames.deals,
       consumer: nodeConsumer("n1"),
       log: silentLogger,
       signal: early.signal,

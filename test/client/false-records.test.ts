@@ -148,6 +148,7 @@ describe("a false key record that another client has published", () => {
         exchange: dir,
         reason: "lost",
         asNew: true,
+        locked: false,
         revived: [path],
       };
       return restoreKeys(context as never, options, signal);

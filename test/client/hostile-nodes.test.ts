@@ -123,7 +123,7 @@ describe("hostile nodes among five", function () {
     }
   }
 
-  it("cannot block the signing of an empty message by announcing no capabilities", async () => {
+  it("need announce nothing before they sign an empty message", async () => {
     await start("Ed25519");
     const { requests } = await clock.run(nodes.sign(undefined, new Uint8Array()));
     expect(requests).to.have.lengthOf(1);

@@ -31,7 +31,12 @@ import { StreamReader } from "../../src/streams/access/read.js";
 import type { SignRequest } from "../../src/streams/wire/requests.js";
 import { createRecipientKey, type RecipientKey } from "../../src/streams/wire/sealing.js";
 import { nodeConsumer } from "../../src/streams/layout/settings.js";
-import { allKeys, formatSubject, streamNames } from "../../src/streams/wire/subjects.js";
+import {
+  allKeys,
+  answerSubject,
+  formatSubject,
+  streamNames,
+} from "../../src/streams/wire/subjects.js";
 import type { TestCluster } from "../support/cluster.js";
 import { numbersOf, testKey, type TestKey } from "../support/keys.js";
 import { messageHeaders } from "../../src/streams/connection/headers.js";
@@ -187,11 +192,11 @@ export class ScriptedNode {
     const request = readRequest(message);
     if (!request.parties.includes(this.party)) return;
     this.asked.push(request);
-    this.#answer(request, message.hash, message.seq).catch(() => undefined);
+    this.#answer(request, message).catch(() => undefined);
   }
 
-  async #answer(request: SignRequest, hash: string, reqSeq: number): Promise<void> {
-    const { behaviour } = this;
+  async #answer(request: SignRequest, asked: StoredMessage): Promise<void> {
+    const [{ behaviour }, { hash, seq: reqSeq }] = [this, asked];
     if (behaviour === "silent") return;
     if (typeof behaviour === "object" && "delayMs" in behaviour) {
       await new Promise((resolve) => setTimeout(resolve, behaviour.delayMs));
@@ -229,7 +234,7 @@ export class ScriptedNode {
     if (typeof behaviour === "object" && "forge" in behaviour) {
       body = behaviour.forge(body, request);
     }
-    const subject = formatSubject({ kind: "share", node: this.name, client, session, rid });
+    const subject = answerSubject(asked.subject, this.name);
     const message = signMessage(this.#cluster.key(this.name), streamNames.shares, subject, body);
     this.#chain = { n: common.n, prev: message.hash };
     const isWithheld = this.isPastStream === "alternately" ? common.n % 2 === 0 : this.isPastStream;

@@ -141,7 +141,7 @@ describe("a client that signs with a 3-of-5 key", () => {
     }
   });
 
-  it("signs with a long salt before the nodes have announced their capabilities", async () => {
+  it("signs with a long salt", async () => {
     const what = { ...input(), encoding: "pss", saltLength: 65 } as const;
     expect(await session.sign(what)).to.have.lengthOf(128);
   });

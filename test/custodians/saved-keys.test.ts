@@ -125,7 +125,7 @@ describe("the choice of what to restore from a directory of backups and key stat
     await saveKeyState(dir, recordWith([hash], later));
     const { protections } = await choose();
     expect(protections).to.deep.include({ label: "renamed", id: "77", clients: ["bob"] });
-    expect(protections).to.include({ undestroyable: true, locked: true, roundTags: true });
+    expect(protections).to.include({ undestroyable: true, locked: true });
     expect(protections.threshold).to.equal(4);
     expect(protections.remarks.join()).to.include("its clients are bob instead of");
   });

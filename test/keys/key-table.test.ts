@@ -115,6 +115,6 @@ describe("a member's in-memory table of key records", () => {
       value instanceof Map || value instanceof Set ? [...value] : (value ?? null),
     );
     // If this fails, increase stateVersion, and then record the new digest.
-    expect(`${stateVersion} ${hash("sha256", text).slice(0, 16)}`).to.equal("16 527fdd3ec3409651");
+    expect(`${stateVersion} ${hash("sha256", text).slice(0, 16)}`).to.equal("17 20dd55505cc79e36");
   });
 });

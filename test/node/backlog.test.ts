@@ -10,7 +10,6 @@ import { reconcile } from "../../src/node/storage/reconcile.js";
 import type { SignedMessage } from "../../src/streams/wire/envelope.js";
 import { memoryCluster } from "./memory-cluster.js";
 import { NodeOutbox } from "../../src/node/storage/outbox.js";
-import { ReadDenied } from "../../src/streams/access/questions.js";
 
 const { cluster, keys } = memoryCluster();
 const day = (n: number): string => new Date(Date.UTC(2026, 0, n)).toISOString();
@@ -39,15 +38,13 @@ describe("the journal messages that a starting node still has to publish", () =>
     const reader = {
       last: (stream: string) => (stream === "THSM_AUDIT" ? messages[head] : undefined),
       state: () =>
-        state instanceof Error
-          ? Promise.reject(state)
-          : Promise.resolve({
-              created: day(1),
-              first: 1,
-              last: 50,
-              usage: { since: day(5) },
-              ...state,
-            }),
+        Promise.resolve({
+          created: day(1),
+          first: 1,
+          last: 50,
+          usage: { since: day(5) },
+          ...state,
+        }),
     };
     const outbox = { published, publish: () => undefined, holdMarker: () => undefined };
     const options = { node: "n1", cluster, journal, reader, outbox, isThorough: isMarkerLost };
@@ -71,11 +68,6 @@ describe("the journal messages that a starting node still has to publish", () =>
     expect(await republished(0, { first: 40 })).to.deep.equal([5, 6]);
     expect(await republished(0, { first: 0, last: 0, created: day(4) })).to.deep.equal([4, 5, 6]);
     expect(await republished(0, { first: 51 })).to.deep.equal([6]);
-  });
-
-  it("are also found under an old server.conf that does not let the node read a stream's state", async () => {
-    expect(await republished(2, new ReadDenied("info"))).to.deep.equal([3, 4, 5, 6]);
-    expect(await republished(0, new ReadDenied("info"))).to.deep.equal([6]);
   });
 
   it("keep the node from rewriting a damaged publishing position while a full stream refuses one of them", async () => {

@@ -1,7 +1,6 @@
 import { expect } from "chai";
 import { rename, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { approvalNamespace } from "../../src/ceremony/ssh-signature.js";
 import { statementId } from "../../src/ceremony/statement-text.js";
 import { validFor } from "../../src/client/keys/decisions.js";
 import { guardGaps } from "../../src/keys/guard-record.js";
@@ -15,7 +14,7 @@ import { memoryCluster } from "./memory-cluster.js";
 import { progressOf } from "../../src/client/guard/progress.js";
 import { draftMove } from "../../src/client/guard/draft.js";
 import { findingsOfGuards } from "../../src/diagnosis/cluster/guards.js";
-import { deliverApprovals, deliverVeto, requireNotEnded } from "../../src/client/guard/deliver.js";
+import { deliverVeto, requireNotEnded } from "../../src/client/guard/deliver.js";
 
 const [a1, a2, a3] = approvers;
 const { cluster } = memoryCluster();
@@ -213,7 +212,7 @@ describe("nodes that enforce KSK guards", function () {
       await people.decide(first);
     });
 
-    it("count the guard as fully in force after a refresh, even without a [keys] section in the settings", async () => {
+    it("count the guard as fully in force after a refresh", async () => {
       expect(guardGaps(rig.record, cluster)).to.deep.equal({ ...complete, withOpenShare: nodes });
       for (const node of nodes) await rig.restart(node, undefined);
       await rig.complete([1, 2], guarded());
@@ -481,61 +480,6 @@ describe("nodes that enforce KSK guards", function () {
         expect(people.signers(text)).to.deep.equal(["n1", "n2"]);
         await people.veto(text);
         expect(people.signers(text)).to.deep.equal([]);
-      });
-
-      /** Whether a client publishes this move while only the `upgraded` nodes announce `guarded-resizing`. */
-      const isPublished = async (
-        parties: readonly string[],
-        upgraded: string[],
-        terms: object = {},
-      ): Promise<boolean> => {
-        const published = new Error("the client starts to publish");
-        const text = people.guardText({ move: { lost: [] }, ...terms }, parties);
-        const approvals = approvers.map((one) => one.sign(text, approvalNamespace));
-        const health = {
-          has: (name: string, node: string) =>
-            name === "guarded-resizing" && upgraded.includes(node),
-        };
-        const requireMayDecide = (): never => {
-          throw published;
-        };
-        const context = {
-          cluster,
-          client: "alice",
-          bus: { health, keys: { requireMayDecide } },
-        } as never;
-        const error = await deliverApprovals(
-          context,
-          rig.record,
-          { text, approvals },
-          false,
-          AbortSignal.abort(),
-        ).catch((thrown: unknown) => thrown);
-        if (error !== published) expect(error).to.have.property("code", "ERR_ABORTED");
-        return error === published;
-      };
-
-      it("get no such guard from a client until every new holder has announced that it supports one", async () => {
-        expect(await isPublished(["n1", "n2"], [])).to.equal(true);
-        await allow(nodes, holdersOf(cluster, rig.record, { parties: nodes, threshold: 3 }));
-        expect(await isPublished(["n1", "n2"], ["n1", "n3"])).to.equal(false);
-        expect(await isPublished(["n1", "n2"], ["n1", "n2"])).to.equal(true);
-        expect(await isPublished(["n1", "n2"], [], { authority: "administrators" })).to.equal(true);
-      });
-
-      it("get no later guard that only adds a node until that node has announced the same", async () => {
-        await resize(nodes, 3, [1, 2]);
-        await resize(["n1", "n2"], 2, [1, 2, 3]);
-        for (const round of ["directly after the resizing", "one guard later"]) {
-          expect(await isPublished(nodes, ["n1", "n2"]), round).to.equal(false);
-          expect(await isPublished(nodes, ["n3"]), round).to.equal(true);
-          await move(["n1", "n2"]);
-        }
-        const all = holdersOf(cluster, rig.record, { parties: nodes, threshold: 3 });
-        expect(await isPublished(nodes, [], all), "other terms change too").to.equal(true);
-        await move(nodes);
-        await allow(["n1", "n2"]);
-        expect(await isPublished(nodes, []), "a return to earlier holders").to.equal(true);
       });
 
       it("return the key to the earlier holders if a new holder dies before it confirms its share", async () => {

@@ -6,7 +6,6 @@ import { setImmediate as turn } from "node:timers/promises";
 import { silentLogger } from "../../src/log.js";
 import { acceptHistory, HistoryCheck } from "../../src/node/storage/history-check.js";
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";
-import { ReadDenied } from "../../src/streams/access/questions.js";
 import type { Entry, StreamReader, StreamState } from "../../src/streams/access/read.js";
 import { failure } from "../support/errors.js";
 import { filesSyncedBy } from "../support/synced-files.js";
@@ -243,24 +242,6 @@ describe("a node's history check", () => {
     writeFileSync(join(dataDir, "seen"), JSON.stringify({ THSM_REQ: mark }));
     expect(await verdict(await open())).to.equal(undefined);
     expect(seenFile()).to.deep.include({ THSM_REQ: { ...mark, hash: hashOf("a request") } });
-  });
-
-  it("compares only the stream's length and creation time if NATS forbids reading requests, and tries to read only once", async () => {
-    await breaches(() => {});
-    let denials = 0;
-    const restricted: typeof reader = {
-      ...reader,
-      at: (stream, seq) => {
-        if (stream === "THSM_KEY") return reader.at(stream, seq);
-        denials += 1;
-        return Promise.reject(new ReadDenied("$JS.API.DIRECT.GET.THSM_REQ"));
-      },
-    };
-    const historyCheck = await open();
-    expect(await verdict(historyCheck, restricted)).to.equal(undefined);
-    redate();
-    expect(await verdict(historyCheck, restricted)).to.match(/^THSM_REQ was replaced: .* to now$/);
-    expect(denials).to.equal(1);
   });
 
   it("detects a stream that became shorter than what was read of it", async () => {

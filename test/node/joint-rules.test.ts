@@ -431,6 +431,15 @@ describe("the rules of joint dealings:", () => {
         ...validFor(60_000),
       });
       rig.running.clear();
+      const sealingKey = `${"B".repeat(42)}A`;
+      for (const node of nodes)
+        await rig.publish(node, { type: "refresh-ready", proposal: refresh, sealingKey });
+      for (const node of ["n1", "n2"])
+        await rig.publish(node, {
+          type: "refresh-dealt",
+          proposal: refresh,
+          commitments: ["AQAB"],
+        });
       const proposal = await rig.publish(
         "alice",
         Object.assign({}, first, {

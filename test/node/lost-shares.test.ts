@@ -9,16 +9,15 @@ import type { RedealWish } from "../../src/client/api.js";
 import { draftMove } from "../../src/client/guard/draft.js";
 import { progressOf } from "../../src/client/guard/progress.js";
 import { planRedeal } from "../../src/client/redeal/plan.js";
-import { Cluster } from "../../src/identity/cluster.js";
 import { dnskeyNameOf } from "../../src/keys/group-key.js";
 import { guardInForce } from "../../src/keys/guard-record.js";
 import { holdersOf } from "../../src/keys/guard-terms.js";
 import { redealsOf } from "../../src/keys/key-record.js";
 import { unconfirmedNodes } from "../../src/keys/settlement.js";
-import { fewestSurvivors, sharesToRecover } from "../../src/keys/survivors.js";
+import { fewestSurvivors } from "../../src/keys/survivors.js";
 import { warningsOn } from "../../src/node/keys/roster-review.js";
 import { toBase64url } from "../../src/util/encoding.js";
-import { adding, entryOf, rosterCluster, rosterFile } from "../support/rosters.js";
+import { adding, entryOf, rosterCluster } from "../support/rosters.js";
 import { AdminConsole } from "../support/console.js";
 import { GuardRig } from "./guard-rig.js";
 import { JointRig, keyId } from "./joint-rig.js";
@@ -27,7 +26,6 @@ const custodianKeys = [1, 3].map((i) =>
   toBase64url(Buffer.concat([Buffer.alloc(32, i), Buffer.alloc(32, i + 1)])),
 );
 const backup = { custodians: ["a", "b"], custodianKeys, opening: 2 };
-const { roster: _roster, ...withoutRoster } = rosterFile;
 const survivors = ["n1", "n3"];
 const withoutN2 = { lost: ["n2"], survivors };
 const refusal = (work: () => unknown): Promise<string> =>
@@ -240,24 +238,6 @@ describe("a key that has lost one of its shares", () => {
       await rig.adopt({ retire: ["n4"] });
       await rig.complete([1, 3, 5], { redeal: await rig.request(three.survivors, three) });
       expectSettled(name);
-    });
-
-    it("cannot be reshared by fewer than k holders in a cluster without a roster", async () => {
-      const node = ["n1", "n2", "n3", "n4"].map(entryOf);
-      const clusterOf = (retired: string) => {
-        const all = node.map((one) => ({ ...one, retired: one.name === retired }));
-        return new Cluster({ ...withoutRoster, node: all }, "/");
-      };
-      let retired = "n4";
-      rig = await JointRig.start(() => clusterOf(retired));
-      await rig.propose("p256", 3);
-      await rig.complete([1, 2, 3]);
-      retired = "n2";
-      for (const one of survivors) await rig.restart(one, {});
-      expect(sharesToRecover(rig.cluster, rig.record)).to.equal(3);
-      expect(approvals(await rig.request(survivors, withoutN2, ["n1", "n3", "n4"]))).to.deep.equal(
-        [],
-      );
     });
   });
 

@@ -92,10 +92,9 @@ describe("thsm-node", function () {
       clockToleranceMs: 30_000,
       maxRequestLifetimeMs: 120_000,
       checkpointSeconds: 60,
-      destroyDelayDays: undefined,
+      destroyDelayDays: 7,
       maxShares: undefined,
-      requireConstantTime: undefined,
-      multiKeyRequests: true,
+      requireConstantTime: true,
     });
     await writeFile(path, "version = 1");
     const { message } = await rejection(readNodeConfig(path), HsmError);

@@ -6,7 +6,7 @@ import { PathWatch, type PathAnswers } from "../../src/node/monitoring/path-watc
 import {
   developmentLimits,
   streamSettings,
-  nodeConsumers,
+  dealConsumer,
 } from "../../src/streams/layout/settings.js";
 import { formatFault, parseFault } from "../../src/streams/wire/fault-line.js";
 
@@ -20,8 +20,7 @@ function stream(name: string, config: object = {}, more: object = {}): StreamInf
 }
 
 function consumer(): ConsumerInfo {
-  const [, config] = nodeConsumers("n1").find(([name]) => name === "THSM_DEAL")!;
-  return { config, num_pending: 0, num_ack_pending: 0 } as ConsumerInfo;
+  return { config: dealConsumer("n1"), num_pending: 0, num_ack_pending: 0 } as ConsumerInfo;
 }
 
 describe("a node's self-check that it can receive and answer signing requests", () => {
@@ -79,8 +78,8 @@ describe("a node's self-check that it can receive and answer signing requests", 
     ["other subjects", requests({ subjects: ["x"] }), /^stream-misconfigured signing/],
     ["a tiny message size", requests({ max_msg_size: 100 }), /^stream-misconfigured signing/],
     [
-      "a stream that discards history",
-      requests({ discard: "old" }),
+      "a stream that discards keys",
+      { keys: stream("THSM_KEY", { discard: "old" }) },
       /^stream-misconfigured nothing/,
     ],
     ["a silent replica", requests({}, { cluster: { replicas: [silent] } }), /^server-away .* s2 /],

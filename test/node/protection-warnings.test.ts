@@ -18,7 +18,10 @@ describe("nodes whose hosts lack some protections for shares, such as constant-t
   it("generate keys and sign with the other nodes, and warn once", async () => {
     const cluster = await startCluster({ nodes: ["n1", "n2", "n3"], keys: [] });
     const nodes = [
-      spawnNodeWith(new URL("without-addon.js", import.meta.url), await cluster.configure("n1")),
+      spawnNodeWith(
+        new URL("without-addon.js", import.meta.url),
+        await cluster.configure("n1", "requireConstantTime = false"),
+      ),
       spawnNodeBy([...unprivileged, "prlimit", "--memlock=0"], await cluster.configure("n2")),
       spawnNode(await cluster.configure("n3")),
     ];

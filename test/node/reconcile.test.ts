@@ -41,7 +41,10 @@ describe("the reconciliation of a node's journal with the streams", () => {
       cluster,
       journal,
       lastKeyEvent: key,
-      reader: { last: (stream: string) => Promise.resolve(stream === shares ? share : event) },
+      reader: {
+        last: (stream: string) => Promise.resolve(stream === shares ? share : event),
+        state: () => Promise.resolve({ first: 1, last: 9 }),
+      },
       outbox: { published: 7, publish: ({ n }: { n: number }) => published.push(n) },
     } as unknown as ReconcileOptions);
     return published;

@@ -2,7 +2,6 @@
  * @module Runs one of the two compared builds, with its own cluster and client library. `compare.ts` starts it with
  * the build's directory, and requests each turn of signing.
  */
-import { existsSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -40,9 +39,7 @@ const [, , build = ""] = process.argv;
 const root = await mkdtemp(join(tmpdir(), "thsm-bench-"));
 const dir = join(root, "c");
 const from = (file: string): string => pathToFileURL(join(build, "dist/src", file)).href;
-// Release 0.3.0 has the development cluster in cli/.
-const dev = existsSync(join(build, "dist/src/procedures")) ? "procedures/dev" : "cli/dev";
-const { bringUp, takeDown } = (await import(from(`${dev}/cluster.js`))) as typeof Dev;
+const { bringUp, takeDown } = (await import(from("procedures/dev/cluster.js"))) as typeof Dev;
 const { connect } = (await import(from("client/index.js"))) as typeof Client;
 
 let client: Client.HsmClient | undefined;

@@ -183,7 +183,7 @@ function describeResult(signed: SignedStatement, progress: StatementProgress): s
   const reason =
     failure === undefined ? stepOf(signed, progress) : `the ${awaits} failed: ${failure}`;
   // While the command waits, the nodes are usually just being approved one after the other.
-  const advice = awaits === "receipts" ? " Start, upgrade or retire any other node." : "";
+  const advice = awaits === "receipts" ? " Start or retire any other node." : "";
   return oneLine(
     `${nameOf(signed)} is NOT complete: ${reason}.${advice} Repeat this command to finish`,
   );

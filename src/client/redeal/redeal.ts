@@ -51,7 +51,7 @@ export async function redealKeys(
     );
     if (!warning || backup || presentBackup(record)) continue;
     // A key that has no spare share loses nothing, and may have to leave a failing node.
-    const hasSpare = holderNames(record.dealing).length > sharesToRecover(cluster, record);
+    const hasSpare = holderNames(record.dealing).length > sharesToRecover(record);
     if (cluster.isProduction && hasSpare && lost.length === 0)
       throw new HsmError("ERR_REFUSED_BY_POLICY", `nothing was changed: ${warning}`);
     options.onWarning?.(warning);

@@ -12,7 +12,7 @@ import { keyEventTypes } from "../wire/keys.js";
 import { decodeSnapshot, encodeSnapshot } from "./snapshot-format.js";
 
 /** Increase this with every change to the saved state, or to the rules that produce it. Snapshots outlast releases. */
-export const stateVersion = 16;
+export const stateVersion = 17;
 /** In a node's data directory. */
 export const nodeSnapshotName = "keys.snapshot";
 const maxBytes = 2 ** 31 - 1;

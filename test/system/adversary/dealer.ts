@@ -14,6 +14,7 @@ export type ToDealer =
       readonly key: string;
       readonly nodes: readonly string[];
       /** Once a node has accepted its share, the process blocks until this file exists. */
+      readonly usesDealer: boolean;
       readonly holdFor?: string;
     }
   | { readonly op: "refresh"; readonly key: string }
@@ -49,10 +50,11 @@ if (process.send !== undefined) {
       return { key: message.key };
     }
     if (message.op === "redeal") {
-      const { key: keyId, nodes, holdFor } = message;
+      const { key: keyId, nodes, usesDealer, holdFor } = message;
       const wishes = [{ keyId, nodes, threshold: nodes.length - 1 }];
       const [result] = await client.redealKeys({
         wishes,
+        usesDealer,
         reason: "a crash",
         timeoutMs: 60_000,
         onProgress: ({ step }) => {

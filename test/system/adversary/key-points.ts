@@ -60,22 +60,6 @@ export function redealPoints(parties: number, threshold: number): Point[] {
   ]);
 }
 
-/** The same when its holders refresh their shares. */
-export function refreshPoints(parties: number, threshold: number): Point[] {
-  return pointsOf([
-    ["refresh-proposed", 1, "refresh", ["stored", "sent"]],
-    ["refresh-ready", parties, "refresh", ["stored", "sent"]],
-    ["refresh-dealt", threshold, "refresh", ["stored", "sent"]],
-    ["refreshed", 1, "refresh", ["stored", "sent"]],
-    ["refreshed-accepted", parties, "refresh", ["stored", "sent"]],
-    ["test request", 1, "refresh", ["stored"]],
-    ["test share", threshold, "refresh", ["sent"]],
-    ["refreshed-activated", 1, "refresh", ["stored", "sent"]],
-    ["refreshed-confirmed", parties, "refresh", ["stored", "sent"]],
-    ["erased", parties, "refresh", ["stored", "sent"]],
-  ]);
-}
-
 /** The same without a dealer. */
 export function jointPoints(
   phase: "redeal" | "refresh",
@@ -116,7 +100,7 @@ export function sightOf(subject: string, payload: Uint8Array): Sight | undefined
   const key = body["key"] ?? "";
   if (kind === "key") {
     // A receipt is named by the shares that go as well as by those that come: so by what the key went through before.
-    const event = (body["type"] ?? "").replace(/^re(dealt|freshed)-erased$/, "erased");
+    const event = (body["type"] ?? "").replace(/^redealt-erased$/, "erased");
     return { event, stage, key };
   }
   if (kind === "share") return { event: "test share", stage, key };

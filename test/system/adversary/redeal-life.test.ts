@@ -15,14 +15,7 @@ import { auditOf } from "../../support/history.js";
 import { approveAll } from "../../support/new-nodes.js";
 import { until } from "../../support/until.js";
 import type { FromDealer, ToDealer } from "./dealer.js";
-import {
-  jointPoints,
-  redealPoints,
-  refreshPoints,
-  someCrashes,
-  type Crash,
-  type Point,
-} from "./key-points.js";
+import { jointPoints, redealPoints, someCrashes, type Crash, type Point } from "./key-points.js";
 import { Stage } from "./stage.js";
 import { isSlow } from "../../support/slow.js";
 
@@ -47,16 +40,15 @@ function crashesAt(points: readonly Point[], count: number): Crash[] {
 }
 
 const chosen = [
-  ...[redealPoints, refreshPoints].flatMap((pointsOf) =>
-    crashesAt(pointsOf(nodes.length, threshold), few),
-  ),
+  ...crashesAt(redealPoints(nodes.length, threshold), few),
   ...(["redeal", "refresh"] as const).flatMap((phase) =>
-    crashesAt(jointPoints(phase, nodes.length, threshold), few / 2),
+    crashesAt(jointPoints(phase, nodes.length, threshold), few),
   ),
 ];
 /** Once each step that the stream has. */
 const stepsOf = (pointsOf: typeof redealPoints): Point[] =>
   pointsOf(nodes.length, threshold).filter(({ count, stage }) => count === 1 && stage === "stored");
+const refreshPoints: typeof redealPoints = (...sharing) => jointPoints("refresh", ...sharing);
 const oneOrAll = <T>(all: T[]): T[] => (isSlow ? all : [chance.pick(all)]);
 /** When a node's folder is copied. */
 const copied = [redealPoints, refreshPoints].flatMap((pointsOf) =>
@@ -75,8 +67,8 @@ interface Place {
 }
 
 /** Each resharing lengthens the shares of an RSA key, and each dealing without proofs leaves an older share. One key would reach either limit during the full run. */
-async function replaceWornKey(place: Place, every: number): Promise<void> {
-  if (++place.uses % every !== 0) return;
+async function replaceWornKey(place: Place): Promise<void> {
+  if (++place.uses % 4 !== 0) return;
   const destroyed = await place.stage.ask({ op: "destroy", key: place.key });
   expect(destroyed?.error).to.equal(undefined);
   place.key = await place.stage.generateKey();
@@ -101,8 +93,9 @@ async function leftover({ stage, key }: Place): Promise<string | undefined> {
   return owed?.length === 0 ? undefined : `receipts for ${owed?.length} dealings are missing`;
 }
 
-function orderOf(key: string, { phase }: Point): ToDealer {
-  return phase === "refresh" ? { op: phase, key } : { op: "redeal", key, nodes };
+function orderOf(key: string, { phase, event }: Point): ToDealer {
+  const usesDealer = !event.startsWith("joint-");
+  return phase === "refresh" ? { op: phase, key } : { op: "redeal", key, nodes, usesDealer };
 }
 
 /** Begins, and returns when the point has come: one that never comes would test nothing. */
@@ -149,11 +142,10 @@ describe(`replacing a key's shares, with a crash at ${isSlow ? "each" : "some"} 
     }
   });
 
-  /** The last cluster has the joint dealings. */
-  const places = Array.from({ length: lanes + 1 }, (_, i) =>
+  const places = Array.from({ length: lanes }, () =>
     fixture(async (): Promise<Place> => {
       const stage = await clusters.start(() =>
-        Stage.set({ parties: nodes.length, threshold, dealerless: i === lanes }, enrollmentMs),
+        Stage.set({ parties: nodes.length, threshold }, enrollmentMs),
       );
       used.push(stage);
       const key = await stage.generateKey();
@@ -164,11 +156,10 @@ describe(`replacing a key's shares, with a crash at ${isSlow ? "each" : "some"} 
 
   let cases = 0;
   function onNextLane(title: string, body: (place: Place) => Promise<void>): void {
-    const index = title.includes("joint-") ? lanes : cases++ % lanes;
-    const lane = isSlow ? 0 : index;
-    const place = places[index] ?? expect.fail("no such lane");
+    const lane = cases++ % lanes;
+    const place = places[lane] ?? expect.fail("no such lane");
     const run = async (own: Place): Promise<void> => {
-      if (index < lanes) await replaceWornKey(own, 4);
+      await replaceWornKey(own);
       await body(own);
     };
     scenario(title, async () => await run(await place()), lane);
@@ -179,7 +170,6 @@ describe(`replacing a key's shares, with a crash at ${isSlow ? "each" : "some"} 
     onNextLane(
       `${phase}: ${victim} is killed when the event ${event} number ${count} is ${when}, and the key still signs`,
       async (place) => {
-        if (phase === "redeal" && event.startsWith("joint-")) await replaceWornKey(place, 10);
         const { asked } = await begin(place, crash);
         await place.stage.revive(victim);
         await expectSigns(place);
@@ -196,7 +186,7 @@ describe(`replacing a key's shares, with a crash at ${isSlow ? "each" : "some"} 
         let killed = 0;
         // The redeal must not finish before this process has seen the event.
         const holdFor = place.stage.cluster.path(`struck-${point.event}`);
-        const order = { op: "redeal", key: place.key, nodes, holdFor } as const;
+        const order = { op: "redeal", key: place.key, nodes, usesDealer: true, holdFor } as const;
         const { asked } = await begin(
           place,
           { ...point, victim: "dealer" },

@@ -10,6 +10,10 @@ import { cp, readFile, readdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { createUser } from "@nats-io/nkeys";
 import { connect, nkeyAuthenticator, type NatsConnection } from "nats";
+import {
+  provisionCluster,
+  provisionerConfigOf,
+} from "../../../src/procedures/cluster/provision.js";
 import { startNats } from "../../../src/procedures/dev/cluster.js";
 import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import { HsmError } from "../../../src/errors.js";
@@ -289,7 +293,7 @@ describe("the nodes, when an attacker on the NATS server alters the streams,", f
       const error = await sign(place, 1500);
       expect(error?.code).to.equal("ERR_BROKER_UNREACHABLE");
       expect(error?.message).to.include("THSM_REQ");
-      await cluster.thsm("provision", "--dir", cluster.dir);
+      await provisionCluster({ configFile: provisionerConfigOf(cluster.dir) });
       await addSharedConsumer(cluster);
       await expectRefusal(
         place,

@@ -1,4 +1,4 @@
-/** @module The commands of docs/keys/guards.md, with keys and signatures from ssh-keygen, in a cluster without `[keys]`. */
+/** @module The commands of docs/keys/guards.md, with keys and signatures from ssh-keygen. */
 import { generateKeyPairSync } from "node:crypto";
 import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { expect } from "chai";
@@ -36,7 +36,6 @@ describe("the thsm commands that manage a KSK's guard", function () {
       parties: 3,
       threshold: 2,
       daemon: false,
-      dealerless: false,
     });
     client = await cluster.client();
     for (const [name, type] of Object.entries({ ann: "ed25519", ben: "ecdsa", cleo: "ed25519" }))
@@ -171,7 +170,9 @@ describe("the thsm commands that manage a KSK's guard", function () {
       const shown = await thsm(0, onNode("n1", "approve"));
       expect(shown).to.include("a first guard").and.not.include(id.slice(0, 8));
       await thsm(0, onNode("n1", /node (reject \w+)/.exec(shown)?.[1] ?? ""));
-      expect(await thsm(2, onNode("n1", `approve --yes ${id}`))).to.include("no pending request");
+      expect(
+        await thsm(2, onNode("n1", `approve --kind redeal --code ${id} --confirm`)),
+      ).to.include("nothing was approved");
       const command = `"${process.execPath}" "${thsmProgram}" ${onNode("n1", "approve")}`;
       const type = async (answer: string): Promise<string> =>
         (await run("script", ["-qec", command, "/dev/null"], { input: `${answer}\n` })).text;
@@ -180,11 +181,11 @@ describe("the thsm commands that manage a KSK's guard", function () {
         type(grouped(id.slice(0, 48)).toUpperCase()).then((screen) =>
           expect(screen).to.not.include("nothing was approved"),
         ),
-        thsm(0, onNode("n2", `approve --guard ${id}`)),
+        thsm(0, onNode("n2", `approve --kind guard --code ${id} --confirm`)),
       ]);
       await eventually("the guard", async () => (await currentKey(client, key)).guard);
       expect(await thsm(3, "ceremony submit g1 --wait 0")).to.match(
-        /not yet stored by .*n3.* Start, upgrade/,
+        /not yet stored by .*n3.* Start or retire/,
       );
       await Promise.all([thsm(0, "ceremony submit g1"), decideGuard(cluster, ["n3"], text)]);
       expect(await currentKey(client, key)).to.include({ epoch: 2, isUndestroyable: true });

@@ -78,7 +78,6 @@ describe("an auditor's copies of the clients' key backups", function () {
       parties: 2,
       threshold: 2,
       custodians,
-      roundTags: false,
       prepare: (one) => addSecondClient(one, "dns"),
     });
     await cluster.processes.stop("archive");
@@ -90,9 +89,14 @@ describe("an auditor's copies of the clients' key backups", function () {
   });
 
   step("are not made until the cluster opts in", async () => {
+    await change("--no-backup-copies");
+    await eventually(
+      "the agent",
+      async () => !(await readFile(at("nats", "server.conf"), "utf8")).includes("thsm-backup"),
+      90_000,
+    );
     old = await generate("old");
     expect((await archive()).backups).to.equal(undefined);
-    expect(await readFile(at("nats", "server.conf"), "utf8")).to.not.include("thsm-backup");
     expect((await status("client")).notes.join()).to.include("cluster change --backup-copies");
   });
 

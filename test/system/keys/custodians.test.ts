@@ -49,7 +49,6 @@ describe("keys with a custodian backup", function () {
 
   before(async () => {
     cluster = await TestCluster.start({
-      dealerless: false,
       parties: 3,
       threshold: 2,
       daemon: false,

@@ -28,7 +28,7 @@ describe("the last tenth of THSM_KEY, which is reserved for repairing and destro
   before(async () => {
     // An agent would enlarge the stream.
     const limits = { ...developmentLimits, keys: capacity };
-    const options = { parties: 3, threshold: 2, daemon: false, agent: false, dealerless: false };
+    const options = { parties: 3, threshold: 2, daemon: false, agent: false };
     cluster = await TestCluster.start({ ...options, limits });
     client = await cluster.client();
   });

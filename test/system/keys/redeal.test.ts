@@ -29,7 +29,7 @@ describe("a key that is redealt to other nodes", function () {
   let loop: SignLoop;
 
   before(async () => {
-    cluster = await TestCluster.start({ dealerless: false });
+    cluster = await TestCluster.start();
     // Longer than a busy machine takes to start a daemon.
     cluster.env["THSM_PKCS11_TIMEOUT"] = "120";
     const first = await cluster.client();
@@ -64,7 +64,13 @@ describe("a key that is redealt to other nodes", function () {
   ): Promise<RedealResult | undefined> => {
     const wishes = [{ keyId: key.keyId, ...wish }];
     const reason = `to ${wish.nodes.join()}`;
-    const running = client.redealKeys({ wishes, lost, reason, timeoutMs: 120_000 });
+    const running = client.redealKeys({
+      wishes,
+      lost,
+      reason,
+      usesDealer: true,
+      timeoutMs: 120_000,
+    });
     for (const node of approving) await sayAt(configOf(cluster, node), reason);
     return (await running)[0];
   };
@@ -100,13 +106,12 @@ describe("a key that is redealt to other nodes", function () {
       const hashes = asked.text.match(/^[0-9a-f]{64}/gm) ?? [];
       expect(hashes).to.have.length(3);
       const [hash = ""] = hashes;
-      const early = await cluster.thsm(...console, "approve", "--yes", hash.slice(0, 16));
-      expect(early.text).to.match(/specify the full hash/);
+      const approve = [...console, "approve", "--kind", "redeal", "--confirm", "--code"];
+      expect((await cluster.thsm(...approve, hash)).text).to.include("nothing was approved");
       expect(asked.text).to.not.include(fingerprint());
-      const approval =
-        node === "n1" ? ["--yes", ...hashes] : ["--fingerprint", fingerprint() ?? ""];
-      const said = await cluster.thsm(...console, "approve", ...approval);
-      expect(said.text).to.equal(`approved by node ${node}\n`);
+      const said = await cluster.thsm(...approve, fingerprint() ?? "");
+      expect(said.text).to.include(`approved by node ${node}
+`);
     }
     const { code, text } = await replacing;
     expect(code, text).to.equal(0);
@@ -192,7 +197,12 @@ describe("a key that is redealt to other nodes", function () {
       const wishes = [{ keyId: key.keyId, nodes, threshold: 3 }];
       try {
         const ending = new AbortController();
-        const left = client.redealKeys({ wishes, reason: "left alone", signal: ending.signal });
+        const left = client.redealKeys({
+          wishes,
+          usesDealer: true,
+          reason: "left alone",
+          signal: ending.signal,
+        });
         left.catch(() => undefined);
         for (const node of ["n8", "n6"]) await sayAt(configOf(cluster, node), "left alone");
         await sayInItsName("n3", "left alone");
@@ -203,7 +213,7 @@ describe("a key that is redealt to other nodes", function () {
         ending.abort();
         expect(await left.then(() => "", String)).to.match(/the redeal was cancelled/);
 
-        const refused = client.redealKeys({ wishes, reason: "refused" });
+        const refused = client.redealKeys({ wishes, usesDealer: true, reason: "refused" });
         await sayAt(configOf(cluster, "n3"), "refused");
         await sayAt(configOf(cluster, "n5"), "refused", "reject");
         const [result] = await refused;

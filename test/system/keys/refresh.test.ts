@@ -12,7 +12,6 @@ import { readCluster } from "../../../src/identity/cluster.js";
 import { silentLogger } from "../../../src/log.js";
 import { connectNats } from "../../../src/streams/connection/connection.js";
 import { signMessage } from "../../../src/streams/wire/envelope.js";
-import type { RefreshReady } from "../../../src/streams/wire/refreshes.js";
 import { encryptShare } from "../../../src/streams/wire/sealing.js";
 import { formatSubject } from "../../../src/streams/wire/subjects.js";
 import { TestCluster } from "../../support/dev-cluster.js";
@@ -25,7 +24,7 @@ import { procedure } from "../../support/steps.js";
 import { storedBodies } from "../../support/stored-bodies.js";
 import { messageHeaders } from "../../../src/streams/connection/headers.js";
 
-type Ready = Readonly<Pick<RefreshReady, "proposal" | "sealingKey">>;
+type Ready = Readonly<Record<"proposal" | "sealingKey", string>>;
 const nodes = ["n1", "n2", "n3", "n4", "n5"];
 const times = isSlow ? 30 : 3;
 
@@ -37,7 +36,7 @@ describe("a key whose shares are refreshed", function () {
   let loop: SignLoop;
 
   before(async () => {
-    cluster = await TestCluster.start({ dealerless: false });
+    cluster = await TestCluster.start();
     key = await cluster.makeKey("zsk", 1024);
     const program = await buildApplication(cluster, "sign-loop");
     loop = new SignLoop(cluster, program, key, 1_000_000, "signatures", { pauseMs: 600 });
@@ -81,14 +80,14 @@ describe("a key whose shares are refreshed", function () {
   };
   /** Starts a refresh, and returns what its parties have said as soon as those in `ready` are ready. */
   const beginRefresh = async (ready: readonly string[]) => {
-    const earlier = (await said("refresh-proposed")).length;
+    const earlier = (await said("joint-proposed")).length;
     const running = refresh();
     // The caller awaits it later.
     running.catch(() => undefined);
     const found = new Map<string, Ready>();
     await until(`${ready.join()} ready`, async () => {
-      const wish = (await said("refresh-proposed"))[earlier];
-      for (const { messageHash: _hash, ...body } of await said("refresh-ready")) {
+      const wish = (await said("joint-proposed"))[earlier];
+      for (const { messageHash: _hash, ...body } of await said("joint-ready")) {
         if (body["proposal"] === wish?.["messageHash"])
           found.set(String(body["node"]), body as never);
       }
@@ -157,7 +156,7 @@ describe("a key whose shares are refreshed", function () {
       });
       process.kill(pid, "SIGCONT");
       expect((await running)?.failure).to.equal(undefined);
-      expect(await said("refreshed-rejected")).to.deep.equal([]);
+      expect(await said("joint-refused")).to.deep.equal([]);
       await expectSigning();
     },
   );
@@ -174,9 +173,9 @@ describe("a key whose shares are refreshed", function () {
       await writeFile(conf, text.replace('"thsm.v1.prep.n2.>"', allowed.join("\n            ")));
       await reloadNats(cluster);
       expect((await refresh())?.failure).to.equal(undefined);
-      expect((await said("refreshed-rejected")).at(-1)).to.deep.include({
+      expect((await said("joint-refused")).at(-1)).to.deep.include({
         node: "n3",
-        missing: [2],
+        blames: ["n2"],
       });
       await writeFile(conf, text);
       await reloadNats(cluster);

@@ -1,4 +1,4 @@
-/** @module An operator's commands in a cluster of three nodes with `[keys]`. The advice that they print works. */
+/** @module An operator's commands in a cluster of three nodes. The advice that they print works. */
 import { readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
@@ -9,6 +9,7 @@ import { exposuresOf } from "../../../src/keys/exposure.js";
 import type { KeyRecord } from "../../../src/keys/key-record.js";
 import { openMember } from "../../../src/members/member.js";
 import { StreamReader } from "../../../src/streams/access/read.js";
+import { approvalFingerprint } from "../../../src/identity/approvals.js";
 import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { run } from "../../support/run.js";
 import { until } from "../../support/until.js";
@@ -42,7 +43,8 @@ describe("the thsm commands for keys that the nodes generate and reshare", funct
     const { hash } = await shownAt(configOf(cluster, "n1"), words);
     await shownAt(configOf(cluster, "n3"), words);
     const shown = await approve("n1");
-    await Promise.all(["n1", "n3"].map((node) => approve(node, ...flags, "--yes", hash)));
+    const answer = ["--kind", "redeal", "--code", approvalFingerprint([hash]), "--confirm"];
+    await Promise.all(["n1", "n3"].map((node) => approve(node, ...flags, ...answer)));
     const { code, text } = await running;
     expect(code, text).to.equal(0);
     return [text, shown.text];

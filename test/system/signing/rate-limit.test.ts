@@ -59,7 +59,7 @@ describe("the nodes' limit on a key's signing rate", function () {
       Publisher.prototype,
       "publish",
       async function (this: Publisher, message, limits) {
-        if (release === undefined && Buffer.from(message.payload).includes('"refreshed-activated"'))
+        if (release === undefined && Buffer.from(message.payload).includes('"joint-activated"'))
           await new Promise<void>((resolve) => (release = resolve));
         return await publish.call(this, message, limits);
       },

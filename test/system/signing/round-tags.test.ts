@@ -1,16 +1,22 @@
-/** @module Round tags on real nodes: in a new cluster, and in one that turns them on. upgrade/round-tags.test.ts has the keys of 0.4.0. */
+/** @module Round tags on real nodes: for new keys, and for keys that release 0.6.0 has generated without them. */
 import { generateKeyPairSync } from "node:crypto";
-import { writeFile } from "node:fs/promises";
+import { cp, readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
 import { expect } from "chai";
-import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
+import type { connect, HsmClient, KeyInfo } from "../../../src/client/index.js";
 import type { ClusterStatus } from "../../../src/diagnosis/index.js";
+import { silentLogger } from "../../../src/log.js";
+import { packageFolder } from "../../../src/package.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { eventually } from "../../support/eventually.js";
 import { reflectPoints } from "../../support/impostors.js";
-import { configOf } from "../../support/new-nodes.js";
+import { needs, releasedBuild } from "../../support/needs.js";
+import { configOf, startServing } from "../../support/new-nodes.js";
+import { signText } from "../../support/sign-text.js";
 import { procedure } from "../../support/steps.js";
 import { currentKey, guardKey } from "../guards/guarded-key.js";
 
+const previous = "b90899f";
 const refusal = "the nodes' round messages for this request are inconsistent";
 let cluster: TestCluster, client: HsmClient;
 
@@ -35,6 +41,22 @@ async function importKey(): Promise<KeyInfo> {
   return await currentKey(client, await cluster.thsmJson("key", "import", file, "--label", "old"));
 }
 
+/** The cluster's client in the previous release, with a cluster.toml that leaves the tags off. */
+async function olderClient(): Promise<HsmClient> {
+  const folder = cluster.path("older");
+  await cp(join(cluster.dir, "client"), folder, { recursive: true });
+  const file = join(folder, "cluster.toml");
+  await writeFile(file, (await readFile(file, "utf8")).replace("roundTags = true\n", ""));
+  const module = join(packageFolder, ".tools/released", previous, "dist/src/client/index.js");
+  const release = (await import(module)) as { connect: typeof connect };
+  const older = await release.connect({
+    configFile: join(folder, "client.toml"),
+    log: silentLogger,
+  });
+  await older.unlock(cluster.pin);
+  return older;
+}
+
 async function close(): Promise<void> {
   await client.close();
   await cluster.close();
@@ -52,7 +74,7 @@ describe("round tags, which authenticate ECDSA round messages, in a new cluster"
   });
 });
 
-describe("round tags, which authenticate ECDSA round messages, in a cluster that was created without them", function () {
+needs(releasedBuild(previous)).describe("ECDSA keys without round tags", function () {
   this.timeout(180_000);
   const step = procedure();
   let keys: KeyInfo[], ksk: KeyInfo, other: KeyInfo;
@@ -68,47 +90,43 @@ describe("round tags, which authenticate ECDSA round messages, in a cluster that
       parties: 3,
       threshold: 2,
       daemon: false,
-      roundTags: false,
     });
-    client = await cluster.client();
-    keys = [await generate("p256"), await generate("p384"), await importKey()];
+    client = await olderClient();
+    keys = [await generate("p256"), await generate("p384"), await generate("p256", "old")];
     ksk = await guardKey(cluster, client, await generate("p256", "ksk"));
     other = await generate("ed25519");
+    await client.close();
+    client = await cluster.client();
   });
   after(close);
 
-  step(
-    "stay off after an ordinary refresh, and thsm status names the keys that lack them",
-    async () => {
-      await cluster.thsmJson("key", "refresh", "p256");
-      expect(await lacking()).to.have.members([...keys, ksk].map(({ keyId }) => keyId));
-      expect(await attack(keys)).to.deep.equal(["shares", "shares", "shares"]);
-    },
-  );
-
-  step("cannot be turned on while a node is down", async () => {
-    await cluster.startNode("n1");
-    const { code, text } = await cluster.thsm("key", "refresh", "--require-tags");
-    expect(code, text).to.equal(2);
-    expect(text).to.include("start or upgrade n2");
-    await cluster.startNode("n2");
+  step("keep signing, and thsm status names them", async () => {
+    const session = await client.openSession("dns", "untagged");
+    for (const key of keys) await signText(session, key, key.label);
+    await session.close();
+    expect(await lacking()).to.have.members([...keys, ksk].map(({ keyId }) => keyId));
+    expect(await attack(keys)).to.deep.equal(["shares", "shares", "shares"]);
+    for (const node of ["n1", "n2"]) await startServing(cluster, node);
   });
 
   step(
-    "are turned on for future keys by thsm key refresh --require-tags for one key, which lists the existing keys that still lack tags",
+    "get them from thsm key refresh --require-tags, which lists the keys that still lack them",
     async () => {
       const { code, text } = await cluster.thsm("key", "refresh", "--require-tags", "p384");
       expect(code, text).to.equal(3);
       expect(text).to.match(/left out: keys p256 .*, old .*, ksk .*token dns.*--require-tags/);
-      keys.push(await generate("p256", "next"));
-      expect(keys.at(-1)).to.include({ requiresRoundTags: true });
     },
   );
 
+  step("get them in a daemon's scheduled refresh", async () => {
+    await client.refreshKeys({ keyIds: [keys[0]!.keyId], isScheduled: true });
+    expect(await currentKey(client, keys[0]!)).to.include({ requiresRoundTags: true });
+  });
+
   step(
-    "are turned on by --require-tags for every ECDSA key, including a guarded key, and for no other key",
+    "are all selected by --require-tags, including a guarded key, and no other key is",
     async () => {
-      expect(await cluster.thsmJson("key", "refresh", "--require-tags")).to.have.lengthOf(3);
+      expect(await cluster.thsmJson("key", "refresh", "--require-tags")).to.have.lengthOf(2);
       expect(await cluster.thsmJson("key", "refresh", "--require-tags")).to.deep.equal([]);
       await eventually("no warning", async () => (await lacking()).length === 0, 60_000);
       const guarded = await currentKey(client, ksk);
@@ -117,7 +135,7 @@ describe("round tags, which authenticate ECDSA round messages, in a cluster that
     },
   );
 
-  step("stay required after a further refresh and a restart", async () => {
+  step("keep them after a further refresh and a restart", async () => {
     await cluster.thsmJson("key", "refresh", "p256");
     await cluster.kill("n3");
     await cluster.startNode("n3");
