@@ -316,7 +316,7 @@ describe("a cluster with a roster", function () {
       await alice.close();
       for (const node of nodes.values()) await node.kill();
       await rig.server.kill();
-      await rm(join(rig.dir, "store-0"), { recursive: true });
+      await rm(join(rig.dir, "store-0/jetstream"), { recursive: true });
       await rig.server.restart();
       await provision(await rig.connect("provisioner"), testLimits, nodeNames, 1);
       await succeedThsm(["cluster", "recover", "--as", configOf("op"), ...logs]);

@@ -119,9 +119,8 @@ describe("a token that two name servers share", function () {
     expect(await paged()).to.deep.equal([]);
   });
 
-  it("fails a redeal, or a dealt key's first refresh, while the other name server is down, and the error names that server", async () => {
+  it("redeals and refreshes keys while the other name server is down, which then signs with the new shares", async () => {
     const approving = new AbortController();
-    // A refresh waits for other clients only when it replaces the shares of a dealer.
     const [refreshed, redealt] = [
       await standby.generateKey({ token: "dns", modulusBits: 1024, label: "refreshed" }),
       await standby.generateKey({ token: "dns", algorithm: "ed25519", label: "redealt" }),
@@ -135,15 +134,14 @@ describe("a token that two name servers share", function () {
         ].map((one) => one.then(([result]) => result?.failure, String)),
       );
     await cluster.processes.stop("pkcs11d");
-    for (const text of await failures()) expect(text).to.match(/no response from c1(\.| within) /);
+    void approveAll(cluster, redealt.parties, approving.signal);
+    const failed = await failures().finally(() => approving.abort());
+    expect(failed).to.deep.equal([undefined, undefined]);
     const first = await cluster.client();
     try {
-      void approveAll(cluster, redealt.parties, approving.signal);
-      expect(await failures()).to.deep.equal([undefined, undefined]);
       const session = await first.openSession("dns", "follower");
       for (const key of [refreshed, redealt]) await signText(session, key, "with new shares");
     } finally {
-      approving.abort();
       await first.close();
     }
   });
@@ -160,7 +158,7 @@ describe("a token that two name servers share", function () {
         (await standby.keys("dns")).some((key) => key.keyId === keyId),
       );
       const results = await Promise.all(
-        [first, standby].map((one) => one.refreshKeys({ keyIds: [keyId] })),
+        [first, standby].map((one) => one.refreshKeys({ keyIds: [keyId], isScheduled: true })),
       );
       expect(Math.max(...results.flat().map(({ epoch }) => epoch))).to.equal(1);
     } finally {

@@ -349,6 +349,7 @@ describe("thsm doctor", function () {
       .replace("  sync_interval: always\n", "")
       .replace(/^(listen: .*):\d+"$/m, `$1:${port}"`);
     await writeFile(conf, moved);
+    await mkdir(join(folder, "store"), { mode: 0o700 });
     const server = root.adopt(spawn(old, ["-c", conf], { stdio: "ignore" }));
     await until("it greets", () => greets(port));
     // An empty store would be a second finding.

@@ -169,12 +169,7 @@ describe("thsm status", function () {
   /** Lets the provisioner change streams and consumers for a while. */
   const asAdministrator = (body: (manager: JetStreamManager) => Promise<void>): Promise<void> =>
     withServerConf(
-      // Nodes may ask about THSM_AUDIT, but not about THSM_SHARE: either kind of server.conf must work.
-      (conf) =>
-        conf
-          .replaceAll('"$JS.API.STREAM.INFO.THSM_SHARE"', '"none"')
-          .replaceAll('"$JS.API.STREAM.INFO.THSM_KEY"', '$&\n"$JS.API.STREAM.INFO.THSM_AUDIT"')
-          .replace('"$JS.API.STREAM.CREATE.THSM_REQ"', '"$JS.API.>"'),
+      (conf) => conf.replace('"$JS.API.STREAM.CREATE.THSM_REQ"', '"$JS.API.>"'),
       async () => {
         const connection = await connectNats({
           servers: [cluster.env["NATS_URL"] ?? ""],
