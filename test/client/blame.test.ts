@@ -15,9 +15,9 @@ import { signMessage, type SignedMessage } from "../../src/streams/wire/envelope
 import { readAuditEvent } from "../../src/streams/wire/open.js";
 import { Publisher } from "../../src/streams/access/publish.js";
 import { StreamReader } from "../../src/streams/access/read.js";
-import { formatSubject, storedSubject, streamNames } from "../../src/streams/wire/subjects.js";
+import { formatSubject, streamNames } from "../../src/streams/wire/subjects.js";
 import { limitedProposal, rrset } from "../keys/limited-requests.js";
-import { startCluster, type TestCluster } from "../support/cluster.js";
+import { auditorName, startCluster, type TestCluster } from "../support/cluster.js";
 import { eventually } from "../support/eventually.js";
 import { activeKey, clearNodes, ScriptedNode, spoil, type Behaviour } from "./scripted-node.js";
 import { replacements } from "../support/replace.js";
@@ -50,7 +50,7 @@ describe("a misbehaving node among five", function () {
     nodes = await Promise.all([1, 2, 3, 4, 5].map((i) => new ScriptedNode(cluster, i).start()));
     const connection = await cluster.connect("alice");
     reader = new StreamReader(connection);
-    connection.subscribe(storedSubject("thsm.v1.audit.client.>"), {
+    (await cluster.connect(auditorName)).subscribe("thsm.v1.audit.client.>", {
       callback: (_, { data }) => {
         const body = JSON.parse(new TextDecoder().decode(data)) as SigningResult;
         if ([body.culprits, body.suspects, body.evidence].some(Boolean)) naming.push(body);
