@@ -38,7 +38,6 @@ describe("the report that tells a ceremony's approvers how each ZSK was generate
   before(async () => {
     cluster = await TestCluster.start({
       parties: 3,
-      roundTags: false,
       threshold: 2,
       daemon: false,
       prepare: async (one) => writeSecondConfig(one, await addSecondClient(one, "dns")),
