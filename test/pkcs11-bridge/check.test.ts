@@ -82,11 +82,7 @@ describe("thsm-pkcs11d --check, the daemon's check of its configuration,", funct
 
   it("explains how to get a configuration if there is none", async () => {
     rmSync(config);
-    await expectBad(
-      0,
-      "configuration",
-      /pkcs11d\.toml: the file does not exist\. .*thsm cluster create/,
-    );
+    await expectBad(0, "configuration", /pkcs11d\.toml: the file does not exist\. .*thsm join/);
   });
 
   it("reports that nobody could log in if the daemon cannot count wrong PINs", async () => {

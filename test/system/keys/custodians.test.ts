@@ -190,7 +190,7 @@ describe("keys with a custodian backup", function () {
     const redealing = run("key", "redeal", "ec", "--reason", "newer shares");
     for (const node of ["n1", "n2", "n3"]) await sayAt(configOf(cluster, node), "newer shares");
     await redealing;
-    expect((await listed()).map(({ epoch }) => epoch)).to.deep.equal([1, 1, 1, 1, 1, 1]);
+    expect((await listed()).map(({ epoch }) => epoch)).to.deep.equal([1, 1, 2, 1, 1, 1]);
     const verified = await run("backup", "verify", backups);
     expect(verified.match(/^good/gm)).to.have.length(5);
     const { text: status } = await cluster.thsm("status");
@@ -206,7 +206,7 @@ describe("keys with a custodian backup", function () {
       await destroyNode(cluster, "n2");
       await addNodes(cluster, ["n4", "n5"], ["n1", "n2"]);
       const exchange = exchangeIn("exchange");
-      const restore = ["key", "restore", "--exchange", exchange, backups];
+      const restore = ["backup", "restore", "--all", "--exchange", exchange, backups];
       const shown = shownAt(configOf(cluster, "n3"), "too many nodes are lost");
       const text = await answer(restore, exchange, async () => {
         expect(await shown).to.deep.include({ isRestore: true, opening: 2 });
@@ -219,7 +219,7 @@ describe("keys with a custodian backup", function () {
           processes,
         );
       });
-      expect(text.match(/now signs with \d of n3, n4, n5 \(epoch 2\)/g)).to.have.length(5);
+      expect(text.match(/now signs with \d of n3, n4, n5 \(epoch [23]\)/g)).to.have.length(5);
       expect(text).to.not.include("no older share is left");
       expect(text).to.match(/never erased theirs \(n1, n2\); TOGETHER THESE SHARES REVEAL THE KEY/);
       const now = await listed();
@@ -241,7 +241,7 @@ describe("keys with a custodian backup", function () {
     expect((await cluster.thsm("backup", "verify", backups)).text).to.match(/^DESTROYED/m);
     const exchange = exchangeIn("again");
     const files = gone.map(({ keyId }) => join(backups, `${keyId}-0.backup`));
-    const restore = ["key", "restore", "--exchange", exchange];
+    const restore = ["backup", "restore", "--all", "--exchange", exchange];
     // A directory may have many that nobody wants back.
     for (const wish of [files, ["--as-new", backups]]) {
       const { code, text } = await cluster.thsm(...restore, ...wish);
@@ -268,7 +268,10 @@ describe("keys with a custodian backup", function () {
     await run("key", "destroy", "limited");
     const exchange = exchangeIn("limited");
     const file = join(backups, `${keyId}-0.backup`);
-    await answer(["key", "restore", "--exchange", exchange, "--as-new", file], exchange);
+    await answer(
+      ["backup", "restore", "--all", "--exchange", exchange, "--as-new", file],
+      exchange,
+    );
     expect(await cluster.thsmJson("key", "show", "limited")).to.deep.include({
       zone: "example.com.",
       dnssecAlgorithm: 10,
@@ -307,7 +310,7 @@ describe("keys with a custodian backup", function () {
   step("can have their restore rehearsed, which is logged and changes nothing", async () => {
     const before = await listed();
     const exchange = exchangeIn("rehearsal");
-    const restore = ["key", "restore", "--rehearse", "--exchange", exchange, backups];
+    const restore = ["backup", "restore", "--rehearse", "--exchange", exchange, backups];
     const text = await answer(restore, exchange);
     expect(text.match(/can be restored; nothing was changed/g)).to.have.length(before.length);
     const rehearsed = await listed();

@@ -17,7 +17,15 @@ import {
 } from "../../../src/client/index.js";
 import { carry, type CarriedMessage } from "../../../src/streams/wire/carried.js";
 import { signMessage } from "../../../src/streams/wire/envelope.js";
-import { nodeNames, retire, startCluster, type TestCluster } from "../../support/cluster.js";
+import {
+  auditorName,
+  nodeNames,
+  retire,
+  startCluster,
+  type TestCluster,
+} from "../../support/cluster.js";
+import { failure } from "../../support/errors.js";
+import { eventually } from "../../support/eventually.js";
 import { run } from "../../support/run.js";
 import { commandsOf } from "../../support/verify-page.js";
 import { startServing, type NodeProcess } from "../../node/harness.js";
@@ -157,19 +165,35 @@ describe("joint dealing on real nodes", function () {
     expect(await shareCounts(key)).to.deep.equal([1, 1, 1, 1, 1]);
   });
 
-  it("needs the token's other clients to be online for a key's first joint refresh, but not for later refreshes", async () => {
+  it("waits for no other client of the token, but acknowledges another client's change, for which 0.6.0 waits", async () => {
     const open = async (name: string) => connect({ configFile: await cluster.clientConfig(name) });
     const [alice, bob] = await Promise.all([open("alice"), open("bob")]);
+    const said: string[] = [];
+    const auditor = await cluster.connect(auditorName);
+    auditor.subscribe("thsm.v1.key.*", {
+      callback: (_, { data }) => void said.push(Buffer.from(data).toString()),
+    });
+    const untilBobSays = (type: string) =>
+      eventually(type, () => said.some((one) => one.includes(type) && one.includes('"bob"')));
     try {
       const options = { token: "zones", label: "shared", modulusBits: 1024 };
       const [first, second] = [await alice.generateKey(options), await alice.generateKey(options)];
       const refresh = async ({ keyId }: KeyInfo) =>
         (await alice.refreshKeys({ keyIds: [keyId] }))[0];
-      expect(await refresh(first)).to.include({ epoch: 1 });
+      nodes[0]!.child.kill("SIGSTOP");
+      const refreshing = refresh(first);
+      await untilBobSays("joint-known").finally(() => nodes[0]!.child.kill("SIGCONT"));
+      expect(await refreshing).to.include({ epoch: 1 });
+
+      const ending = new AbortController();
+      const wishes = [{ keyId: first.keyId, nodes: nodeNames }];
+      const redealing = alice.redealKeys({ wishes, reason: "test", signal: ending.signal });
+      await untilBobSays("redeal-known");
+      ending.abort();
+      await failure(redealing, "ERR_ABORTED");
+
       await bob.close();
-      const [again, refused] = await Promise.all([first, second].map(refresh));
-      expect(again).to.include({ epoch: 2 });
-      expect(refused?.failure).to.contain("no response from bob");
+      expect(await refresh(second)).to.include({ epoch: 1 });
     } finally {
       await Promise.all([alice.close(), bob.close()]);
     }

@@ -258,7 +258,7 @@ describe("a key that is redealt to other nodes", function () {
         "n7: its administrator APPROVES the redeal",
         "n5: its administrator REJECTS the redeal",
         "c1: redeals the key to n8,n6,n3 as epoch 4",
-        "n7: old share erased",
+        "n7: share erased",
       ]);
       const live = await openLive(auditorConfigOf(cluster.dir));
       const options = { last: 10_000, signal: AbortSignal.timeout(120_000) };

@@ -29,7 +29,7 @@ async function edit(file: string, from: RegExp, to: string): Promise<void> {
   await writeFile(file, (await readFile(file, "utf8")).replace(from, to));
 }
 
-describe("thsm cluster create and thsm join", function () {
+describe("thsm cluster new and thsm join", function () {
   this.timeout(120_000);
   let machines: Machines;
   before(() => (machines = new Machines()));
@@ -42,18 +42,18 @@ describe("thsm cluster create and thsm join", function () {
       machines.identity("server", "s1", "--host", "127.0.0.1"),
       ...["n1", "n2", "n3"].map((name) => machines.identity("node", name)),
       machines.identity("client", "ns", "--pin-source", machines.at("pin")),
+      machines.identity("auditor", "aud"),
     ]);
     const files = await createCustodians(machines.root, ["anna", "bert", "carla", "dora"]);
-    const create = (out: string, ...flags: string[]): Promise<string> => {
-      const names = ["--out", machines.at(out), "--name", "zones", "--token", "dns=ns"];
-      return machines.ok("cluster", "create", ...names, ...lines, ...flags);
-    };
-    expect(await create("plain"))
-      .to.match(/p256 +3 of 3 +0 +0 +1\n/)
-      .and.include("Keys get no backup");
-    const text = await create(
-      "admin",
-      "--bundles",
+    const text = await machines.ok(
+      "cluster",
+      "new",
+      ...lines,
+      "--out",
+      machines.at("admin"),
+      "--name=zones",
+      "--token=dns=ns",
+      "--allow-no-spare",
       "--zones",
       "500",
       "--storage",
@@ -77,7 +77,7 @@ describe("thsm cluster create and thsm join", function () {
     const client = machines.at("ns", "client.toml");
     const cluster = await readCluster(machines.at("ns", "cluster.toml"));
     expect(await defaultBackup(await readClientConfig(client), cluster)).to.deep.equal({
-      custodians: cluster.keys?.custodians,
+      custodians: cluster.keys.custodians,
       directory: machines.at("ns-state", "backup"),
       opening: 3,
     });
@@ -90,7 +90,7 @@ describe("thsm cluster create and thsm join", function () {
     expect((await readNodeConfig(node)).requireConstantTime).to.equal(false);
     expect(await defaultBackup(await readClientConfig(client), cluster)).to.equal(undefined);
 
-    // Scripts for release 0.3.0 append these lines, which must not repeat a setting.
+    // Scripts append these lines, which must not repeat a setting.
     const settings = `custodians = ${JSON.stringify(files.slice(0, 2))}\nbackupDirectory = "/b"\n`;
     await appendFile(client, `automaticBackups = true\n${settings}`);
     const own = await defaultBackup(await readClientConfig(client), cluster);
@@ -137,11 +137,9 @@ describe("a 2-of-3 cluster with custodians", function () {
     await mkdir(exchange);
     const restore = ["backup", "restore", "--exchange", exchange, backups];
     // One lost node is no reason to open any key, not even the ECDSA key that needs it to sign.
-    for (const words of [restore, ["key", "restore", "--only-needed", ...restore.slice(2)]]) {
-      const needless = await cluster.thsm(...words, "--lost", "n3");
-      expect(needless.text).to.include("no key in these backups needs a restore");
-      expect([needless.code, await readdir(exchange)]).to.deep.equal([2, []]);
-    }
+    const needless = await cluster.thsm(...restore, "--lost", "n3");
+    expect(needless.text).to.include("no key in these backups needs a restore");
+    expect([needless.code, await readdir(exchange)]).to.deep.equal([2, []]);
 
     for (const node of ["n1", "n2"]) {
       const data = join(cluster.dir, "nodes", node, "data");
@@ -170,27 +168,24 @@ describe("a 2-of-3 cluster with custodians", function () {
     expect(keys.map(({ epoch }) => epoch)).to.deep.equal([0, 0, 1]);
   });
 
-  step(
-    "also restores healthy keys if --all is given, in a rehearsal, or with the superseded restore command",
-    async () => {
-      for (const words of ["backup restore --all", "backup restore --rehearse", "key restore"]) {
-        const exchange = cluster.path(words.replaceAll(" ", ""));
-        await mkdir(exchange);
-        const parameters = [thsmProgram, ...words.split(" "), "--exchange", exchange, backups];
-        const child = spawn(process.execPath, parameters, { env: cluster.env });
-        const exited = once(child, "exit");
-        let screen = "";
-        child.stderr.on("data", (text) => (screen += text));
-        try {
-          await eventually("the request", () => screen.includes("fingerprint"), 60_000);
-        } finally {
-          child.kill("SIGINT");
-          await exited;
-        }
-        expect(screen, words).to.include('"healthy" of token');
+  step("also restores healthy keys if --all is given, or in a rehearsal", async () => {
+    for (const words of ["backup restore --all", "backup restore --rehearse"]) {
+      const exchange = cluster.path(words.replaceAll(" ", ""));
+      await mkdir(exchange);
+      const parameters = [thsmProgram, ...words.split(" "), "--exchange", exchange, backups];
+      const child = spawn(process.execPath, parameters, { env: cluster.env });
+      const exited = once(child, "exit");
+      let screen = "";
+      child.stderr.on("data", (text) => (screen += text));
+      try {
+        await eventually("the request", () => screen.includes("fingerprint"), 60_000);
+      } finally {
+        child.kill("SIGINT");
+        await exited;
       }
-    },
-  );
+      expect(screen, words).to.include('"healthy" of token');
+    }
+  });
 
   step("prints a note, not a warning, for a client that makes no backups", async () => {
     await edit(config, /^automaticBackups.*\n/m, "");

@@ -3,15 +3,15 @@ import { generateKeyPairSync } from "node:crypto";
 import { cp, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
-import type { connect, HsmClient, KeyInfo } from "../../../src/client/index.js";
+import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import type { ClusterStatus } from "../../../src/diagnosis/index.js";
-import { silentLogger } from "../../../src/log.js";
 import { packageFolder } from "../../../src/package.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { eventually } from "../../support/eventually.js";
 import { reflectPoints } from "../../support/impostors.js";
 import { needs, releasedBuild } from "../../support/needs.js";
 import { configOf, startServing } from "../../support/new-nodes.js";
+import { succeed } from "../../support/run.js";
 import { signText } from "../../support/sign-text.js";
 import { procedure } from "../../support/steps.js";
 import { currentKey, guardKey } from "../guards/guarded-key.js";
@@ -41,20 +41,21 @@ async function importKey(): Promise<KeyInfo> {
   return await currentKey(client, await cluster.thsmJson("key", "import", file, "--label", "old"));
 }
 
-/** The cluster's client in the previous release, with a cluster.toml that leaves the tags off. */
-async function olderClient(): Promise<HsmClient> {
-  const folder = cluster.path("older");
+/** Generates a key with the previous release, from a copy of the client's files in which the tags are off. */
+async function generateUntagged(
+  algorithm: string,
+  label: string,
+  ...flags: string[]
+): Promise<KeyInfo> {
+  const folder = cluster.path(label);
   await cp(join(cluster.dir, "client"), folder, { recursive: true });
   const file = join(folder, "cluster.toml");
   await writeFile(file, (await readFile(file, "utf8")).replace("roundTags = true\n", ""));
-  const module = join(packageFolder, ".tools/released", previous, "dist/src/client/index.js");
-  const release = (await import(module)) as { connect: typeof connect };
-  const older = await release.connect({
-    configFile: join(folder, "client.toml"),
-    log: silentLogger,
-  });
-  await older.unlock(cluster.pin);
-  return older;
+  const program = join(packageFolder, ".tools/released", previous, "dist/programs/thsm.js");
+  const words = ["--json", "key", "generate", "--algorithm", algorithm, "--label", label, ...flags];
+  const env = { ...cluster.env, THSM_CONFIG: join(folder, "client.toml") };
+  const { stdout } = await succeed(process.execPath, [program, ...words], { env });
+  return await currentKey(client, JSON.parse(stdout.toString()));
 }
 
 async function close(): Promise<void> {
@@ -91,12 +92,15 @@ needs(releasedBuild(previous)).describe("ECDSA keys without round tags", functio
       threshold: 2,
       daemon: false,
     });
-    client = await olderClient();
-    keys = [await generate("p256"), await generate("p384"), await generate("p256", "old")];
-    ksk = await guardKey(cluster, client, await generate("p256", "ksk"));
-    other = await generate("ed25519");
-    await client.close();
     client = await cluster.client();
+    keys = [
+      await generateUntagged("p256", "p256"),
+      await generateUntagged("p384", "p384"),
+      await generateUntagged("p256", "old"),
+    ];
+    // The first guard of any other key would refresh it.
+    ksk = await guardKey(cluster, client, await generateUntagged("p256", "ksk", "--locked"));
+    other = await generate("ed25519");
   });
   after(close);
 
