@@ -32,7 +32,7 @@ describe("a cluster whose admin workstation is outdated or lost", function () {
       await machines.create(["s1", "n1", "n2", "n3"]);
       await joinAll(["s1", "n1", "n2", "n3", "client", "aud"]);
       await replace("n3", "n4", ["n1", "n2"]);
-      expect(await admin("provision")).to.match(/^consumers of n1, n2$/m);
+      expect(await admin("cluster", "provision")).to.match(/^consumers of n1, n2$/m);
     },
   );
 
