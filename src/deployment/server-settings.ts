@@ -1,7 +1,7 @@
 /**
- * @module The settings that all NATS servers should share. Their home is servers.toml on the workstation, which is a file
- * of its own. The bundle takes them to a new server. An installed
- * server changes only by `thsm agent set`, because the workstation is not trusted, and a bundle may be outdated.
+ * @module The settings that all NATS servers should share. Their home is servers.toml on the workstation. The bundle
+ * takes them to a new server. An installed server changes only by `thsm agent set`, because the workstation is not
+ * trusted, and a bundle may be outdated.
  */
 import { retentionForm, whenFullModes, type WhenFull } from "../streams/layout/eviction.js";
 import { IsIn, IsInt, IsOptional, Matches, Min } from "../validation/validators.js";

@@ -23,5 +23,16 @@ export function exampleInput(keys: Record<Member, KeyPair>, storeDir: string): N
     auditors: users("aud"),
     provisioner: keys.provisioner.getPublicKey(),
     archivers: users("arch"),
+    agent: {
+      serverName: "test",
+      user: { name: "agent-test", nkey: createUser().getPublicKey() },
+      receiptUser: { name: "agent-receipts-test", nkey: createUser().getPublicKey() },
+      pidFile: `${storeDir}.pid`,
+      probe: "_INBOX_agent-test.loaded.digest",
+      nodes: ["n1", "n2"],
+      formerNodes: [],
+      createsStreams: false,
+      isUnlocked: false,
+    },
   };
 }

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { renderNatsConfig } from "../../src/deployment/nats-config.js";
+import { handOverSubject } from "../../src/streams/topics/receipts.js";
 import { exampleInput, keyPairs } from "../cli/example-cluster.js";
 
 const shipped = fileURLToPath(new URL("../../../nats/", import.meta.url));
@@ -28,9 +29,13 @@ describe("the permissions of a NATS configuration", () => {
       for (const wide of [">", "$JS.>", "$JS.API.>", "$JS.API.*.>", "$SYS.>", "_INBOX.>"]) {
         expect(subjects, user.slice(0, 60)).to.not.include(wide);
       }
-      const own = subjects.filter((subject) => subject?.startsWith("_INBOX"));
+      // An agent probes its server below its own inbox, and its login for receipts has none.
+      const own = [
+        ...new Set(subjects.flatMap((one) => /^_INBOX[^.]*/.exec(one ?? "")?.[0] ?? [])),
+      ];
+      if (own.length === 0 && subjects.includes(handOverSubject("*"))) continue;
       expect(own).to.have.length(1);
-      expect(own[0]).to.match(/^_INBOX_[A-Za-z0-9_-]+\.>$/);
+      expect(own[0]).to.match(/^_INBOX_[A-Za-z0-9_-]+$/);
       expect(inboxes).to.not.include(own[0]);
       inboxes.add(own[0] ?? "");
     }

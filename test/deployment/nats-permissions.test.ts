@@ -21,13 +21,7 @@ import { findProgram } from "../../src/process/find-program.js";
 
 const kept = { storage: "file", discard: "new", allow_direct: true, max_bytes: 1 << 26 } as const;
 const streams: (Partial<StreamConfig> & { name: string })[] = [
-  {
-    ...kept,
-    name: "THSM_REQ",
-    subjects: ["thsm.v1.req.>"],
-    max_msgs_per_subject: 1,
-    discard_new_per_subject: true,
-  },
+  { ...kept, name: "THSM_REQ", subjects: ["thsm.v1.req.>"] },
   { ...kept, name: "THSM_SHARE", subjects: ["thsm.v1.share.>"] },
   { ...kept, name: "THSM_AUDIT", subjects: ["thsm.v1.audit.>"] },
   { ...kept, name: "THSM_KEY", subjects: ["thsm.v1.key.>"] },
@@ -39,7 +33,6 @@ async function provision(connection: NatsConnection): Promise<void> {
   for (const stream of streams) await manager.streams.add(stream);
   for (const node of ["n1", "n2"]) {
     const common = { durable_name: `node-${node}`, ack_policy: "explicit" } as const;
-    await manager.consumers.add("THSM_REQ", { ...common, filter_subject: "thsm.v1.req.>" });
     const filter_subject = `thsm.v1.deal.${node}.>`;
     await manager.consumers.add("THSM_DEAL", { ...common, filter_subject });
   }
@@ -236,7 +229,7 @@ for (const binary of natsServers) {
       const byName = await nats("stream", "get", "THSM_REQ", "-S", "thsm.v1.req.alice.cli.r1");
       expect(byName).to.include("from alice");
       expect(await nats("stream", "subjects", "THSM_REQ")).to.include("thsm.v1.req.alice.cli.r1");
-      expect(await nats("consumer", "report", "THSM_REQ")).to.include("node-n1");
+      expect(await nats("consumer", "report", "THSM_DEAL")).to.include("node-n1");
 
       const heard = nats("sub", "thsm.v1.>", "--count", "1");
       const beats = setInterval(() => of("n1").publish("thsm.v1.beat.n1", "alive"), 50);

@@ -6,7 +6,7 @@ import { expect } from "chai";
 import { parse } from "smol-toml";
 import { agentConfigOf, readAgentConfig } from "../../src/deployment/agent-config.js";
 import { fittedStorage, sizeForZones } from "../../src/deployment/key-storage.js";
-import { protectionsOf } from "../../src/node/config.js";
+import { NodeFile } from "../../src/node/config.js";
 import { rotatedStreams } from "../../src/streams/layout/eviction.js";
 import { limitsFor } from "../../src/streams/layout/settings.js";
 import { parseBundle } from "../../src/deployment/bundle.js";
@@ -152,7 +152,7 @@ describe("the management of a cluster's optional features and NATS server settin
     expect([...nodeSteps({}, fit), ...serverSteps({}, cluster, quiet)]).to.deep.equal([]);
     const asked = clientSteps({}, {}, quiet).filter(({ weakens }) => weakens !== undefined);
     expect(names(asked)).to.deep.equal(["stayUnlocked", "automaticBackups"]);
-    expect(protectionsOf({}, cluster)).to.deep.equal({
+    expect(new NodeFile()).to.include({
       destroyDelayDays: 7,
       requireConstantTime: true,
     });

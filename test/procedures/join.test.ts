@@ -369,7 +369,7 @@ describe("the installation of a host from a bundle with thsm join", function () 
     const edit = async (file: string, from: RegExp, to: string): Promise<void> =>
       await writeFile(at(file), (await text(file)).replace(from, to));
     const delayOn = async (host: string): Promise<number> =>
-      (await readNodeConfig(at(host, "node.toml"))).destroyDelayDays!;
+      (await readNodeConfig(at(host, "node.toml"))).destroyDelayDays;
 
     it("recreates only the lost configuration file, with the default settings, and reports that its earlier settings are gone", async () => {
       const configs = {
