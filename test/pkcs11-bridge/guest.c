@@ -259,13 +259,13 @@ static void test_memory(void)
 /* What the token does not have, asked for again and again. */
 static void test_mechanisms(void)
 {
-  CK_MECHANISM pair = {CKM_EC_KEY_PAIR_GEN, NULL, 0}, ecdsa = {CKM_ECDSA, NULL, 0}, sha1 = {CKM_SHA1_RSA_PKCS, NULL, 0};
+  CK_MECHANISM pair = {CKM_DSA_KEY_PAIR_GEN, NULL, 0}, dsa = {CKM_DSA, NULL, 0}, sha1 = {CKM_SHA1_RSA_PKCS, NULL, 0};
   CK_SESSION_HANDLE session = open_session();
   CK_OBJECT_HANDLE one, other;
   EXPECT(login(session), CKR_OK);
   for (int i = 0; i < 3; i++) {
     EXPECT(p11->C_GenerateKeyPair(session, &pair, NULL, 0, NULL, 0, &one, &other), CKR_MECHANISM_INVALID);
-    EXPECT(p11->C_SignInit(session, &ecdsa, PRIVATE_KEY), CKR_MECHANISM_INVALID);
+    EXPECT(p11->C_SignInit(session, &dsa, PRIVATE_KEY), CKR_MECHANISM_INVALID);
     EXPECT(p11->C_SignInit(session, &sha1, PRIVATE_KEY), CKR_MECHANISM_INVALID);
   }
 }

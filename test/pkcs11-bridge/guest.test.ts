@@ -102,11 +102,13 @@ describe("the PKCS#11 module inside a host application", function () {
     const { stderr } = await expectScenario("mechanisms");
     expect(stderr.trim().split("\n")).to.have.length(3);
     expect(stderr)
-      .to.match(/CKM_EC_KEY_PAIR_GEN, but this token supports CKM_RSA_PKCS_KEY_PAIR_GEN: configure/)
-      .and.match(/CKM_ECDSA, but this token supports CKM_RSA_PKCS, .*CKM_SHA512_RSA_PKCS_PSS\n/)
+      .to.match(
+        /CKM_DSA_KEY_PAIR_GEN, but this token supports CKM_RSA_PKCS_KEY_PAIR_GEN, .*: configure/,
+      )
+      .and.match(/CKM_DSA, but this token supports CKM_RSA_PKCS, .*CKM_EDDSA\n/)
       .and.match(/CKM_SHA1_RSA_PKCS, but the key's policy allows CKM_RSA_PKCS\n/);
     const notes = daemon.requests.filter(({ op }) => op === "note");
-    expect(notes.map(({ body }) => body.at(-1))).to.deep.equal([2, 5, 6]);
+    expect(notes.map(({ body }) => body.at(-1))).to.deep.equal([4, 5, 6]);
   });
 
   /** One signature, after which the daemon does as the script says: its result, and how long it took. */

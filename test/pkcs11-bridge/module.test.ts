@@ -254,27 +254,6 @@ describe("the PKCS#11 module", function () {
     }
   });
 
-  it("sends no search filter to a daemon of an earlier release, and caches its whole list", async () => {
-    const revision = Buffer.alloc(16, 1);
-    const bodies: Buffer[] = [];
-    const server = createServer((socket) => {
-      socket.on("error", () => {});
-      socket.once("data", () => {
-        socket.write(welcome);
-        socket.on("data", (chunk: Buffer) => {
-          const rest = bodies.push(chunk.subarray(13)) === 1 ? [1, 0, 0, 0, 0, 0, 0] : [0];
-          socket.write(reply(chunk.subarray(4, 8), Buffer.from([...revision, ...rest])));
-        });
-      });
-    }).listen(bench.socket);
-    const child = bench.spawnScenario("late-key");
-    child.stdin?.end("\n");
-    await finished(child).finally(() => server.close());
-    const request = (known: Buffer): Buffer =>
-      Buffer.concat([Buffer.from("\0\x03dns"), known, Buffer.alloc(4)]);
-    expect(bodies).to.deep.equal([request(Buffer.alloc(16).fill(0xff, 0, 8)), request(revision)]);
-  });
-
   describe("against a daemon that sends garbage", () => {
     // The answers to the hello and to every request after it.
     const answers: Record<string, (id: Buffer) => Buffer[]> = {

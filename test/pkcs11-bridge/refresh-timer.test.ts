@@ -19,8 +19,7 @@ describe("the daemon's timer for automatic share refreshes", () => {
       { keyId: "old", algorithm: "rsa", dealtAt: daysAgo(8) },
       { keyId: "young", algorithm: "rsa", dealtAt: daysAgo(6) },
       { keyId: "failing", algorithm: "ed25519", dealtAt: daysAgo(80) },
-      { keyId: "ecdsa", algorithm: "p256", dealtAt: daysAgo(80) },
-      { keyId: "joint", algorithm: "p256", dealtAt: daysAgo(80), usesResharing: true },
+      { keyId: "joint", algorithm: "p256", dealtAt: daysAgo(80) },
       { keyId: "imported", algorithm: "rsa", dealtAt: daysAgo(80), isImported: true },
       { keyId: "session", algorithm: "rsa", dealtAt: daysAgo(80), owner: "a program" },
       ...Array.from({ length: 40 }, (_, i) => ({

@@ -302,11 +302,18 @@ static void *search_third(void *none)
   return none;
 }
 
+static CK_RV search_anew(void)
+{
+  CK_SESSION_HANDLE own;
+  EXPECT(open_session(0, &own), CKR_OK);
+  return p11->C_FindObjectsInit(own, NULL, 0);
+}
+
 /* Two threads may read the list. A third one waits for them. */
 static void *search_second(void *none)
 {
   during(OP_KEYS, search_third);
-  (void)p11->C_GetObjectSize(h, PUBLIC_HANDLE, &size);
+  (void)search_anew();
   return none;
 }
 
@@ -322,7 +329,7 @@ static void walk_races(void)
   during(OP_LOGIN, log_in_too);
   EXPECT(login(), CKR_OK);
   during(OP_KEYS, search_second);
-  EXPECT(p11->C_GetObjectSize(h, PUBLIC_HANDLE, &size), CKR_OK);
+  EXPECT(search_anew(), CKR_OK);
   surroundings.codes[OP_SIGN] = CKR_USER_NOT_LOGGED_IN;
   during(OP_SIGN, run_out_of_time);
   REFUSED(sign(&rsa, 1), CKR_DEVICE_ERROR);

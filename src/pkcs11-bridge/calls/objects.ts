@@ -249,16 +249,13 @@ function descriptionOf(attributes: ReadonlyMap<number, Uint8Array>): Certificate
 }
 
 /** Log texts for the module's own refusals, indexed by the number in a NOTE request. */
-const notes: readonly string[] = [
-  "",
-  importRefusal,
-  "the application requested an ECDSA key, which the daemon or the module does not support: install the same release of both and restart the application, or choose an RSA algorithm, such as rsasha256 in Knot's policy",
-  "the application requested an Ed25519 or Ed448 key, which the daemon or the module does not support: install the same release of both and restart the application, or choose an RSA algorithm, such as rsasha256 in Knot's policy",
-  "the application requested an unsupported key type: this token generates RSA, P-256, P-384 and Ed25519 keys",
-  "the application requested an unsupported mechanism, which its own log names: this token supports RSA with PKCS #1 v1.5, PSS or OAEP, ECDSA with P-256 or P-384, Ed25519, and SHA digests",
-  "the application requested a mechanism that the key's policy does not allow: its own log names the requested and the allowed mechanisms",
-  "the application requested a key on an unsupported curve: this token supports P-256, P-384 and Ed25519 (DNSSEC algorithms 13 to 15)",
-];
+const notes: Readonly<Record<number, string>> = {
+  1: importRefusal,
+  4: "the application requested an unsupported key type: this token generates RSA, P-256, P-384 and Ed25519 keys",
+  5: "the application requested an unsupported mechanism, which its own log names: this token supports RSA with PKCS #1 v1.5, PSS or OAEP, ECDSA with P-256 or P-384, Ed25519, and SHA digests",
+  6: "the application requested a mechanism that the key's policy does not allow: its own log names the requested and the allowed mechanisms",
+  7: "the application requested a key on an unsupported curve: this token supports P-256, P-384 and Ed25519 (DNSSEC algorithms 13 to 15)",
+};
 
 async function rename(
   client: HsmClient,

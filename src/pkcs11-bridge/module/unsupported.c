@@ -6,8 +6,6 @@ enum { NOTE_MS = 1000 };
 /* docs/reference/pkcs11-protocol.md describes each note. */
 enum note {
   NOTE_PRIVATE_KEY = 1,
-  NOTE_EC_KEY_PAIR = 2,
-  NOTE_EDWARDS_KEY_PAIR = 3,
   NOTE_OTHER_KEY_PAIR = 4,
   NOTE_MECHANISM = 5,
   NOTE_KEY_POLICY = 6,
@@ -46,13 +44,6 @@ static bool was_reported(const struct target *target, CK_MECHANISM_TYPE type)
   return found;
 }
 
-static enum note note_for(CK_MECHANISM_TYPE type, CK_FLAGS purpose)
-{
-  if (purpose != CKF_GENERATE_KEY_PAIR) return NOTE_MECHANISM;
-  if (type == CKM_EC_KEY_PAIR_GEN) return NOTE_EC_KEY_PAIR;
-  return type == CKM_EC_EDWARDS_KEY_PAIR_GEN ? NOTE_EDWARDS_KEY_PAIR : NOTE_OTHER_KEY_PAIR;
-}
-
 CK_RV unsupported_curve(const struct target *target, CK_MECHANISM_TYPE type)
 {
   if (!was_reported(target, CKM_VENDOR_DEFINED | type)) send_note(target, NOTE_CURVE);
@@ -62,6 +53,7 @@ CK_RV unsupported_curve(const struct target *target, CK_MECHANISM_TYPE type)
 CK_RV unsupported_mechanism(const struct target *target, CK_MECHANISM_TYPE type, CK_FLAGS purpose,
                             const struct mechanism_list *allowed)
 {
-  if (!was_reported(target, type)) send_note(target, allowed != NULL ? NOTE_KEY_POLICY : note_for(type, purpose));
+  enum note lack = purpose == CKF_GENERATE_KEY_PAIR ? NOTE_OTHER_KEY_PAIR : NOTE_MECHANISM;
+  if (!was_reported(target, type)) send_note(target, allowed != NULL ? NOTE_KEY_POLICY : lack);
   return mechanism_refused(type, purpose, allowed);
 }

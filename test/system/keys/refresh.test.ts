@@ -134,32 +134,29 @@ describe("a key whose shares are refreshed", function () {
     });
   });
 
-  step(
-    "accepts no sub-share that is sent in a dealer's name before that dealer has dealt",
-    async () => {
-      const pid = await cluster.pidOf("n5");
-      process.kill(pid, "SIGSTOP");
-      const { running, found } = await beginRefresh(["n1", "n4"]);
-      // n1 deals when all are ready; n4 takes the first piece that is signed in its name.
-      const ready = found.get("n4");
-      if (ready === undefined) throw new TypeError("unreachable");
-      await actAs("n1", async (connection) => {
-        const { proposal, sealingKey } = ready;
-        const { epoch } = await now();
-        const about = { key: key.keyId, epoch, client: client.name, proposal, sealingKey };
-        const piece = await encryptShare({ ...about, node: "n1", party: 4 }, new Uint8Array(200));
-        const identity = await identityOf("n1");
-        const subject = formatSubject({ kind: "piece", node: "n1", to: "n4" });
-        const message = signMessage(identity, "", subject, piece);
-        connection.publish(subject, message.payload, { headers: messageHeaders(message) });
-        await connection.flush();
-      });
-      process.kill(pid, "SIGCONT");
-      expect((await running)?.failure).to.equal(undefined);
-      expect(await said("joint-refused")).to.deep.equal([]);
-      await expectSigning();
-    },
-  );
+  step("is refreshed by other dealers after a false sub-share in a dealer's name", async () => {
+    const pid = await cluster.pidOf("n5");
+    process.kill(pid, "SIGSTOP");
+    const { running, found } = await beginRefresh(["n1", "n4"]);
+    // n1 deals when all are ready; n4 takes the first piece that is signed in its name.
+    const ready = found.get("n4");
+    if (ready === undefined) throw new TypeError("unreachable");
+    await actAs("n1", async (connection) => {
+      const { proposal, sealingKey } = ready;
+      const { epoch } = await now();
+      const about = { key: key.keyId, epoch, client: client.name, proposal, sealingKey };
+      const piece = await encryptShare({ ...about, node: "n1", party: 4 }, new Uint8Array(200));
+      const identity = await identityOf("n1");
+      const subject = formatSubject({ kind: "piece", node: "n1", to: "n4" });
+      const message = signMessage(identity, "", subject, piece);
+      connection.publish(subject, message.payload, { headers: messageHeaders(message) });
+      await connection.flush();
+    });
+    process.kill(pid, "SIGCONT");
+    expect((await running)?.failure).to.equal(undefined);
+    expect((await said("joint-refused")).at(-1)).to.deep.include({ node: "n4", blames: ["n1"] });
+    await expectSigning();
+  });
 
   step(
     "is still refreshed if NATS blocks one node's sub-share to another node, which reports that sub-share as missing",

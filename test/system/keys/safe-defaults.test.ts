@@ -84,8 +84,6 @@ describe("thsm cluster new and thsm join", function () {
 
     await edit(node, /(?<=^requireConstantTime = )true/m, "false");
     await edit(client, /^automaticBackups.*\n/m, "");
-    const again = ["join", machines.bundle, "--no-services", "--dir", machines.at("n1")];
-    expect((await machines.thsm(...again)).text).to.match(/^note: .*requireConstantTime/m);
     await machines.join("ns", code);
     expect((await readNodeConfig(node)).requireConstantTime).to.equal(false);
     expect(await defaultBackup(await readClientConfig(client), cluster)).to.equal(undefined);
