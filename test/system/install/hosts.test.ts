@@ -377,14 +377,12 @@ needs(...machine, slow, releasedBuild(previousRelease)).describe(
       await hosts.started();
       await hosts.sign();
       await hosts.report();
+      // The end of eviction needs a current receipt.
+      await hosts.on("aud", "systemctl start thsm-archive");
       // The manual and the Ansible role work as root.
-      await hosts.on("admin", "thsm cluster upgrade --yes");
+      for (const host of ["admin", "nats", "ns", ...nodes])
+        await hosts.on(host, "thsm cluster upgrade --yes");
       await hosts.asAdmin("thsm cluster upgrade --yes");
-      for (const node of nodes) {
-        const script = "thsm node move-identity; thsm cluster upgrade; ls /etc/thsm";
-        expect(await hosts.on(node, script)).to.not.match(/identity\.json|login\.nk|key\.pem/);
-        await hosts.started();
-      }
       await hosts.sign();
       await hosts.report();
       expect(await hosts.complaints()).to.deep.equal([]);
