@@ -5,7 +5,7 @@ import { stringify } from "smol-toml";
 import { installAgent } from "../../src/deployment/agent-files.js";
 import { issueCertificates } from "../../src/deployment/cluster-certificates.js";
 import { moduleConfig, writeConfigs } from "../../src/deployment/cluster-files.js";
-import { ofRole, type ClusterPlan } from "../../src/deployment/cluster-plan.js";
+import { ofRole, writePlan, type ClusterPlan } from "../../src/deployment/cluster-plan.js";
 import { createMember } from "../../src/deployment/member-files.js";
 import { serversOf, writeNatsContexts } from "../../src/deployment/nats-files.js";
 import type { PartRole, PublicPart } from "../../src/deployment/public-part.js";
@@ -65,6 +65,7 @@ export async function assembleCluster(
   await writeConfigs(plan, parts, {
     "node.toml": { destroyDelayDays: plan.destroyDelayDays ?? 0, requireConstantTime: false },
   });
+  await writePlan({ ...plan, operator: ofRole(parts, "operator")[0]!.name }, parts);
   await writeNatsContexts(plan, parts, parts);
   for (const part of parts) {
     const at = join(plan.dir, plan.folderOf(part));
