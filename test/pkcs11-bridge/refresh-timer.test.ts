@@ -54,8 +54,8 @@ describe("the daemon's timer for automatic share refreshes", () => {
         running -= 1;
         // Meanwhile, another name server refreshes one key, and an operator destroys one.
         if (keyIds.includes("old")) {
-          report({ ...(keys[7] as KeySummary), dealtAt: daysAgo(0) });
-          report({ ...(keys[8] as KeySummary), state: "destroyed" });
+          report({ ...(keys[6] as KeySummary), dealtAt: daysAgo(0) });
+          report({ ...(keys[7] as KeySummary), state: "destroyed" });
         }
         return keys
           .filter(({ keyId }) => keyIds.includes(keyId))
