@@ -1,6 +1,6 @@
 /**
  * @module The request that custodians answer so that keys can be written to key files. No member signs it, because it is
- * made without a cluster. Only its fingerprint shows who made it. Releases up to 0.4.0 refuse it.
+ * made without a cluster. Only its fingerprint shows who made it.
  */
 import { hash as digestOf } from "node:crypto";
 import { HsmError } from "../errors.js";

@@ -1,6 +1,6 @@
 /**
  * @module Tells custodians which keys will be locked after a restore. The notice is part of the request's reason, which the
- * fingerprint covers and earlier releases show too. It is only a claim: the restoring client obtains the whole key.
+ * fingerprint covers. It is only a claim: the restoring client obtains the whole key.
  */
 import { cutReason } from "../streams/wire/fields.js";
 import type { BackupHead } from "./backup.js";

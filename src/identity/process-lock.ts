@@ -6,8 +6,7 @@
  * containers and ends with the process. A released or abandoned lock is succeeded by the next generation.
  * Exclusive creation is atomic, so exactly one successor wins. A file that might be held is never removed.
  *
- * The file also names its holder, which is all that version 0.1.0 uses. The two versions therefore exclude
- * each other within one PID namespace.
+ * The file also names its holder, for the message to a second process.
  */
 import { randomBytes } from "node:crypto";
 import { readdir, readFile, type FileHandle } from "node:fs/promises";

@@ -3,7 +3,7 @@
  * 2000, protocol 1. Numbers are `bigint` internally, and big-endian bytes as long as the modulus externally.
  */
 
-/** The usual bits of N, and the only ones that releases up to 0.2.0 generate. Zone signing keys of 1024 bits exist. */
+/** The usual bits of N. Zone signing keys of 1024 bits exist. */
 export const modulusSizes: readonly number[] = [1024, 2048, 3072, 4096];
 export const minModulusBits = 1024;
 export const maxModulusBits = 4096;

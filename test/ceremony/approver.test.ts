@@ -1,4 +1,4 @@
-/** @module `thsm approver` with the real ssh-keygen, and the statement directory. */
+/** @module `thsm ceremony approve` with the real ssh-keygen, and the statement directory. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { cp, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/promises";
@@ -26,7 +26,7 @@ import { runThsm } from "../support/commands.js";
 
 const thsmProgram = fileURLToPath(new URL("../../programs/thsm.js", import.meta.url));
 
-describe("thsm approver", function () {
+describe("thsm ceremony approve", function () {
   this.timeout(180_000);
   let cwd: string;
   let env: NodeJS.ProcessEnv;

@@ -51,7 +51,7 @@ const changing: ReadonlySet<string> = new Set(
       "exposures",
       "point",
     ],
-    ["state", "letGo", "ends", "isSessionKey", "usesResharing", "ignoringZone"],
+    ["state", "letGo", "ends", "isSessionKey", "usesResharing"],
     ["backup", "custodians", "custodianThreshold", "guard", "isLocked", "isUndestroyable"],
   ].flat(),
 );

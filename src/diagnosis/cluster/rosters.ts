@@ -33,7 +33,6 @@ export function rosterFindings(
 function difference({ roster, rosters }: Cluster, report: NodeHealthReport): string | undefined {
   if (roster === undefined || report.roster === undefined)
     return `has no roster: run ${join} there`;
-  if (roster === undefined) return `has a roster, but this host has none: run ${join} here`;
   const [version, hash] = report.roster.split(" ");
   if (hash === roster.hash) return undefined;
   if (rosters.some((one) => one.hash === hash)) {

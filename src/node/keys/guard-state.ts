@@ -28,7 +28,7 @@ class StateFile {
   @IsArray() @Matches(/^[0-9a-f]{64} \d{1,15}$/, { each: true }) readonly waited!: string[];
 }
 
-/** Release 0.3.0 rejects unknown fields in a guard's file, so this has its own. Its loss only makes the node ask again. */
+/** Stored beside the guard's file. Its loss only makes the node ask again. */
 class MoveFile {
   /** `id dealing expiry`: the administrator has approved this guard, and so one move of that dealing. Or empty. */
   @Matches(/^([0-9a-f]{64} [0-9a-f]{64} \d{1,15})?$/) readonly approved!: string;

@@ -217,7 +217,7 @@ export class Guards {
     const key = statement.keyId;
     const { bound, restored } = this.#state.of(key);
     const { action, time } = this.#verdictOn(guard) ?? {};
-    // The console of release 0.3.0 did not tell the administrator that an approval covers the move.
+    // A stored verdict without a time is from release 0.3.0, whose console did not say that an approval covers the move.
     const coversMove = statement.move !== undefined && action === "approve" && time !== undefined;
     const [base, expiry] = [
       this.#recordOf(key)?.dealing.hash,

@@ -64,7 +64,7 @@ export async function asHost<T>(dir: string, action: () => Promise<T>): Promise<
   return await asOwner(ownerOf([dir]) ?? currentUser(), action);
 }
 
-/** A machine from `thsm init` has no public file, so its configuration comes first. */
+/** A machine that `thsm init` of a release up to 0.6.0 installed has no public file, so its configuration comes first. */
 async function hostIn(dir: string): Promise<Host | undefined> {
   const files: string[] = await readdir(dir).catch(() => []);
   const role = roles.find((one) => files.includes(`${one}.toml`));

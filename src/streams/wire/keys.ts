@@ -76,7 +76,7 @@ export const keyEventTypes = {
   "joint-erased": ["joint", "erase", "JointErased"],
 
   "zone-known": ["key", "enforce-zone", "PartyEvent"],
-  // Precedes a confirmation that has no field for a proof. Releases up to 0.5.0 skip it.
+  // Precedes a confirmation that has no field for a proof.
   "share-proved": ["key", "prove", "JointConfirmed"],
   "backed-up": ["key", "back-up", "KeyBackedUp"],
   relabelled: ["key", "set-attribute", "Relabelling"],

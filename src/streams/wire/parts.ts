@@ -7,7 +7,6 @@ import { HsmError } from "../../errors.js";
 import type { SignedMessage } from "./envelope.js";
 import { formatVersion } from "./fields.js";
 
-/** Release 0.3.0 rejects this version, so it cannot take such a message for an ordinary one. */
 const partsVersion = 2;
 export const maxParts = 16;
 

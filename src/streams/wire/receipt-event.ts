@@ -32,7 +32,7 @@ export class Archived {
   /** A checkpoint that a majority of the nodes signed, or "", and the roots of its full Merkle subtrees. */
   @IsText(8192) readonly checkpoint!: string;
   @IsList(/^[0-9a-f]{64}$/, 0, 53, 64) readonly subtrees!: readonly string[];
-  /** "NODE FIRST LAST PREV HASH" for each `ChainRun`. Release 0.3.0 rejects the field, so it needs `confirmJournals`. */
+  /** "NODE FIRST LAST PREV HASH" for each `ChainRun`. Only with `confirmJournals`. */
   @MayBeAbsent()
   @IsList(/^[\w-]{1,64} \d{1,15} \d{1,15} [0-9a-f]{64} [0-9a-f]{64}$/, 0, 256, 226)
   readonly chains?: readonly string[] | undefined;

@@ -48,15 +48,15 @@ class RequestWithOptions extends RedealRequestEvent {
   @IsAbsentUnless("opening") @IsCustodianKeys() readonly custodianKeys?: string[];
   /** The custodian threshold m. */
   @IsAbsentUnless("custodians") @IsCustodianThreshold() readonly opening?: number;
-  /** The clients that may sign from then on. All holders must approve that. Release 0.2.0 refuses the field. */
+  /** The clients that may sign from then on. All holders must approve that. */
   @MayBeAbsent() @IsNameList() readonly clients?: string[];
 }
 
 export class ReshareProposed extends RequestWithOptions {
   @Equals("reshare-proposed") readonly type = "reshare-proposed";
-  /** Parties that never had a share of the present dealing, or have lost it. Nodes of release 0.3.0 refuse the latter. */
+  /** Parties that never had a share of the present dealing, or have lost it. */
   @MayBeAbsent() @IsNameList() readonly absent?: string[];
-  /** All holders that are not lost, if they are fewer than k. They all approve and deal. Release 0.3.0 refuses the field. */
+  /** All holders that are not lost, if they are fewer than k. They all approve and deal. */
   @MayBeAbsent() @IsNameList() readonly survivors?: string[];
 }
 

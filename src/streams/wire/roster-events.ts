@@ -23,7 +23,7 @@ export class RosterApproved {
   @IsTime() readonly time!: string;
 }
 
-/** The node's administrator has rejected a proposal. Release 0.3.0 skips this event. */
+/** The node's administrator has rejected a proposal. */
 export class RosterRejected {
   @IsVersion() readonly version: number = formatVersion;
   @Equals("roster-rejected") readonly type = "roster-rejected";
