@@ -1,11 +1,14 @@
 /** @module Keeps `thsm key destroy` from stopping a zone. */
-import type { HsmClient } from "../../client/index.js";
+import type { HsmClient, KeyInfo } from "../../client/index.js";
 import { fetchReports } from "../../diagnosis/cluster/observe.js";
 import { connectViewer, readMachine } from "../../diagnosis/cluster/viewer.js";
-import { KeyNames } from "../../diagnosis/key-names.js";
+import { KeyNames, parseZone, type AssertedName } from "../../diagnosis/key-names.js";
+import { parseViews } from "../../diagnosis/zone-views.js";
+import { keyTagOf } from "../../dns/dnskey.js";
 import { HsmError } from "../../errors.js";
-import type { MachineReport } from "../../streams/channels/machine-report.js";
+import { mostZoneKeys, type MachineReport } from "../../streams/channels/machine-report.js";
 import { toHex } from "../../util/encoding.js";
+import { dnskeysOf } from "./ksk.js";
 
 const connectMs = 10_000;
 
@@ -28,14 +31,13 @@ export async function requireUnused(
   );
   const names = isCurrent ? KeyNames.of(reports) : await KeyNames.read(dir);
   const clients = client.clientsOf(key.token);
-  const use = names.get(toHex(key.id), (name) => clients.includes(name));
-  const unsure = cluster.isProduction
-    ? unsureClients(clients, isCurrent ? reports : [], key.createdAt)
-    : [];
+  const own = isCurrent ? reports.filter(({ name }) => clients.includes(name)) : [];
+  const use = names.get(toHex(key.id), (name) => clients.includes(name)) ?? publication(key, own);
+  const unsure = cluster.isProduction ? unsureClients(clients, own, key.createdAt) : [];
   if (use === undefined && unsure.length === 0) return;
   const need = use
     ? `the signer on ${use.by} needs it as ${use.name}. Remove it from the signer`
-    : `a signer may need it: ${unsure.join(", ")} has not reported all its zones since the key was made. Check thsm status`;
+    : `a signer may need it: ${unsure.join(", ")} has not reported the keys of all its zones since the key was made. Check thsm status`;
   const advice = isCurrent
     ? "and wait two minutes for the next report"
     : "and run thsm doctor on the NATS servers, because no agent answers";
@@ -43,6 +45,26 @@ export async function requireUnused(
     "ERR_CONFLICT",
     `key ${keyId} was not destroyed, because ${need}, ${advice}. To destroy it anyway, add --force`,
   );
+}
+
+/** Signers other than Knot name only the keys that sign. A published successor shows only by its key tag. */
+export function publication(
+  key: KeyInfo,
+  reports: readonly MachineReport[],
+): AssertedName | undefined {
+  const marks = dnskeysOf(key).flatMap((dnskey) =>
+    [256, 257].map((flags) => `${dnskey.algorithm}.${keyTagOf({ ...dnskey, flags })}`),
+  );
+  for (const report of reports) {
+    for (const [i, { published }] of parseViews(report).entries()) {
+      const { zone, keys } = parseZone(report.zones?.[i] ?? "");
+      const tag = Number(published.find((mark) => marks.includes(mark))?.split(".")[1]);
+      // Among thousands of keys, some have the same tag.
+      if (tag >= 0 && keys.every((one) => one.tag !== tag))
+        return { by: report.name, name: `the DNSKEY ${tag} that ${zone} publishes` };
+    }
+  }
+  return undefined;
 }
 
 /** The clients whose reports cannot show that a key of this age is unused. */
@@ -57,6 +79,14 @@ export function unsureClients(
     zonesTime = "",
     mayBeOffline,
   }: MachineReport): boolean =>
-    zones.length === zoneCount && (zonesTime > createdAt || (mayBeOffline && zoneCount === 0));
+    zoneCount === 0
+      ? mayBeOffline
+      : zones.length === zoneCount && zonesTime > createdAt && zones.every(isListed);
   return clients.filter((name) => !reports.some((one) => one.name === name && isWhole(one)));
+}
+
+/** A zone has no keys until they were read, and a full list may have been cut. */
+function isListed(line: string): boolean {
+  const { length } = parseZone(line).keys;
+  return length > 0 && length < mostZoneKeys;
 }

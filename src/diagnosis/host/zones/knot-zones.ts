@@ -8,7 +8,7 @@ import { statusIn, type ZoneStatus } from "../../../knot/control.js";
 import { open } from "../../../process/files.js";
 import { statOf } from "../../../process/trust.js";
 import { asOwner, type Owner } from "../../../process/users.js";
-import { idDigits } from "../../../streams/channels/machine-report.js";
+import { idDigits, mostZoneKeys } from "../../../streams/channels/machine-report.js";
 import { dayMs } from "../../../util/durations.js";
 import type { ZoneKey } from "../../key-names.js";
 import type { Knot } from "../token/applications.js";
@@ -24,8 +24,6 @@ import type { Listing, SignedZone, Signer, WatchedZone } from "./zone-types.js";
 
 /** keymgr needs a process for each zone, so a run lists only those that were listed longest ago. */
 const mostListed = 20;
-/** A report omits a zone with more keys. */
-const mostZoneKeys = 32;
 const firstCeremonyMs = 14 * dayMs;
 
 interface KnotZone {
