@@ -2,6 +2,7 @@
 # Tries compose/ on a machine without an image registry, and needs root on Debian. Takes some minutes.
 #   run.sh              compose.yaml: one NATS server, images of compose/Containerfile on a base made by debootstrap
 #   run.sh cluster      cluster.yaml: what compose/up does in one command, and goes on while things are killed
+#   run.sh migration    compose/up migrates a directory that release 0.6.0 has run without a roster
 #   KEEP=1              leave the images for the next run, which is then quicker
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -13,9 +14,9 @@ fi
 case ${1:-single} in
   single) script=single own=() ;;
   # With network, mounts and process ids of its own: nothing of it is seen outside, and all of it ends with it.
-  cluster) script=cluster own=(unshare --net --mount --pid --fork --kill-child --mount-proc) ;;
+  cluster | migration) script=$1 own=(unshare --net --mount --pid --fork --kill-child --mount-proc) ;;
   *)
-    sed -n '2,5s/^# //p' "$0" >&2
+    sed -n '2,6s/^# //p' "$0" >&2
     exit 1
     ;;
 esac
