@@ -1,4 +1,4 @@
-/** @module The package does not replace programs that run without a roster. systemd is a stand-in. */
+/** @module The package does not replace programs that run without a roster, or that are older than release 0.6.0. systemd is a stand-in. */
 import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -12,7 +12,12 @@ describe("the preinst script of the package", () => {
   before(async () => void (dir = await mkdtemp(join(tmpdir(), "thsm-preinst-"))));
   after(() => rm(dir, { recursive: true }));
 
-  async function exitCode(kind: string, action: string, isActive: boolean): Promise<unknown> {
+  async function exitCode(
+    kind: string,
+    action: string,
+    isActive: boolean,
+    from = "0.6.0+git1",
+  ): Promise<unknown> {
     await succeed("tar", ["-C", dir, "-xzf", join(releasedFolder, `0.6.0-${kind}.tar.gz`), "./n1"]);
     await mkdir(join(dir, "bin"), { recursive: true });
     await writeFile(join(dir, "bin/systemctl"), `exit ${isActive ? 0 : 3}\n`, { mode: 0o755 });
@@ -20,7 +25,7 @@ describe("the preinst script of the package", () => {
       .replace("/run/systemd/system", dir)
       .replace("/etc/thsm", join(dir, "n1"));
     const env = { PATH: `${dir}/bin:/usr/bin:/bin` };
-    return (await run("sh", ["-c", script, "preinst", action], { env })).code;
+    return (await run("sh", ["-c", script, "preinst", action, from], { env })).code;
   }
 
   it("refuses only an upgrade of a running member without a roster", async () => {
@@ -28,5 +33,10 @@ describe("the preinst script of the package", () => {
     expect(await exitCode("no-roster", "upgrade", false)).to.equal(0);
     expect(await exitCode("no-roster", "install", true)).to.equal(0);
     expect(await exitCode("roster", "upgrade", true)).to.equal(0);
+  });
+
+  it("refuses to replace a running member of a release before 0.6.0", async () => {
+    expect(await exitCode("roster", "upgrade", true, "0.5.0+git1")).to.equal(1);
+    expect(await exitCode("roster", "upgrade", false, "0.5.0+git1")).to.equal(0);
   });
 });
