@@ -1,6 +1,6 @@
 # Updates one machine at a time, and stops at the first failure. See docs/install/ansible.md.
 - name: Update Threshold HSM
-  hosts: thsm_nodes:thsm_clients:thsm_servers:thsm_auditors:thsm_workstation
+  hosts: thsm_servers:thsm_nodes:thsm_clients:thsm_auditors:thsm_workstation
   become: true
   gather_facts: false
   serial: 1
@@ -13,7 +13,7 @@
 
 # This follows the last update, because the steps need every machine on the new release.
 - name: Report the features that are off
-  hosts: thsm_nodes:thsm_clients:thsm_servers:thsm_auditors:thsm_workstation
+  hosts: thsm_servers:thsm_nodes:thsm_clients:thsm_auditors:thsm_workstation
   become: true
   gather_facts: false
   tasks:

@@ -75,6 +75,11 @@ describe("a node's self-check that it can receive and answer signing requests", 
     ["a stream without room for a request", requests({ max_bytes: 7600 }), /^stream-full signing/],
     ["a limit on the number of messages", requests({ max_msgs: 7 }), /^stream-full signing/],
     ["a sealed stream", requests({ sealed: true }), /^stream-misconfigured signing .*is sealed/],
+    [
+      "one request per subject",
+      requests({ max_msgs_per_subject: 1 }),
+      /^stream-misconfigured signing/,
+    ],
     ["other subjects", requests({ subjects: ["x"] }), /^stream-misconfigured signing/],
     ["a tiny message size", requests({ max_msg_size: 100 }), /^stream-misconfigured signing/],
     [

@@ -75,7 +75,7 @@ function refusalOf(number: number, status: number, reason: string): RefusedAck["
 
 /** All storage errors share one code, so only the text distinguishes them. */
 function storeRefusal(reason: string): RefusedAck["refusal"] {
-  // An agent is about to remove this limit from a stream of release 0.2.0.
+  // An agent is about to remove this limit from a stream of release 0.1.0.
   if (reason.includes("per subject")) return "transient";
   if (reason.includes("maximum")) return "full";
   if (/message too? large/.test(reason)) return "final";

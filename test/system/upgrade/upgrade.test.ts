@@ -75,8 +75,8 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
   after(() => machines.root.close().finally(() => rm(paper, { recursive: true })));
 
   step("shows the members of both releases in thsm status of either release", async () => {
-    // The server is upgraded early, so that agents of both releases run during the next step.
-    await upgrade("n1", "n2", "s1");
+    // Two servers wait, so that agents of both releases run during the next step.
+    await upgrade("s1", "n1", "n2");
     const [now, before] = [softwareVersion, (await old("--version")).trim()];
     expect(before.split("-")[0]).to.equal(previous.version);
     const { nodes: heard, agents = [] } = await status();
@@ -101,7 +101,7 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
     "causes no signature to fail while the remaining members restart on the new release",
     async () => {
       await Promise.all(["n4", "n5"].map((name) => machines.start(name)));
-      await upgrade("client", "s2", "s3", "n3");
+      await upgrade("s2", "s3", "n3", "client");
       await machines.status(/nodes: 5 of 5 work/);
       const { nodes: heard, agents = [] } = await status();
       expect([...heard, ...agents].map(({ software }) => software)).to.deep.equal(
