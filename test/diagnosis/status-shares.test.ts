@@ -454,6 +454,7 @@ describe("the notes of thsm status on deletions", () => {
     expect(notes(recordsAfter())).to.equal("");
     expect(notes(recordsAfter(), 30, 7, 1)).to.include("can be revived for 7 days");
     expect(notes(recordsAfter(), 30)).to.include("cannot be revived");
+    expect(deletionNotesOf(recordsAfter(), () => 0, true).join()).to.include("cannot be revived");
   });
 
   it("name a destroyed key while it can be revived", () => {

@@ -11,6 +11,7 @@ const maxRevivable = 20;
 export function deletionNotesOf(
   records: readonly KeyRecord[],
   delayOf: (node: string) => number | undefined,
+  isProduction: boolean = false,
 ): string[] {
   const active = records.filter(({ state }) => state === "active");
   const delays = active.map(({ dealing }) => {
@@ -39,7 +40,9 @@ export function deletionNotesOf(
     revivable.push(
       `${destroyed.length - maxRevivable} keys that were destroyed earlier can be revived too: thsm key list --destroyed`,
     );
-  return [...(delays.some(({ longest }) => longest > 0) ? delayNotes : []), ...revivable];
+  // A development cluster has no delay on purpose.
+  const isNoted = isProduction || delays.some(({ longest }) => longest > 0);
+  return [...(isNoted ? delayNotes : []), ...revivable];
 }
 
 function destroyedMs({ retentions }: KeyRecord): number {

@@ -88,7 +88,11 @@ export function overviewOf(
       const name = named.get(event.keyId ?? "");
       return name === undefined ? event : Object.assign({ name }, event);
     }),
-    deletions: deletionNotesOf(records, (node) => tracker.settingsOf(node)?.destroyDelaySeconds),
+    deletions: deletionNotesOf(
+      records,
+      (node) => tracker.settingsOf(node)?.destroyDelaySeconds,
+      cluster.isProduction,
+    ),
     proposals: notesOnProposals(tracker.rosters),
     older: records.filter(({ state }) => state === "active").flatMap(olderSharesOf),
     custody: custodyOf(records, nowMs, (keyId) => whereabouts.copies.get(keyId)?.length === 0),

@@ -14,7 +14,7 @@ import {
   type RosterTerms,
 } from "../../deployment/workstation.js";
 import { statusOnHost } from "../../diagnosis/host-status.js";
-import { codeOf, HsmError } from "../../errors.js";
+import { codeOf, HsmError, reasonOf } from "../../errors.js";
 import { readCluster } from "../../identity/cluster.js";
 import { codeOfHash, proposalHash } from "../../identity/roster-change.js";
 import { parseToml, readText } from "../../identity/settings-file.js";
@@ -43,9 +43,12 @@ export interface Upgraded {
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` */
 export async function hostsToUpgrade(given: string | undefined): Promise<Upgraded[]> {
-  const dir = given ?? findWorkstation();
-  if (dir === undefined || !existsSync(join(dir, "plan.toml")))
-    return await findHosts(given && resolve(given));
+  // The workstation's operator has a folder in the cluster's directory, and no steps of its own.
+  const isOperator = given !== undefined && existsSync(join(given, "operator.toml"));
+  const dir = [given ?? findWorkstation(), isOperator ? resolve(given, "..") : undefined].find(
+    (one) => one !== undefined && existsSync(join(one, "plan.toml")),
+  );
+  if (dir === undefined) return await findHosts(given && resolve(given));
   const { plan } = await asHost(dir, () => readPlan(resolve(dir)));
   const own = { role: "workstation", name: plan.operator ?? plan.name, dir: plan.dir } as const;
   if (given !== undefined) return [own];
@@ -65,7 +68,12 @@ export async function openSteps({ role, dir }: Upgraded): Promise<Step[]> {
       const obstacle = isDevelopmentCluster(dir) ? "run thsm dev up instead" : undefined;
       return [{ name: "roster", action: "write roster 1 and its bundle", obstacle }];
     }
-    const status = await statusOnHost(operatorFile(plan), [], true);
+    const status = await statusOnHost(operatorFile(plan), [], true).catch((cause: unknown) => {
+      if (codeOf(cause) !== "ERR_BROKER_UNREACHABLE") throw cause;
+      const advice =
+        "If the NATS servers have not joined yet, run thsm join there: thsm cluster bundle writes the bundle again";
+      throw new HsmError("ERR_BROKER_UNREACHABLE", `${reasonOf(cause)}. ${advice}`, { cause });
+    });
     // The status may have fetched a roster.
     const cluster = await asOwner(() => readCluster(operatorFile(plan, "cluster.toml")));
     return workstationSteps(plan, cluster, status);
@@ -112,7 +120,7 @@ export async function migrate(dir: string, terms: RosterTerms): Promise<RosterRe
   if (copy !== undefined) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
-      `${copy} is a node's identity key, with which this machine could approve rosters. Wipe all copies of the nodes' keys first`,
+      `${copy} is a node's identity key, with which this machine could approve rosters. Check that each node has its own file, and then wipe the copies here. For containers, run compose/up instead`,
     );
   }
   return await writeBundle(await startRoster(plan, parts, terms), [

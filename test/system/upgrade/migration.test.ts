@@ -85,10 +85,19 @@ describe("a production cluster without a roster, whose audit log was rotated,", 
   step("signs after thsm cluster upgrade, and thsm join on each machine", async () => {
     const { text } = await upgradeOn(machines, "admin", "--yes");
     const code = /^code: (.*)$/m.exec(text)?.[1] ?? expect.fail(text);
+    // Nothing runs yet, so no host may be called done.
+    const early = await upgradeOn(machines, "admin/workstation");
+    expect(early.code, early.text).to.equal(2);
+    expect(early.text).to.include("thsm cluster bundle writes the bundle again");
     for (const host of ["s1", ...nodes, "ns", "aud", "op"]) await machines.join(host, code);
     await startAll(machines);
     await expectAllSigning(machines);
     await untilNoneRepublishes(machines);
+  });
+
+  step("has nodes whose doctor names the identity key in their configuration", async () => {
+    const { text } = await machines.thsm("doctor", machines.at("n1/node.toml"));
+    expect(text).to.include("identity.json compromises node n1");
   });
 
   step("continues the rotation's export as its archive, and has no step left", async () => {
@@ -121,6 +130,24 @@ describe("a production cluster without [keys], whose keys a client has dealt,", 
       }
     },
   );
+
+  step("has a name server whose own custodians block no restart", async () => {
+    const files = [];
+    for (const name of ["x", "y"]) {
+      await machines.ok("custodian", "create", "--name", name, "--out", machines.at(name));
+      files.push(machines.at(name, `${name}.custodian.toml`));
+    }
+    await machines.edit(
+      "ns/client.toml",
+      /$/,
+      `custodians = ${JSON.stringify(files)}
+`,
+    );
+    const { text } = await machines.thsm("doctor", machines.at("ns/client.toml"));
+    await machines.edit("ns/client.toml", /^custodians.*/m, "");
+    expect(text).to.match(/^note.*this machine deals elliptic-curve keys/im);
+    expect(text).to.not.match(/^SETTING_WRONG/m);
+  });
 
   step("gives its ECDSA keys round tags, and has no step left", async () => {
     expect(await findings(machines)).to.include("key-lacks-tags");

@@ -110,8 +110,10 @@ export async function checkClient(
   const { keys } = login.cluster;
   const fault = generationFault(keys, config.threshold ?? keys.threshold, backup);
   if (fault !== undefined) {
-    const text = `with the settings in ${path}, this machine deals elliptic-curve keys that the nodes could generate, because ${fault}. Change those settings, or change [keys] with thsm cluster change`;
-    run.report("SETTING_WRONG", text, edit(path));
+    const text = `with the settings in ${path}, this machine deals elliptic-curve keys that the nodes could generate, because ${fault}. Change those settings, or the cluster's with thsm cluster change`;
+    // Without [keys], client.toml was the only place for custodians, so this must not block the restarts of an upgrade.
+    if (login.cluster.hasKeysSection) run.report("SETTING_WRONG", text, edit(path));
+    else run.note(text);
   }
   if (login.cluster.tokensOf(login.name).length === 0) {
     const text = `no token in ${login.clusterFile} lists the client ${login.name}, so it cannot use any key; if a newer roster lists it, run thsm join instead`;

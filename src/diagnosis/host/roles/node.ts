@@ -45,6 +45,10 @@ export async function checkNode(
     await checkDirectory(run, owner, { ...directory, service: sandboxOf(service) });
     await checkContents(run, owner, dataDir);
   });
+  if (login?.cluster.isProduction === true && file.identityFile !== undefined)
+    run.note(
+      `any copy of ${file.identityFile} compromises node ${name}: see docs/install/upgrade.md, “Move each node's identity”`,
+    );
   run.recordCheck(`whether node ${name} is running`);
   // The lock also shows a node that runs in a container.
   const isHeld = await asOwner(owner, () => isLocked(dataDir)).catch(
