@@ -21,11 +21,10 @@ const purposes: readonly (readonly [files: RegExp, purpose: string])[] = [
   [/^(checkpoint|audit\/checkpoints)\//, "Checkpoints and their proofs"],
   [/^audit\/checks\//, "Verifying the audit log"],
   [/^audit\/questions\//, "Querying the audit log"],
-  [/^(audit|streams)\//, "Reading, exporting, rotating and recovering the audit log"],
+  [/^(audit|streams)\//, "Reading, exporting and recovering the audit log"],
   [/^(keys|scheme)\//, "Keys and digests"],
   [/^(client|identity)\//, "Configuration and identity"],
   [/^errors/, "Errors"],
-  [/^api\/deprecated/, "Deprecated"],
   [/^/, "Utilities"],
 ];
 
@@ -90,7 +89,8 @@ function rendered(text: string, all: ReadonlyMap<string, Declaration>): string {
 
 describe(page, () => {
   it("documents every export of the package", async () => {
-    const all = exportsOf(`${sources}index.d.ts`);
+    const entries = ["index", "api/admin", "api/audit"];
+    const all = new Map(entries.flatMap((entry) => [...exportsOf(`${sources}${entry}.d.ts`)]));
     expect([...all.keys()]).to.include.members(Object.keys(api));
     const before = readFileSync(page, "utf8");
     expect(before).to.include("<!-- other names -->");
