@@ -497,7 +497,12 @@ export class Client implements HsmClient {
     }
     const record = this.#record(bus, keyId);
     const { proposal, everHolders } = record.dealing;
-    const risk = lossWarning(proposal, everHolders.length, this.#config.acceptKeyLoss);
+    const risk = lossWarning(
+      proposal,
+      proposal.threshold,
+      everHolders.length,
+      this.#config.acceptKeyLoss,
+    );
     if (risk && this.#cluster.isProduction)
       throw new HsmError("ERR_REFUSED_BY_POLICY", `the key stays a session key: ${risk}`);
     await makePermanent(bus, this.name, record, names, options);

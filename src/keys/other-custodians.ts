@@ -33,7 +33,7 @@ export function otherCustodiansText(
   backup: CustodianSet,
   accepted: readonly string[] = [],
 ): string | undefined {
-  const { custodians = [], custodianThreshold = 2 } = cluster.keys ?? {};
+  const { custodians, custodianThreshold } = cluster.keys;
   const [actual, wanted] = [backup, { custodians, opening: custodianThreshold }].map(
     custodianSetText,
   );

@@ -132,8 +132,8 @@ describe("the client's NATS layer", () => {
   it("receives unacknowledged messages again, and acknowledges junk messages", async () => {
     const publisher = new Publisher(alice, new StreamReader(alice), "alice");
     const messages = [1, 2, 3].map((i) => {
-      const subject = formatSubject({ kind: "deal", node: "n1", key: String(i).repeat(32) });
-      return signMessage(cluster.key("alice"), streamNames.deals, subject, { i });
+      const deal = formatSubject({ kind: "deal", node: "n1", key: String(i).repeat(32) });
+      return signMessage(cluster.key("alice"), streamNames.deals, deal, { i });
     });
     const ignored: string[] = [];
     const run = (handle: (delivery: Delivery) => void): AbortController => {

@@ -119,7 +119,7 @@ describe("a new roster", () => {
     expect(admitted()).to.deep.equal([false, false]);
     advance(cluster, { reinstate: ["n2"], quorum: 4 });
     expect(admitted()).to.deep.equal([true, true]);
-    expect(cluster.keys?.threshold).to.equal(4);
+    expect(cluster.keys.threshold).to.equal(4);
   });
 
   it("is displayed with every effect of its changes", () => {

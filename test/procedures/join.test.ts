@@ -345,7 +345,7 @@ describe("the installation of a host from a bundle with thsm join", function () 
     await joinOn("n1", first);
     const own = async () => [
       (await readNodeConfig(at("n1", "node.toml"))).destroyDelayDays,
-      (await readCluster(at("n1", "cluster.toml"))).keys?.threshold,
+      (await readCluster(at("n1", "cluster.toml"))).keys.threshold,
     ];
     const weaker = altered(first, { settings: { destroyDelayDays: 0 } });
     expect(await joinOn("n1", weaker)).to.equal("");

@@ -66,7 +66,7 @@ export function checkSubShare(
     : ledger.events.get(attempt.proposal);
   if (ledger.attackerKeys.has(sealingKey)) {
     world.violate("secrecy", `${name} seals an honest holder's sub-share to the attacker`);
-  } else if (blank !== undefined && blank.threshold < cluster.keys!.threshold) {
+  } else if (blank !== undefined && blank.threshold < cluster.keys.threshold) {
     world.violate("secrecy", `${name} generates a key that its [keys] does not allow`);
   } else if (attempt.redeal !== undefined) {
     if (hasApproved(world, name, attempt.redeal) && isApproved(world, attempt)) return;

@@ -59,7 +59,7 @@ export async function settledForAudit(
   const line = words.join(" ");
   if (!/\baudit (verify|export|zone|report|archive --now)/.test(line)) return;
   if (/ --(offline|server|dir|help)\b/.test(line)) return;
-  const flag = words.findIndex((word) => word === "--as" || word === "--as");
+  const flag = words.indexOf("--as");
   const config = flag < 0 ? env["THSM_AUDITOR_CONFIG"] : words[flag + 1];
   if (config !== undefined) await settled(root, config);
 }

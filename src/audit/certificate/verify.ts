@@ -7,7 +7,6 @@ import { recordFault } from "../../keys/joint-round.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { schemeOf } from "../../scheme/index.js";
 import { unpack } from "../../streams/wire/carried.js";
-import { majorityOf } from "../../util/threshold.js";
 import { GenerationReplay, type KeyCertificate } from "./certificate.js";
 
 /**
@@ -35,10 +34,7 @@ export function verifyCertificate(cluster: Cluster, { messages }: KeyCertificate
 /** A retired node's identity key may be anywhere, and a forger would choose a low threshold. */
 function signersFault(cluster: Cluster, { proposal, dealing }: KeyRecord): string | undefined {
   const { algorithm, scheme } = proposal;
-  const wanted = Math.max(
-    dealing.threshold,
-    cluster.keys?.threshold ?? majorityOf(cluster.parties.length),
-  );
+  const wanted = Math.max(dealing.threshold, cluster.keys.threshold);
   const threshold = schemeOf(proposal)?.thresholdFor?.(wanted) ?? wanted;
   const needed = toleratedCompromises({ algorithm, scheme, threshold }) + 1;
   const serving = receiverNames(dealing).filter(

@@ -32,13 +32,17 @@ export function toleranceOf(
 
 /** For a key without a backup that is about to get `holders` shares. Undefined if one of them is spare, or if the risk is accepted. */
 export function lossWarning(
-  key: Pick<Proposal, "token" | "label" | "algorithm" | "scheme" | "threshold">,
+  { token, label, algorithm, scheme }: Pick<Proposal, "token" | "label" | "algorithm" | "scheme">,
+  threshold: number,
   holders: number,
   accepted: readonly string[] = [],
 ): string | undefined {
-  if (holders > fewestSurvivors(key, holders) || isLossAccepted(accepted, key.token))
+  if (
+    holders > fewestSurvivors({ algorithm, scheme, threshold }, holders) ||
+    isLossAccepted(accepted, token)
+  )
     return undefined;
-  return `with ${holders} shares and no backup, key ${JSON.stringify(key.label)} is lost if one node loses its disk. Use more nodes, or back it up (${riskPage})`;
+  return `with ${holders} shares and no backup, key ${JSON.stringify(label)} is lost if one node loses its disk. Use more nodes, or back it up (${riskPage})`;
 }
 
 /** Undefined unless the redeal takes away the key's last spare share. */

@@ -45,8 +45,10 @@ export async function redealKeys(
     // One key of many may have been destroyed since the caller listed them.
     if (requests.length > 1 && bus.keys.record(request.keyId)?.state === "destroyed") continue;
     const { record, threshold, nodes } = planOf(request);
+    const { token, algorithm, scheme } = record.proposal;
     const warning = lossWarning(
-      { ...record.proposal, label: record.label, threshold },
+      { token, label: record.label, algorithm, scheme },
+      threshold,
       nodes.length,
     );
     if (!warning || backup || presentBackup(record)) continue;

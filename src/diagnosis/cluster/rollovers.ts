@@ -83,7 +83,7 @@ export function findingsOfRollovers(
     const { threshold, minimum } = sharingOfNew(cluster, generator, schemeOf(proposal));
     const needed = mayUseQuorum(keys, threshold, generator) ? threshold : minimum;
     if (working < dealing.threshold) return undefined;
-    const risk = lossWarning({ ...proposal, threshold }, minimum, acceptKeyLoss);
+    const risk = lossWarning(proposal, threshold, minimum, acceptKeyLoss);
     if (cluster.isProduction && !generator.backup && risk)
       return `: a rollover will stop the zone, because clients refuse a new key that one lost disk would destroy (${riskPage})`;
     if (working >= needed) return failing.get(proposal.token);

@@ -30,8 +30,6 @@ export const capabilities = [
   "guarded-resizing",
 ] as const;
 
-export type NodeCapability = (typeof capabilities)[number];
-
 /** Announced with the capabilities, because a heartbeat may have no further field. No dealing requires one. */
 export const secretMarks = { sealed: "sealed-secret", plain: "plain-secret" } as const;
 

@@ -8,7 +8,7 @@ import { areFormerCustodians } from "../../../src/keys/other-custodians.js";
 import { readCluster } from "../../../src/identity/cluster.js";
 import { custodianFingerprint } from "../../../src/identity/custodian.js";
 import { createCustodians } from "../../support/custodians.js";
-import { TestCluster } from "../../support/dev-cluster.js";
+import type { TestCluster } from "../../support/dev-cluster.js";
 import { eventually } from "../../support/eventually.js";
 import { Machines } from "../../support/joined-cluster.js";
 import { procedure } from "../../support/steps.js";
