@@ -340,7 +340,8 @@ groups:
         labels: { severity: page }
         annotations:
           summary: >-
-            Signing or a zone needs attention.
+            {{ with printf `thsm_cluster_next_step{cluster=%q}` $labels.cluster | query }}Next: {{ . | first | label "step" }}.
+            {{- else }}Signing or a zone needs attention.{{ end }}
             {{- range printf `count by (alertname, machine, code) (ALERTS{thsm_part_of="outage", alertstate="firing", cluster=%q})` $labels.cluster | query }}
             {{ .Labels.alertname }}{{ with .Labels.code }} {{ . }}{{ end }}{{ with .Labels.machine }} on {{ . }}{{ end }} ({{ .Value }})
             {{- end }}

@@ -1,13 +1,15 @@
 /**
  * @module Every fault that `thsm status` and `thsm doctor` know. `faults.ts` describes the columns, and the manual's tables
  * are generated from the rows. A row's name is its released code: a warning, a warning with a cause that changes some
- * columns, or a code of the doctor. Backticks mark commands and names.
+ * columns, or a code of the doctor. Backticks mark commands and names. Among equally urgent warnings, the first line of status
+ * names the earliest row, so a cause must precede its symptoms.
  */
 
 export const faultTable = {
   "no-signing": {
     meaning: "No key can sign, and no other warning has the cause.",
     urgency: "page",
+    remedy: "onServers",
     blocksRestart: true,
   },
   "server-away": {
@@ -89,13 +91,6 @@ export const faultTable = {
     doctor: "STREAM_ALTERED",
     remedy: "editStream",
   },
-  "archive-overdue": {
-    meaning: "An archiving auditor has no recent receipt.",
-    urgency: "page",
-    remedy: "enableArchiving",
-  },
-  "archive-behind": { meaning: "Unarchived entries take half of a stream.", urgency: "page" },
-  "entries-lost": { meaning: "A stream has evicted entries that no archive has.", urgency: "page" },
   "archiving-ended": {
     meaning: "The cluster no longer has an archiving auditor.",
     urgency: "ticket",
@@ -152,13 +147,13 @@ export const faultTable = {
   },
   "clock-off": {
     meaning: "Two clocks differ.",
-    urgency: "ticket",
+    urgency: "nodes",
     doctor: "CLOCK_OFF",
     remedy: "synchronise",
   },
   "request-lifetime": {
     meaning: "A node refuses requests with the client's timeout.",
-    urgency: "ticket",
+    urgency: "nodes",
     doctor: "SETTING_WRONG",
     remedy: "editNode",
     replaces: ["key-without-quorum"],
@@ -432,7 +427,23 @@ export const faultTable = {
   "zone-check-fails": {
     meaning: "A name server could check no zone, or no agent passes its report on.",
     urgency: "page",
+    remedy: "onServers",
     onHost: "may-stop",
+  },
+  "archive-overdue": {
+    meaning: "An archiving auditor has no recent receipt.",
+    urgency: "page",
+    remedy: "enableArchiving",
+  },
+  "archive-behind": {
+    meaning: "Unarchived entries take half of a stream.",
+    urgency: "page",
+    remedy: "growStream",
+  },
+  "entries-lost": {
+    meaning: "A stream has evicted entries that no archive has.",
+    urgency: "page",
+    remedy: "growStream",
   },
   "zone-risk": {
     meaning: "A zone validates, but a takeover, a rollover or a further failure could break it.",

@@ -11,6 +11,8 @@ export interface StatusFinding {
   readonly text: string;
   /** The node on whose host the cause lies, if there is one. */
   readonly node?: string;
+  /** The name or address of the NATS server that it concerns. */
+  readonly server?: string;
   /** The ids of the affected keys. */
   readonly keys?: readonly string[];
   /** The affected zones. */

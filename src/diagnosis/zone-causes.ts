@@ -64,7 +64,7 @@ export const zoneCauses = {
   ],
   "no-active": [
     "expiring",
-    "has only a standby: run thsm knot status, and then thsm knot takeover",
+    "has no active signer, and gets no updates: run thsm knot takeover on this standby",
   ],
   late: ["expiring", "has RRSIGs that the signer should have renewed by now: read its log"],
   stalled: ["expiring", "is frozen, waits for an open transaction, or has no signing scheduled"],

@@ -115,6 +115,12 @@ export function statusMetrics(
       // A fault of the name server makes the verdict of every other host "unknown".
       samples: Number(standing.signing === "works"),
     },
+    {
+      name: "thsm_cluster_next_step",
+      type: "gauge",
+      help: "1, with the first step to take as its label. There is no series without a warning.",
+      samples: standing.next === undefined ? [] : [{ labels: { step: standing.next }, value: 1 }],
+    },
     ...zoneMetrics(status),
     {
       name: "thsm_cluster_spare_nodes",

@@ -185,6 +185,8 @@ describe("a machine's health report", () => {
     expect(found(2000)).to.deep.equal([]);
     expect(found(6000, { mayBeOffline: true })).to.deep.equal([]);
     expect(found(6000)[0]).to.include({ code: "daemon-away", machine: "ns" });
+    const unreported = findingsOfPulses(reports({}), new Map([["container", 6000]]));
+    expect(unreported[0]).to.include({ code: "daemon-away", machine: "container" });
   });
 
   it("that contains a cluster-wide warning code causes only a machine-fault finding", () => {

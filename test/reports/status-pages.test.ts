@@ -3,8 +3,8 @@ import { expect } from "chai";
 import { formatStatus } from "../../src/cli/status/text.js";
 import type { ClusterStatus, StatusFinding } from "../../src/diagnosis/index.js";
 import { renderDashboard } from "../../src/reports/dashboard/page.js";
-import { hostsOf } from "../../src/reports/status/hosts.js";
-import { placeOf, problemsOf } from "../../src/reports/status/problems.js";
+import { hostsOf } from "../../src/diagnosis/cluster/hosts.js";
+import { placeOf, problemsOf } from "../../src/diagnosis/cluster/problems.js";
 import { zoneRows } from "../../src/reports/status/zones.js";
 import { nowMs, pairedZones, statusWith, zone } from "./status-fixture.js";
 

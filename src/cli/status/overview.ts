@@ -1,6 +1,6 @@
 /** @module The zones and the warnings in the output of `thsm status`. */
 import type { ClusterStatus } from "../../diagnosis/index.js";
-import { placeOf, problemsOf, type ProblemGroup } from "../../reports/status/problems.js";
+import { placeOf, problemsOf, type ProblemGroup } from "../../diagnosis/cluster/problems.js";
 import { zoneRows, zoneStates, type ZoneRow } from "../../reports/status/zones.js";
 import { alignColumns } from "../../util/columns.js";
 import { roundedSpan } from "../../util/durations.js";

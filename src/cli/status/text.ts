@@ -9,6 +9,7 @@ import {
   type StreamStatus,
   signersOf,
 } from "../../diagnosis/index.js";
+import { firstLine } from "../../diagnosis/cluster/next-step.js";
 import { oneLine } from "../../util/one-line.js";
 import { warningLines, zoneLines } from "./overview.js";
 
@@ -19,7 +20,10 @@ export function formatStatus(status: ClusterStatus, isTerminal: boolean): string
   const titles = new Map(status.margins.map((one) => [one.label, titleOf(one)]));
   const ofCluster = cluster === undefined ? "" : ` of cluster ${cluster}`;
   const sections = [
-    [standing.summary, `${time}, queried as ${role} ${seenBy}${ofCluster}; nats-server ${server}`],
+    [
+      firstLine(standing),
+      `${time}, queried as ${role} ${seenBy}${ofCluster}; nats-server ${server}`,
+    ],
     zoneLines(status, isTerminal),
     [`keys: ${counts.join(", ")}`, ...marginLines(status.margins)],
     warningLines(status, isTerminal),

@@ -50,6 +50,8 @@ export interface Standing {
   readonly signing: "works" | "partly" | "fails" | "unknown";
   /** A one-line summary for the person on call. */
   readonly summary: string;
+  /** The first step to take, with its fault and its host. Absent if there is no warning. The wording may change. */
+  readonly next?: string;
   readonly nodes: NodeReserve;
   readonly servers: ServerReserve;
 }

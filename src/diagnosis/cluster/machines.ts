@@ -218,17 +218,18 @@ export function isPendingStep({ cause, machine = "" }: StatusFinding, { own }: R
 }
 
 /** Longer than a restart of the daemon, or its change to another NATS server. */
-const silentMs = 5000;
+export const silentMs = 5000;
 
 /** The name servers whose daemon has fallen silent. This host has tried its own daemon. */
 export function findingsOfPulses(
   { all, own }: Reports,
   silences: ReadonlyMap<string, number>,
 ): StatusFinding[] {
-  return all.flatMap(({ name, mayBeOffline }) => {
-    const ms = silences.get(name) ?? 0;
+  // Containers and development clusters make no reports.
+  return [...silences].flatMap(([name, ms]) => {
+    const mayBeOffline = all.some((one) => one.name === name && one.mayBeOffline);
     if (mayBeOffline || own.includes(name) || ms <= silentMs) return [];
-    const text = `NATS has not heard the daemon of client ${name} for ${roundedSpan(ms / 1000)}, so its applications may be unable to sign: the daemon is stopped or frozen, or its host is down or cut off. Run thsm doctor there`;
+    const text = `NATS has not heard the daemon of client ${name} for ${roundedSpan(ms / 1000)}, so its applications may be unable to sign: the daemon is stopped or frozen, or its host is down or cut off. If that host is up, run thsm doctor there`;
     return { code: "daemon-away", machine: name, cause: "silent", text };
   });
 }

@@ -53,13 +53,10 @@ export function findingsOf({
   // A server that the others miss too is down.
   const advice = takesBundles && away.length === 0 ? `. ${movedAdvice("this host")}` : "";
   return [
-    ...coded(
-      "server-away",
-      greetings.flatMap(({ server, absence }) =>
-        absence === undefined
-          ? []
-          : `NATS server ${addressOf(server)} is unreachable: ${absence}${advice}`,
-      ),
+    ...greetings.flatMap(({ server, absence }) =>
+      absence === undefined
+        ? []
+        : ofServers("server-away", [addressOf(server)], `is unreachable: ${absence}${advice}`),
     ),
     ...(standing === undefined ? [] : findingsOfServers(standing.servers, isClient)),
     ...nodeChecks.flatMap(([code, textOf]) =>
@@ -77,12 +74,10 @@ export function findingsOf({
         (text) => ({ code: "older-shares", text, keys: [one.keyId] }) as const,
       ),
     ),
-    ...coded(
+    ...ofServers(
       "server-away",
-      away.map(
-        (server) =>
-          `NATS server ${server} is down or unreachable${isLast ? ": signing stops if one more server fails" : ""}`,
-      ),
+      away,
+      `is down or unreachable${isLast ? ": signing stops if one more server fails" : ""}`,
     ),
     ...streams.flatMap(findingsOfUsage),
     ...streams.flatMap(findingsOfUnarchived),
@@ -157,6 +152,10 @@ function coded(code: WarningCode, texts: readonly string[]): StatusFinding[] {
   return texts.map((text) => ({ code, text }));
 }
 
+function ofServers(code: WarningCode, servers: readonly string[], words: string): StatusFinding[] {
+  return servers.map((server) => ({ code, server, text: `NATS server ${server} ${words}` }));
+}
+
 const nodeChecks: readonly (readonly [WarningCode, (node: NodeStatus) => string | false])[] = [
   [
     "node-away",
@@ -223,19 +222,12 @@ function findingsOfServers(
       ? "too few NATS servers work"
       : `the NATS servers are cut off from each other, their disks are full, or an election is in progress, which takes a few seconds${isClient ? ". A client cannot tell that from a missing stream, but an operator's thsm status can" : ""}`;
   return [
-    ...coded(
+    ...ofServers(
       "server-stopped",
-      stopped.map(
-        (server) =>
-          `NATS server ${server} is running but stores nothing new in at least one stream, for example after a full disk, a lowered limit or a broken link to another server: run thsm doctor there, correct its findings, and restart nats-server`,
-      ),
+      stopped,
+      "is running but stores nothing new in at least one stream, for example after a full disk, a lowered limit or a broken link to another server: run thsm doctor there, correct its findings, and restart nats-server",
     ),
-    ...coded(
-      "server-behind",
-      behind.map(
-        (server) => `NATS server ${server} is behind: it has not yet replicated all messages`,
-      ),
-    ),
+    ...ofServers("server-behind", behind, "is behind: it has not yet replicated all messages"),
     ...(missing.length === 0
       ? []
       : [{ code: "stream-missing", text: missingText(missing), streams: missing } as const]),

@@ -1,6 +1,6 @@
 /** @module Compares what several name servers report of one zone. Pure. */
 import { conflict, type CachedSet } from "../../dns/caches.js";
-import { urgencyOf, worstOf, type ZoneCause } from "../zone-causes.js";
+import { urgencyOf, wordsOf, worstOf, type ZoneCause } from "../zone-causes.js";
 import type { ZoneView } from "../zone-views.js";
 import type { ZoneStatus } from "./zone-status.js";
 
@@ -33,6 +33,32 @@ export function compareSigners(own: Check, all: readonly Check[]): ZoneCause | u
     differing.some((one) => follows(mine, one)) && "standby-stale",
     mine.rolls && peers.some(({ rolls }) => rolls) && "two-active",
   );
+}
+
+/**
+ * An active signer that has died leaves only its last report. One whose daemon is still heard has merely stopped reporting.
+ */
+export function withDeadSigners(
+  zones: readonly ZoneStatus[],
+  isHeard: (machine: string) => boolean,
+): ZoneStatus[] {
+  const active = zones.filter(({ role }) => role === "active");
+  const isDead = ({ cause, machine }: ZoneStatus): boolean =>
+    cause === "no-report" && !isHeard(machine);
+  const orphans = new Set(active.filter(isDead).map(({ zone }) => zone));
+  for (const one of active) if (!isDead(one)) orphans.delete(one.zone);
+  const cause = "no-active";
+  return zones
+    .map((one) => {
+      const isReady =
+        one.role === "standby" &&
+        one.cause !== "no-report" &&
+        urgencyOf(cause) < urgencyOf(one.cause);
+      return isReady && orphans.has(one.zone)
+        ? Object.assign({}, one, { state: "expiring", cause, text: wordsOf(cause) } as const)
+        : one;
+    })
+    .toSorted((a, b) => urgencyOf(a.cause) - urgencyOf(b.cause));
 }
 
 function follows(one: ZoneView, other: ZoneView): boolean {

@@ -3,8 +3,8 @@ import type { ClusterStatus } from "../../diagnosis/index.js";
 import { counted, duration, span } from "../format.js";
 import { markup, tag, untrusted, type Content, type Html } from "../html/markup.js";
 import { table } from "../html/table.js";
-import { hostsOf, residentText, type Host, type Resident } from "../status/hosts.js";
-import type { ProblemGroup } from "../status/problems.js";
+import { hostsOf, residentText, type Host, type Resident } from "../../diagnosis/cluster/hosts.js";
+import type { ProblemGroup } from "../../diagnosis/cluster/problems.js";
 
 export function machinesSection(
   status: ClusterStatus,

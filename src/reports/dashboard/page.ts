@@ -10,7 +10,7 @@ import {
 import { sparkline } from "../html/charts.js";
 import { count, counted, duration } from "../format.js";
 import { Html, markup, untrusted, type Content, type Tone } from "../html/markup.js";
-import { problemsOf } from "../status/problems.js";
+import { problemsOf } from "../../diagnosis/cluster/problems.js";
 import { zoneStates, zoneSummaries } from "../status/zones.js";
 import { machinesSection } from "./machines.js";
 import { problemsSection } from "./problems.js";

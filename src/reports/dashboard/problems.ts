@@ -1,7 +1,7 @@
 /** @module The dashboard's warnings, with one card for each host. */
 import { count, counted } from "../format.js";
 import { markup, tag, untrusted, type Content, type Html } from "../html/markup.js";
-import { placeOf, type Problem, type ProblemGroup } from "../status/problems.js";
+import { placeOf, type Problem, type ProblemGroup } from "../../diagnosis/cluster/problems.js";
 
 /** What is beyond these limits and can wait is folded, so that the keys stay in sight. */
 const mostCards = 3;

@@ -366,6 +366,27 @@ describe("the alerts for Prometheus", function () {
     ]);
   });
 
+  it("start the page with the next step of the cluster that has the outage", () => {
+    const series = {
+      [`${checked}{cluster="a"}`]: "0+60x9",
+      [`${signing}{cluster="a"}`]: "0x9",
+      'thsm_cluster_next_step{cluster="a",step="run thsm knot takeover on ns2"}': "1x9",
+      'thsm_cluster_next_step{cluster="b",step="other"}': "1x9",
+    };
+    const exp_annotations = {
+      summary: "Next: run thsm knot takeover on ns2. ThsmStatusFails (1)",
+      command: "thsm status",
+      manual: "docs/operate/monitoring.md#one-page-for-each-outage",
+    };
+    const exp_alerts = [{ exp_labels: { cluster: "a", severity: "page" }, exp_annotations }];
+    const test = {
+      interval: "1m",
+      input_series: Object.entries(series).map(([one, values]) => ({ series: one, values })),
+      alert_rule_test: [{ eval_time: "8m", alertname: "ThsmOutage", exp_alerts }],
+    };
+    inFile({ rule_files: [file], tests: [test] }, (path) => promtool("test", "rules", path));
+  });
+
   it("are never inhibited if they concern the audit, a guard or tampering with the streams", () => {
     const config = readFileSync("packaging/monitoring/alertmanager.yml", "utf8");
     const [inhibitions = ""] = /^inhibit_rules:\n( .*\n|\n)*/m.exec(config) ?? [];

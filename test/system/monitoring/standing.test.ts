@@ -160,7 +160,8 @@ describe("the first line of thsm status, on the oldest and the newest nats-serve
     await sign();
     await nodes.get("n3")?.kill();
     const few = "nodes: 2 of 5 work, 3 needed, away: n3 n4 n5";
-    await comesTo(site, `NO SIGNING; ${few}; ${two}`, "op", printedLine);
+    const next = "NEXT: a node is down or unreachable \\(n3, n4, n5\\): start [^;]*";
+    await comesTo(site, new RegExp(`^NO SIGNING; ${next}; ${few}; ${two}$`), "op", printedLine);
   });
 
   onEach("names two dead NATS servers, and all three if the last is frozen", async (site) => {

@@ -1,10 +1,5 @@
 /** @module Arranges the members and NATS servers by host, and decides which of them are down. Pure. */
-import type {
-  ClusterStatus,
-  MachineStatus,
-  NodeStatus,
-  StatusFinding,
-} from "../../diagnosis/index.js";
+import type { ClusterStatus, MachineStatus, NodeStatus } from "./types.js";
 import { groupKeys } from "../../util/key-groups.js";
 
 /** A member or a NATS server. */
@@ -73,14 +68,8 @@ function isServerUp(name: string, status: ClusterStatus): boolean | undefined {
   if (agents === undefined) return undefined;
   return (
     agents.some(({ server }) => server === name) ||
-    findings.some((one) => one.code === "agent-down" && serverIn(one) === name)
+    findings.some((one) => one.code === "agent-down" && one.server === name)
   );
-}
-
-/** The name or address of the NATS server that a warning is about. Warnings have no field for it. */
-export function serverIn({ code, text }: StatusFinding): string | undefined {
-  if (!/^(server|agent|replica)-/.test(code)) return undefined;
-  return /^(?:the agent of )?NATS server (\S+)/.exec(text)?.[1];
 }
 
 function isHostDown(residents: readonly Resident[], { seenBy, findings }: ClusterStatus): boolean {

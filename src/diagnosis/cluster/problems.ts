@@ -1,9 +1,10 @@
 /** @module Groups the warnings by host, and puts those that follow from one cause below it. Pure. */
-import { faultOf } from "../../diagnosis/faults.js";
-import type { ClusterStatus, StatusFinding } from "../../diagnosis/index.js";
+import { faultOf } from "../faults.js";
+import type { StatusFinding } from "../findings.js";
+import type { ClusterStatus } from "./types.js";
 import { roundedSpan } from "../../util/durations.js";
 import { groupKeys } from "../../util/key-groups.js";
-import { hostsOf, residentText, serverIn, type Host, type Resident } from "./hosts.js";
+import { hostsOf, residentText, type Host, type Resident } from "./hosts.js";
 
 export interface Problem {
   readonly text: string;
@@ -13,6 +14,8 @@ export interface Problem {
   readonly effects: readonly string[];
   /** Of all warnings that it stands for. */
   readonly codes: readonly string[];
+  /** Those warnings, the cause first. */
+  readonly findings: readonly (StatusFinding & { readonly isUrgent: boolean })[];
 }
 
 export interface ProblemGroup {
@@ -81,7 +84,7 @@ function rootOf(finding: Placed, all: readonly Placed[]): Placed {
 }
 
 function residentFor(finding: StatusFinding, all: readonly Resident[]): Resident | undefined {
-  const server = serverIn(finding);
+  const { server } = finding;
   const name = finding.machine ?? finding.node ?? server;
   const named = all.find((one) => one.name === name);
   if (named || server === undefined || finding.code !== "server-away") return named;
@@ -121,10 +124,10 @@ function problemOf(same: readonly Placed[]): Problem {
   // A host's own report knows why a program is down.
   const weight = (one: Placed): number =>
     2 * Number(rootOf(one, same) === one) + Number(one.machine !== undefined);
-  const [text = "", ...effects] = new Set(
-    same.toSorted((a, b) => weight(b) - weight(a)).map((one) => one.text),
-  );
+  const findings = same.toSorted((a, b) => weight(b) - weight(a));
+  const [text = "", ...effects] = new Set(findings.map((one) => one.text));
   return {
+    findings,
     text,
     effects,
     isUrgent: same.some((one) => one.isUrgent),
