@@ -99,7 +99,7 @@ describe("an application of the PKCS#11 module", function () {
       proxy.hooks = {
         onRequest: (one) => {
           if (one !== op || isDead || after === "the answer") return;
-          setTimeout(die, chance.below(op === "generate" ? 1500 : 60));
+          setTimeout(die, chance.below(op === "generate-restricted" ? 1500 : 60));
         },
         onReply: (one) => isDead || one !== op || after === "the request" || die(),
       };
@@ -121,7 +121,7 @@ describe("an application of the PKCS#11 module", function () {
     for (let round = 0; round < (isSlow ? 20 : 1); round++) {
       for (const after of moments) {
         const make = ["--keypairgen", "--key-type", "rsa:1024", "--id", "77"];
-        await dying("generate", after, ...make);
+        await dying("generate-restricted", after, ...make);
         await until("there is one key", async () => (await keys()) === 1);
         await dying("destroy", after, "--delete-object", "--type", "privkey", "--id", "77");
         // Of two one would be left.

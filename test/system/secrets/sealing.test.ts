@@ -87,7 +87,7 @@ needs(...["swtpm", "tpm2_clear", "systemd-creds"].map(installed)).describe(
         };
         await refuses("is in use by process", "--command", command, ...out("running"));
         await cluster.processes.stop("n1");
-        await refuses("needs a terminal", "--command", command);
+        await refuses("no terminal can show", "--command", command);
         await refuses("in memory", "--command", command, "--recovery-out", join(data, "code"));
         expect(readdirSync(paper)).to.not.include("running");
         writeFileSync(join(paper, "earlier"), "a passphrase");
