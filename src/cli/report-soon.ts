@@ -28,7 +28,7 @@ export function isUnsettled(
     publications.some(
       ({ report, error }) =>
         error !== undefined ||
-        report.findings.some((line) => !lasting.some((code) => line.startsWith(`${code} `))),
+        report.findings.some(({ code }) => !lasting.some((one) => one === code)),
     )
   );
 }

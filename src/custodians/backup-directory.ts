@@ -8,13 +8,14 @@ import { open } from "../process/files.js";
 import { dayMs } from "../util/durations.js";
 import { normalizedText, readOpenFile } from "../util/small-file.js";
 import { backupHash } from "./backup.js";
+import { keyIdIn, readKeyState, stateFileOf } from "./key-state.js";
 import { maxBytes } from "./saved-file.js";
 
 /** Up to this many files are read every time. For more, a cache in the directory has the hashes. */
 const mostUncached = 100;
 const cacheName = ".hashes";
 const maxCacheBytes = 256 << 20;
-const cacheLine = /^([0-9a-f]{64}) (\d{1,13}) (\S+) (.+)$/gm;
+const cacheLine = /^([0-9a-f]{64}) (\d{1,13}) (\S+) (true|false) (.+)$/gm;
 /** A disk can damage a file without changing its times, so each is read again after a day, but only this many at once. */
 const mostReadAgain = 500;
 
@@ -24,6 +25,8 @@ export interface BackupCopy {
   readonly hash: string;
   readonly bytes: number;
   readonly changedMs: number;
+  /** By the state file beside it, the key is destroyed or has a newer backup. Such files grow in number for ever. */
+  readonly isObsolete: boolean;
 }
 
 export interface Listing {
@@ -36,8 +39,9 @@ export interface Listing {
 interface Reading {
   readonly hash: string;
   readonly atMs: number;
-  /** Changes with the file. */
+  /** Changes with the file, and with its key's state file. */
   readonly stamp: string;
+  readonly isObsolete: boolean;
 }
 
 /** Lists the regular files `*.backup` that can be read. A missing directory has none. @throws what `readdir` throws */
@@ -55,24 +59,36 @@ export async function listBackups(directory: string, signal?: AbortSignal): Prom
     if (i % 256 === 255) await nextTurn();
     const stats = lstatSync(join(directory, name), { throwIfNoEntry: false });
     if (stats?.isFile() !== true) continue;
+    const stateFile = stateFileOf(directory, keyIdIn(name));
+    const state = lstatSync(stateFile, { throwIfNoEntry: false });
+    const stamp = `${stampOf(stats)}:${state ? stampOf(state) : ""}`;
     let reading = cache.get(name);
-    if (reading?.stamp !== stampOf(stats)) reading = undefined;
+    if (reading?.stamp !== stamp) reading = undefined;
     const isDue =
       reading === undefined ||
       (Math.abs(Date.now() - reading.atMs) > dayMs && readAgain++ < mostReadAgain);
     if (isDue && signal?.aborted !== true) {
       const bytes = await readCopy(join(directory, name));
-      reading = bytes && { hash: backupHash(bytes), atMs: Date.now(), stamp: stampOf(stats) };
+      const hash = bytes ? backupHash(bytes) : "";
+      const isObsolete = state?.isFile() === true && (await isReplaced(hash, stateFile));
+      reading = bytes && { hash, atMs: Date.now(), stamp, isObsolete };
       hasNews ||= reading !== undefined || cache.has(name);
     } else if (reading === undefined) isComplete = false;
     if (reading === undefined) continue;
-    copies.push({ name, hash: reading.hash, bytes: stats.size, changedMs: stats.mtimeMs });
-    lines.push(`${reading.hash} ${reading.atMs} ${reading.stamp} ${name}\n`);
+    const { hash, atMs, isObsolete } = reading;
+    copies.push({ name, hash, bytes: stats.size, changedMs: stats.mtimeMs, isObsolete });
+    lines.push(`${hash} ${atMs} ${stamp} ${isObsolete} ${name}\n`);
   }
   // Without the cache, the next listing only takes longer.
   if (cacheFile !== undefined && hasNews)
     await writeFileDurably(cacheFile, lines.join(""), 0o644).catch(() => undefined);
   return { copies: copies.toSorted((a, b) => b.changedMs - a.changedMs), isComplete };
+}
+
+/** A backup that the state file does not list may be newer than that file. */
+async function isReplaced(hash: string, stateFile: string): Promise<boolean> {
+  const { state, backups = [] } = (await readKeyState(stateFile).catch(() => undefined)) ?? {};
+  return (state === "destroyed" ? backups : backups.slice(0, -1)).includes(hash);
 }
 
 /** The file as thsm wrote it: see `readSavedFile`. Undefined unless it is a regular file that can be read. */
@@ -103,9 +119,9 @@ async function readCache(path: string | undefined): Promise<Map<string, Reading>
   const bytes = path === undefined ? undefined : await readRegularFile(path, maxCacheBytes);
   const lines = (bytes?.toString() ?? "").matchAll(cacheLine);
   return new Map(
-    Array.from(lines, ([, hash = "", atMs, stamp = "", name = ""]) => [
+    Array.from(lines, ([, hash = "", atMs, stamp = "", isObsolete, name = ""]) => [
       name,
-      { hash, atMs: Number(atMs), stamp },
+      { hash, atMs: Number(atMs), stamp, isObsolete: isObsolete === "true" },
     ]),
   );
 }

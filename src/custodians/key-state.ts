@@ -23,7 +23,7 @@ import {
 } from "../streams/wire/fields.js";
 import { unlessRefused } from "../errors.js";
 import { rm } from "../process/files.js";
-import { parseJson, validated } from "../validation/validate.js";
+import { parseJson, validatedKnown } from "../validation/validate.js";
 import { Equals, IsBoolean, IsIn, Matches, MaxLength } from "../validation/validators.js";
 import { publicKeyText } from "./backup.js";
 import { readSavedFile } from "./saved-file.js";
@@ -99,14 +99,10 @@ export function keyIdIn(path: string): string {
   return basename(path).slice(0, 32).toLowerCase();
 }
 
-const fields = new Set(Object.keys(new SavedKeyState()));
-
 /** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_MESSAGE`, and what `node:fs` throws */
 export async function readKeyState(path: string): Promise<SavedKeyState> {
-  // Later releases may add fields.
-  const given = Object.entries(parseJson(await readSavedFile(path, "key state")) ?? {});
-  const known = Object.fromEntries(given.filter(([name]) => fields.has(name)));
-  return validated(SavedKeyState, known, "ERR_INVALID_ARGUMENT");
+  const plain = parseJson(await readSavedFile(path, "key state"));
+  return validatedKnown(SavedKeyState, plain, "ERR_INVALID_ARGUMENT");
 }
 
 /**
@@ -144,5 +140,5 @@ export function withEarlier(present: SavedKeyState, saved: SavedKeyState): Saved
 }
 
 function textOf(state: SavedKeyState, time: string = state.time): string {
-  return `${JSON.stringify(Object.assign({}, state, { time }), [...fields], 1)}\n`;
+  return `${JSON.stringify(Object.assign({}, state, { time }), Object.keys(new SavedKeyState()), 1)}\n`;
 }

@@ -19,7 +19,7 @@ export async function reportHost(
   for (const resident of run.facts.speakers) {
     const isCarrier = publications.every((one) => "error" in one);
     const found = run.facts.reportOf(resident, isCarrier && !mayBeOffline ? run.warnings : []);
-    const report = Object.assign(found, mayBeOffline && { mayBeOffline, zoneStates: [] });
+    const report = Object.assign(found, mayBeOffline && { mayBeOffline, hasOnlyKeys: true });
     try {
       await runJob(resident.owner, "publish", { configFile: resident.configFile, report });
       publications.push({ report });

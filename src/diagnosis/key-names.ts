@@ -5,7 +5,11 @@
 import { join } from "node:path";
 import { unlessRefused } from "../errors.js";
 import { writeFileDurably } from "../identity/secret-file.js";
-import { idDigits, type MachineReport } from "../streams/channels/machine-report.js";
+import {
+  idDigits,
+  type MachineReport,
+  type ReportedZone,
+} from "../streams/channels/machine-report.js";
 import { readSmallFile } from "../util/small-file.js";
 import { parseJson } from "../validation/validate.js";
 
@@ -27,17 +31,9 @@ export interface Zone {
   readonly keys: readonly ZoneKey[];
 }
 
-export function formatZone({ zone, token = "-", keys }: Zone): string {
-  return [zone, token, ...keys.map(({ id, role, tag }) => `${id}:${role}:${tag}`)].join(" ");
-}
-
-export function parseZone(line: string): Zone {
-  const [zone = "", token, ...rest] = line.split(" ");
-  const keys = rest.map((key) => {
-    const [id = "", role = "", tag] = key.split(":");
-    return { id, role, tag: Number(tag) };
-  });
-  return { zone, token: token === "-" ? undefined : token, keys };
+/** The keys that the signer needs, without those that were only seen in the zone. */
+export function neededKeysOf({ keys }: ReportedZone): ZoneKey[] {
+  return keys.flatMap(({ id, role, tag }) => (id && role ? { id, role, tag } : []));
 }
 
 /** "example.com KSK 12345" */
@@ -77,12 +73,10 @@ export class KeyNames {
   /** A key that several zones share is named after the first. */
   static of(reports: readonly Pick<MachineReport, "name" | "zones">[]): KeyNames {
     return new KeyNames(
-      reports.flatMap(({ name: by, zones = [] }) =>
-        zones
-          .map(parseZone)
-          .flatMap(({ zone, keys }) =>
-            keys.map((key): Row => [key.id, zoneKeyName(zone, key), by]),
-          ),
+      reports.flatMap(({ name: by, zones }) =>
+        zones.flatMap((one) =>
+          neededKeysOf(one).map((key): Row => [key.id, zoneKeyName(one.zone, key), by]),
+        ),
       ),
     );
   }

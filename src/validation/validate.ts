@@ -2,7 +2,7 @@
  * @module The single validation boundary for untrusted data. Plain data becomes a validated instance of a
  * message or configuration class, or an `HsmError` is thrown.
  */
-import { HsmError, type HsmErrorCode } from "../errors.js";
+import { HsmError, unlessRefused, type HsmErrorCode } from "../errors.js";
 import { strictUtf8 } from "../util/encoding.js";
 import { isCertainlyValid } from "./validate-fast.js";
 import { Validator, type ValidationError } from "./validators.js";
@@ -48,6 +48,22 @@ export function validated<T extends object>(
     throw new HsmError(code, `${type.name}: ${wrong.join("; ")}`);
   }
   return value;
+}
+
+/** Like `validated`, for data to which later releases may add fields. Those are dropped. */
+export function validatedKnown<T extends object>(
+  type: new () => T,
+  plain: unknown,
+  code: HsmErrorCode,
+): T {
+  const blank = new type();
+  const known = Object.entries(plain ?? {}).filter(([name]) => Object.hasOwn(blank, name));
+  return validated(type, Object.fromEntries(known), code);
+}
+
+/** Whether `validatedKnown` accepts it. */
+export function isValid(type: new () => object, plain: unknown): boolean {
+  return unlessRefused(() => validatedKnown(type, plain, "ERR_INVALID_MESSAGE")) !== undefined;
 }
 
 /**

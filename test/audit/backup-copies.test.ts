@@ -11,6 +11,7 @@ import { backupHash } from "../../src/custodians/backup.js";
 import { withAgent, type AgentInput } from "../../src/deployment/agent-permissions.js";
 import { permissionsByRole } from "../../src/deployment/nats-permissions.js";
 import type { Role } from "../../src/identity/cluster.js";
+import { writeFileDurably } from "../../src/identity/secret-file.js";
 import { keptBackupsOf } from "../../src/members/member.js";
 import {
   copySubject,
@@ -91,7 +92,7 @@ describe("an auditor's backup directory", () => {
     expect([files, allowances.hasRoom("alice")]).to.deep.equal([200, true]);
 
     const recorded = { keyId: "", epoch: 0, hash, client: "eve", isCurrent: true };
-    const copy = { name: "", hash, bytes: 200 * file, changedMs: 0 };
+    const copy = { name: "", hash, bytes: 200 * file, changedMs: 0, isObsolete: false };
     expect(new Allowances(800 * file, [recorded], [copy]).hasRoom("eve")).to.equal(false);
   });
 
@@ -111,5 +112,40 @@ describe("an auditor's backup directory", () => {
     expect(await hashOf("0.backup")).to.equal(hash);
     await writeFile(cache, text.replace(new RegExp(`${real} \\d+`), `${hash} 1`));
     expect(await hashOf("0.backup")).to.equal(real);
+  });
+
+  it("counts as obsolete only while its key's state file shows a newer backup or the key's destruction", async () => {
+    const key = "cd".repeat(16);
+    const hashes = ["1", "2", "3"].map((text) => backupHash(Buffer.from(`key ${text}\n`)));
+    // So many files make the listing use its cache.
+    for (let i = 0; i < 101; i++) await writeFile(join(directory, `${i}.backup`), `${i}\n`);
+    for (const epoch of [1, 2, 3])
+      await writeFile(join(directory, `${key}-${epoch}.backup`), `key ${epoch}\n`);
+    const obsoleteIf = async (state: string): Promise<boolean[]> => {
+      const flags = { undestroyable: false, locked: false, roundTags: false };
+      const fixed = {
+        key,
+        publicKey: "AA",
+        token: "dns",
+        label: "",
+        id: "aa",
+        threshold: 2,
+        ...flags,
+      };
+      const saved = {
+        ...fixed,
+        state,
+        backups: hashes.slice(0, 2),
+        time: new Date().toISOString(),
+      };
+      await writeFileDurably(join(directory, `${key}.state`), JSON.stringify(saved), 0o644);
+      await listBackups(directory);
+      const { copies } = await listBackups(directory, AbortSignal.abort());
+      return hashes.map((one) => copies.find((copy) => copy.hash === one)!.isObsolete);
+    };
+    expect(await obsoleteIf("active")).to.deep.equal([true, false, false]);
+    expect(await obsoleteIf("destroyed")).to.deep.equal([true, true, false]);
+    expect(await obsoleteIf("active")).to.deep.equal([true, false, false]);
+    expect(await obsoleteIf("damaged")).to.deep.equal([false, false, false]);
   });
 });

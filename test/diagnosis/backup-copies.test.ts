@@ -6,19 +6,11 @@ import {
   type CopyView,
   type Whereabouts,
 } from "../../src/diagnosis/cluster/backup-copies.js";
-import { HostFacts } from "../../src/diagnosis/host/facts.js";
-import { currentUser } from "../../src/process/users.js";
-import {
-  copyMark,
-  MachineReport,
-  maxReportBytes,
-  mostCopies,
-} from "../../src/streams/channels/machine-report.js";
-import { validated } from "../../src/validation/validate.js";
+import { copyMark, MachineReport } from "../../src/streams/channels/machine-report.js";
 
 const [keyId, hash] = ["ab".repeat(16), "cd".repeat(32)];
 const backup = { keyId, hash, token: "dns", client: "alice", sinceMs: 0 };
-const [has, lacks] = [{ copies: copyMark(hash) }, { copies: copyMark("ef".repeat(32)) }];
+const [has, lacks] = [{ copies: [copyMark(hash)] }, { copies: [copyMark("ef".repeat(32))] }];
 const at = (seconds: number): string => new Date(1000 * seconds).toISOString();
 
 type Reports = Record<string, Partial<MachineReport>>;
@@ -83,6 +75,7 @@ describe("in thsm status, a key's backup", () => {
       [{ alice: { ...lacks, time: at(25) } }],
       [{ alice: { ...lacks, hasMoreCopies: true } }],
       [{ eve: lacks }, gone],
+      [{ alice: lacks, aud: { role: "auditor", gap: "older" } }],
     ];
     for (const [reports, setting] of doubtful)
       expect(whereabouts(reports, setting).copies.size, JSON.stringify(reports)).to.equal(0);
@@ -94,20 +87,5 @@ describe("in thsm status, a key's backup", () => {
     expect(codesOf({ alice: has, aud: lacks })).to.equal("");
     expect(codesOf({ alice: has, aud: { ...lacks, time: at(200) } }, on)).to.equal("");
     expect(codesOf({ alice: has, aud: lacks }, { ...on, rosterMs: 3_500_000 })).to.equal("");
-  });
-
-  it("is listed in a machine's report, up to the report's size limit", () => {
-    const facts = new HostFacts();
-    const copies = Array.from({ length: mostCopies.auditor + 1 }, (_, i) => ({
-      name: "",
-      hash: i.toString(16).padStart(12, "0"),
-      bytes: 0,
-      changedMs: 0,
-    }));
-    facts.copies.set("aud", { copies, isComplete: true });
-    const resident = { name: "aud", configFile: "", owner: currentUser(), isJoined: true };
-    const report = facts.reportOf({ ...resident, role: "auditor" }, []);
-    expect(validated(MachineReport, report, "ERR_INVALID_MESSAGE").hasMoreCopies).to.equal(true);
-    expect(JSON.stringify(report).length).to.be.below(maxReportBytes);
   });
 });

@@ -16,18 +16,24 @@ import { HostFacts } from "../../src/diagnosis/host/facts.js";
 import { judgeUnits, parseUnits } from "../../src/diagnosis/host/services/units.js";
 import { KeyNames } from "../../src/diagnosis/key-names.js";
 import { currentUser } from "../../src/process/users.js";
-import {
-  keepNewest,
-  MachineReport,
-  type OpenedReport,
-} from "../../src/streams/channels/machine-report.js";
+import { MachineReport, type ReportedFinding } from "../../src/streams/channels/machine-report.js";
+import { keepNewest, type OpenedReport } from "../../src/streams/channels/signed-report.js";
 import { dayMs } from "../../src/util/durations.js";
 import { validated } from "../../src/validation/validate.js";
+import { reportedZone } from "./reported-zone.js";
 
 const nowMs = Date.parse("2027-01-10T00:00:00Z");
 const ago = (seconds: number): string => new Date(nowMs - 1000 * seconds).toISOString();
 const [keyId, id] = ["ab".repeat(16), "cd".repeat(20)];
-const zones = [`example.com. dns ${id.slice(0, 12)}:KSK:12345`];
+const zones = [
+  reportedZone({ zone: "example.com.", keys: [{ id: id.slice(0, 12), role: "KSK", tag: 12345 }] }),
+];
+const said = (code: string, cause: string, text: string, address?: string): ReportedFinding => ({
+  code,
+  cause,
+  text,
+  ...(address && { address }),
+});
 
 const resident = {
   name: "ns",
@@ -70,13 +76,13 @@ function opened(seconds: number): OpenedReport {
     sender: "ns",
     payload: ago(seconds),
     signature: "",
-    report: report({ time: ago(seconds) }),
+    envelope: report({ time: ago(seconds) }),
   };
 }
 
 describe("a machine's health report", () => {
   it("is reported missing when it is overdue, unless the host may be offline", () => {
-    const findings = ["unit-fault UNIT it has failed"];
+    const findings = [said("unit-fault", "UNIT", "it has failed")];
     expect(codesOf({ findings })).to.deep.equal(["unit-fault"]);
     expect(codesOf({ findings, time: ago(121) })).to.deep.equal(["report-missing"]);
     expect(codesOf({ findings, time: ago(-86_400) })).to.deep.equal(["report-missing"]);
@@ -122,9 +128,23 @@ describe("a machine's health report", () => {
 
   it("causes no finding about an unreachable NATS server on other hosts if that server has since started or loaded a roster", () => {
     const findings = [
-      "server-away SERVER_REFUSES ns cannot connect to the NATS server a:4222: it refuses the login",
-      "server-away SERVER_AWAY the NATS server b:4222 is unreachable: no answer",
-      "server-away CERTIFICATE_CA ns cannot connect to the NATS server a:4222: another CA",
+      said(
+        "server-away",
+        "SERVER_REFUSES",
+        "ns cannot connect to the NATS server a:4222: it refuses the login",
+        "a:4222",
+      ),
+      said(
+        "server-away",
+        "SERVER_AWAY",
+        "the NATS server b:4222 is unreachable: no answer",
+        "b:4222",
+      ),
+      said(
+        "server-away",
+        "CERTIFICATE_CA",
+        "ns cannot connect to the NATS server a:4222: another CA",
+      ),
     ];
     const causes = (unchangedMs: Record<string, number>, own: string[] = []) =>
       findingsOfMachines({ ...reports({ findings }), own }, [], [], {
@@ -139,7 +159,7 @@ describe("a machine's health report", () => {
   });
 
   it("states its age, unless this host has just made it", () => {
-    const findings = ["unit-fault UNIT it has failed"];
+    const findings = [said("unit-fault", "UNIT", "it has failed")];
     const textOf = (fields: Partial<MachineReport>, own: string[] = []) =>
       findingsOfMachines({ ...reports({ findings, ...fields }), own }, [])[0]?.text;
     expect(textOf({ time: ago(22) })).to.match(/^client ns reported 22 seconds ago: it has failed/);
@@ -149,8 +169,18 @@ describe("a machine's health report", () => {
 
   it("causes the advice to run thsm join --settings if the report has a NATS address that this host does not know", () => {
     const findings = [
-      "server-away SERVER_REFUSES ns cannot connect to the NATS server old:4222: check the firewall",
-      "server-away SERVER_AWAY the NATS server b:4222 is unreachable: check the firewall",
+      said(
+        "server-away",
+        "SERVER_REFUSES",
+        "ns cannot connect to the NATS server old:4222: check the firewall",
+        "old:4222",
+      ),
+      said(
+        "server-away",
+        "SERVER_AWAY",
+        "the NATS server b:4222 is unreachable: check the firewall",
+        "b:4222",
+      ),
     ];
     const addresses = ["a:4222", "b:4222"];
     const [moved, current] = findingsOfMachines(reports({ findings }), [], [], { addresses });
@@ -160,8 +190,13 @@ describe("a machine's health report", () => {
   });
 
   it("causes one finding about a moved NATS server for a host with two roles, and no finding for the admin workstation", () => {
-    const findings = ["n4", "aud"].map(
-      (name) => `server-away SERVER_REFUSES ${name} cannot connect to the NATS server old:4222: no`,
+    const findings = ["n4", "aud"].map((name) =>
+      said(
+        "server-away",
+        "SERVER_REFUSES",
+        `${name} cannot connect to the NATS server old:4222: no`,
+        "old:4222",
+      ),
     );
     const found = (role: MachineReport["role"]) =>
       findingsOfMachines(reports({ findings, role }), [], [], { addresses: ["a:4222"] });
@@ -170,7 +205,10 @@ describe("a machine's health report", () => {
   });
 
   it("about a zone that awaits its first SKR causes only a note on other machines", () => {
-    const findings = ["knot-setup KNOT_NO_SKR import it", "knot-fault KNOT_ZONE not loaded"];
+    const findings = [
+      said("knot-setup", "KNOT_NO_SKR", "import it"),
+      said("knot-fault", "KNOT_ZONE", "not loaded"),
+    ];
     const areNotes = (own: string[]): boolean[] => {
       const all = { ...reports({ findings }), own };
       return findingsOfMachines(all, []).map((one) => isPendingStep(one, all));
@@ -190,7 +228,7 @@ describe("a machine's health report", () => {
   });
 
   it("that contains a cluster-wide warning code causes only a machine-fault finding", () => {
-    expect(codesOf({ findings: ["key-needs-restore X restore it"] })).to.deep.equal([
+    expect(codesOf({ findings: [said("key-needs-restore", "X", "restore it")] })).to.deep.equal([
       "machine-fault",
     ]);
   });
@@ -277,7 +315,10 @@ describe("the zone name that is displayed for a key", () => {
   });
 
   it("does not come from a client of another token", () => {
-    const foreign = report({ name: "eve", zones: [zones[0]!.replace("example", "old")] });
+    const foreign = report({
+      name: "eve",
+      zones: [reportedZone({ zone: "old.com.", keys: zones[0]!.keys })],
+    });
     expect(KeyNames.of([foreign]).nameOf(key)).to.equal(undefined);
     expect(KeyNames.of([foreign, report({ zones })]).nameOf(key)).to.equal("example.com KSK 12345");
   });

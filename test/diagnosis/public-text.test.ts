@@ -28,7 +28,9 @@ describe("a finding that a host publishes to the cluster in its health report", 
     const text = `/etc/thsm/${pin}, thsm-node@${pin}.service, ${pin}.toml, NATS server ${pin}:1`;
     for (const code of doctorCodes) {
       const found = (staysHere: boolean): string =>
-        reportAfter((run) => run.report(code, text, ""), staysHere).findings.join();
+        JSON.stringify(
+          reportAfter((run) => run.add({ code, text, fix: "", address: `${pin}:1` }), staysHere),
+        );
       expect(found(false), code).not.to.include(pin);
       if (code !== "SERVER_OLD") expect(found(true), code).to.include(pin);
     }
@@ -42,8 +44,12 @@ describe("a finding that a host publishes to the cluster in its health report", 
       run.report("UNIT", publicly`${"thsm-archive.timer"} of ${"ns"} has logged ${pin}`, "");
     });
     expect(findings).to.deep.equal([
-      "machine-fault FILE_MISSING a file that the client needs does not exist (FILE_MISSING, pinSource, client.toml)",
-      "unit-fault UNIT thsm-archive.timer of ns has logged …",
+      {
+        code: "machine-fault",
+        cause: "FILE_MISSING",
+        text: "a file that the client needs does not exist (FILE_MISSING, pinSource, client.toml)",
+      },
+      { code: "unit-fault", cause: "UNIT", text: "thsm-archive.timer of ns has logged …" },
     ]);
   });
 
@@ -52,14 +58,18 @@ describe("a finding that a host publishes to the cluster in its health report", 
       run.of("node").report("DISK_FULL", "/a", "");
       run.of("backups").report("DISK_FULL", "/b", "");
     });
-    expect(findings[0]).to.include("disk space for the node");
-    expect(findings[1]).to.include("a rollover stops its zone");
+    expect(findings[0]?.text).to.include("disk space for the node");
+    expect(findings[1]?.text).to.include("a rollover stops its zone");
   });
 
-  it("names a NATS server of the roster in the form that release 0.4.0 expects", () => {
-    const text = "ns cannot connect to the NATS server nats.example:4222: it is silent";
-    const [line = ""] = reportAfter((run) => run.report("SERVER_REFUSES", text, "")).findings;
-    expect(/NATS server (\S+:\d+)/.exec(line)?.[1]).to.equal("nats.example:4222");
+  it("names a NATS server of the roster", () => {
+    const address = "nats.example:4222";
+    const text = `${address} is silent`;
+    const { findings } = reportAfter((run) =>
+      run.add({ code: "SERVER_REFUSES", text, fix: "", address }),
+    );
+    expect(findings[0]?.address).to.equal(address);
+    expect(findings[0]?.text).to.include(address);
   });
 
   it("is not shown on the publishing host, which shows the finding's full text instead", () => {

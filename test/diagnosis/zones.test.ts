@@ -18,7 +18,7 @@ import { failureAfter, parseSignerLog } from "../../src/diagnosis/host/zones/sig
 import { judgeTogether } from "../../src/diagnosis/host/zones/zone-agreement.js";
 import { entriesOf } from "../../src/diagnosis/host/zones/zone-entries.js";
 import { judgeRemote } from "../../src/diagnosis/host/zones/zone-remotes.js";
-import { formatViews, parseViews, type ZoneView } from "../../src/diagnosis/zone-views.js";
+import type { ZoneView } from "../../src/diagnosis/zone-views.js";
 import type { Answers } from "../../src/dns/samples.js";
 import { validateApex } from "../../src/dns/apex.js";
 import { dataOf, keyTagOfData, rsaKeyData } from "../../src/dns/dnskey.js";
@@ -26,6 +26,7 @@ import { typeNumber, wireOf } from "../../src/dns/names.js";
 import type { Reply, WireRecord } from "../../src/dns/query.js";
 import type { MachineReport } from "../../src/streams/channels/machine-report.js";
 import { dayMs } from "../../src/util/durations.js";
+import { reportedZone } from "./reported-zone.js";
 
 const [zone, startMs] = ["a.test.", Date.parse("2027-01-01")];
 const day = (days: number): number => startMs + days * dayMs;
@@ -458,7 +459,10 @@ describe("a name server's health check of a signed zone", () => {
     const zones = ["dns", "12345678"].map((token) => ({
       watched: { ...watched, listing: { token, keys: [], listedMs: 1 } },
     }));
-    expect(zoneFieldsOf(zones, new Set(["dns"])).zones).to.deep.equal(["a.test. dns", "a.test. -"]);
+    expect(zoneFieldsOf(zones, new Set(["dns"])).zones.map(({ token }) => token)).to.deep.equal([
+      "dns",
+      undefined,
+    ]);
   });
 
   it("excuses SERVFAIL while loading, or REFUSED, only for a zone that the server has never served", () => {
@@ -545,6 +549,11 @@ const viewOf = (key: string, more: Partial<ZoneView> = {}): ZoneView => ({
   ...more,
 });
 
+const withView = (view: ZoneView): Partial<MachineReport> => {
+  const seen = { zone: "z0.", keys: [], role: view.role, view } as unknown as WatchedZone;
+  return zoneFieldsOf([{ watched: seen, expiresMs: day(14), renewMs: day(8) }], new Set());
+};
+
 const reportOf = (
   name: string,
   causes: string[],
@@ -557,7 +566,14 @@ const reportOf = (
       findings: [],
       mayBeOffline: false,
       zoneCount: causes.length,
-      zoneStates: causes.map((cause, i) => `z${i}. ${cause} ${day(14) / 1000} ${day(8) / 1000}`),
+      zones: causes.map((cause, i) =>
+        reportedZone({
+          zone: `z${i}.`,
+          cause: cause === "ok" ? undefined : cause,
+          expires: day(14) / 1000,
+          margin: (6 * dayMs) / 1000,
+        }),
+      ),
     } as unknown as MachineReport,
     more,
   );
@@ -594,7 +610,7 @@ describe("the zone check results in thsm status", () => {
     const beside = (role: ZoneView["role"]): string =>
       verdict(
         reportOf("ns", ["ok"], old),
-        reportOf("ns2", ["ok"], formatViews([viewOf("13.1", { role })])),
+        reportOf("ns2", ["ok"], withView(viewOf("13.1", { role }))),
       );
     expect(beside("active")).to.match(/^works /);
     expect(beside("standby")).to.match(/^unknown /);
@@ -605,7 +621,7 @@ describe("the zone check results in thsm status", () => {
 
   it("report name servers with different keys, an outdated standby, and two active signers or none", () => {
     const causes = (...views: ZoneView[]): string =>
-      zonesAt(day(1), ...views.map((view, i) => reportOf(`ns${i}`, ["ok"], formatViews([view]))))
+      zonesAt(day(1), ...views.map((view, i) => reportOf(`ns${i}`, ["ok"], withView(view))))
         .flatMap(({ machine, cause }) => (cause ? `${machine} ${cause}` : []))
         .join(", ");
     const [active, standby] = [
@@ -625,18 +641,6 @@ describe("the zone check results in thsm status", () => {
       ).to.equal("");
   });
 
-  it("keep each zone's keys and servers when they are published in a health report", () => {
-    const servers: ZoneView["servers"] = [
-      { kind: "secondary", address: "2001:db8::1@53", state: "behind" },
-      { kind: "parent", address: "192.0.2.1", state: "valid" },
-    ];
-    const views = [
-      viewOf("", { published: ["8.11", "8.22"], signers: ["8.22", "13.33"], servers }),
-      viewOf("13.1", { serial: undefined }),
-    ];
-    expect(parseViews(formatViews(views))).to.deep.equal(views);
-  });
-
   it("show signatures as late or expired by this host's clock, although the name server reported the zone as healthy", () => {
     const causes = [9, 15].map(
       (days) =>
@@ -653,20 +657,15 @@ describe("the zone check results in thsm status", () => {
       ["zone-expiring", ["z0", "z2"]],
     ]);
     expect(notes).to.have.lengthOf(1);
-    const reports = [reportOf("ns", []), reportOf("big", ["ok"], { zoneCount: 9 })];
+    const reports = [reportOf("ns", []), reportOf("other", ["ok"])];
     expect([true, false].map((hasKeys) => notesOnZones(reports, hasKeys).length)).to.deep.equal([
-      2, 1,
+      1, 0,
     ]);
   });
 
   it("come from the host's published health report if this user could not check the zones", () => {
     const merged = (own: string[]): unknown =>
-      withOwn(
-        [reportOf("ns", ["bogus"])],
-        [reportOf("ns", own)],
-        true,
-        day(1),
-      )[0]?.zoneStates?.[0]?.split(" ")[1];
-    expect([["unchecked"], [], ["ok"]].map(merged)).to.deep.equal(["bogus", "bogus", "ok"]);
+      withOwn([reportOf("ns", ["bogus"])], [reportOf("ns", own)], true, day(1))[0]?.zones[0]?.cause;
+    expect([["unchecked"], [], ["ok"]].map(merged)).to.deep.equal(["bogus", "bogus", undefined]);
   });
 });

@@ -1,9 +1,14 @@
 /** @module What `thsm status` concludes from the reports that machines make of themselves. Pure. */
 import type { Cluster } from "../../identity/cluster.js";
-import type { MachineReport } from "../../streams/channels/machine-report.js";
+import {
+  isUnread,
+  type MachineReport,
+  type ReportedFinding,
+} from "../../streams/channels/machine-report.js";
 import { faults, hostWarnings, warningCodes } from "../faults.js";
 import type { StatusFinding } from "../findings.js";
 import { roundedSpan } from "../../util/durations.js";
+import { isZoneCause, zoneCauses } from "../zone-causes.js";
 import { withVerdict, type Standing } from "./health.js";
 import { type Deadline, type MachineStatus, type NodeStatus } from "./types.js";
 import { movedAdvice } from "./warnings.js";
@@ -32,22 +37,23 @@ export function withOwn(
 ): MachineReport[] {
   const merged = own.map((fresh) => {
     const old = published.find(({ name }) => name === fresh.name);
-    if (!isPartial || old === undefined || nowMs - Date.parse(old.time) > overdueMs) return fresh;
+    if (!isPartial || !old || isUnread(old) || nowMs - Date.parse(old.time) > overdueMs)
+      return fresh;
     // Every user can check what stops all applications. A published finding has other words than a fresh one.
-    const seen = [
-      ...hostWarnings("stops"),
-      ...fresh.findings.map((line) => line.split(" ", 2).join(" ")),
-    ];
-    const kept = old.findings.filter((line) => !seen.some((start) => line.startsWith(`${start} `)));
-    const { zones, zonesTime, zoneStates = [], zoneCount = 0, zoneViews, zoneServers } = fresh;
+    const kept = old.findings.filter(
+      ({ code, cause }) =>
+        !hostWarnings("stops").some((one) => one === code) &&
+        !fresh.findings.some((one) => one.code === code && one.cause === cause),
+    );
+    const { zones, zonesTime, zoneCount = 0 } = fresh;
     const isWhole =
-      zoneCount >= (old.zoneCount ?? Infinity) && !zoneStates.join().includes("unchecked ");
-    const findings = [...new Set([...fresh.findings, ...kept])];
+      zoneCount >= (old.zoneCount ?? Infinity) &&
+      zones.every(({ cause = "" }) => !isZoneCause(cause) || zoneCauses[cause][0] !== "unknown");
     return Object.assign(
       {},
       old,
-      { findings },
-      isWhole && { zones, zonesTime, zoneStates, zoneCount, zoneViews, zoneServers },
+      { findings: [...fresh.findings, ...kept] },
+      isWhole && { zones, zonesTime, zoneCount, hasOnlyKeys: false },
     );
   });
   return [...published.filter(({ name }) => own.every((one) => one.name !== name)), ...merged];
@@ -83,9 +89,7 @@ export function machinesOf(
     const isMissed = findings.some((one) => one.code === "report-missing" && one.machine === name);
     const late = isMissed ? "missing" : "awaited";
     const silent = mayBeOffline ? "offline" : late;
-    const jobs = report.jobs
-      .map(timeIn)
-      .map(({ subject: unit, time: succeeded }) => ({ unit, succeeded }));
+    const jobs = report.jobs.map(({ subject: unit, time: succeeded }) => ({ unit, succeeded }));
     const state = ageOf(report, reports) > overdueMs ? silent : "reporting";
     return { name, role, state, ...(host !== undefined && { host }), time, software, jobs };
   });
@@ -103,14 +107,9 @@ export function notesOnSilence(
   ];
 }
 
-function timeIn(line: string): Deadline {
-  const [kind = "", ms, subject = ""] = line.split(" ");
-  return { kind, subject, time: new Date(Number(ms)).toISOString() };
-}
-
 export function deadlinesOf({ all }: Reports): Deadline[] {
   return all.flatMap(({ name: machine, deadlines }) =>
-    deadlines.map((line) => Object.assign(timeIn(line), { machine })),
+    deadlines.map(({ kind, subject, time }) => ({ kind, subject, time, machine })),
   );
 }
 
@@ -118,22 +117,31 @@ type Reported = Pick<MachineReport, "name" | "role" | "findings">;
 
 /** The findings in a report, as warnings. A machine speaks only for its own host. */
 export function findingsIn(report: Reported): StatusFinding[] {
-  return findingsAs(report, "reports");
+  return report.findings.map((one) => warningOf(report, one, "reports"));
 }
 
-function findingsAs({ name, role, findings }: Reported, verb: string): StatusFinding[] {
-  return findings.map((line) => {
-    const [given, cause = "", ...words] = line.split(" ");
-    const code = warningCodes.find((one) => one === given && faults[one].onHost) ?? "machine-fault";
-    const text = `${role} ${name} ${verb}: ${words.join(" ")}. Run thsm doctor on its host`;
-    return { code, machine: name, cause, text };
-  });
+function warningOf({ name, role }: Reported, found: ReportedFinding, verb: string): StatusFinding {
+  const code =
+    warningCodes.find((one) => one === found.code && faults[one].onHost) ?? "machine-fault";
+  const text = `${role} ${name} ${verb}: ${found.text}. Run thsm doctor on its host`;
+  return { code, machine: name, cause: found.cause, text };
 }
 
-/** The address of the NATS server that a machine could not use. */
-function failedAddressIn({ cause = "", text }: StatusFinding): string | undefined {
-  if (!["SERVER_AWAY", "SERVER_REFUSES"].includes(cause)) return undefined;
-  return /NATS server (\S+:\d+)/.exec(text)?.[1];
+/** What a report lacks is unknown. An update must be able to pass a machine that it has not reached yet. */
+function findingsOfGap(report: MachineReport): StatusFinding[] {
+  const { gap, role, name: machine, software, zones, zoneCount = 0 } = report;
+  if (gap === undefined) return [];
+  const part =
+    zones.length < zoneCount
+      ? `${zoneCount - zones.length} of its ${zoneCount} zones`
+      : "all its backups or findings";
+  const text = {
+    older: `${role} ${machine} still runs ${software}, so this status lacks its faults, zones and backups: run thsm status on its host, and upgrade it`,
+    invalid: `the report of ${role} ${machine}, which runs ${software}, cannot be read: run thsm doctor on its host`,
+    cut: `the report of ${role} ${machine} has no room for ${part}: run thsm doctor on its host`,
+  }[gap];
+  const code = gap === "older" ? "restart-needed" : "unchecked";
+  return [{ code, machine, cause: `report-${gap}`, text }];
 }
 
 /** What this host knows about the NATS servers, by their addresses. */
@@ -152,8 +160,8 @@ function findingsOfReport(
   const { role, name, time } = report;
   if (reports.own.includes(name)) return findingsIn(report);
   const verb = `reported ${roundedSpan((reports.nowMs - Date.parse(time)) / 1000)} ago`;
-  return findingsAs(report, verb).flatMap((finding) => {
-    const address = failedAddressIn(finding);
+  return report.findings.flatMap((found) => {
+    const [finding, { address }] = [warningOf(report, found, verb), found];
     if (address === undefined) return finding;
     // A report that a server is unreachable outlasts that server's return.
     if ((unchangedMs?.get(address) ?? Infinity) < ageOf(report, reports) + checkMs) return [];
@@ -206,7 +214,7 @@ export function findingsOfMachines(
   );
   // Each role on a host tries the same servers.
   const distinct = new Map(reported.map((one) => [one.text, one]));
-  return [...distinct.values(), ...missing];
+  return [...distinct.values(), ...currentOf(reports).flatMap(findingsOfGap), ...missing];
 }
 
 /**

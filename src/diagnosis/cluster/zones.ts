@@ -1,8 +1,8 @@
 /** @module What `thsm status` concludes from the zones in the name servers' reports. Pure. */
-import { idDigits, type MachineReport } from "../../streams/channels/machine-report.js";
+import { hidesZones, idDigits, type MachineReport } from "../../streams/channels/machine-report.js";
 import { groupKeys, listText } from "../../util/key-groups.js";
 import type { StatusFinding, WarningCode } from "../findings.js";
-import { parseZone, zoneKeyName } from "../key-names.js";
+import { neededKeysOf, zoneKeyName } from "../key-names.js";
 import {
   isZoneCause,
   urgencyOf,
@@ -11,10 +11,10 @@ import {
   zoneCauses,
   type ZoneCause,
 } from "../zone-causes.js";
-import { parseViews } from "../zone-views.js";
+import { viewIn } from "../zone-views.js";
 import { withVerdict, type Standing } from "./health.js";
 import type { KeyOverview } from "./key-overview.js";
-import { currentOf, findingsIn, overdueMs, type Reports } from "./machines.js";
+import { currentOf, overdueMs, type Reports } from "./machines.js";
 import { compareSigners, overallOf } from "./zone-signers.js";
 import type { ZoneStatus } from "./zone-status.js";
 
@@ -30,30 +30,25 @@ const warnings: Readonly<Partial<Record<ZoneStatus["state"], WarningCode>>> = {
 export function zonesOf(reports: Reports, lost: readonly StatusFinding[]): ZoneStatus[] {
   const current = currentOf(reports);
   const checks = reports.all.flatMap((report) => {
-    const { name: machine, time: checked, zoneStates: lines = [], mayBeOffline } = report;
+    const { name: machine, time: checked, hasOnlyKeys, mayBeOffline } = report;
     const isCurrent = current.includes(report);
-    if (!isCurrent && mayBeOffline) return [];
-    const keysOf = new Map(report.zones?.map(parseZone).map(({ zone, keys }) => [zone, keys]));
+    if (hasOnlyKeys === true || (!isCurrent && mayBeOffline)) return [];
     // A key that the token never had may only be prepared for a move to another keystore.
     const own = lost.filter((one) => one.machine === machine && one.cause !== "foreign-key");
     const lacking = new Set(own.flatMap((one) => one.zones ?? []));
-    const views = parseViews(report);
-    return lines.map((line, i) => {
-      const [name = "", code = "", ...seconds] = line.split(" ");
-      const [zone, [endMs = 0, renewMs = 0]] = [
-        zoneKeyName(name),
-        seconds.map((s) => 1000 * Number(s)),
-      ];
+    return report.zones.map((one) => {
+      const [zone, view] = [zoneKeyName(one.zone), viewIn(one)];
+      const [endMs, renewMs] = [1000 * one.expires, 1000 * (one.expires - one.margin)];
       const cause = isCurrent
-        ? causeOf(code, endMs, renewMs, lacking.has(zone), reports.nowMs)
+        ? causeOf(one.cause, endMs, renewMs, lacking.has(zone), reports.nowMs)
         : "no-report";
       const times = endMs > 0 &&
         isCurrent && {
           expires: new Date(endMs).toISOString(),
           renewBefore: new Date(renewMs).toISOString(),
         };
-      const keys = (keysOf.get(name) ?? []).map(({ role, tag }) => `${role} ${tag}`);
-      const { role, serial, servers = [] } = views[i] ?? {};
+      const keys = neededKeysOf(one).map(({ role, tag }) => `${role} ${tag}`);
+      const { role, serial, servers } = view;
       const facts = Object.assign(
         { zone, machine, checked, keys },
         times,
@@ -63,12 +58,18 @@ export function zonesOf(reports: Reports, lost: readonly StatusFinding[]): ZoneS
           ...(servers.length > 0 && { servers }),
         },
       );
-      return { facts, cause, timeMs: Date.parse(checked), view: isCurrent ? views[i] : undefined };
+      return { facts, cause, timeMs: Date.parse(checked), view: isCurrent ? view : undefined };
     });
   });
+  // A signer whose report cannot show the zone may be its active one.
+  const hiding = reports.all.filter(
+    (one) => hidesZones(one) && (!one.mayBeOffline || current.includes(one)),
+  );
   const zones = groupKeys(checks, ({ facts }) => facts.zone).flatMap(([, same]) =>
     same.map((check): ZoneStatus => {
-      const cause = worstOf(check.cause, compareSigners(check, same));
+      const isHidden = hiding.some(({ name }) => same.every(({ facts }) => facts.machine !== name));
+      const compared = compareSigners(check, same);
+      const cause = worstOf(check.cause, !(isHidden && compared === "no-active") && compared);
       const state: ZoneStatus["state"] = cause === undefined ? "valid" : zoneCauses[cause][0];
       return Object.assign(check.facts, { state }, cause && { cause, text: wordsOf(cause) });
     }),
@@ -81,14 +82,14 @@ export function zonesOf(reports: Reports, lost: readonly StatusFinding[]): ZoneS
 
 /** The name server's clock may be behind, so the times count too, once they cannot stem from before a renewal. */
 function causeOf(
-  code: string,
+  code: string | undefined,
   endMs: number,
   renewMs: number,
   lacksKey: boolean,
   nowMs: number,
 ): ZoneCause | undefined {
   // A later release may know more causes.
-  const given = isZoneCause(code) ? code : code === "ok" ? undefined : "unchecked";
+  const given = code === undefined || isZoneCause(code) ? code : "unchecked";
   if (given !== undefined && ["failing", "pending"].includes(zoneCauses[given][0])) return given;
   if (endMs > 0 && endMs < nowMs - overdueMs) return "expired";
   if (lacksKey) return "key-lost";
@@ -132,16 +133,10 @@ export const unrelayed: StatusFinding = {
 };
 
 export function notesOnZones(reports: readonly MachineReport[], hasKeys: boolean): string[] {
-  return reports.flatMap(
-    ({ name, mayBeOffline, zoneCount, zoneStates: { length } = [], zoneViews }) => {
-      if (zoneCount === 0 && hasKeys && !mayBeOffline)
-        return `client ${name} watches no zone: list its zones in zones.toml (docs/operate/zones.md)`;
-      if (length > 0 && length < (zoneCount ?? 0))
-        return `the report of ${name} has room for only the ${length} most urgent of its ${zoneCount} zones`;
-      return zoneViews !== undefined && zoneViews.length < length
-        ? `the report of ${name} has room to compare only ${zoneViews.length} of its ${length} zones with other signers`
-        : [];
-    },
+  return reports.flatMap(({ name, mayBeOffline, zoneCount }) =>
+    zoneCount === 0 && hasKeys && !mayBeOffline
+      ? `client ${name} watches no zone: list its zones in zones.toml (docs/operate/zones.md)`
+      : [],
   );
 }
 
@@ -191,14 +186,13 @@ export function findingsOfZoneKeys(
     byId.set(name, [...(byId.get(name) ?? []), key]);
   }
   return currentOf(reports).flatMap((report) => {
-    const { name: machine, zones: lines = [], zonesTime = "" } = report;
+    const { name: machine, zonesTime = "" } = report;
     // A mistyped token lacks every key.
-    if (findingsIn(report).some(({ cause }) => cause === "TOKEN_WRONG")) return [];
-    const needed = lines
-      .map(parseZone)
-      .flatMap(({ zone, token, keys }) =>
-        token === undefined ? [] : keys.map((key) => ({ zone, token, key })),
-      );
+    if (report.findings.some(({ cause }) => cause === "TOKEN_WRONG")) return [];
+    const needed = report.zones.flatMap((one) => {
+      const { zone, token } = one;
+      return token === undefined ? [] : neededKeysOf(one).map((key) => ({ zone, token, key }));
+    });
     const findings = needed.flatMap(({ zone, token, key }): StatusFinding[] => {
       const same = byId.get(`${token} ${key.id}`) ?? [];
       const present = same.filter(

@@ -7,9 +7,10 @@ import {
   copyMark,
   hostForm,
   longestFinding,
-  mostCopies,
   mostFindings,
+  mostMoments,
   type MachineReport,
+  type ReportedFinding,
 } from "../../streams/channels/machine-report.js";
 import { oneLine } from "../../util/one-line.js";
 import type { DoctorCode, PartName, WarningCode } from "../faults.js";
@@ -29,6 +30,8 @@ export interface HostWarning extends Wording {
   readonly warning: WarningCode;
   readonly code: DoctorCode;
   readonly part?: PartName;
+  /** The NATS server that the host could not use. */
+  readonly address?: string;
 }
 
 /** A member or NATS server that is configured on this host. */
@@ -46,7 +49,6 @@ interface Moment {
   readonly timeMs: number;
 }
 
-const mostMoments = 32;
 /** The first of these that a host has speaks for the whole host. */
 const speakers: readonly Resident["role"][] = ["client", "node", "auditor", "operator", "server"];
 
@@ -96,13 +98,14 @@ export class HostFacts {
   reportOf(resident: Resident, warnings: readonly HostWarning[], staysHere = false): MachineReport {
     const { name, role, isJoined } = resident;
     const checked = new Set([...this.checked, ...this.residents.map((one) => one.name)]);
-    const lineOf = (one: HostWarning): string => {
-      const text = oneLine(staysHere ? one.text : publicText(one, checked));
-      const line = `${one.warning} ${one.code} ${text}`;
-      return line.length > longestFinding ? `${line.slice(0, longestFinding - 1)}…` : line;
+    const findingOf = (one: HostWarning): ReportedFinding => {
+      const { warning: code, code: cause, address = "" } = one;
+      const full = oneLine(staysHere ? one.text : publicText(one, checked));
+      const text = full.length > longestFinding ? `${full.slice(0, longestFinding - 1)}…` : full;
+      return { code, cause, text, ...(checked.has(address) && { address }) };
     };
+    const findings = new Map(warnings.map(findingOf).map((one) => [JSON.stringify(one), one]));
     const isClient = role === "client";
-    const { zones } = this;
     return {
       version: formatVersion,
       name,
@@ -111,31 +114,33 @@ export class HostFacts {
       time: new Date().toISOString(),
       ...(hostForm.test(hostname()) && { host: hostname() }),
       mayBeOffline: !isJoined || role === "operator" || (isClient && !this.hasApplication),
-      findings: [...new Set(warnings.map(lineOf))].slice(0, mostFindings),
-      deadlines: linesOf(this.deadlines),
-      jobs: linesOf(this.jobs),
-      ...(isClient && zoneFieldsOf(zones, checked)),
-      ...copiesIn(this.copies.get(name), mostCopies[isClient ? "client" : "auditor"]),
+      findings: [...findings.values()].slice(0, mostFindings),
+      ...(findings.size > mostFindings && { gap: "cut" }),
+      deadlines: reported(this.deadlines),
+      jobs: reported(this.jobs),
+      latencies: [],
+      zones: [],
+      ...(isClient && zoneFieldsOf(this.zones, checked)),
+      ...copiesIn(this.copies.get(name)),
     };
   }
 }
 
-function copiesIn(
-  listing: Listing | undefined,
-  most: number,
-): Pick<MachineReport, "copies" | "hasMoreCopies"> {
+function copiesIn(listing: Listing | undefined): Pick<MachineReport, "copies" | "hasMoreCopies"> {
   if (listing === undefined) return {};
-  const marks = [...new Set(listing.copies.map(({ hash }) => copyMark(hash)))];
-  const hasMoreCopies = !listing.isComplete || marks.length > most;
-  return { copies: marks.slice(0, most).join(""), ...(hasMoreCopies && { hasMoreCopies }) };
+  const marks = listing.copies.flatMap(({ hash, isObsolete }) =>
+    isObsolete ? [] : copyMark(hash),
+  );
+  return { copies: [...new Set(marks)], hasMoreCopies: !listing.isComplete };
 }
 
-function linesOf(moments: readonly Moment[]): string[] {
+function reported(moments: readonly Moment[]): MachineReport["deadlines"] {
   return moments
     .filter(({ timeMs }) => timeMs >= 0 && timeMs < 1e13)
     .slice(0, mostMoments)
-    .map(
-      ({ kind, subject, timeMs }) =>
-        `${kind} ${Math.round(timeMs)} ${subject.replaceAll(/[^!-~]/g, "?").slice(0, 254) || "?"}`,
-    );
+    .map(({ kind, subject, timeMs }) => ({
+      kind,
+      subject: subject.replaceAll(/[^!-~]/g, "?").slice(0, 254) || "?",
+      time: new Date(timeMs).toISOString(),
+    }));
 }

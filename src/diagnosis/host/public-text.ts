@@ -38,9 +38,8 @@ export function publicText(
   const shown = (value: string): string =>
     checked.has(value) ? value : namesIn(value).join(", ") || "…";
   if (template) return String.raw({ raw: template.parts }, ...template.values.map(shown));
-  // Status finds the address by these words.
-  const [server = "", address = ""] = /NATS server (\S+:\d+)/.exec(text) ?? [];
-  const names = [code, ...(checked.has(address) ? [server] : []), ...namesIn(text)];
+  const servers = (text.match(/[^\s(]+:\d+/g) ?? []).filter((one) => checked.has(one));
+  const names = [code, ...new Set(servers.map((one) => `NATS server ${one}`)), ...namesIn(text)];
   const meaning =
     faults[code].remote?.replace("{}", hostParts[part].name) ??
     faults[code].meaning.replaceAll(/`|\.( .*)?$/g, "");

@@ -1,5 +1,6 @@
 /** @module Signs a machine's report, and passes it to the agents. */
-import { signReport, type MachineReport } from "../../streams/channels/machine-report.js";
+import type { MachineReport } from "../../streams/channels/machine-report.js";
+import { signReport } from "../../streams/channels/signed-report.js";
 import { StreamReader } from "../../streams/access/read.js";
 import { publishReport, reportSubjects } from "../../streams/channels/report-relay.js";
 import { fetchReports, latencyOf } from "../cluster/observe.js";
@@ -28,10 +29,10 @@ export async function publishOwnReport({
     const reader = new StreamReader(connection);
     const answers = (role === "client" ? cluster.parties : []).map(async ({ name: node }) => {
       const ms = await latencyOf(viewer, reader, node);
-      return ms === undefined || ms < 0 || ms >= 1e9 ? [] : [`${node} ${ms}`];
+      return ms === undefined || ms < 0 ? [] : [{ node, ms }];
     });
     const latencies = (await Promise.all(answers)).flat();
-    const full = Object.assign(report, latencies.length > 0 && { latencies });
+    const full = Object.assign(report, { latencies });
     // Only the server's own certificate names its host.
     const files = tls && { ...tls, certFile: join(dir, "tls", "server.crt") };
     publishReport(

@@ -2,11 +2,15 @@
 import type { HsmClient, KeyInfo } from "../../client/index.js";
 import { fetchReports } from "../../diagnosis/cluster/observe.js";
 import { connectViewer, readMachine } from "../../diagnosis/cluster/viewer.js";
-import { KeyNames, parseZone, type AssertedName } from "../../diagnosis/key-names.js";
-import { parseViews } from "../../diagnosis/zone-views.js";
+import { KeyNames, neededKeysOf, type AssertedName } from "../../diagnosis/key-names.js";
 import { keyTagOf } from "../../dns/dnskey.js";
 import { HsmError } from "../../errors.js";
-import { mostZoneKeys, type MachineReport } from "../../streams/channels/machine-report.js";
+import {
+  hidesZones,
+  mostZoneKeys,
+  type MachineReport,
+  type ReportedZone,
+} from "../../streams/channels/machine-report.js";
 import { toHex } from "../../util/encoding.js";
 import { dnskeysOf } from "./ksk.js";
 
@@ -33,7 +37,9 @@ export async function requireUnused(
   const clients = client.clientsOf(key.token);
   const own = isCurrent ? reports.filter(({ name }) => clients.includes(name)) : [];
   const use = names.get(toHex(key.id), (name) => clients.includes(name)) ?? publication(key, own);
-  const unsure = cluster.isProduction ? unsureClients(clients, own, key.createdAt) : [];
+  const unsure = cluster.isProduction
+    ? unsureClients(clients, own, key.createdAt)
+    : own.filter(hidesZones).map(({ name }) => name);
   if (use === undefined && unsure.length === 0) return;
   const need = use
     ? `the signer on ${use.by} needs it as ${use.name}. Remove it from the signer`
@@ -55,13 +61,14 @@ export function publication(
   const marks = dnskeysOf(key).flatMap((dnskey) =>
     [256, 257].map((flags) => `${dnskey.algorithm}.${keyTagOf({ ...dnskey, flags })}`),
   );
-  for (const report of reports) {
-    for (const [i, { published }] of parseViews(report).entries()) {
-      const { zone, keys } = parseZone(report.zones?.[i] ?? "");
-      const tag = Number(published.find((mark) => marks.includes(mark))?.split(".")[1]);
-      // Among thousands of keys, some have the same tag.
-      if (tag >= 0 && keys.every((one) => one.tag !== tag))
-        return { by: report.name, name: `the DNSKEY ${tag} that ${zone} publishes` };
+  for (const { name: by, zones } of reports) {
+    for (const { zone, keys } of zones) {
+      // Among thousands of keys, some have the same tag. One with an id is another key.
+      const found = keys.find(
+        ({ id, isPublished, algorithm, tag }) =>
+          id === undefined && isPublished === true && marks.includes(`${algorithm}.${tag}`),
+      );
+      if (found) return { by, name: `the DNSKEY ${found.tag} that ${zone} publishes` };
     }
   }
   return undefined;
@@ -73,12 +80,7 @@ export function unsureClients(
   reports: readonly MachineReport[],
   createdAt: string,
 ): string[] {
-  const isWhole = ({
-    zones = [],
-    zoneCount,
-    zonesTime = "",
-    mayBeOffline,
-  }: MachineReport): boolean =>
+  const isWhole = ({ zones, zoneCount, zonesTime = "", mayBeOffline }: MachineReport): boolean =>
     zoneCount === 0
       ? mayBeOffline
       : zones.length === zoneCount && zonesTime > createdAt && zones.every(isListed);
@@ -86,7 +88,7 @@ export function unsureClients(
 }
 
 /** A zone has no keys until they were read, and a full list may have been cut. */
-function isListed(line: string): boolean {
-  const { length } = parseZone(line).keys;
+function isListed(zone: ReportedZone): boolean {
+  const { length } = neededKeysOf(zone);
   return length > 0 && length < mostZoneKeys;
 }

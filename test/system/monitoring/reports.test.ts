@@ -5,7 +5,7 @@ import { readMachine } from "../../../src/diagnosis/cluster/viewer.js";
 import { HostFacts } from "../../../src/diagnosis/host/facts.js";
 import { clusterStatus } from "../../../src/diagnosis/index.js";
 import { currentUser } from "../../../src/process/users.js";
-import { signReport } from "../../../src/streams/channels/machine-report.js";
+import { signReport } from "../../../src/streams/channels/signed-report.js";
 import { publishReport, reportSubjects } from "../../../src/streams/channels/report-relay.js";
 import { AgentCluster } from "../../support/agents.js";
 import { procedure } from "../../support/steps.js";

@@ -1,11 +1,12 @@
 /** @module The fields of a name server's report that describe its zones. */
 import {
-  zoneForm,
-  zoneStateForm,
+  addressForm,
+  ReportedZone,
   type MachineReport,
+  type ReportedKey,
 } from "../../../streams/channels/machine-report.js";
-import { formatZone, type Zone } from "../../key-names.js";
-import { formatViews, type ZoneView } from "../../zone-views.js";
+import { isValid } from "../../../validation/validate.js";
+import type { Zone } from "../../key-names.js";
 import type { CheckedZone, WatchedZone } from "./zone-types.js";
 
 const seconds = (ms = 0): number => Math.max(0, Math.floor(ms / 1000));
@@ -15,56 +16,66 @@ export function plainZone(zone: string): string {
 }
 
 export function zoneFieldsOf(
-  zones: readonly CheckedZone[],
+  all: readonly CheckedZone[],
   checked: ReadonlySet<string>,
-): Pick<
-  MachineReport,
-  "zones" | "zonesTime" | "zoneStates" | "zoneCount" | "zoneViews" | "zoneServers"
-> {
-  const states = zones.map(
-    ({ watched: { zone }, cause = "ok", expiresMs, renewMs }) =>
-      `${plainZone(zone)} ${cause} ${seconds(expiresMs)} ${seconds(renewMs)}`,
-  );
-  const views = zones.filter((_, i) => zoneStateForm.test(states[i] ?? "")).map(viewOf);
-  const times = zones.map(({ watched }) => watched.listing?.listedMs ?? Infinity);
+): Pick<MachineReport, "zones" | "zonesTime" | "zoneCount" | "gap"> {
+  const times = all.map(({ watched }) => watched.listing?.listedMs ?? Infinity);
+  // One odd zone must not make the whole report invalid.
+  const zones = all.map((one) => zoneOf(one, checked)).filter((one) => isValid(ReportedZone, one));
   return {
-    zones: zones
-      .map(({ watched }) => formatZone(keysOf(watched, checked)))
-      .filter((one) => zoneForm.test(one)),
+    zones,
     zonesTime: new Date(times.reduce((a, b) => Math.min(a, b), Date.now())).toISOString(),
-    zoneStates: states.filter((one) => zoneStateForm.test(one)),
-    zoneCount: zones.length,
-    ...(views.length > 0 && formatViews(views)),
+    zoneCount: all.length,
+    ...(zones.length < all.length && { gap: "cut" }),
   };
 }
 
-function viewOf({
-  watched: { role, view, remotes = [] },
-  serial,
-  states = [],
-}: CheckedZone): ZoneView {
-  const servers = remotes.map(({ kind, addresses: [address = ""] }, i) => ({
-    kind,
-    address,
-    state: states[i] ?? "unchecked",
-  }));
-  return { published: [], signers: [], sinceMs: 0, ...view, role, serial, servers };
+/** The fields that most zones share are next to each other, which compresses best. */
+function zoneOf(
+  { watched, cause, expiresMs, renewMs, serial, states = [] }: CheckedZone,
+  checked: ReadonlySet<string>,
+): ReportedZone {
+  const { role, view, remotes = [] } = watched;
+  const { token, keys } = neededKeys(watched, checked);
+  return {
+    token,
+    cause,
+    role,
+    rolls: view?.rolls,
+    servers: remotes.flatMap(({ kind, addresses: [address = ""] }, i) =>
+      addressForm.test(address) ? { kind, address, state: states[i] ?? "unchecked" } : [],
+    ),
+    zone: plainZone(watched.zone),
+    keys: withSeenKeys(keys, view),
+    expires: seconds(expiresMs),
+    margin: Math.max(0, seconds(expiresMs) - seconds(renewMs)),
+    since: seconds(view?.sinceMs),
+    serial,
+  };
+}
+
+function withSeenKeys(needed: Zone["keys"], view: WatchedZone["view"]): ReportedKey[] {
+  const { published = [], signers = [] } = view ?? {};
+  const seen = [...new Set([...published, ...signers])].map((mark) => {
+    const [algorithm = 0, tag = 0] = mark.split(".").map(Number);
+    return { algorithm, isPublished: published.includes(mark), signs: signers.includes(mark), tag };
+  });
+  const named = needed.map(({ role, id, tag }) => {
+    const at = seen.findIndex((one) => one.tag === tag);
+    return Object.assign({ role }, at >= 0 && seen.splice(at, 1)[0], { id, tag });
+  });
+  return [...named, ...seen];
 }
 
 /** Knot also knows the keys that a zone will need. Of other signers, only those that sign are known to be needed. */
-function keysOf({ zone, listing, keys }: WatchedZone, checked: ReadonlySet<string>): Zone {
+function neededKeys(
+  { listing, keys }: WatchedZone,
+  checked: ReadonlySet<string>,
+): Omit<Zone, "zone"> {
   // What knot.conf has in place of a token's name may be a PIN.
   if (listing !== undefined)
-    return {
-      zone,
-      ...listing,
-      token: checked.has(listing.token ?? "") ? listing.token : undefined,
-    };
+    return { ...listing, token: checked.has(listing.token ?? "") ? listing.token : undefined };
   const token = keys.find((key) => key.signs && key.token !== undefined)?.token;
   const needed = keys.filter((key) => key.signs && key.token === token);
-  return {
-    zone,
-    token,
-    keys: needed.flatMap(({ id, role, tag }) => (id ? { id, role, tag } : [])),
-  };
+  return { token, keys: needed.flatMap(({ id, role, tag }) => (id ? { id, role, tag } : [])) };
 }
