@@ -5,6 +5,7 @@ import { once } from "node:events";
 import { appendFile, readdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { jetstreamManager, type JetStreamManager } from "@nats-io/jetstream";
+import { setTimeout as delay } from "node:timers/promises";
 import { expect } from "chai";
 import { writeMetrics } from "../../../src/reports/metrics-file.js";
 import type { KeyInfo } from "../../../src/client/index.js";
@@ -17,7 +18,11 @@ import { reservePort } from "../../support/ports.js";
 import { nodeProgram, TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { reloadNats, startServing } from "../../support/new-nodes.js";
 import { until } from "../../support/until.js";
-import { clusterStatus, type ClusterStatus } from "../../../src/diagnosis/index.js";
+import {
+  clusterStatus,
+  type ClusterStatus,
+  type UnseenStatusError,
+} from "../../../src/diagnosis/index.js";
 
 /** Undoes a change whether or not `work` succeeds. */
 async function andThen<T>(work: Promise<T>, undo: () => Promise<unknown>): Promise<T> {
@@ -295,6 +300,21 @@ describe("thsm status", function () {
       await restartWith(text);
     }
     await comesTo("works");
+  });
+
+  it("blames neither the nodes nor the login for a NATS server that freezes during the check", async () => {
+    const pid = await cluster.pidOf("nats");
+    const checks = [0, 200].map(async (ms) => {
+      await delay(ms);
+      return await clusterStatus(cluster.env["THSM_OPERATOR_CONFIG"] ?? "").catch(
+        (error: UnseenStatusError) => error,
+      );
+    });
+    await delay(250);
+    process.kill(pid, "SIGSTOP");
+    const results = await Promise.all(checks).finally(() => process.kill(pid, "SIGCONT"));
+    await repair();
+    for (const { standing } of results) expect(standing.next ?? "").to.not.match(/node|admit/);
   });
 
   it("exits with 3 if a node sends no heartbeat, and names it", async () => {
