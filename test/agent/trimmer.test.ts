@@ -8,6 +8,7 @@ import { connect, type NatsConnection } from "nats";
 import { sleepUnlessAborted } from "../../src/agent/session.js";
 import { planTrim } from "../../src/agent/trim-plan.js";
 import { Trimmer } from "../../src/agent/trimmer.js";
+import { Warnings } from "../../src/agent/warnings.js";
 import { unlessOvertaken } from "../../src/audit/history/overtaken.js";
 import { liveHistory, verifyHistory, type HistorySource } from "../../src/audit/index.js";
 import {
@@ -203,6 +204,7 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
       },
       retentionMs: () => retentionMs,
       log,
+      warnings: new Warnings(log),
     });
     await shrink(connection, "THSM_REQ", 1000);
     trimmer.start();
@@ -273,6 +275,35 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
     };
     expect((await trim())[1]).to.be.within(70, 121);
     expect(await reader.state("THSM_SHARE")).to.include({ last: 220 });
+  });
+
+  it("warns in the agent's heartbeat while its passes keep failing", async () => {
+    const warnings = new Warnings(silentLogger);
+    let isBroken = true;
+    const trimmer = new Trimmer({
+      cluster,
+      connection,
+      auditors: connection,
+      name: "agent",
+      pace: { next: (signal) => sleepUnlessAborted(20, signal), hurry: () => undefined, turn: 0 },
+      get serverName() {
+        if (isBroken) throw new Error("broken");
+        return "";
+      },
+      retentionMs: () => 0,
+      log: silentLogger,
+      warnings: { attempt: (task, work) => warnings.attempt(task, work) },
+    });
+    trimmer.start();
+    try {
+      await eventually("the warning", () =>
+        warnings.all.join().includes("trim the streams: broken"),
+      );
+      isBroken = false;
+      await eventually("its end", () => warnings.all.length === 0);
+    } finally {
+      await trimmer.stop();
+    }
   });
 
   it("logs no warning for a stream that does not exist yet", async () => {
