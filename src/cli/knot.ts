@@ -4,7 +4,7 @@ import { dirname } from "node:path";
 import { Option, type Command } from "commander";
 import { HsmError, reasonOf } from "../errors.js";
 import type { TokenKey } from "../knot/fit.js";
-import { problemsIn, readReport, watchUnit } from "../knot/report.js";
+import { hasProblem, readReport, watchUnit } from "../knot/report.js";
 import { Signer, type KnotPaths } from "../knot/signer.js";
 import { Takeover, type TakeoverResult } from "../knot/takeover.js";
 import { Watch } from "../knot/watch.js";
@@ -97,7 +97,8 @@ Exit codes:
       "after",
       `
 Shows the last round of ${watchUnit}, and exits with 3 if that round
-found a problem. docs/guides/standby.md explains the roles.
+found a problem, or if later ones keep failing. docs/guides/standby.md
+explains the roles.
 
 Example:
   thsm knot status`,
@@ -124,7 +125,8 @@ Example:
     )
     .action(async (flags: KnotPaths & { interval?: number }) => {
       becomeKnot(flags);
-      await new Watch(flags, createLogger("knot-watch")).run(untilInterrupted(), flags.interval);
+      const watch = new Watch(new Signer(flags), createLogger("knot-watch"));
+      await watch.run(untilInterrupted(), flags.interval);
     });
 }
 
@@ -200,7 +202,7 @@ async function showStatus(options: GlobalOptions, flags: KnotPaths): Promise<voi
   ];
   const checkedAt = new Date(timeMs).toISOString();
   print(options, { version: 1, checkedAt, zones, problems }, lines.join("\n"));
-  if (problemsIn(report).length > 0) process.exitCode = 3;
+  if (hasProblem(report)) process.exitCode = 3;
 }
 
 /** keymgr would leave files that Knot cannot open, and loads the modules that Knot's configuration names. */

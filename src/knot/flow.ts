@@ -1,4 +1,5 @@
 /** @module Notices that updates have stopped on their way from the source to a secondary. */
+import { problemOf, type Problem } from "./problems.js";
 import type { Zone } from "./setup.js";
 import type { Survey } from "./signer.js";
 
@@ -8,23 +9,28 @@ export class Flow {
   /** The source's serial that Knot has signed, by zone. */
   readonly #signed = new Map<string, number | undefined>();
 
-  async problemOf(survey: Survey, { name }: Zone, isActive: boolean): Promise<string | undefined> {
+  async stallOf(survey: Survey, { name }: Zone, isActive: boolean): Promise<Problem | undefined> {
     const [offered, own] = [survey.sourceSerials.get(name), survey.served.get(name)?.serial];
     if (own === undefined) return undefined;
-    if (offered === undefined) return "the source does not answer, so the zone gets no updates";
+    if (offered === undefined) return problemOf("source-silent");
     if (this.#signed.get(name) !== offered)
       this.#signed.set(name, await survey.kasp.sourceSerial(name));
     if (this.#isStuck(name, this.#signed.get(name), offered))
-      return `Knot stays at the source's serial ${this.#signed.get(name)}: see Knot's log`;
+      return problemOf(
+        "source-stuck",
+        `Knot stays at the source's serial ${this.#signed.get(name)}: see Knot's log`,
+      );
     const { versions, silent } = survey.published(name);
-    if (silent.length > 0) return `${silent.join(" and ")} does not answer`;
+    if (silent.length > 0)
+      return problemOf("secondary-silent", `${silent.join(" and ")} does not answer`);
     if (!isActive) return undefined;
     const stuck = survey.setup.secondaries.flatMap(({ id }) => {
       const serial = versions.find(({ server }) => server === id)?.serial;
       if (!this.#isStuck(`${name} ${id}`, serial, own)) return [];
       return serial === undefined ? `${id} lacks the zone` : `${id} stays at serial ${serial}`;
     });
-    return stuck.length > 0 ? `${stuck.join(", and ")}: see its log` : undefined;
+    if (stuck.length === 0) return undefined;
+    return problemOf("secondary-stuck", `${stuck.join(", and ")}: see its log`);
   }
 
   /** A busy zone's servers are always a little behind, but they advance. */

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { rename, writeFile } from "../process/files.js";
 import { parseJson, validated } from "../validation/validate.js";
 import { IsArray, IsIn, IsInt, IsOptional, IsString } from "../validation/validators.js";
+import { pairCauses, type PairCause } from "./problems.js";
 
 export const watchUnit = "thsm-knot-watch.service";
 /** A round waits while Knot signs, and a copy takes a few rounds. */
@@ -24,26 +25,34 @@ export class ZoneReport {
   @IsOptional() @IsInt() awaitedSinceMs?: number | undefined;
 }
 
+export class Trouble {
+  @IsIn(Object.keys(pairCauses)) cause!: PairCause;
+  @IsOptional() @IsString() zone?: string | undefined;
+  @IsInt() sinceMs!: number;
+}
+
 export class Report {
   @IsInt() timeMs!: number;
   /** That of Knot's socket, so that a role from before a reboot is not shown. */
   @IsString() stamp!: string;
-  /** When the oldest of the present problems began. */
-  @IsOptional() @IsInt() troubledSinceMs?: number | undefined;
+  /** Each problem, with its age. A takeover leaves this to the service. */
+  @IsOptional() @IsArray() troubles?: readonly Trouble[] | undefined;
   @IsArray() zones!: readonly ZoneReport[];
   @IsArray() @IsString({ each: true }) problems!: readonly string[];
 }
 
-export function problemsIn({ zones, problems }: Pick<Report, "zones" | "problems">): string[] {
-  return [
-    ...problems,
-    ...zones.flatMap(({ zone, problem }) => (problem ? `${zone} ${problem}` : [])),
-  ];
+export function hasProblem({ zones, problems }: Report): boolean {
+  return problems.length > 0 || zones.some(({ problem }) => problem);
 }
 
 export async function writeReport(directory: string, report: Report): Promise<void> {
   await writeFile(join(directory, "status.new"), JSON.stringify(report));
   await rename(join(directory, "status.new"), join(directory, "status.json"));
+}
+
+/** Reuses the file's blocks, which a full disk allows. If that fails too, the file is no longer a report. */
+export async function overwriteReport(directory: string, report: Report): Promise<void> {
+  await writeFile(join(directory, "status.json"), JSON.stringify(report));
 }
 
 /** Undefined unless the service has recently finished a round. */
@@ -52,6 +61,7 @@ export async function readReport(directory: string): Promise<Report | undefined>
     const plain = parseJson(await readFile(join(directory, "status.json")));
     const report = validated(Report, plain, "ERR_INVALID_MESSAGE");
     report.zones = report.zones.map((one) => validated(ZoneReport, one, "ERR_INVALID_MESSAGE"));
+    report.troubles = report.troubles?.map((one) => validated(Trouble, one, "ERR_INVALID_MESSAGE"));
     return Math.abs(Date.now() - report.timeMs) < patienceMs ? report : undefined;
   } catch {
     return undefined;

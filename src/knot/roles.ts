@@ -5,12 +5,12 @@
  * even and the other's are odd. A signer rolls keys only while the secondaries serve its own serials.
  */
 import { dnskeyIn, dsOf } from "../dns/dnskey.js";
-import { reasonOf } from "../errors.js";
 import { stampOf } from "../util/file-stamp.js";
 import { isAuthentic, misfitOf, signersOf, withRestartedWaits } from "./fit.js";
 import { Flow } from "./flow.js";
 import { follow } from "./follow.js";
 import { isSame, submittedKsk, type ListedKey } from "./key-lists.js";
+import { failureOf, problemOf, type PairCause, type Problem } from "./problems.js";
 import type { Report, ZoneReport } from "./report.js";
 import { hasReached, isAfter, latestOf, serialAfter, takeoverLead } from "./serials.js";
 import { secondariesGroup, type Zone } from "./setup.js";
@@ -20,7 +20,7 @@ import { delegationsOf, newestOf, type Version } from "./versions.js";
 interface Verdict {
   readonly role: ZoneReport["role"];
   readonly feeds: boolean;
-  readonly problem?: string | undefined;
+  readonly problem?: Problem | undefined;
 }
 
 /** keymgr needs a process for each zone, so a round looks at only some zones for changes that the apex does not show. */
@@ -42,10 +42,11 @@ export class Roles {
   }
 
   /** Needs the signer's lock. A failure of one zone, or of the disk, does not affect the other steps. */
-  async round(): Promise<{ report: Report; survey: Survey }> {
+  async round(): Promise<{ report: Report; survey: Survey; problems: Problem[] }> {
     const [timeMs, stamp] = [Date.now(), stampOf(this.#signer.socket)];
     const survey = await this.#signer.survey();
-    const { setup, state, problems, served } = survey;
+    const { setup, state, served } = survey;
+    const problems = [...setup.faults.map((text) => problemOf("setup", text)), ...survey.problems];
     const names = new Set(setup.zones.map(({ name }) => name));
     const outdated = [...this.#listed].filter(
       ([name, listed]) => listed.stamp !== survey.kaspStamp || !names.has(name),
@@ -60,12 +61,12 @@ export class Roles {
           (error: unknown): Verdict => {
             const isOwn = state.claims.has(zone.name);
             const role = isOwn ? "waiting" : "standby";
-            return { role, feeds: isOwn && zone.isFed, problem: reasonOf(error) };
+            return { role, feeds: isOwn && zone.isFed, problem: failureOf(error) };
           },
         );
         const stall = await this.#flow
-          .problemOf(survey, zone, verdict.role === "active")
-          .catch(reasonOf);
+          .stallOf(survey, zone, verdict.role === "active")
+          .catch(failureOf);
         verdicts.set(zone, {
           ...verdict,
           problem:
@@ -84,13 +85,13 @@ export class Roles {
     const paused = new Set<string>();
     for (const [{ policy }, { role }] of verdicts)
       if (setup.faults.length > 0 || (role !== "active" && role !== "new")) paused.add(policy.id);
-    const attempt = (what: string, step: Promise<void>): Promise<unknown> =>
-      step.catch((error: unknown) => problems.push(`cannot ${what}: ${reasonOf(error)}`));
+    const attempt = (cause: PairCause, step: Promise<void>): Promise<unknown> =>
+      step.catch((error: unknown) => problems.push(failureOf(error, cause)));
     await attempt(
-      "store and send the lists of keys",
+      "unsent",
       state.save().then(() => this.#signer.send(survey)),
     );
-    await attempt("change Knot's running configuration", configure(survey, verdicts, paused));
+    await attempt("unconfigured", configure(survey, verdicts, paused));
     const zones = Array.from(verdicts, ([{ name, policy }, { role, problem }]): ZoneReport => {
       const rollovers = paused.has(policy.id) ? "paused" : "automatic";
       const keys = role === "active" ? state.lists.get(name)?.keys : undefined;
@@ -101,14 +102,18 @@ export class Roles {
         serial: served.get(name)?.serial,
         publishedSerial: newestOf(survey.published(name).versions)?.serial,
         rollovers: policy.isAutomatic ? rollovers : "manual",
-        problem,
+        problem: problem?.text,
         awaitedDs: ksk && dsOf(name, dnskeyIn(Buffer.from(ksk.dnskey, "base64"))),
         awaitedSinceMs: ksk && 1000 * ksk.ready,
       };
     });
+    const isStandby = zones.some(({ role }) => role === "standby");
     if (state.lists.size > 0 && !survey.sourceSerials.has(setup.peerZone))
-      problems.push(zones.some(({ role }) => role === "standby") ? silentActive : silentPeer);
-    return { report: { timeMs, stamp, zones, problems: [...setup.faults, ...problems] }, survey };
+      problems.push(problemOf(isStandby ? "active-silent" : "peer-silent"));
+    const report = { timeMs, stamp, zones, problems: problems.map(({ text }) => text) };
+    for (const [{ name }, { problem }] of verdicts)
+      if (problem !== undefined) problems.push({ ...problem, zone: name });
+    return { report, survey, problems };
   }
 
   async #decide(survey: Survey, zone: Zone, isAdded: boolean): Promise<Verdict> {
@@ -117,7 +122,8 @@ export class Roles {
     const { versions, isAnswered } = survey.published(name);
     const [served, newest] = [survey.served.get(name), newestOf(versions)];
     if (isAdded && !state.claims.has(name)) {
-      if (served === undefined) return { role: "new", feeds: false, problem: notLoaded };
+      if (served === undefined)
+        return { role: "new", feeds: false, problem: problemOf("not-loaded") };
       state.claims.set(name, serialAfter(served.serial, takeoverLead, setup.parity));
     }
     const claim = state.claims.get(name);
@@ -128,17 +134,18 @@ export class Roles {
     if (state.claims.delete(name)) state.isActive = false;
     await follow(survey, name);
     const list = state.lists.get(name);
-    const standby = (problem?: string): Verdict => ({
+    const standby = (cause?: PairCause, text?: string): Verdict => ({
       role: list === undefined ? "shadow" : "standby",
       feeds: false,
-      problem,
+      problem: cause && problemOf(cause, text),
     });
-    if (!isAnswered) return standby(noAnswer);
-    if (served === undefined) return standby(notLoaded);
+    if (!isAnswered) return standby("no-answer");
+    if (served === undefined) return standby("not-loaded");
     if (list === undefined || newest === undefined) return standby();
     if (list.since % 2 === setup.parity)
-      return standby("this signer was the last active one, and has no news from the other signer");
-    return standby(misfitOf(served, list.keys, newest, newest.keys));
+      return standby(newest.serial % 2 === setup.parity ? "state-lost" : "no-news");
+    const misfit = misfitOf(served, list.keys, newest, newest.keys);
+    return misfit === undefined ? standby() : standby("misfit", misfit);
   }
 
   /** Undefined if the other signer has taken the zone over since. */
@@ -162,46 +169,46 @@ export class Roles {
     if (authentic.length < setup.secondaries.length && copy && isTakeover(copy.since))
       return undefined;
 
-    const waiting = (problem: string, feeds: boolean = isFed): Verdict => ({
+    const waiting = (cause: PairCause, text?: string): Verdict => ({
       role: "waiting",
-      feeds,
-      problem,
+      feeds: isFed,
+      problem: problemOf(cause, text),
     });
     const isAccepted = newest === undefined || !isAfter(claim, newest.serial);
     const isBehind =
       served && newest && !isAfter(served.serial, newest.serial) && served.digest !== newest.digest;
     const misfit = served && newest && misfitOf(served, keys, newest, signersOf(newest));
-    if (isFed && isBehind && authentic.length > 0)
-      return waiting("this signer was restored to an earlier state", false);
+    if (isFed && isBehind && authentic.length > 0) return { ...waiting("restored"), feeds: false };
     // Until the secondaries accept a takeover, the other signer rolls on. After a restore, its list is the newer one.
     const mayBeOutdated = !isAccepted || (!isFed && (!served || isBehind || misfit));
     // The comparisons below decide whether a list that cannot be applied matters.
-    const followed = mayBeOutdated && (await follow(survey, name).catch(reasonOf));
-    if (followed === true) return waiting("Knot is loading newer keys");
+    const followed = mayBeOutdated && (await follow(survey, name).catch(failureOf));
+    if (followed === true) return waiting("loading");
     const absent = this.#lastPublished.get(name)?.filter(({ server }) => silent.includes(server));
     this.#lastPublished.set(name, [...authentic, ...(absent ?? [])]);
     keys = await this.#restartWaits(survey, zone, keys);
-    if (!isAnswered) return waiting(noAnswer);
-    if (served === undefined && typeof followed === "string") return waiting(followed);
+    if (!isAnswered) return waiting("no-answer");
+    if (served === undefined && followed) return waiting(followed.cause, followed.text);
     if (newest !== undefined && authentic.length === 0 && isAccepted)
-      return waiting(`${newest.server} serves a zone that none of this signer's keys has signed`);
-    if (served === undefined) return { ...waiting(notLoaded), ...(isAdded && { role: "new" }) };
+      return waiting(
+        "foreign",
+        `${newest.server} serves a zone that none of this signer's keys has signed`,
+      );
+    if (served === undefined) return { ...waiting("not-loaded"), ...(isAdded && { role: "new" }) };
     // Knot would generate a KSK that the parent does not name.
-    if (keys.length === 0) return waiting("Knot's database has lost the zone's keys");
+    if (keys.length === 0) return waiting("keys-lost");
     if (!isFed) {
       if (misfit && !this.#forced.includes(name))
-        return waiting(`${misfit}: run thsm knot takeover`);
+        return waiting("misfit", `${misfit}: run thsm knot takeover`);
       if (isBehind && isAccepted && !(await hasCaughtUp(survey, name, served, newest)))
-        return waiting(
-          "this signer has older data or keys than the secondaries: run thsm knot takeover",
-        );
+        return waiting("outdated");
       // After a restore, a secondary that is down may have a later serial than the others.
       const least = isBehind
         ? latestOf(claim, serialAfter(newest.serial, takeoverLead / 10, setup.parity))
         : claim;
       if (isAfter(least, served.serial)) await transactions.raiseSerial(name, least);
     }
-    if (!isAccepted) return waiting("no secondary has accepted this signer's zone yet", true);
+    if (!isAccepted) return { ...waiting("unaccepted"), feeds: true };
 
     let list = state.lists.get(name);
     const isCurrent = list?.since === claim && isSame(list.keys, keys);
@@ -212,13 +219,9 @@ export class Roles {
       );
       state.lists.set(name, (list = { zone: name, since: claim, revision, keys }));
     }
-    const problem =
-      newest === undefined
-        ? "no secondary serves the zone"
-        : isSame(list, copy)
-          ? undefined
-          : "the standby has not confirmed the current keys";
-    return { role: "active", feeds: true, problem };
+    const cause =
+      newest === undefined ? "unserved" : isSame(list, copy) ? undefined : "unconfirmed";
+    return { role: "active", feeds: true, problem: cause && problemOf(cause) };
   }
 
   async #keysOf(survey: Survey, { name, isFed }: Zone): Promise<readonly ListedKey[]> {
@@ -280,11 +283,6 @@ async function addedAmong(
   });
   return new Set(added.map(([name]) => name));
 }
-
-export const silentPeer = "the other signer does not answer";
-const silentActive = `${silentPeer}. If it is down, no updates are published until you run thsm knot takeover on this standby`;
-const notLoaded = "Knot has not loaded the zone: see Knot's log";
-const noAnswer = "no secondary answers this signer's queries over TCP";
 
 /** With `automatic-acl`, the servers that get a NOTIFY are also those that may transfer the zone. */
 async function configure(

@@ -1,12 +1,12 @@
 /** @module One of the two signers: collects what its decisions rest on, and sends its lists of keys to the other. */
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { reasonOf } from "../errors.js";
 import { writeFileDurably } from "../identity/secret-file.js";
 import { stampOf } from "../util/file-stamp.js";
 import { Control } from "./control.js";
 import { Kasp } from "./kasp.js";
 import { isSame, listsInZone, zoneFileOf, type KeyList } from "./key-lists.js";
+import { failureOf, type Problem } from "./problems.js";
 import { isFarAfter, latestOf } from "./serials.js";
 import { setupIn, type Remote, type Setup } from "./setup.js";
 import { State, withLock } from "./state.js";
@@ -34,7 +34,7 @@ export interface Survey {
   readonly sourceSerials: ReadonlyMap<string, number>;
   /** The other signer's lists, as last transferred. */
   readonly copies: ReadonlyMap<string, KeyList>;
-  readonly problems: string[];
+  readonly problems: Problem[];
 }
 
 const copyMs = 10_000;
@@ -43,10 +43,11 @@ export class Signer {
   readonly control: Control;
   readonly socket: string;
   readonly configFile: string;
+  /** Known from the first lock on. */
+  directory: string | undefined;
   readonly #without: readonly string[];
   readonly #versions = new Versions();
   readonly #lists = new Map<string, { serial: number; lists: Map<string, KeyList> }>();
-  #directory: string | undefined;
 
   /** `without` names servers that are not asked. */
   constructor({ socket, knotConfig }: KnotPaths, without: readonly string[] = []) {
@@ -61,7 +62,7 @@ export class Signer {
   }
 
   async exclusively<T>(action: () => Promise<T>): Promise<T> {
-    return await withLock((this.#directory ??= (await this.setup()).directory), action);
+    return await withLock((this.directory ??= (await this.setup()).directory), action);
   }
 
   /** Needs the lock. */
@@ -90,9 +91,9 @@ export class Signer {
       await this.#fetchCopies(peerZone, stored);
       served = await read();
     }
-    const problems: string[] = [];
+    const problems: Problem[] = [];
     const copies = await this.#read(peerZone, served).catch((error: unknown) => {
-      problems.push(`cannot read the other signer's lists in ${peerZone}: ${reasonOf(error)}`);
+      problems.push(failureOf(error, "unread"));
     });
     return {
       time,

@@ -7,7 +7,7 @@ import { adoptedKeys, isAuthentic, type TokenKey } from "./fit.js";
 import { follow } from "./follow.js";
 import { force, keyObstacle, readLog, unloadedObstacle, type Obstacle } from "./obstacles.js";
 import { readReport, watchUnit, writeReport } from "./report.js";
-import { Roles, silentPeer } from "./roles.js";
+import { Roles } from "./roles.js";
 import { isAfter, isFarAfter, latestOf, serialAfter, takeoverLead } from "./serials.js";
 import { startFaults, type Setup, type Zone } from "./setup.js";
 import { Signer, type KnotPaths, type Survey } from "./signer.js";
@@ -259,10 +259,13 @@ export class Takeover {
     const remedy =
       "Check that each secondary lists this signer as a primary, and read its log. The takeover continues in the background: see thsm knot status.";
     for (let pauseMs = 200; ; pauseMs = Math.min(2 * pauseMs, 2000)) {
-      const { report: round, survey } = await this.#signer.exclusively(() => roles.round());
+      const {
+        report: round,
+        survey,
+        problems,
+      } = await this.#signer.exclusively(() => roles.round());
       const { state, published, setup } = survey;
-      const { zones, problems } = round;
-      const reports = new Map(zones.map((one) => [one.zone, one]));
+      const reports = new Map(round.zones.map((one) => [one.zone, one]));
       const pending = this.#zones.flatMap(({ name: zone }): Obstacle[] => {
         const [report, claim] = [reports.get(zone), state.claims.get(zone)];
         if (report?.role !== "active" || claim === undefined)
@@ -280,8 +283,10 @@ export class Takeover {
       this.#obstacles = [
         ...pending,
         ...problems
-          .filter((one) => !one.startsWith(silentPeer))
-          .map((reason) => ({ reason, remedy: readLog })),
+          .filter(
+            ({ zone, cause }) => !zone && cause !== "peer-silent" && cause !== "active-silent",
+          )
+          .map(({ text }) => ({ reason: text, remedy: readLog })),
       ];
       if (this.#obstacles.length === 0 || performance.now() > endMs) {
         if (!this.#wasWatched && (await readReport(setup.directory)) === undefined) {

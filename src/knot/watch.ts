@@ -1,13 +1,13 @@
 /** @module The service beside Knot. It repeats failed signing, and on one of two signers it also maintains the role and the keys. */
 import { setTimeout as sleep } from "node:timers/promises";
-import { reasonOf } from "../errors.js";
 import type { Logger } from "../log.js";
 import type { RunningSettings, ZoneStatus } from "./control.js";
-import { problemsIn, writeReport } from "./report.js";
+import { failureOf, problemOf, type Problem } from "./problems.js";
+import { overwriteReport, readReport, writeReport, type Report, type Trouble } from "./report.js";
 import { Retries } from "./retries.js";
 import { Roles } from "./roles.js";
 import { keyZones, startFaults } from "./setup.js";
-import { Signer, type KnotPaths } from "./signer.js";
+import type { Signer } from "./signer.js";
 
 /** Knot logs every command, so a single signer, which only needs the retries, is asked less often. */
 const [pairSeconds, singleSeconds] = [10, 30];
@@ -15,40 +15,55 @@ const [pairSeconds, singleSeconds] = [10, 30];
 const passingMs = 45_000;
 const fileCheckMs = 60_000;
 
+/** A zone's problem keeps its age while its text or its cause changes. */
+const subjectOf = ({ zone, cause }: Omit<Trouble, "sinceMs">): string => zone ?? cause;
+
+const lineOf = ({ zone, text }: Problem): string => (zone ? `${zone} ${text}` : text);
+
 export class Watch {
   readonly #signer: Signer;
   readonly #roles: Roles;
   readonly #log: Logger;
   readonly #retries = new Retries();
   readonly #lastRoles = new Map<string, string>();
-  /** With the time at which each began. */
-  #problems = new Map<string, number>();
+  /** When the problem of each subject began. Only a finished round ends one. */
+  #since = new Map<string, number>();
+  #isResumed = false;
   #logged = new Set<string>();
   #file = { checkedMs: -Infinity, faults: [] as string[] };
 
-  constructor(paths: KnotPaths, log: Logger) {
-    this.#signer = new Signer(paths);
-    this.#roles = new Roles(this.#signer);
+  constructor(signer: Signer, log: Logger) {
+    this.#signer = signer;
+    this.#roles = new Roles(signer);
     this.#log = log;
   }
 
   /** Finishes its round before it ends, so that no transaction stays open. */
   async run(signal: AbortSignal, seconds?: number): Promise<void> {
     while (!signal.aborted) {
-      let pause = pairSeconds;
-      try {
-        const zones = await this.#signer.control.zones();
-        await this.#retry(zones);
-        if (keyZones.some((zone) => zones.has(zone)))
-          await this.#signer.exclusively(() => this.#maintain());
-        else if (zones.size > 0) {
-          this.#note([]);
-          pause = singleSeconds;
-        }
-      } catch (error) {
-        this.#note([reasonOf(error)]);
-      }
+      const pause = await this.round();
       await sleep(1000 * (seconds ?? pause), undefined, { signal }).catch(() => undefined);
+    }
+  }
+
+  /** Returns the usual pause before the next one. */
+  async round(): Promise<number> {
+    const problems: Problem[] = [];
+    try {
+      const zones = await this.#signer.control.zones();
+      await this.#retry(zones);
+      const isPair = keyZones.some((zone) => zones.has(zone));
+      if (isPair) await this.#signer.exclusively(() => this.#maintain(problems));
+      // A reload can hide all zones.
+      if (zones.size === 0) return pairSeconds;
+      this.#since = agesOf(this.#aged(problems));
+      this.#logged = new Set(this.#logLasting(problems).map(lineOf));
+      return isPair ? pairSeconds : singleSeconds;
+    } catch (error) {
+      const failure = failureOf(error);
+      problems.push(failure);
+      if (this.#logLasting(problems).includes(failure)) await this.#spoilReport(problems);
+      return pairSeconds;
     }
   }
 
@@ -67,17 +82,21 @@ export class Watch {
       );
   }
 
-  async #maintain(): Promise<void> {
-    const { report, survey } = await this.#roles.round();
-    const { timeMs, stamp, zones } = report;
+  /** Adds to `problems`, so that a later failure does not lose them. */
+  async #maintain(problems: Problem[]): Promise<void> {
+    // A restart of the service ends no problem.
+    if (!this.#isResumed) this.#since = agesOf((await this.#lastReport())?.troubles ?? []);
+    this.#isResumed = true;
+    const { report, survey, problems: found } = await this.#roles.round();
     if (performance.now() > this.#file.checkedMs + fileCheckMs || this.#file.faults.length > 0) {
       const faults = await startFaults(survey.setup, this.#signer.configFile).catch(() => [
         `Knot cannot read ${this.#signer.configFile}: run knotc conf-check`,
       ]);
       this.#file = { checkedMs: performance.now(), faults };
     }
-    const problems = [...report.problems, ...this.#file.faults];
-    for (const { zone, role, rollovers } of zones) {
+    const { faults } = this.#file;
+    problems.push(...found, ...faults.map((text) => problemOf("setup", text)));
+    for (const { zone, role, rollovers } of report.zones) {
       if (this.#lastRoles.get(zone) === role + rollovers) continue;
       this.#lastRoles.set(zone, role + rollovers);
       this.#log.info(
@@ -85,23 +104,52 @@ export class Watch {
         "this signer's role for a zone has changed",
       );
     }
-    this.#note(problemsIn({ zones, problems }));
-    const [troubledSinceMs] = [...this.#problems.values()].toSorted((a, b) => a - b);
-    await writeReport(survey.setup.directory, { timeMs, stamp, troubledSinceMs, zones, problems });
+    await writeReport(survey.setup.directory, {
+      ...report,
+      problems: [...report.problems, ...faults],
+      troubles: this.#aged(problems),
+    });
   }
 
-  #note(problems: readonly string[]): void {
-    const before = this.#problems;
-    this.#problems = new Map(problems.map((one) => [one, before.get(one) ?? Date.now()]));
-    const lasting = problems.filter(
-      (one) => Date.now() - (before.get(one) ?? Infinity) >= passingMs,
-    );
-    const logged = this.#logged;
-    this.#logged = new Set(lasting);
-    for (const reason of lasting.filter((one) => !logged.has(one)))
+  async #lastReport(): Promise<Report | undefined> {
+    const { directory } = this.#signer;
+    return directory === undefined ? undefined : await readReport(directory);
+  }
+
+  /** The last report must not look good while the rounds fail. It keeps its time, and so expires. */
+  async #spoilReport(all: readonly Problem[]): Promise<void> {
+    const [{ directory = "" }, last] = [this.#signer, await this.#lastReport()];
+    if (last === undefined) return;
+    const problems = all.flatMap(({ zone, text }) => (zone === undefined ? text : []));
+    // The log has the failure.
+    await overwriteReport(directory, { ...last, problems }).catch(() => undefined);
+  }
+
+  #aged(problems: readonly Problem[]): Trouble[] {
+    const nowMs = Date.now();
+    return problems.map(({ cause, zone }) => {
+      const subject = subjectOf({ cause, zone });
+      const sinceMs = Math.min(this.#since.get(subject) ?? nowMs, nowMs);
+      this.#since.set(subject, sinceMs);
+      return { cause, zone, sinceMs };
+    });
+  }
+
+  /** Returns the problems that have lasted, and logs each once. */
+  #logLasting(problems: readonly Problem[]): Problem[] {
+    const ages = this.#aged(problems).map(({ sinceMs }) => Date.now() - sinceMs);
+    const lasting = problems.filter((_, i) => (ages[i] ?? 0) >= passingMs);
+    for (const reason of lasting.map(lineOf).filter((one) => !this.#logged.has(one))) {
+      this.#logged.add(reason);
       this.#log.warn(
         { event: "signer-problem", reason },
         "the signer needs attention if this lasts",
       );
+    }
+    return lasting;
   }
+}
+
+function agesOf(troubles: readonly Trouble[]): Map<string, number> {
+  return new Map(troubles.map((one) => [subjectOf(one), one.sinceMs]));
 }

@@ -51,6 +51,30 @@ describe("the active signer of a pair", () => {
     expect(await rollsWith([])).to.equal(false);
   });
 
+  it("names a lost state.json and the takeover, if the secondaries still serve its serials", async () => {
+    const causeWith = async (serial: number): Promise<unknown> => {
+      const version = { serial, keys: [], zoneSigners: [], keySigners: [] };
+      const survey = {
+        setup: setupIn(new RunningSettings(reference)),
+        state: {
+          claims: new Map(),
+          lists: new Map([["a.", { since: 2, keys }]]),
+          save: () => Promise.resolve(),
+        },
+        served: new Map([["a.", version]]),
+        published: () => ({ versions: [version], silent: [], isAnswered: true }),
+        copies: new Map(),
+        sourceSerials: new Map(),
+        problems: [],
+        transactions: { configure: () => undefined },
+      };
+      const signer = { socket: "", survey: () => survey, send: () => undefined };
+      const { problems } = await new Roles(signer as unknown as Signer).round();
+      return problems.find(({ zone }) => zone === "a.")?.cause;
+    };
+    expect([await causeWith(4), await causeWith(5)]).to.deep.equal(["state-lost", "no-news"]);
+  });
+
   it("keeps the policy manual while a zone whose keys it does not check may use it", async () => {
     const outside = "zone.domain = b.\nzone[b.].dnssec-signing = on\nzone[b.].dnssec-policy = p";
     expect(await rollsWith(keys, outside)).to.equal(false);

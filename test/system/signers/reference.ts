@@ -3,7 +3,7 @@ import { execFileSync } from "node:child_process";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
-import { problemsIn, type Report } from "../../../src/knot/report.js";
+import { hasProblem, type Report } from "../../../src/knot/report.js";
 import { findProgram } from "../../../src/process/find-program.js";
 import { compile } from "../../support/compile.js";
 import { TestCluster } from "../../support/dev-cluster.js";
@@ -186,7 +186,7 @@ export class Reference {
   async inStep(): Promise<void> {
     for (const signer of [this.active, this.standby]) {
       await signer.attempt("knotc -b zone-refresh example.com");
-      await this.reportOf(signer, (report) => problemsIn(report).length === 0);
+      await this.reportOf(signer, (report) => !hasProblem(report));
     }
   }
 

@@ -1,15 +1,12 @@
 /** @module The roles and problems of one of two signers, as `thsm-knot-watch.service` has found them. */
-import {
-  patienceMs,
-  problemsIn,
-  readReport,
-  watchUnit,
-  type ZoneReport,
-} from "../../../knot/report.js";
+import { hostname } from "node:os";
+import { pairCauses } from "../../../knot/problems.js";
+import { patienceMs, readReport, watchUnit, type ZoneReport } from "../../../knot/report.js";
 import { directoryIn, keyZones, secondariesGroup } from "../../../knot/setup.js";
 import { asOwner } from "../../../process/users.js";
+import { hostForm } from "../../../streams/channels/machine-report.js";
 import { dayMs } from "../../../util/durations.js";
-import { listText } from "../../../util/key-groups.js";
+import { groupKeys } from "../../../util/key-groups.js";
 import type { Knot } from "../token/applications.js";
 import type { DoctorRun } from "../doctor-run.js";
 import { publicly } from "../public-text.js";
@@ -25,11 +22,20 @@ export async function checkPair(
   run.recordCheck("this signer's role");
   const directory = directoryIn(settings.get("database", "storage"));
   const report = await asOwner(user, () => readReport(directory));
+  // On the other signer, "this signer" would send a takeover to the wrong host.
+  const signer = hostForm.test(hostname()) ? `signer ${hostname()}` : "the reporting signer";
+  run.facts.checked.add(signer).add(watchUnit);
   if (report === undefined) {
-    const text = publicly`${watchUnit} has not finished a round recently. Without it, the standby gets no keys, and a reload of Knot ends the transfers to the secondaries`;
+    const text = publicly`${watchUnit} on ${signer} has not finished a round for ten minutes, or has never run. Without it, the standby gets no keys, and a reload of Knot ends the transfers to the secondaries`;
     run.reportRisk("KNOT_ZONE", text, `systemctl status ${watchUnit}`);
-  } else if (report.timeMs - (report.troubledSinceMs ?? Infinity) >= patienceMs) {
-    const text = publicly`thsm knot status has shown a problem for ten minutes or more: ${listText(problemsIn(report), 3)}`;
+  }
+  const lasting = report?.troubles?.filter(({ sinceMs }) => Date.now() - sinceMs >= patienceMs);
+  for (const [, same] of groupKeys(lasting ?? [], ({ cause }) => cause)) {
+    const words = pairCauses[same[0]?.cause ?? "failed"].replaceAll("this signer", signer);
+    const zones = same.flatMap(({ zone }) => zone ?? []);
+    const scope = zones.length > 0 ? ` (${run.facts.named(zones)})` : "";
+    run.facts.checked.add(words).add(scope);
+    const text = publicly`thsm knot status on ${signer} has shown this for ten minutes or more: ${words}${scope}`;
     run.reportRisk("KNOT_ZONE", text, "thsm knot status");
   }
   // Knot starts the rollover by itself, and only its log asks for the DS record.
@@ -37,7 +43,7 @@ export async function checkPair(
     report.timeMs - awaitedSinceMs >= dayMs ? zone : [],
   );
   if (waiting?.length) {
-    const text = publicly`the KSK rollover of ${run.facts.named(waiting)} has waited a day or more for the parent's new DS record: see docs/guides/knot.md, “Confirm the new DS record”`;
+    const text = publicly`the KSK rollover of ${run.facts.named(waiting)} has waited a day or more for the parent's new DS record, which thsm knot status prints on ${signer}: see docs/guides/knot.md, “Confirm the new DS record”`;
     run.reportAs("ds-awaited", "KNOT_ZONE", text, "thsm knot status");
   }
   return new Map(report?.zones.map((one) => [one.zone, one]));
