@@ -102,16 +102,16 @@ export const zoneCauses = {
   ],
   unchecked: [
     "unknown",
-    "could not be checked: allow queries from this host over TCP, or set server in zones.toml. A lack of time or rights, or an unsupported algorithm, has the same effect",
+    "could not be checked: allow queries from this host over TCP, or set server in zones.toml. A lack of time or rights, an unsupported algorithm, or more than 32 DNSKEYs has the same effect",
   ],
   "secondary-unchecked": [
     "unknown",
-    "validates, but none of its secondaries has answered for it yet: check their addresses, and this host's connections to them over TCP",
+    "validates, but could not be checked on any of its secondaries: check their addresses, and this host's connections to them over TCP",
   ],
   "keys-unchecked": ["unknown", "validates, but its keys could not be compared with the token's"],
   "ds-unchecked": [
     "unknown",
-    "has unknown DS records: check that its parent answers this host over TCP, or set resolver in zones.toml",
+    "has unknown DS records: check that its parent answers this host over TCP, or set resolver in zones.toml. An unsupported digest type has the same effect",
   ],
   "no-report": [
     "unknown",

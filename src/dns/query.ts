@@ -4,6 +4,7 @@
  */
 import { createSocket } from "node:dgram";
 import { connect, isIP } from "node:net";
+import { isExhaustion } from "../errors.js";
 import { nameInWire, typeOf, wireOf } from "./names.js";
 
 export interface Question {
@@ -27,7 +28,7 @@ export interface Reply {
   readonly records: readonly WireRecord[];
 }
 
-/** `silent` stands for a question without a usable reply, and undefined for one that was not asked in time. */
+/** `silent` stands for a question without a usable reply, and undefined for one that this host had no time or no socket for. */
 export type Answer = Reply | "silent" | undefined;
 
 export interface Server {
@@ -67,25 +68,26 @@ export async function askServer(
   const endMs = performance.now() + totalMs;
   // Some servers close a connection after a number of queries.
   while (replies.includes(undefined) && performance.now() < endMs) {
-    if ((await exchange(server, questions, replies, silenceMs, endMs)) === 0)
-      return replies.map((one) => one ?? "silent");
+    const count = await exchange(server, questions, replies, silenceMs, endMs);
+    if (count === undefined) break;
+    if (count === 0) return replies.map((one) => one ?? "silent");
   }
   return replies;
 }
 
-/** Uses one connection, and returns the number of replies. */
+/** Uses one connection, and returns the number of replies. Undefined if this host could ask nothing. */
 function exchange(
   { address, mayBeRemote = false, isResolver = false, source }: Server,
   questions: readonly Question[],
   replies: Answer[],
   silenceMs: number,
   endMs: number,
-): Promise<number> {
+): Promise<number | undefined> {
   if (!isServerAddress(address)) return Promise.resolve(0);
   const [host = "", port = "53"] = address.split("@");
   const waiting = [...replies.keys()].filter((index) => replies[index] === undefined).toReversed();
   const open = new Map<number, number>();
-  let [count, unread] = [0, Buffer.alloc(0)];
+  let [count, unread, isUnasked] = [0, Buffer.alloc(0), false];
   // Only an address of this host can be the source of a connection.
   const socket = connect({
     host,
@@ -101,12 +103,15 @@ function exchange(
       open.set(index & 0xff_ff, index);
       queries.push(queryOf(index & 0xff_ff, question, isResolver));
     }
+    isUnasked = open.size === 0 && count === 0;
     if (open.size === 0) socket.destroy();
     else if (queries.length > 0) socket.write(Buffer.concat(queries));
   };
   // Bytes that complete no reply do not extend the wait.
   const timer = setTimeout(() => {
-    for (const index of open.values()) replies[index] = "silent";
+    // After the deadline, replies no longer extend the wait, so a server that answers may only be slow.
+    if (count === 0 || performance.now() < endMs)
+      for (const index of open.values()) replies[index] = "silent";
     socket.destroy();
   }, silenceMs);
   socket.setNoDelay().once("connect", send);
@@ -126,10 +131,10 @@ function exchange(
     send();
   });
   return new Promise((resolve) => {
-    socket.on("error", () => undefined);
+    socket.on("error", (error) => (isUnasked ||= isExhaustion(error)));
     socket.once("close", () => {
       clearTimeout(timer);
-      resolve(count);
+      resolve(isUnasked ? undefined : count);
     });
   });
 }

@@ -121,7 +121,13 @@ function isAlias({ records }: Reply): boolean {
   return records.some(({ type }) => type === "CNAME" || type === "DNAME");
 }
 
-const unproven: CheckedRrset = { fault: "bogus", validity: undefined, signers: [], ttlMs: 0 };
+const unproven: CheckedRrset = {
+  fault: "bogus",
+  validity: undefined,
+  signers: [],
+  unverified: [],
+  ttlMs: 0,
+};
 
 /** The zone's RRsets in an answer. A missing proof of non-existence counts as a bogus RRset. */
 export function checkSample(validator: Validator, { question, reply }: Sample): CheckedRrset[] {

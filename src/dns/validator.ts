@@ -23,18 +23,20 @@ export interface ApexKey extends ZoneKey {
 }
 
 export interface CheckedRrset {
-  /** `unchecked`: its algorithm is not supported. */
+  /** `unchecked`: an algorithm is not supported, or the RRSIGs would take too long to verify. */
   readonly fault: "unsigned" | "bogus" | "expired" | "premature" | "unchecked" | undefined;
   /** That of the verified RRSIG which lasts longest. Resolvers need only one. */
   readonly validity: Validity | undefined;
   /** The keys of its current RRSIGs, each as `ALGORITHM.TAG`. An algorithm rollover includes unpublished keys. */
   readonly signers: readonly string[];
+  /** The RDATA of the published keys whose current RRSIGs could not be verified. */
+  readonly unverified: readonly Buffer[];
   /** How long a resolver may keep it. */
   readonly ttlMs: number;
 }
 
 const headBytes = 18;
-const mostRecords = 32;
+const mostSigners = 32;
 /** A secondary zone is another party's, and colliding key tags or long exponents would let it use up a report's time. */
 const mostVerifications = 16;
 const mostExponentBytes = 8;
@@ -48,6 +50,7 @@ export class Validator {
   readonly published: readonly string[];
   /** A hash of each signature that has verified, with its key and its RRset. */
   readonly proofs: Set<string> = new Set<string>();
+  readonly #usable: readonly Buffer[];
   readonly #nowMs: number;
   readonly #proven: readonly string[];
   readonly #publicKeys = new Map<ApexKey, KeyObject | undefined>();
@@ -59,11 +62,12 @@ export class Validator {
     nowMs: number,
     proven: readonly string[],
   ) {
-    const dnskeys = rdatasOf(records, zone, "DNSKEY").slice(0, mostRecords);
+    const dnskeys = rdatasOf(records, zone, "DNSKEY");
     this.zone = zone;
     this.#nowMs = nowMs;
     this.#proven = proven;
-    this.published = dnskeys.filter(isUsable).map((data) => `${data[3]}.${keyTagOfData(data)}`);
+    this.#usable = dnskeys.filter(isUsable);
+    this.published = this.#usable.map((data) => `${data[3]}.${keyTagOfData(data)}`);
     this.keys = dnskeys.flatMap((data): ApexKey[] => {
       const key = unlessRefused(() => zoneKeyIn(zone, data, 0));
       return key === undefined ? [] : [{ ...key, data, signed: [] }];
@@ -77,24 +81,16 @@ export class Validator {
       const validity = validityIn(this.zone, data, nowMs);
       if (validity?.covered !== type) return [];
       const [algorithm, tag] = [data.readUInt8(2), data.readUInt16BE(16)];
-      const key = this.keys.find(
-        (one) =>
-          one.algorithm === algorithm &&
-          one.keyTag === tag &&
-          isUsable(one.data) &&
-          left-- > 0 &&
-          this.#verifies(one, data, owner, rdatas),
-      );
+      let isSkipped = !isSupportedAlgorithm(algorithm);
+      const key = this.keys.find((one) => {
+        if (one.algorithm !== algorithm || one.keyTag !== tag || !isUsable(one.data)) return false;
+        isSkipped ||= hasLongExponent(one) || left-- <= 0;
+        return !isSkipped && this.#verifies(one, data, owner, rdatas);
+      });
       key?.signed.push(validity);
       const name = `${algorithm}.${tag}`;
       const isPublished = this.published.includes(name);
-      return {
-        validity,
-        key,
-        name,
-        isPublished,
-        isOpaque: isPublished && !isSupportedAlgorithm(algorithm),
-      };
+      return { validity, key, name, isPublished, isOpaque: isPublished && isSkipped };
     });
     const verified = rrsigs.flatMap(({ key, validity }) => (key === undefined ? [] : validity));
     const [validity] = verified.toSorted((a, b) => b.endMs - a.endMs);
@@ -105,7 +101,16 @@ export class Validator {
       .map(({ name }) => name);
     const ttl = records.find((one) => one.owner === owner && one.type === type)?.ttl ?? Infinity;
     const ttlMs = validity ? Math.min(1000 * ttl, validity.ttlMs, validity.endMs - nowMs) : 0;
-    const found = { validity, signers: [...new Set(signers)].slice(0, mostRecords), ttlMs };
+    const opaque = rrsigs.filter((one) => one.isOpaque && isCurrent(one.validity, nowMs));
+    const unverified = this.#usable.filter((_, i) =>
+      opaque.some(({ name }) => name === this.published[i]),
+    );
+    const found = {
+      validity,
+      signers: [...new Set(signers)].slice(0, mostSigners),
+      unverified,
+      ttlMs,
+    };
     // BIND gives up after one RRSIG that fails, even if another would verify.
     if (
       rrsigs.some(
@@ -114,7 +119,8 @@ export class Validator {
     )
       return { ...found, fault: "bogus" };
     if (verified.some((one) => isCurrent(one, nowMs))) return { ...found, fault: undefined };
-    if (validity) return { ...found, fault: validity.endMs < nowMs ? "expired" : "premature" };
+    if (validity && opaque.length === 0)
+      return { ...found, fault: validity.endMs < nowMs ? "expired" : "premature" };
     if (rrsigs.some(({ isOpaque }) => isOpaque)) return { ...found, fault: "unchecked" };
     return {
       ...found,
@@ -141,11 +147,13 @@ export class Validator {
   }
 
   #publicKeyOf(key: ApexKey): KeyObject | undefined {
-    const { algorithm, data } = key;
-    if (rsaAlgorithms.has(algorithm) && (data[4] || Infinity) > mostExponentBytes) return undefined;
-    if (!this.#publicKeys.has(key)) this.#publicKeys.set(key, publicKeyIn(data));
+    if (!this.#publicKeys.has(key)) this.#publicKeys.set(key, publicKeyIn(key.data));
     return this.#publicKeys.get(key);
   }
+}
+
+function hasLongExponent({ algorithm, data }: ApexKey): boolean {
+  return rsaAlgorithms.has(algorithm) && (data[4] || Infinity) > mostExponentBytes;
 }
 
 export function isCurrent({ startMs, endMs }: Validity, nowMs: number): boolean {

@@ -408,6 +408,41 @@ describe("a name server's health check of a signed zone", () => {
     expect(causesOf(["secondary"], rounds, { role: "standby" })).to.equal("ok ok ok ok ok");
   });
 
+  it("does not fail a zone for a limit of the checker", () => {
+    const many = (count: number): Key[] => Array.from({ length: count }, () => newKey(256));
+    // The RRSIG of such a key is never verified.
+    const opaque = (algorithm: number, key: Buffer): Key =>
+      ({ ...next, algorithm, data: dataOf({ flags: 257, algorithm, key }) }) as Key;
+    const ed448 = opaque(16, Buffer.alloc(57, 1));
+    const long = opaque(10, Buffer.from(rsaKeyData(Buffer.alloc(9, 1), Buffer.alloc(128, 255))));
+    const dsRecords = (...keys: Key[]): WireRecord[] =>
+      keys.flatMap((key) => (dsOf(key).apex[0] as Reply).records);
+    const otherDigest = dsRecords(ksk).map((one) =>
+      Object.assign(one, { data: one.data.fill(6, 3, 4) }),
+    );
+    const rows: [string, Answers, Answers, string][] = [
+      ["33 DNSKEYs", version([zsk], [zsk, ...many(31)]), dsOf(ksk), "unchecked"],
+      ["32 DNSKEYs", version([zsk], [zsk, ...many(30)]), dsOf(ksk), "ok"],
+      ["17 RRSIGs", version(many(17)), dsOf(ksk), "ok"],
+      ["a long exponent", version([zsk], [zsk], [long]), dsOf(long), "unchecked"],
+      ["Ed448", version([zsk], [zsk], [ed448]), dsOf(ed448), "unchecked"],
+      ["a rollover from Ed448", version([zsk], [zsk], [ed448, ksk]), dsOf(ed448), "ok"],
+      ["another digest type", first, { apex: [reply(otherDigest)] }, "ds-unchecked"],
+      ["33 DS records", first, { apex: [reply(dsRecords(ksk, ...many(32)))] }, "ds-unchecked"],
+    ];
+    expect(
+      rows.map(
+        ([what, own, ds]) => `${what}: ${causesOf(["parent"], [[0, own, ds]], { hadDs: true })}`,
+      ),
+    ).to.deep.equal(rows.map(([what, , , cause]) => `${what}: ${cause}`));
+    const unasked = { apex: [undefined] };
+    const rounds: Round[] = [
+      [0, first, first, first],
+      [1, first, silent, unasked],
+    ];
+    expect(causesOf(["secondary", "secondary"], rounds)).to.equal("ok secondary-unchecked");
+  });
+
   it("distinguishes secondaries that it has never reached from secondaries that have stopped answering", () => {
     const rounds: Round[] = [
       [0, first, silent, silent],

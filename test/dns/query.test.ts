@@ -80,7 +80,26 @@ describe("the DNS query client", () => {
     });
     expect(
       await askServer({ address }, questions(20), { silenceMs: 400, totalMs: 200 }),
-    ).to.include("silent");
+    ).to.not.satisfy((all: unknown[]) => all.every((one) => one instanceof Object));
+  });
+
+  it("does not take a server for silent if the time runs out while it connects, or while it answers", async () => {
+    let isAsked = false;
+    const address = await serve(([query], socket) => {
+      isAsked = true;
+      socket.write(framed(answerTo(query!)));
+    });
+    clock.install();
+    const unasked = askServer({ address }, questions(2), { totalMs: 1 });
+    clock.elapsedMs += 1;
+    expect([await unasked, isAsked]).to.deep.equal([[undefined, undefined], false]);
+
+    // Shorter than any other timeout in this process.
+    const slow = askServer({ address }, questions(2), { silenceMs: 3, totalMs: 2 });
+    clock.elapsedMs += 1;
+    await clock.until("the first answer", () => clock.nextTimeoutMs === 3);
+    await clock.advance(3);
+    expect(owners(await slow)).to.deep.equal(["z0.test.", undefined]);
   });
 
   it("gives up if the server sends only garbage, and distinguishes that from running out of time", async () => {

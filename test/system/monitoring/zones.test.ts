@@ -95,6 +95,18 @@ describe("in thsm status, the zones of a name server", function () {
       expect(Date.parse(expires!) - Date.parse(renewBefore!)).to.equal(0.85 * 7 * 86_400_000);
     });
 
+    step("are shown as valid if Knot escapes a character of their name", async () => {
+      const part = await readFile(knot.at("part"), "utf8");
+      await knot.put("part", part.replace(catalog, catalog + signed(String.raw`"a\038b.test"`)));
+      await knot.knotc("-b", "reload");
+      await loaded(knot, 1, /b\.test\.\] loaded, serial/g);
+      expect(await report()).to.deep.equal({ ...healthy, "a_b.test": "valid" });
+      await knot.put("part", part);
+      await knot.knotc("-b", "reload");
+      await doctor("--forget-zone", "a&b.test");
+      expect(await report()).to.deep.equal(healthy);
+    });
+
     step(
       "are reported as not having their signatures renewed while Knot has them frozen",
       async () => {

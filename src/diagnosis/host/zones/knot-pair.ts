@@ -1,5 +1,6 @@
 /** @module The roles and problems of one of two signers, as `thsm-knot-watch.service` has found them. */
 import { hostname } from "node:os";
+import { absolute } from "../../../dns/names.js";
 import { pairCauses } from "../../../knot/problems.js";
 import { patienceMs, readReport, watchUnit, type ZoneReport } from "../../../knot/report.js";
 import { directoryIn, keyZones, secondariesGroup } from "../../../knot/setup.js";
@@ -8,6 +9,7 @@ import { hostForm } from "../../../streams/channels/machine-report.js";
 import { dayMs } from "../../../util/durations.js";
 import { groupKeys } from "../../../util/key-groups.js";
 import type { Knot } from "../token/applications.js";
+import type { KnotEntry } from "../token/knot-settings.js";
 import type { DoctorRun } from "../doctor-run.js";
 import { publicly } from "../public-text.js";
 import type { Remote, SignedZone, WatchedZone } from "./zone-types.js";
@@ -46,17 +48,16 @@ export async function checkPair(
     const text = publicly`the KSK rollover of ${run.facts.named(waiting)} has waited a day or more for the parent's new DS record, which thsm knot status prints on ${signer}: see docs/guides/knot.md, “Confirm the new DS record”`;
     run.reportAs("ds-awaited", "KNOT_ZONE", text, "thsm knot status");
   }
-  return new Map(report?.zones.map((one) => [one.zone, one]));
+  return new Map(report?.zones.map((one) => [absolute(one.zone, "."), one]));
 }
 
 /** Knot's configuration names the other servers of such a zone. Without a report, the zone keeps its role. */
 export function pairedZone(
   { settings }: Knot,
-  name: string,
+  entry: KnotEntry,
   report: ZoneReport | undefined,
   known: WatchedZone | undefined,
 ): Pick<SignedZone, "role" | "rolls" | "remotes"> {
-  const entry = settings.zone(name);
   if (!entry.has("serial-modulo")) return {};
   const remotesOf = (kind: Remote["kind"], ids: string | undefined): Remote[] =>
     settings.addressesOf(ids).map((addresses) => ({ kind, addresses }));

@@ -1,6 +1,6 @@
 /** @module Asks Knot for its zones, what it is doing with each, and their keys. */
 import { join, resolve } from "node:path";
-import { keymgrZone } from "../../../dns/names.js";
+import { absolute, keymgrZone } from "../../../dns/names.js";
 import { apexRecordsIn } from "../../../dns/apex.js";
 import type { WireRecord } from "../../../dns/query.js";
 import { codeOf } from "../../../errors.js";
@@ -27,7 +27,9 @@ const mostListed = 20;
 const firstCeremonyMs = 14 * dayMs;
 
 interface KnotZone {
+  /** In canonical form. Knot escapes more characters. */
   readonly name: string;
+  readonly entry: KnotEntry;
   readonly policy: KnotEntry;
   readonly isSigned: boolean;
   /** Those of the policy that have our module. */
@@ -132,7 +134,7 @@ export async function askKnot(
     const refreshMs = 1000 * Number(policy.get("rrsig-refresh") ?? 0) || undefined;
     const part = {
       rolls: policy.get("manual") !== "on",
-      ...(pair && pairedZone(knot, name, pair.get(name), saved.get(name))),
+      ...(pair && pairedZone(knot, zone.entry, pair.get(name), saved.get(name))),
     };
     return [
       name,
@@ -178,7 +180,8 @@ function zonesOf({ settings, keystores: ours }: Knot, status: string): KnotZone[
     const keystores = all.filter((id) => ours.has(id));
     const isOnToken = keystores.length > 0 && keystores.length === all.length;
     return {
-      name,
+      name: absolute(name, "."),
+      entry,
       policy,
       isSigned: entry.get("dnssec-signing") === "on",
       keystores,
@@ -223,9 +226,13 @@ function listingOf(knot: Knot, zone: KnotZone, list: string): Omit<Listing, "lis
 }
 
 /** The command fails if a zone is not loaded, but prints the others. */
-async function readApexes({ user, configFile }: Knot): Promise<WireRecord[] | undefined> {
-  const { code, out, error } = await knotc(user, configFile, "zone-read", "--", "@");
-  if (code !== 0 && !/^error: [[(]/m.test(out + error)) return undefined;
+async function readApexes({
+  user,
+  configFile,
+}: Knot): Promise<WireRecord[] | "silent" | undefined> {
+  const { code, out, error, unfinished } = await knotc(user, configFile, "zone-read", "--", "@");
+  if (unfinished !== undefined) return undefined;
+  if (code !== 0 && !/^error: [[(]/m.test(out + error)) return "silent";
   return await apexRecordsIn(out.match(/(?<=^\[\S+\] )\S+ \d+ (SOA|DNSKEY|RRSIG) .*/gm) ?? []);
 }
 

@@ -84,7 +84,7 @@ export function judgeTogether(
     isReplaced && "ksk-replaced",
     misfit,
     states.includes("bogus") && "secondary-bogus",
-    isUnserved && (secondaries.includes("down") ? "unpublished" : "secondary-unchecked"),
+    isUnserved && (secondaries.includes("unchecked") ? "secondary-unchecked" : "unpublished"),
     // A resolver among them is the only one to notice wrong glue.
     answering.some(({ delegation }) => delegation === "broken") && "unresolved",
     hadDs && hasParent && ds.length === 0 && !isInsecure && "ds-gone",

@@ -99,12 +99,13 @@ async function readInstead(
   signer: Signer | undefined,
 ): Promise<Answers[]> {
   const all = await signer?.read?.();
-  const byZone = new Map<string, WireRecord[]>(groupKeys(all ?? [], ({ owner }) => owner));
+  if (!Array.isArray(all)) return zones.map(() => ({ apex: [all, all] }));
+  const byZone = new Map<string, WireRecord[]>(groupKeys(all, ({ owner }) => owner));
   return zones.map(({ zone }) => {
     const records = byZone.get(zone) ?? [];
     const rcode =
       records.length === 0 && signer?.zones.has(zone) ? rcodes.servfail : rcodes.noError;
-    const reply = all ? { rcode, isAuthoritative: true, records } : signer?.read && "silent";
+    const reply = { rcode, isAuthoritative: true, records };
     return { apex: [reply, reply] };
   });
 }

@@ -23,6 +23,7 @@ const outdatedMs = 20 * 60_000;
 const [totalMs, judgingMs] = [20_000, 20_000];
 /** One more than a DS record with SHA-384 has, so that a longer one still matches no key. */
 const mostDsBytes = 53;
+const mostDs = 32;
 
 /** Returns each zone's `remotes`. Those that were not asked keep their state. */
 export async function queryRemotes(subjects: readonly Subject[]): Promise<RemoteState[][]> {
@@ -193,7 +194,10 @@ function judgeParent(
   const members = usableDs(records.map(({ data }) => data)).map((ds) =>
     ds.toString("base64", 0, mostDsBytes),
   );
+  // Resolvers may know a digest type that this checker lacks.
+  if (members.length > mostDs || (members.length === 0 && records.length > 0))
+    return { cause: "unchecked" };
   const untilMs = nowMs + Math.min(longestTtlMs, 1000 * (records[0]?.ttl ?? 0));
-  const set: CachedSet = { type: "DS", members: members.toSorted().slice(0, 32), untilMs };
+  const set: CachedSet = { type: "DS", members: members.toSorted(), untilMs };
   return { sets: members.length === 0 ? [] : [set] };
 }

@@ -96,8 +96,8 @@ export interface Signer {
   readonly logsEndOf?: readonly Load["outcome"][];
   /** By absolute name. */
   readonly zones: ReadonlyMap<string, SignedZone>;
-  /** Reads the apex records of a signer that answers no queries. */
-  readonly read?: () => Promise<WireRecord[] | undefined>;
+  /** Reads the apex records of a signer that answers no queries. Undefined if this host could not finish that. */
+  readonly read?: () => Promise<WireRecord[] | "silent" | undefined>;
   readonly fix?: Fix;
   /** The command that reaches this Knot. */
   readonly knotc?: string;

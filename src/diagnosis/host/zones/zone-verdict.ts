@@ -32,6 +32,8 @@ const overduePart = 0.85;
 /** The margin of a signer that does not state its own: this part of an RRSIG's validity, up to a limit. */
 const [usualPart, longestUsualMs] = [0.22, 3 * dayMs];
 const mostProofs = 12;
+/** The saved state and the reports have room for this many DNSKEYs of a zone. */
+const mostKeys = 32;
 /** Another party's server must not use up a report's time. */
 const mostVerified = 128;
 
@@ -49,7 +51,8 @@ export function judgeZone(
   if (lack !== undefined) return { cause: lack, suspect };
   const { validator, keys, rrsets } = validateApex(zone, records, nowMs, watched.proofs);
   const [[dnskey, soa], serial] = [rrsets, serialOf(zone, records)];
-  const fault = dnskey.fault ?? soa.fault;
+  const isTooLarge = Math.max(keys.length, validator.published.length) > mostKeys;
+  const fault = dnskey.fault ?? soa.fault ?? (isTooLarge ? "unchecked" : undefined);
   const sampled: (CheckedRrset & { question: Question })[] = [];
   for (const sample of fault === undefined ? samples : []) {
     if (validator.proofs.size > mostVerified || sampled.some((one) => one.fault)) break;
@@ -81,7 +84,10 @@ export function judgeZone(
   const sets = merged([
     {
       ...setOf("DNSKEY", published, dnskey.ttlMs),
-      anchors: anchors.map(({ data }) => data.toString("base64")).toSorted(),
+      // During an algorithm rollover, the DS record may still name a key that only resolvers can verify.
+      anchors: [...anchors.map(({ data }) => data), ...dnskey.unverified]
+        .map((data) => data.toString("base64"))
+        .toSorted(),
     },
     ...[soa, ...sampled].flatMap((one) =>
       one.fault ? [] : setOf("RRSIG", one.signers, one.ttlMs),
