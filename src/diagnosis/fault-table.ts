@@ -408,11 +408,15 @@ export const faultTable = {
     remedy: "status",
     onHost: "other",
   },
+  "unchecked report-cut": { meaning: "A machine's report has no room for everything." },
+  "unchecked report-invalid": { meaning: "A machine's report cannot be read." },
+  "unchecked report-never": { meaning: "A machine has never reported." },
   "restart-needed": {
     meaning: "A process runs code that an update has replaced.",
     urgency: "ticket",
     onHost: "other",
   },
+  "restart-needed report-older": { meaning: "A machine has not been upgraded yet." },
   "cannot-unseal": {
     meaning: "A sealed node would not start again.",
     urgency: "ticket",

@@ -5,6 +5,7 @@ import { findingsOfDeletions } from "../../src/diagnosis/cluster/keys-in-use.js"
 import type { KeyOverview } from "../../src/diagnosis/cluster/key-overview.js";
 import {
   findingsOfMachines,
+  findingsOfSilence,
   isPendingStep,
   machinesOf,
   type Reports,
@@ -87,6 +88,15 @@ describe("a machine's health report", () => {
     expect(codesOf({ findings, time: ago(121) })).to.deep.equal(["report-missing"]);
     expect(codesOf({ findings, time: ago(-86_400) })).to.deep.equal(["report-missing"]);
     expect(codesOf({ findings, time: ago(121), mayBeOffline: true })).to.deep.equal([]);
+  });
+
+  it("that has never come causes a warning, except for an operator, or if no machine must report", () => {
+    const machines = (["client", "operator"] as const).map(
+      (role) => ({ name: role, role, state: "unknown" }) as const,
+    );
+    const warned = (mayBeOffline: boolean) =>
+      findingsOfSilence(machines, [report({ mayBeOffline })]).map(({ machine }) => machine);
+    expect([warned(false), warned(true)]).to.deep.equal([["client"], []]);
   });
 
   it("is not reported missing in the first minute after its machine or most nodes have booted", () => {

@@ -142,6 +142,18 @@ describe("a machine's report, after its way through NATS,", function () {
     });
   });
 
+  it("shows release 0.6.0 that its zones have an active signer, as long as there is room", () => {
+    const statesOf = (length: number): unknown => {
+      const zones = Array.from({ length }, (_, i) => zoneAt(i, i === 0 ? "standby" : "active"));
+      const payload = encodeReport(madeBy("ns", zones, 2 * length));
+      expect(read(payload).zones).to.have.lengthOf(length);
+      return JSON.parse(payload).zoneStates;
+    };
+    expect(statesOf(2)).to.deep.equal([`${zoneAt(1, "active").watched.zone} ok 0 0`]);
+    expect(statesOf(3000)).to.have.lengthOf(2999);
+    expect(statesOf(5000)).to.equal(undefined);
+  });
+
   const head = { version: 1, name: "ns", role: "client", software: "0.6.0", mayBeOffline: false };
   const payloadOf = (fields: object): string =>
     JSON.stringify({ ...head, time: new Date().toISOString(), ...fields });

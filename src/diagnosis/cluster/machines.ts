@@ -12,7 +12,6 @@ import { isZoneCause, zoneCauses } from "../zone-causes.js";
 import { withVerdict, type Standing } from "./health.js";
 import { type Deadline, type MachineStatus, type NodeStatus } from "./types.js";
 import { movedAdvice } from "./warnings.js";
-import { listText } from "../../util/key-groups.js";
 
 /** A timer reports every 80 seconds, and a check can wait for a silent server. */
 export const overdueMs = 120_000;
@@ -95,16 +94,17 @@ export function machinesOf(
   });
 }
 
-/** Only a note, because containers make no reports. The operators' hosts need not. */
-export function notesOnSilence(
+/** A cluster of containers makes no reports at all, and the operators' hosts need not. */
+export function findingsOfSilence(
   machines: readonly MachineStatus[],
   published: readonly MachineReport[],
-): string[] {
-  const silent = machines.filter(({ state, role }) => state === "unknown" && role !== "operator");
-  if (published.every(({ mayBeOffline }) => mayBeOffline) || silent.length === 0) return [];
-  return [
-    `these machines have never reported, so faults of their hosts are not shown: ${listText(silent.map(({ name }) => name))} (docs/operate/monitoring.md, “Machine reports”)`,
-  ];
+): StatusFinding[] {
+  if (published.every(({ mayBeOffline }) => mayBeOffline)) return [];
+  return machines.flatMap(({ name, role, state }): StatusFinding | [] => {
+    if (state !== "unknown" || role === "operator") return [];
+    const text = `${role} ${name} has never reported, so the faults of its host are unknown: run thsm doctor there. If it has no thsm-report.timer, run thsm doctor --report --offline there once`;
+    return { code: "unchecked", machine: name, cause: "report-never", text };
+  });
 }
 
 export function deadlinesOf({ all }: Reports): Deadline[] {

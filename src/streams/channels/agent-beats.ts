@@ -2,7 +2,7 @@
 import type { NatsConnection, Subscription } from "nats";
 import { unlessRefused } from "../../errors.js";
 import { memberName } from "../../identity/names.js";
-import { parseJson, validated } from "../../validation/validate.js";
+import { parseJson, validatedKnown } from "../../validation/validate.js";
 import {
   ArrayMaxSize,
   IsArray,
@@ -84,18 +84,13 @@ export function onAgentBeat(
   connection: NatsConnection,
   listener: (beat: AgentBeat) => void,
 ): Subscription {
-  const fields = new Set(Object.keys(new AgentBeat()));
   return connection.subscribe(agentBeatSubject("*"), {
     callback(error, message) {
       if (error !== null) return;
       if (message.headers !== undefined || message.reply !== agentMark) return;
-      const beat = unlessRefused(() => {
-        // Later versions may add fields.
-        const known = Object.entries(parseJson(message.data) ?? {}).filter(([name]) =>
-          fields.has(name),
-        );
-        return validated(AgentBeat, Object.fromEntries(known), "ERR_INVALID_MESSAGE");
-      });
+      const beat = unlessRefused(() =>
+        validatedKnown(AgentBeat, parseJson(message.data), "ERR_INVALID_MESSAGE"),
+      );
       if (beat === undefined || message.subject !== agentBeatSubject(beat.server)) return;
       listener(beat);
     },

@@ -26,7 +26,7 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
   const old = async (...words: string[]): Promise<string> => {
     const program = join(previousBuild, "dist/programs/thsm.js");
     const { code, text } = await run(process.execPath, [program, ...words], machines.root);
-    expect(code, text).to.be.oneOf(words[0] === "status" ? [0, 3] : [0]);
+    expect(code, text).to.be.oneOf(words.includes("status") ? [0, 3] : [0]);
     return text;
   };
   const asClient = async <T>(use: (client: HsmClient) => Promise<T>): Promise<T> => {
@@ -87,6 +87,25 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
       .and.to.include(`version ${now}`)
       .and.not.to.include("the agent of");
   });
+
+  step(
+    "shows a report that either release cannot read as a warning that stops no update",
+    async () => {
+      await machines.ok("doctor", "--report", machines.at("n1"));
+      await old("doctor", "--report", machines.at("n3"));
+      const before = JSON.parse(await old("--json", "status", ...asOperator())) as ClusterStatus;
+      for (const [seen, name] of [
+        [before, "n1"],
+        [await status(), "n3"],
+      ] as const) {
+        expect(seen.machines?.find((one) => one.name === name)?.state).to.equal("reporting");
+        expect(
+          seen.findings.flatMap(({ machine, code }) => (machine === name ? code : [])),
+        ).to.deep.equal(["restart-needed"]);
+        expect(seen.standing.signing).to.equal("works");
+      }
+    },
+  );
 
   step("generates, refreshes and signs with nodes of both releases", async () => {
     await old("key", "generate", "--label", "ed", "--algorithm", "ed25519");
