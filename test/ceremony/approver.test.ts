@@ -51,7 +51,7 @@ describe("thsm ceremony approve", function () {
   async function onTerminal(line: string, dialogue: [RegExp, string][]): Promise<string> {
     const child = spawn(
       "script",
-      ["-qec", `"${process.execPath}" "${thsmProgram}" approver ${line}`, "/dev/null"],
+      ["-qec", `"${process.execPath}" "${thsmProgram}" ceremony ${line}`, "/dev/null"],
       { cwd, env, timeout: 150_000 },
     );
     const closed = once(child, "close");
@@ -146,7 +146,7 @@ describe("thsm ceremony approve", function () {
     expect(await counts()).to.deep.equal(["0 for, 0 against"]);
   });
 
-  it("delivers no approvals with statement submit --veto", async () => {
+  it("delivers no approvals with ceremony submit --veto", async () => {
     await writeFile(join(cwd, "q", "bob.sig"), sshSignerOf("bob").sign(formatStatement(quarter)));
     const { code, text } = await runThsm(["ceremony", "submit", "q", "--veto"], { cwd, env });
     expect(text).to.include("q has no veto");

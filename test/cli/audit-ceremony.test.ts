@@ -102,7 +102,7 @@ describe("thsm ceremony audit", function () {
       command.path(out),
       ...(file ? ["--skr", command.path("skr")] : []),
     ];
-    const outcome = await command.thsm("ceremony", id.slice(0, 12), ...flags);
+    const outcome = await command.run("ceremony", "audit", id.slice(0, 12), ...flags);
     expect(outcome.code, outcome.text).to.equal(code);
     return outcome.text;
   }

@@ -30,9 +30,13 @@ export class AuditCommand {
   }
 
   /** `thsm audit <words>` on the export. */
-  async thsm(...words: readonly string[]): Promise<Outcome> {
+  thsm(...words: readonly string[]): Promise<Outcome> {
+    return this.run("audit", ...words);
+  }
+
+  async run(...words: readonly string[]): Promise<Outcome> {
     const source = ["--as", this.path("auditor.toml"), "--offline", this.path("export")];
-    return await runThsm(["audit", ...words, ...source]);
+    return await runThsm([...words, ...source]);
   }
 
   async close(): Promise<void> {
