@@ -41,6 +41,11 @@ describe("the monitor behind the dashboard and its metrics", () => {
     expect(monitor.isDue).to.equal(true);
   });
 
+  it("lets the page be stale after 15 s, as the manual says", async () => {
+    await monitor.update();
+    expect(monitor.page()).to.include('data-fresh="15000"');
+  });
+
   it("keeps an audit's findings while the archive is audited again", async () => {
     for (const audit of [{ findings: 2, time: new Date(7000).toISOString() }, undefined]) {
       next = { ...next, audit };

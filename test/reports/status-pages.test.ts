@@ -139,6 +139,14 @@ describe("the warnings of thsm status and the dashboard", () => {
     expect(tones).to.deep.equal(["", "warn", "bad"]);
   });
 
+  it("show the latency, or why there is none", () => {
+    const status = statusWith();
+    const nodes = status.nodes.map(({ latencyMs: _, ...node }) => node);
+    expect(pageOf(status)).to.include("Latency</dt><dd>33 ms");
+    expect(pageOf({ ...status, nodes })).to.include("operators see it only in clients");
+    expect(pageOf({ ...status, nodes, role: "auditor" })).to.include("no recent answer");
+  });
+
   it("escape all names and texts", () => {
     const evil = '"><img>\u001B[2J';
     const status = {

@@ -15,7 +15,8 @@ const viewedPauseMs = 1000;
 const idlePauseMs = 15_000;
 /** An open page asks every second. */
 const viewedMs = 5000;
-const liveMs = 2 * idlePauseMs;
+/** An open page is stale after so long without an update. */
+const liveMs = 15_000;
 /** An older result is withdrawn from the metrics, because a check hangs. */
 export const staleMs = 90_000;
 

@@ -9,6 +9,7 @@ import { hourMs } from "../../util/durations.js";
 import { bar, columnChart, type Column } from "../html/charts.js";
 import { count, counted, day, duration, minute, percent } from "../format.js";
 import { untrusted, markup, tag, type Content, type Html } from "../html/markup.js";
+import { keep, quiet, section, tile, when } from "../html/parts.js";
 import { exposureLines } from "../key/attributes.js";
 import { type Report, keyIn } from "./report.js";
 import { table } from "../html/table.js";
@@ -24,10 +25,6 @@ ${tile("Failed requests", count(failed), open === 0 ? "all others have a result"
 ${tile("Keys that signed", count(keys.filter((one) => one.signatures > 0).length), `of ${counted(keys.length, "key")}`)}
 ${latency.count === 0 ? "" : tile("Median time to sign", duration(latency.percentileMs(0.5)), `99 % within ${duration(latency.percentileMs(0.99))}`)}
 </dl>`;
-}
-
-function tile(name: string, value: string, more: string): Html {
-  return markup`<div><dt>${name}</dt><dd>${value} <small>${more}</small></dd></div>`;
 }
 
 export function latencySection({ statistics: { latency, hours, attempts } }: Report): Html {
@@ -62,7 +59,7 @@ ${columnChart({
     ["Requests", ...parts.map((part) => `#${100 * part} %`), "#Maximum"],
     [
       [
-        count(latency.count),
+        latency.count,
         ...parts.map((part) => duration(latency.percentileMs(part))),
         duration(latency.longestMs),
       ],
@@ -71,9 +68,7 @@ ${columnChart({
 ${table(
   "Attempts per request. A client makes a further attempt when it needs more nodes.",
   ["Attempts", "#Requests"],
-  [...attempts]
-    .toSorted(([one], [other]) => one - other)
-    .map(([tries, many]) => [tries, count(many)]),
+  [...attempts].toSorted(([one], [other]) => one - other),
 )}</section>`;
 }
 
@@ -95,32 +90,35 @@ export function nodesSection({
     if (asked > 0 && answered === 0) return tag("warn", "! silent");
     return tag("good", "✓ no problems");
   };
-  return markup`<section><h2>Nodes</h2>
-${table(
-  "Contribution of each node. A signature needs the shares of only k nodes.",
-  [
-    "Node",
-    "Status",
-    "#Signatures with its share",
-    "Relative",
-    "#Asked",
-    "#Answered",
-    "#Unanswered",
-    "#Refused",
-    "#Starts",
-  ],
-  nodes.map((one) => [
-    untrusted(one.node),
-    statusOf(one),
-    count(one.combined),
-    bar(one.combined, most),
-    count(one.asked),
-    percent(one.answered, one.asked),
-    count(one.asked - one.answered),
-    count(one.refused),
-    count(one.starts),
-  ]),
-)}</section>`;
+  return section(
+    "nodes",
+    "Nodes",
+    table(
+      "Contribution of each node. A signature needs the shares of only k nodes.",
+      [
+        "Node",
+        "Status",
+        "#Signatures with its share",
+        "Relative",
+        "#Asked",
+        "#Answered",
+        "#Unanswered",
+        "#Refused",
+        "#Starts",
+      ],
+      nodes.map((one) => [
+        one.node,
+        statusOf(one),
+        one.combined,
+        bar(one.combined, most),
+        one.asked,
+        percent(one.answered, one.asked),
+        one.asked - one.answered,
+        one.refused,
+        one.starts,
+      ]),
+    ),
+  );
 }
 
 /** An algorithm from a later release is shown by its recorded name. */
@@ -143,51 +141,60 @@ export function keysSection(report: Report): Html {
     namers.size === 0
       ? ""
       : ` The zones, roles and key tags are as reported by ${[...namers].join(", ")}. The audit does not verify them.`;
-  return markup`<section><h2>Keys</h2>
-${table(
-  `Signatures by key.${source}`,
-  ["Key", "Token", "Algorithm", "#Signatures", "Relative", "#Failed"],
-  all.map((one) => [
-    keyIn(report, one),
-    untrusted(one.token),
-    markup`${untrusted(kindOf(one))}, <span class="keep">${one.threshold} of ${one.parties.length}</span>`,
-    count(one.signatures),
-    bar(one.signatures, most),
-    count(one.failed),
-  ]),
-)}
-${table(
-  "Machines that have held each whole key. Custodians can also open a backup without leaving a record.",
-  ["Key", "Occasions"],
-  all.flatMap(({ key, label }) => {
-    const exposures = byKey[key];
-    if (exposures === undefined) return [];
-    const occasions = untrusted(exposureLines({ exposures }).join("; "));
-    return [[keyIn(report, { key, label }), occasions]];
-  }),
-)}
-</section>`;
+  return section("keys", "Keys", [
+    table(
+      `Signatures by key.${source}`,
+      ["Key", "Token", "Algorithm", "#Signatures", "Relative", "#Failed"],
+      all.map((one) => [
+        keyIn(report, one),
+        one.token,
+        [untrusted(kindOf(one)), ", ", keep(`${one.threshold} of ${one.parties.length}`)],
+        one.signatures,
+        bar(one.signatures, most),
+        one.failed,
+      ]),
+    ),
+    table(
+      "Machines that have held each whole key. Custodians can also open a backup without leaving a record.",
+      ["Key", "Occasions"],
+      all.flatMap(({ key, label }) => {
+        const exposures = byKey[key];
+        if (exposures === undefined) return [];
+        return [[keyIn(report, { key, label }), exposureLines({ exposures }).join("; ")]];
+      }),
+    ),
+  ]);
 }
 
 export function livesSection(report: Report): Html {
   const all = report.statistics.keys.values();
-  if (all.length === 0) return markup``;
-  return markup`<section><h2>Life cycle of the keys</h2>
-${table(
-  "The time of each step, its entry in the stream THSM_KEY, and the member",
-  ["Key", "Label", "Proposed", "Activated", "Relabelled", "Destroyed or abandoned", "Erased by"],
-  all.map((one) => [
-    keyIn(report, one),
-    markup`<code class="hash">${untrusted(one.label)}</code>`,
-    step(one, "proposed"),
-    step(one, "activated"),
-    step(one, "relabelled"),
-    [step(one, "destroyed"), step(one, "abandoned")],
-    one.life.get("erased") === undefined
-      ? ""
-      : `${one.life.get("erased")?.by.size} of ${one.parties.length}`,
-  ]),
-)}</section>`;
+  return section(
+    "lives",
+    "Life cycle of the keys",
+    table(
+      "The time of each step, its entry in the stream THSM_KEY, and the member",
+      [
+        "Key",
+        "Label",
+        "Proposed",
+        "Activated",
+        "Relabelled",
+        "Destroyed or abandoned",
+        "Erased by",
+      ],
+      all.map((one) => [
+        keyIn(report, one),
+        markup`<code class="hash">${untrusted(one.label)}</code>`,
+        step(one, "proposed"),
+        step(one, "activated"),
+        step(one, "relabelled"),
+        [step(one, "destroyed"), step(one, "abandoned")],
+        one.life.get("erased") === undefined
+          ? ""
+          : `${one.life.get("erased")?.by.size} of ${one.parties.length}`,
+      ]),
+    ),
+  );
 }
 
 function step(
@@ -197,7 +204,7 @@ function step(
   const found = life.get(type);
   if (found === undefined) return "";
   const { by, time, seq } = found;
-  return markup`<span class="keep">${minute(time)}</span> <span class="quiet">entry ${seq}, ${untrusted([...by].join(", "))}</span> `;
+  return [when(time), quiet([` entry ${seq}, `, untrusted([...by].join(", ")), " "])];
 }
 
 export function usersSection({ statistics: { applications } }: Report): Html {
@@ -207,20 +214,23 @@ export function usersSection({ statistics: { applications } }: Report): Html {
     applications.left === 0
       ? ""
       : ` Not listed: ${counted(applications.left, "session")} of other applications.`;
-  return markup`<section><h2>Applications</h2>
-${table(
-  `Requests by application. Client names are verified; application names are self-reported.${left}`,
-  ["Application", "Client", "#Sessions", "#Requests", "#Signatures", "Relative", "#Failed"],
-  all.map((one) => [
-    untrusted(one.application),
-    untrusted(one.client),
-    count(one.sessions),
-    count(one.requests),
-    count(one.signatures),
-    bar(one.signatures, most),
-    count(one.failed),
-  ]),
-)}</section>`;
+  return section(
+    "applications",
+    "Applications",
+    table(
+      `Requests by application. Client names are verified; application names are self-reported.${left}`,
+      ["Application", "Client", "#Sessions", "#Requests", "#Signatures", "Relative", "#Failed"],
+      all.map((one) => [
+        one.application,
+        one.client,
+        one.sessions,
+        one.requests,
+        one.signatures,
+        bar(one.signatures, most),
+        one.failed,
+      ]),
+    ),
+  );
 }
 
 const widthsInHours = [1, 3, 6, 12, 24, 168, 720, 8760];

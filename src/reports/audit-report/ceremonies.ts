@@ -1,7 +1,7 @@
 /** @module The transcripts of guards and ceremonies, each of which begins a printed page. */
 import type { Transcript } from "../../audit/index.js";
 import { count } from "../format.js";
-import { markup, untrusted, type Html } from "../html/markup.js";
+import { markup, type Html } from "../html/markup.js";
 import type { Report } from "./report.js";
 import { table } from "../html/table.js";
 import { evidenceOf, factsOf, rrsigRows, rrsigTitles, titleOf } from "../transcript-text.js";
@@ -22,16 +22,12 @@ function page(transcript: Transcript): Html {
   const { files, commands } = evidenceOf(transcript);
   const more = omitted === 0 ? "" : ` ${count(omitted)} more are not listed.`;
   return markup`<section class="transcript"><h2>${titleOf(transcript)}</h2>
-${table("The statement according to the audit log.", ["Item", "Value"], cellsOf(factsOf(transcript)))}
-${table(`The RRSIGs of its RRsets, among the requests that this report covers.${more}`, rrsigTitles, cellsOf(rrsigRows(transcript)))}
+${table("The statement according to the audit log.", ["Item", "Value"], factsOf(transcript))}
+${table(`The RRSIGs of its RRsets, among the requests that this report covers.${more}`, rrsigTitles, rrsigRows(transcript))}
 <p><code>thsm ceremony audit ${id.slice(0, 12)} --out DIR</code> writes the files below. These commands verify them:</p>
 ${preformatted(commands.join("\n"))}
 ${[...files].map(([name, text]) => markup`<details${name === "statement.txt" ? markup` open` : ""}><summary>${name}</summary>${preformatted(text)}</details>`)}</section>
 `;
-}
-
-function cellsOf(rows: readonly string[][]): Html[][] {
-  return rows.map((row) => row.map(untrusted));
 }
 
 /** `markup` would show a line break in a value as a code point. */

@@ -3,9 +3,10 @@
  *
  * @module
  */
-import { adviceFor, severities, type Finding, type FindingCode } from "../../audit/index.js";
+import { adviceFor, severities, type FindingCode } from "../../audit/index.js";
 import { count, counted } from "../format.js";
-import { untrusted, markup, type Content, type Html } from "../html/markup.js";
+import { markup, type Content, type Html } from "../html/markup.js";
+import { code, verdictBox } from "../html/parts.js";
 import type { Report } from "./report.js";
 import { table } from "../html/table.js";
 
@@ -29,19 +30,19 @@ export function verdict({ summary, statistics, isRecombined }: Report): Html {
           `${counted(summary.notJudged, "check")} that need the exports of earlier rotations, or the archive, or evicted entries`,
         ]),
   ];
-  return markup`<section class="verdict ${isClean ? "good" : "bad"}" aria-label="Verdict">
-<span class="sign" aria-hidden="true">${isClean ? "✓" : "✗"}</span>
-<div><strong>${title}</strong>
-<p>The audit checked ${counted(statistics.signatures, "signature")}, the records of who requested them and which nodes took part, and the history of each key.${made}</p>
-${left.length === 0 ? "" : markup`<p>Not verified: ${left.join(", ")}.</p>`}</div>
-</section>`;
+  return verdictBox(
+    isClean ? "good" : "bad",
+    title,
+    `The audit checked ${counted(statistics.signatures, "signature")}, the records of who requested them and which nodes took part, and the history of each key.${made}`,
+    left.length === 0 ? "" : `Not verified: ${left.join(", ")}.`,
+  );
 }
 
 export function findingsSection({ summary, findings }: Report, severity: "finding" | "note"): Html {
   const kinds = Object.keys(severities)
     .filter(isCode)
-    .map((code): [FindingCode, number] => [code, summary.byCode[code] ?? 0])
-    .filter(([code, many]) => many > 0 && severities[code] === severity);
+    .map((kind): [FindingCode, number] => [kind, summary.byCode[kind] ?? 0])
+    .filter(([kind, many]) => many > 0 && severities[kind] === severity);
   if (kinds.length === 0) return markup``;
   const listed = findings.filter((one) => one.severity === severity);
   const all = kinds.reduce((sum, [, many]) => sum + many, 0);
@@ -54,26 +55,20 @@ ${table(
   [what, "#Count", "Meaning", "What to do"],
   kinds
     .toSorted(([, one], [, other]) => other - one)
-    .map(([code, many]) => {
-      const { meaning, advice } = adviceFor[code];
-      return [markup`<code>${code}</code>`, count(many), withCode(meaning), withCode(advice)];
+    .map(([kind, many]) => {
+      const { meaning, advice } = adviceFor[kind];
+      return [code(kind), many, withCode(meaning), withCode(advice)];
     }),
 )}${table(
     all > listed.length ? `The first ${listed.length} of ${count(all)}` : `All ${severity}s`,
     ["Stream and entries", "Description", "Code"],
-    listed.map((one) => [where(one), untrusted(one.text), markup`<code>${one.code}</code>`]),
+    listed.map((one) => [code(`${one.stream} ${one.seq.join(", ")}`), one.text, code(one.code)]),
   )}</section>`;
 }
 
 /** The advice marks commands and names with backticks. */
 function withCode(text: string): Content {
-  return text
-    .split("`")
-    .map((part, index) => (index % 2 === 0 ? part : markup`<code>${part}</code>`));
-}
-
-function where({ stream, seq }: Finding): Html {
-  return markup`<code>${stream} ${seq.join(", ")}</code>`;
+  return text.split("`").map((part, index) => (index % 2 === 0 ? part : code(part)));
 }
 
 function isCode(text: string): text is FindingCode {

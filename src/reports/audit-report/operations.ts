@@ -1,7 +1,8 @@
 /** @module The tables of imports, backups, redeals, restores and destructions. */
 import type { KeyOperation } from "../../audit/index.js";
-import { count, counted, minute } from "../format.js";
-import { untrusted, markup, type Content, type Html } from "../html/markup.js";
+import { count, counted } from "../format.js";
+import { markup, type Content, type Html } from "../html/markup.js";
+import { code, section, when } from "../html/parts.js";
 import { type Report, keyIn } from "./report.js";
 import { table } from "../html/table.js";
 
@@ -55,11 +56,14 @@ export function operationsSection(report: Report): Html {
   const rows = table(
     `All operations in the audit log, newest first. “Entry” is the position in the stream THSM_KEY.${more}`,
     [...titles, "Details", "#Entry"],
-    newestFirst.map((one) => cellsOf(report, one).concat([untrusted(one.text), one.seq])),
+    newestFirst.map((one) => cellsOf(report, one).concat([one.text, code(one.seq)])),
   );
-  const none = markup`<p>No key was imported, backed up, redealt, restored or destroyed.</p>`;
-  return markup`<section><h2>Key operations</h2>
-${operations.length === 0 ? none : rows}</section>`;
+  return section(
+    "operations",
+    "Key operations",
+    rows,
+    "No key was imported, backed up, redealt, restored or destroyed.",
+  );
 }
 
 const titles = ["Time", "Operation", "Key", "Client", "Approved by"];
@@ -67,10 +71,10 @@ const titles = ["Time", "Operation", "Key", "Client", "Approved by"];
 function cellsOf(report: Report, operation: KeyOperation): Content[] {
   const { time, kind, client, approvedBy } = operation;
   return [
-    markup`<span class="keep">${minute(time)}</span>`,
+    when(time),
     markup`<strong class="keep">${kind}</strong>`,
     keyIn(report, operation),
-    untrusted(client),
-    approvedBy.length === 0 ? "–" : untrusted(approvedBy.join(", ")),
+    client,
+    approvedBy.join(", ") || "–",
   ];
 }

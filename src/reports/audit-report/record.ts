@@ -6,7 +6,8 @@
 import { keptStreams } from "../../audit/index.js";
 import { sparkline } from "../html/charts.js";
 import { bytes, count, counted, minute } from "../format.js";
-import { untrusted, markup, type Html } from "../html/markup.js";
+import { markup, type Content, type Html } from "../html/markup.js";
+import { code, section } from "../html/parts.js";
 import type { Report } from "./report.js";
 import { table } from "../html/table.js";
 
@@ -19,24 +20,24 @@ export function failuresSection({ statistics }: Report): Html {
       blames
         .values()
         .map((one) => [
-          untrusted(one.node),
+          one.node,
           one.verdict,
           one.code,
-          count(one.count),
-          untrusted(one.client),
-          untrusted(one.text),
-          markup`<code>${one.first === one.last ? one.first : `${one.first}…${one.last}`}</code>`,
+          one.count,
+          one.client,
+          one.text,
+          code(one.first === one.last ? one.first : `${one.first}…${one.last}`),
         ]),
     ),
     table(
       "Nodes cleared by an operator. The entries are in the stream THSM_AUDIT.",
       ["Node", "Operator", "Time", "Reason", "Entry"],
       clearings.map(({ node, operator, time, reason, seq }) => [
-        untrusted(node),
-        untrusted(operator),
+        node,
+        operator,
         minute(time),
-        untrusted(reason ?? ""),
-        markup`<code>${seq}</code>`,
+        reason,
+        code(seq),
       ]),
     ),
     table(
@@ -50,43 +51,41 @@ export function failuresSection({ statistics }: Report): Html {
       codes(failures),
     ),
   ];
-  const isEmpty = parts.every((part) => String(part) === "");
-  return markup`<section><h2>Misbehaviour, refusals and failures</h2>
-${isEmpty ? markup`<p>No node was reported, and no request was refused or failed.</p>` : parts}</section>`;
+  return section(
+    "failures",
+    "Misbehaviour, refusals and failures",
+    parts,
+    "No node was reported, and no request was refused or failed.",
+  );
 }
 
-function codes(tally: Report["statistics"]["refusals"]): Html[][] {
-  return tally
-    .values()
-    .map(({ code, by, count: many, text, seq }) => [
-      markup`<code>${code}</code>`,
-      untrusted(by),
-      markup`${count(many)}`,
-      untrusted(text),
-      markup`<code>${seq}</code>`,
-    ]);
+function codes(tally: Report["statistics"]["refusals"]): Content[][] {
+  return tally.values().map((one) => [code(one.code), one.by, one.count, one.text, code(one.seq)]);
 }
 
 export function streamsSection({ summary, statistics }: Report): Html {
   const hours = statistics.hours.values().toSorted((one, other) => one.startMs - other.startMs);
-  return markup`<section><h2>Streams</h2>
-${table(
-  "Growth of the audit log, by the NATS server's clock. Sizes count message payloads only.",
-  ["Stream", "#Messages", "#Entries", "#Size", "#Per message", "Growth"],
-  keptStreams.map((stream) => {
-    const { messages, first, last } = summary.streams[stream];
-    let sum = 0;
-    const grown = hours.map((hour) => (sum += hour.bytes[stream]));
-    return [
-      markup`<code>${stream}</code>`,
-      count(messages),
-      `${first}–${last}`,
-      bytes(sum),
-      messages === 0 ? "" : bytes(Math.round(sum / messages)),
-      sparkline(sample([0, ...grown])),
-    ];
-  }),
-)}</section>`;
+  return section(
+    "streams",
+    "Streams",
+    table(
+      "Growth of the audit log, by the NATS server's clock. Sizes count message payloads only.",
+      ["Stream", "#Messages", "#Entries", "#Size", "#Per message", "Growth"],
+      keptStreams.map((stream) => {
+        const { messages, first, last } = summary.streams[stream];
+        let sum = 0;
+        const grown = hours.map((hour) => (sum += hour.bytes[stream]));
+        return [
+          code(stream),
+          messages,
+          `${first}–${last}`,
+          bytes(sum),
+          messages === 0 ? "" : bytes(Math.round(sum / messages)),
+          sparkline(sample([0, ...grown])),
+        ];
+      }),
+    ),
+  );
 }
 
 /** Returns at most 200 evenly spaced values, including the last. */
@@ -116,10 +115,6 @@ It cannot detect a signature that k colluding nodes produced without recording i
 ${table(
   "Head of each node's hash chain. Save these hashes: the audit log must still contain them later.",
   ["Node", "#Messages", "Hash of the newest message"],
-  chainHeads.map(({ node, n, hash }) => [
-    untrusted(node),
-    count(n),
-    markup`<code class="hash">${hash}</code>`,
-  ]),
+  chainHeads.map(({ node, n, hash }) => [node, n, markup`<code class="hash">${hash}</code>`]),
 )}</section>`;
 }

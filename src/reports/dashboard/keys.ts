@@ -2,7 +2,8 @@
 import type { KeyMargin } from "../../client/index.js";
 import { groupKeys, keyText, titleOf } from "../../util/key-groups.js";
 import { count, counted, day, shortened } from "../format.js";
-import { markup, untrusted, type Content, type Html } from "../html/markup.js";
+import { markup, tag, untrusted, type Content, type Html } from "../html/markup.js";
+import { items, quiet, section } from "../html/parts.js";
 import { table } from "../html/table.js";
 import { isBackedUp, isLoss, signersOf } from "../../diagnosis/index.js";
 
@@ -32,57 +33,54 @@ export function keysSection(margins: readonly KeyMargin[]): Html {
             backupCopies?.length === 0,
           ]),
   );
-  const rows = groups.flatMap(([, keys], index) =>
-    keys.slice(0, 1).map((first) => rowOf(first, keys, index)),
-  );
+  const rows = groups.flatMap(([, keys]) => keys.slice(0, 1).map((first) => rowOf(first, keys)));
   const caption =
     "The weakest first. A node that is down still has its share. A lost share is gone, for example with its disk.";
-  return markup`<section id="keys"><h2>Keys</h2>
-${rows.length === 0 ? markup`<p>There are no active keys.</p>` : table(caption, ["Key", "Nodes", "#Needed", "#May be down", "#May be lost", "Last backup"], rows)}</section>`;
+  const titles = ["Key", "Nodes", "#Needed", "#May be down", "#May be lost", "Last backup"];
+  return section("keys", "Keys", table(caption, titles, rows), "There are no active keys.");
 }
 
-function rowOf(first: KeyMargin, keys: readonly KeyMargin[], index: number): Content[] {
+function rowOf(first: KeyMargin, keys: readonly KeyMargin[]): Content[] {
   const { usable, lacking, threshold, spare, spareShares, hasBackup } = first;
   const holders = [...usable.map((node) => ({ node, cause: undefined })), ...lacking];
   const nodes = holders
     .toSorted((a, b) => order.compare(a.node, b.node))
-    .map(({ node, cause }) =>
+    .map(({ node, cause }) => [
       cause === undefined
-        ? markup`<span class="tag good">✓ ${node}</span> `
-        : markup`<span class="tag ${isLoss(cause) ? "bad" : "warn"}">✕ ${node}${cause === "unavailable" ? "" : `: ${cause}`}</span> `,
-    );
+        ? tag("good", `✓ ${node}`)
+        : tag(
+            isLoss(cause) ? "bad" : "warn",
+            `✕ ${node}${cause === "unavailable" ? "" : `: ${cause}`}`,
+          ),
+      " ",
+    ]);
   const [oldest, ...later] = new Set(
     keys.flatMap(({ backupTime }) => (backupTime ? day(backupTime) : [])).toSorted(),
   );
   const backup = isBackedUp(first)
     ? [oldest ?? "yes", ...later.slice(-1)].join(" to ")
-    : markup`<span class="tag bad">✕ missing</span>`;
+    : tag("bad", "✕ missing");
   return [
     keys.length === 1
       ? markup`${untrusted(shortened(titleOf(first) ?? ""))} <code class="quiet">${first.keyId.slice(0, 8)}</code>`
-      : listOf(keys, index),
+      : listOf(first, keys),
     nodes,
     threshold,
     reserve(spare, signersOf(first).length < threshold ? "cannot sign" : "signs from memory"),
     reserve(spareShares, "needs a restore"),
-    hasBackup ? backup : markup`<span class="quiet">none</span>`,
+    hasBackup ? backup : quiet("none"),
   ];
 }
 
-function listOf(keys: readonly KeyMargin[], index: number): Html {
-  const items = keys.slice(0, mostListed).map((key) => markup`<li>${untrusted(keyText(key))}</li>`);
-  const more =
-    keys.length > mostListed ? markup`<li>and ${count(keys.length - mostListed)} more</li>` : "";
-  // During an outage, the affected zones must be visible at once.
-  const [id, open] = keys.some(({ spare }) => spare < 0)
-    ? ["failing", markup` open`]
-    : ["working", ""];
-  return markup`<details id="${id}-${index}"${open}><summary>${counted(keys.length, "key")}</summary><ul>${items}${more}</ul></details>`;
+function listOf({ keyId, spare }: KeyMargin, keys: readonly KeyMargin[]): Html {
+  const names = keys.slice(0, mostListed).map((key) => untrusted(keyText(key)));
+  const more = keys.length > mostListed ? [`and ${count(keys.length - mostListed)} more`] : [];
+  // During an outage, the affected zones must be visible at once. The script opens a list when its class changes.
+  const open = spare < 0 ? markup` class="failing" open` : "";
+  return markup`<details id="keys-${keyId}"${open}><summary>${counted(keys.length, "key")}</summary>${items([...names, ...more])}</details>`;
 }
 
 function reserve(spare: number, otherwise: string): Content {
   if (spare > 0) return spare;
-  return spare === 0
-    ? markup`<span class="tag warn">none</span>`
-    : markup`<span class="tag bad">${otherwise}</span>`;
+  return spare === 0 ? tag("warn", "none") : tag("bad", otherwise);
 }

@@ -2,6 +2,7 @@
 import type { ClusterStatus } from "../../diagnosis/index.js";
 import { counted, duration, span } from "../format.js";
 import { markup, tag, untrusted, type Content, type Html } from "../html/markup.js";
+import { keep, quiet, section } from "../html/parts.js";
 import { table } from "../html/table.js";
 import { hostsOf, residentText, type Host, type Resident } from "../../diagnosis/cluster/hosts.js";
 import type { ProblemGroup } from "../../diagnosis/cluster/problems.js";
@@ -20,7 +21,7 @@ export function machinesSection(
     name,
     state,
     markup`<ul class="roles">${residents.map((one) => roleOf(one, nowMs))}</ul>`,
-    time && markup`<span class="keep">${span(nowMs - Date.parse(time))} ago</span>`,
+    time && keep(`${span(nowMs - Date.parse(time))} ago`),
     [...new Set(residents.flatMap((one) => one.figures?.software ?? one.software ?? []))].map(
       (version) => markup`<div class="keep quiet">${untrusted(version)}</div>`,
     ),
@@ -30,21 +31,28 @@ export function machinesSection(
   const rows = known.map((host) => {
     const [first] = host.residents;
     const group = groups.find((one) => one.host?.residents[0]?.name === first?.name);
-    return rowOf(untrusted(host.name ?? first?.name ?? ""), stateOf(host, group), host);
+    return rowOf(host.name ?? first?.name, stateOf(host, group), host);
   });
   const silent = unknown
     .flatMap((host) => host.residents)
     .filter(({ role }) => role !== "operator");
   if (silent.length > 0) {
     rows.push(
-      rowOf(markup`<span class="quiet">not reported</span>`, "", {
+      rowOf(quiet("not reported"), "", {
         residents: silent,
         time: undefined,
       }),
     );
   }
-  return markup`<section id="machines"><h2>Machines</h2>
-${table("Each host with the packages checks itself every 80 seconds.", ["Host", "State", "Roles", "Last report", "Version"], rows)}</section>`;
+  return section(
+    "machines",
+    "Machines",
+    table(
+      "Each host with the packages checks itself every 80 seconds.",
+      ["Host", "State", "Roles", "Last report", "Version"],
+      rows,
+    ),
+  );
 }
 
 function stateOf({ isDown, residents }: Host, group: ProblemGroup | undefined): Html {
@@ -72,5 +80,5 @@ function roleOf(resident: Resident, nowMs: number): Html {
   const name = untrusted(residentText(resident));
   if (isUp === false) return markup`<li class="down">${name} is down</li>`;
   const isFine = halted === undefined && (isUp === true || state === "reporting");
-  return markup`<li class="${isFine ? "up" : ""}">${name} <span class="quiet">${facts.join(", ")}</span></li>`;
+  return markup`<li class="${isFine ? "up" : ""}">${name} ${quiet(facts.join(", "))}</li>`;
 }

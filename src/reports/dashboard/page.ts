@@ -9,7 +9,8 @@ import {
 } from "../../diagnosis/index.js";
 import { sparkline } from "../html/charts.js";
 import { count, counted, duration } from "../format.js";
-import { Html, markup, untrusted, type Content, type Tone } from "../html/markup.js";
+import { Html, markup, untrusted, type Content } from "../html/markup.js";
+import { tile, verdictBox } from "../html/parts.js";
 import { problemsOf } from "../../diagnosis/cluster/problems.js";
 import { zoneStates, zoneSummaries } from "../status/zones.js";
 import { machinesSection } from "./machines.js";
@@ -64,11 +65,7 @@ export function renderDashboard(snapshot: Snapshot): string {
   const [words = "", ...details] = standing.summary.split("; ");
   const verdict = words.slice(0, 1) + words.slice(1).toLowerCase();
   const isDown = standing.signing === "fails" || standing.signing === "partly";
-  const [kind, sign] = isDown
-    ? ["bad", "✕"]
-    : standing.signing === "works" && findings.length === 0
-      ? ["good", "✓"]
-      : ["warn", "!"];
+  const isWell = standing.signing === "works" && findings.length === 0;
   const groups = problemsOf(findings, status);
   const causes = groups.flatMap(({ problems }) => problems).length;
   const title = `${verdict}${causes === 0 || isDown ? "" : `, ${counted(causes, "warning")}`}`;
@@ -82,8 +79,7 @@ export function renderDashboard(snapshot: Snapshot): string {
 <p class="quiet">${status && markup`Seen by ${status.role} ${untrusted(status.seenBy)}. `}Checked <span class="age">once</span>, at ${time}. All times are UTC.</p></header>
 <section class="stale verdict warn" role="alert"><span class="sign" aria-hidden="true">?</span><div><strong>This page is stale</strong>
 <p>Its last check was <span class="age"></span>, so it does not show whether signing works now. Run <code>thsm status</code>.</p></div></section>
-<section id="verdict" class="verdict ${kind}" aria-label="Verdict"><span class="sign" aria-hidden="true">${sign}</span>
-<div><strong>${title}</strong><p>${untrusted(details.join("; "))}</p></div></section>
+${verdictBox(isDown ? "bad" : isWell ? "good" : "warn", title, untrusted(details.join("; ")))}
 ${status && tiles(status, snapshot.samples)}
 <div class="${status && causes > 0 ? "columns" : ""}">${status && zonesSection(status, timeMs)}
 ${problemsSection(groups)}
@@ -99,16 +95,6 @@ ${status && markup`<div>${[keysSection(status.margins), machinesSection(status, 
 function withoutCode(finding: StatusFinding): StatusFinding {
   if (finding.code !== "guard-pending") return finding;
   return { ...finding, text: finding.text.replaceAll(/ \b[0-9a-f]{12}\b/g, "") };
-}
-
-function tile(
-  name: string,
-  value: Content,
-  remark: string,
-  tone?: Tone,
-  curve: readonly number[] = [],
-): Html {
-  return markup`<div class="${tone}"><dt>${name}</dt><dd>${value}<small>${remark}</small>${curve.length > 1 ? sparkline(curve) : ""}</dd></div>`;
 }
 
 function reserveTile(name: string, { present, total, spare }: Reserve): Html {
@@ -146,6 +132,11 @@ function tiles(status: ClusterStatus, samples: readonly Sample[]): Html {
   const { standing, margins, zones = [] } = status;
   const { rate, latencyMs } = sampleOf(status);
   const failing = margins.filter(({ spare }) => spare < 0).length;
+  // The other roles may not read the requests and their answers.
+  const whyNoLatency = ["client", "auditor"].includes(status.role)
+    ? "no recent answer is stored"
+    : `${status.role}s see it only in clients' machine reports`;
+  const curve = (values: number[]): Content => (values.length > 1 ? sparkline(values) : "");
   return markup`<dl class="tiles">${[
     zonesTile(zones, standing.signing === "works"),
     failing === 0
@@ -162,14 +153,14 @@ function tiles(status: ClusterStatus, samples: readonly Sample[]): Html {
       `${count(rate)}/s`,
       "on the busiest node",
       undefined,
-      samples.map((one) => one.rate),
+      curve(samples.map((one) => one.rate)),
     ),
     tile(
       "Latency",
-      latencyMs === undefined ? "–" : duration(latencyMs),
-      "of the latest answers",
+      latencyMs === undefined ? "unknown" : duration(latencyMs),
+      latencyMs === undefined ? whyNoLatency : "of the latest answers",
       undefined,
-      samples.flatMap((one) => one.latencyMs ?? []),
+      curve(samples.flatMap((one) => one.latencyMs ?? [])),
     ),
   ]}</dl>`;
 }

@@ -2,8 +2,9 @@
 import type { ClusterStatus, Deadline, WarningCode } from "../../diagnosis/index.js";
 import { dayMs } from "../../util/durations.js";
 import { keyText } from "../../util/key-groups.js";
-import { minute, span } from "../format.js";
-import { markup, tag, untrusted, type Html } from "../html/markup.js";
+import { span } from "../format.js";
+import { tag, untrusted, type Html } from "../html/markup.js";
+import { items, section, when } from "../html/parts.js";
 import { table } from "../html/table.js";
 
 const approvalCodes: ReadonlySet<WarningCode> = new Set([
@@ -34,15 +35,15 @@ export function deadlinesSection(status: ClusterStatus, nowMs: number): Html {
   const rows = deadlines.filter(isShown).map(({ kind, subject, time }) => {
     const leftMs = Date.parse(time) - nowMs;
     const left = leftMs < 0 ? tag("bad", `${span(-leftMs)} ago`) : span(leftMs);
-    return [
-      deadlineNames.get(kind) ?? kind,
-      untrusted(subject),
-      markup`<span class="keep">${minute(time)}</span>`,
-      left,
-    ];
+    return [deadlineNames.get(kind) ?? kind, subject, when(time), left];
   });
-  return markup`<section id="deadlines"><h2>Deadlines</h2>
-${rows.length === 0 ? markup`<p class="quiet">None is known.</p>` : table(`The ${mostPerKind} earliest of each kind.`, ["What", "Of", "When", "#Left"], rows)}</section>`;
+  const caption = `The ${mostPerKind} earliest of each kind.`;
+  return section(
+    "deadlines",
+    "Deadlines",
+    table(caption, ["What", "Of", "When", "#Left"], rows),
+    "None is known.",
+  );
 }
 
 export function approvalsSection({ proposals = [], findings }: ClusterStatus): Html {
@@ -50,17 +51,27 @@ export function approvalsSection({ proposals = [], findings }: ClusterStatus): H
     ...proposals,
     ...findings.flatMap(({ code, text }) => (approvalCodes.has(code) ? text : [])),
   ];
-  return markup`<section id="approvals"><h2>Pending approvals</h2>
-${pending.length === 0 ? markup`<p class="quiet">None.</p>` : markup`<ul>${pending.map((text) => markup`<li>${untrusted(text)}</li>`)}</ul>`}</section>`;
+  return section(
+    "approvals",
+    "Pending approvals",
+    pending.length === 0 ? "" : items(pending.map(untrusted)),
+  );
 }
 
 export function eventsSection({ events = [] }: ClusterStatus): Html {
   const rows = events.map(({ time, kind, keyId, text, ...names }) => [
-    markup`<span class="keep">${minute(time)}</span>`,
+    when(time),
     kind,
-    untrusted(keyId === undefined ? "" : keyText({ keyId, ...names })),
-    untrusted(text),
+    keyId && keyText({ keyId, ...names }),
+    text,
   ]);
-  return markup`<section id="events"><h2>Restores, destructions and roster changes</h2>
-${rows.length === 0 ? markup`<p class="quiet">None.</p>` : table("The newest first. The audit report lists all.", ["Time", "Event", "Key", "Details"], rows)}</section>`;
+  return section(
+    "events",
+    "Restores, destructions and roster changes",
+    table(
+      "The newest first. The audit report lists all.",
+      ["Time", "Event", "Key", "Details"],
+      rows,
+    ),
+  );
 }

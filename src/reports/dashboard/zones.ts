@@ -3,6 +3,7 @@ import type { ClusterStatus, ZoneStatus } from "../../diagnosis/index.js";
 import type { ZoneServer } from "../../diagnosis/zone-views.js";
 import { counted, minute, span } from "../format.js";
 import { markup, tag, untrusted, type Content, type Tone } from "../html/markup.js";
+import { folded, keep, section } from "../html/parts.js";
 import { table } from "../html/table.js";
 import { reasonIn, zoneStates, zoneSummaries, type ZoneSummary } from "../status/zones.js";
 
@@ -31,9 +32,22 @@ const mostShown = 10;
 export function zonesSection({ zones = [] }: ClusterStatus, nowMs: number): Content {
   const rows = zoneSummaries(zones).map((one) => rowOf(one, nowMs));
   const rest = rows.splice(mostShown);
-  return markup`<section id="zones"><h2>Zones</h2>
-${rows.length === 0 ? markup`<p class="quiet">No name server reports a zone.</p>` : table("Each check validates the apex and a sample of other RRsets. Faulty zones come first.", titles, rows)}
-${rest.length === 0 ? "" : markup`<details id="zones-more"><summary>${counted(rest.length, "further zone")}</summary>${table("The further zones.", titles, rest)}</details>`}</section>`;
+  const caption =
+    "Each check validates the apex and a sample of other RRsets. Faulty zones come first.";
+  const more =
+    rest.length === 0
+      ? ""
+      : folded(
+          "zones-more",
+          counted(rest.length, "further zone"),
+          table("The further zones.", titles, rest),
+        );
+  return section(
+    "zones",
+    "Zones",
+    [table(caption, titles, rows), more],
+    "No name server reports a zone.",
+  );
 }
 
 function rowOf({ overall, checks, servers }: ZoneSummary, nowMs: number): Content[] {
@@ -43,7 +57,7 @@ function rowOf({ overall, checks, servers }: ZoneSummary, nowMs: number): Conten
   const [expires] = checks.flatMap((one) => one.expires ?? []).toSorted();
   const tone = state === "valid" && text !== undefined ? "warn" : zoneTones[state];
   return [
-    markup`${untrusted(zone)} <small>${keys.map((key) => markup`<span class="keep">${untrusted(key)}</span> `)}</small>`,
+    markup`${untrusted(zone)} <small>${keys.map((key) => [keep(untrusted(key)), " "])}</small>`,
     markup`${tag(tone, zoneStates[state])} <small>${untrusted(reasonIn(text) ?? "")}</small>`,
     listOf(checks.map(signerOf)),
     listOf(servers.filter(({ kind }) => kind !== "parent").map(serverOf)),

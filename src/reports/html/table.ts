@@ -3,12 +3,16 @@
  *
  * @module
  */
-import { markup, type Content, type Html } from "./markup.js";
+import { count } from "../format.js";
+import { markup, untrusted, type Content, type Html } from "./markup.js";
 
 /** A column's title. A leading `#` marks a numeric column, which is right-aligned. */
 export type Title = string;
 
-/** The first cell of each row is its header. Renders nothing if there are no rows. */
+/**
+ * The first cell of each row is its header. Renders nothing if there are no rows.
+ * A cell that is a string counts as untrusted text, and a number gets thousands separators.
+ */
 export function table(
   caption: Content,
   titles: readonly Title[],
@@ -25,8 +29,13 @@ export function table(
 <tbody>
 ${rows.map(([head, ...cells]) => {
   const rest = cells.map(
-    (cell, column) => markup`<td${kind(column + 1)}${label(column + 1)}>${cell}</td>`,
+    (cell, column) => markup`<td${kind(column + 1)}${label(column + 1)}>${shown(cell)}</td>`,
   );
-  return markup`<tr><th scope="row"${label(0)}>${head}</th>${rest}</tr>\n`;
+  return markup`<tr><th scope="row"${label(0)}>${shown(head)}</th>${rest}</tr>\n`;
 })}</tbody></table></div>`;
+}
+
+function shown(cell: Content): Content {
+  if (typeof cell === "number") return count(cell);
+  return typeof cell === "string" && cell !== "" ? untrusted(cell) : cell;
 }

@@ -15,19 +15,25 @@ const label = '<img src="http://elsewhere.test/x" onerror=alert(1)>';
 describe("thsm dashboard", function () {
   this.timeout(180_000);
   const step = procedure();
-  let cluster: TestCluster, dashboard: ChildProcess, url: string;
+  let cluster: TestCluster, dashboard: ChildProcess, url: string, browser: Browser;
 
   before(async () => {
-    cluster = await TestCluster.start({ parties: 3, threshold: 2, daemon: false });
+    cluster = await TestCluster.start({ parties: 3, threshold: 2 });
     const client = await cluster.client();
     await client.generateKey({ token: "dns", label, algorithm: "ed25519" });
+    // With so many keys, the page folds them into a list.
+    for (let i = 0; i < 16; i++)
+      await client.generateKey({ token: "dns", label: `key${i}`, algorithm: "ed25519" });
     await client.close();
     const args = [thsmProgram, "--json", "dashboard", "--port", "0"];
     dashboard = cluster.adopt(spawn(process.execPath, args, { env: cluster.env }));
     const [line] = (await once(dashboard.stdout!, "data")) as [Buffer];
     ({ url } = JSON.parse(String(line)) as { url: string });
   });
-  after(() => cluster.close());
+  after(async () => {
+    await browser?.close();
+    await cluster.close();
+  });
 
   step("answers only HTTP read requests whose Host header names the loopback address", async () => {
     const statusOf = async (host: string, method = "GET"): Promise<number | undefined> => {
@@ -84,39 +90,72 @@ describe("thsm dashboard", function () {
       .and.not.include("<img");
   });
 
-  needs(need(chromium !== undefined, "Chromium")).using(step)(
-    "updates the page when a node dies, and shows when the page is stale",
-    async () => {
-      const browser = new Browser();
-      const sees = (selector: string, text: string): Promise<unknown> =>
-        eventually(text, async () => (await browser.text(selector)).includes(text), 60_000);
-      try {
-        await browser.open(url);
-        await sees("#verdict", "3 of 3 work, 1 may fail");
-        expect(await browser.text("#keys"))
-          .to.include(label)
-          .and.include("✓ n2");
-        await cluster.kill("n2");
-        await sees("#keys", "✕ n2");
-        expect(await browser.text("#machines")).to.include("node n2 is down");
-        expect(await browser.text("#verdict"))
-          .to.include("Signing works")
-          .and.include("none may fail");
-        await browser.send("Emulation.setDeviceMetricsOverride", {
-          width: 390,
-          height: 800,
-          deviceScaleFactor: 1,
-          mobile: false,
-        });
-        expect(await browser.evaluate("document.documentElement.scrollWidth")).to.equal(390);
-        expect(browser.complaints).to.deep.equal([]);
+  const inBrowser = needs(need(chromium !== undefined, "Chromium")).using(step);
+  const sees = (selector: string, text: string): Promise<unknown> =>
+    eventually(text, async () => (await browser.text(selector)).includes(text), 60_000);
+  const shownTime = 'document.querySelector("main").dataset.time';
+  const updated = async (): Promise<void> =>
+    await browser.until(`${shownTime} !== "${String(await browser.evaluate(shownTime))}"`);
+  const press = async (key: string, windowsVirtualKeyCode: number, text = ""): Promise<void> => {
+    for (const type of ["keyDown", "keyUp"])
+      await browser.send("Input.dispatchKeyEvent", { type, key, windowsVirtualKeyCode, text });
+  };
+  const isOnKeys = 'document.activeElement.matches("#keys summary")';
 
-        dashboard.kill("SIGKILL");
-        await browser.evaluate("{ const { now } = Date; Date.now = () => now() + 3600_000 }");
-        await sees("main", "This page is stale");
-      } finally {
-        await browser.close();
-      }
-    },
-  );
+  inBrowser("keeps the keyboard's focus and an open list across updates", async () => {
+    browser = new Browser();
+    await browser.open(url);
+    await sees("#verdict", "3 of 3 work, 1 may fail");
+    expect(await browser.text("#keys"))
+      .to.include("✓ n2")
+      .and.not.include(label);
+    await eventually("the focus on the list of keys", async () => {
+      await press("Tab", 9);
+      return (await browser.evaluate(isOnKeys)) === true;
+    });
+    await updated();
+    await press("Enter", 13, "\r");
+    await updated();
+    expect(await browser.text("#keys")).to.include(label);
+  });
+
+  inBrowser("updates the page when a node dies", async () => {
+    await cluster.kill("n2");
+    await sees("#keys", "✕ n2");
+    expect(await browser.text("#machines")).to.include("node n2 is down");
+    expect(await browser.text("#verdict"))
+      .to.include("Signing works")
+      .and.include("none may fail");
+    expect(await browser.text("#keys")).to.include(label);
+    expect(await browser.evaluate(isOnKeys)).to.equal(true);
+    const phone = { width: 390, height: 800, deviceScaleFactor: 1, mobile: false };
+    await browser.send("Emulation.setDeviceMetricsOverride", phone);
+    expect(await browser.evaluate("document.documentElement.scrollWidth")).to.equal(390);
+  });
+
+  inBrowser("shows an outage while text is selected, and keeps the selection", async () => {
+    await press("Enter", 13, "\r");
+    await browser.evaluate('getSelection().selectAllChildren(document.querySelector("h1 bdi"))');
+    expect(await browser.text("#keys")).to.not.include(label);
+    await cluster.kill("n3");
+    await sees("#verdict.bad", "No signing");
+    expect(await browser.evaluate("String(getSelection())")).to.equal(await browser.text("h1 bdi"));
+    // The keys that cannot sign unfold once, and the reader may fold them again.
+    await sees("#keys", label);
+    await browser.evaluate('document.querySelector("#keys details").open = false');
+    await updated();
+    expect(await browser.text("#keys")).to.not.include(label);
+    expect(browser.complaints).to.deep.equal([]);
+  });
+
+  inBrowser("declares the page stale after 15 s without an update", async () => {
+    expect(await browser.text("main")).to.not.include("This page is stale");
+    dashboard.kill("SIGKILL");
+    await eventually("a failed update", () => browser.complaints.length > 0);
+    // The clock then stands still. A slow check, as on a busy machine, extends the period.
+    await browser.evaluate(
+      "{ const ms = Date.now() + Number(facts.fresh) + 1; Date.now = () => ms }",
+    );
+    await sees("main", "This page is stale");
+  });
 });
