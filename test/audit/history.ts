@@ -68,7 +68,8 @@ export class HistoryBuilder {
   readonly streams: Streams = { THSM_KEY: [], THSM_REQ: [], THSM_SHARE: [], THSM_AUDIT: [] };
   readonly cluster: Cluster;
   readonly nodes: readonly string[];
-  readonly key = "0123456789abcdef0123456789abcdef";
+  /** The key that the next messages are about. */
+  key = "0123456789abcdef0123456789abcdef";
   readonly #identities = new Map<string, IdentityKey>();
   #dealt: TestKey;
   #signers: readonly ShareSigner[];

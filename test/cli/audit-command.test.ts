@@ -3,7 +3,7 @@ import { readFile, writeFile } from "node:fs/promises";
 import { expect } from "chai";
 import { HistoryBuilder, honestHistory } from "../audit/history.js";
 import { AuditCommand } from "./audit-command.js";
-import { busyHistory } from "./report-history.js";
+import { busyHistory, ksk, twoKeyHistory, zsk } from "./report-history.js";
 
 const signedZone = `example. 60 SOA ns.example. host.example. 1 1 1 1 1
 example. 60 RRSIG SOA 13 1 60 20300101000000 20200101000000 1 example. ${"A".repeat(86)}==
@@ -52,6 +52,28 @@ describe("thsm audit", function () {
     const none = await busy.thsm("report", "--html", page, "--since", "2001-01-01T00:00:00Z");
     expect(none.text).to.contain("wrote ");
     expect(await readFile(page, "utf8")).to.contain("--since 2001-01-01T00:00:00Z");
+  });
+
+  it("--key takes a label or a short id, and no label can divert it to another key", async () => {
+    const command = await AuditCommand.over(twoKeyHistory(ksk.slice(0, 8)));
+    try {
+      for (const [verb, name, expected, code] of [
+        ["report", "ksk", `"uses":[{"key":"${ksk}"`, 0],
+        ["report", zsk.slice(0, 12), `"uses":[{"key":"${zsk}"`, 0],
+        ["list", "ksk", ksk, 0],
+        ["verify", zsk.toUpperCase(), '"selected":3', 0],
+        ["verify", "ksk", '"selected":3', 0],
+        ["report", ksk.slice(0, 8), `${zsk},${ksk}`, 2],
+        ["report", "kks", "hasnokey", 2],
+        ["report", "", "hasnokey", 2],
+      ] as const) {
+        const outcome = await command.thsm(verb, "--json", "--key", name);
+        expect(outcome.text.replaceAll(/\s/g, ""), `${verb} ${name}`).to.include(expected);
+        expect(outcome.code).to.equal(code);
+      }
+    } finally {
+      await command.close();
+    }
   });
 
   it("calls no selection clean that matches nothing", async () => {

@@ -39,3 +39,23 @@ export function busyHistory(): HistoryBuilder {
   history.closeSession(other);
   return history;
 }
+
+export const ksk: string = "a1".repeat(16);
+export const zsk: string = "b2".repeat(16);
+
+/** knotd signs twice with the ZSK and once with the KSK. keymgr signs with the KSK, and idle with nothing. The KSK is then destroyed. */
+export function twoKeyHistory(zskLabel = "zsk"): HistoryBuilder {
+  const history = new HistoryBuilder();
+  const [knotd, keymgr, idle] = ["knotd 1", "keymgr 2", "idle 3"].map((name) =>
+    history.openSession("knot", "zones", name),
+  );
+  history.key = zsk;
+  history.makeKey(idle!, { label: zskLabel });
+  for (let i = 0; i < 2; i++) history.signed(knotd!);
+  history.key = ksk;
+  history.makeKey(idle!, { label: "ksk" });
+  for (const session of [knotd!, keymgr!]) history.signed(session);
+  history.clientKeyEvent("destroyed", {});
+  for (const session of [knotd!, keymgr!, idle!]) history.closeSession(session);
+  return history;
+}

@@ -166,7 +166,7 @@ describe("the parser of typed and pasted command-line input", function () {
   it("refuses an audit filter that can match nothing, so that the audit does not pass vacuously", async () => {
     await failure(() => scopeOf({ since: "2027-03-01", until: "2027-03-01" }), code);
     expect(parseKeyId(" AB".padEnd(33, "0"))).to.equal("ab".padEnd(32, "0"));
-    for (const command of ["verify", "tail"]) {
+    for (const command of ["journal", "tail"]) {
       const refused = await runThsm(["audit", command, "--key", "ksk"]);
       expect(refused.text).to.include("expected a key's whole id");
     }

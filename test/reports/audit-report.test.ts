@@ -12,7 +12,7 @@ import { idDigits } from "../../src/streams/channels/machine-report.js";
 import { memoryHistory } from "../audit/audited.js";
 import { HistoryBuilder } from "../audit/history.js";
 import { run } from "../support/run.js";
-import { busyHistory, hostile } from "../cli/report-history.js";
+import { busyHistory, hostile, ksk, twoKeyHistory, zsk } from "../cli/report-history.js";
 import { needs, need } from "../support/needs.js";
 import { chromium } from "../support/browser.js";
 
@@ -31,6 +31,13 @@ function unclosed(page: string): string[] {
     else if (open.pop() !== name) return [...open, `/${name}`];
   }
   return open;
+}
+
+/** The text of each row in a section's first table. */
+function rowsOf(page: string, id: string): string[] {
+  const [section = ""] = new RegExp(`id="${id}".*?</table>`, "s").exec(page) ?? [];
+  const rows = section.split("<tr>").slice(2);
+  return rows.map((row) => row.replaceAll(/(<[^>]*>|\s)+/g, " ").trim());
 }
 
 const phoneWidth = 360;
@@ -189,6 +196,55 @@ describe("thsm audit report", () => {
     const none = await pageOf(busyHistory(), { scope, asked: ["--since 2027-01-01"] });
     expect(none).to.include("--since 2027-01-01");
     expect(none).to.include("No node was reported");
+  }).timeout(60_000);
+
+  it("shows who signed with which key", async () => {
+    const times = "2026-03-01 12:00 2026-03-01 12:00";
+    expect(rowsOf(await pageOf(twoKeyHistory()), "uses")).to.have.members([
+      `ksk a1a1a1a1a1a1 knot knotd 1 1 0 ${times}`,
+      `ksk a1a1a1a1a1a1 knot keymgr 1 1 0 ${times}`,
+      `zsk b2b2b2b2b2b2 knot knotd 2 2 0 ${times}`,
+    ]);
+  }).timeout(60_000);
+
+  it("has nothing of other keys or their sessions, if the scope names a key", async () => {
+    const { streams, cluster } = twoKeyHistory();
+    const report = await collectReport(memoryHistory(streams), cluster, { scope: { key: zsk } });
+    // Both keys of this history have the same public key, so the second counts as a restore of the first.
+    expect(report.operations.map(({ kind, key }) => [kind, key])).to.deep.equal([["restore", ksk]]);
+    const rest = { ...report, operations: [] };
+    for (const text of [renderPage(rest), JSON.stringify(rest)])
+      expect(text).to.not.match(new RegExp(`${ksk.slice(0, 8)}|keymgr|idle`));
+    expect(rowsOf(renderPage(report), "applications")).to.deep.equal(["knotd knot 1 2 2 0"]);
+    expect(report.statistics).to.include({ signatures: 2, tests: 1 });
+  }).timeout(60_000);
+
+  it("marks each check that has failed, and passes none that is acknowledged or incomplete", async () => {
+    const outcomes = (text: string): string =>
+      rowsOf(text, "checks")
+        .map((row) => row.split(" ")[1])
+        .join(" ");
+    expect(outcomes(clean)).to.equal("passed passed passed passed passed passed");
+    const history = twoKeyHistory();
+    history.streams.THSM_SHARE.splice(3, 1);
+    const report = await collectReport(memoryHistory(history.streams), history.cluster);
+    expect(rowsOf(renderPage(report), "checks")[1]).to.match(
+      /^✕ failed .* no gaps.* AUDIT_SEQUENCE_GAP$/,
+    );
+    const none = { finding: new Set(""), note: new Set(""), acknowledged: new Set("") };
+    for (const [kind, code, expected] of [
+      ["finding", "BAD_SIGNATURE", "failed passed passed passed passed passed"],
+      ["acknowledged", "EVICTED", "passed acknowledged passed passed passed passed"],
+      ["note", "TRIMMED", "passed incomplete passed passed passed passed"],
+      ["finding", "CHAIN_FORK", "passed passed failed passed passed passed"],
+      ["finding", "KEY_UNTESTED", "passed passed passed failed passed passed"],
+      ["finding", "RESULT_WRONG_SIGNATURE", "passed passed passed passed failed passed"],
+      ["finding", "OF_A_LATER_RELEASE", "passed passed passed passed passed failed"],
+      ["note", "SESSION_OPEN", "passed passed passed passed passed passed"],
+    ] as const) {
+      const codes = { ...none, [kind]: new Set([`AUDIT_${code}`]) };
+      expect(outcomes(renderPage({ ...report, codes })), code).to.equal(expected);
+    }
   }).timeout(60_000);
 
   it("is well-formed HTML, and escapes untrusted text", () => {

@@ -34,11 +34,13 @@ export interface KeyOperation {
   readonly approvedBy: readonly string[];
   /** Set for a redeal in which nodes gave their shares to the client. */
   readonly hadDealer?: true;
+  /** Set for a restore under a new id: the first id of the same key. */
+  readonly formerKey?: string;
   readonly text: string;
 }
 
 type Origin = Pick<KeyOperation, "client" | "time" | "seq">;
-type Described = Pick<KeyOperation, "kind" | "hadDealer" | "text"> & {
+type Described = Pick<KeyOperation, "kind" | "hadDealer" | "formerKey" | "text"> & {
   readonly approvedBy?: readonly string[];
 };
 
@@ -129,7 +131,7 @@ function describeOrigin(record: KeyRecord, firstKeyIds: Map<string, string>): En
   const earlier = firstKeyIds.get(publicKey);
   if (earlier !== undefined) {
     const text = `This is key ${earlier} under a new id. It came from a backup or a key file.`;
-    return [[record.hash, { kind: "restore", text }]];
+    return [[record.hash, { kind: "restore", formerKey: earlier, text }]];
   }
   firstKeyIds.set(publicKey, record.keyId);
   const text = "The key came from a key file or a backup. Any copy of it can still sign.";

@@ -44,6 +44,17 @@ export interface ApplicationStatistics extends SigningCounts {
   sessions: number;
 }
 
+/** The requests of one application for one key. */
+export interface UseStatistics extends SigningCounts {
+  readonly key: string;
+  readonly client: string;
+  /** Unknown if the audit has not read the event that opened the session. */
+  readonly application: string | undefined;
+  /** When the first and the last request ended, by the client's clock. */
+  first: string;
+  last: string;
+}
+
 export interface NodeStatistics {
   readonly node: string;
   /** Attempts that were addressed to it. */

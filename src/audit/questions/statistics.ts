@@ -15,7 +15,7 @@ import type { SignRequest } from "../../streams/wire/requests.js";
 import type { ShareMessage } from "../../streams/wire/shares.js";
 import type { AuditedEvent, AuditItem } from "../checks/audit-items.js";
 import type { SigningAssessment } from "../../evidence/recombine.js";
-import { isInScope, type AuditScope } from "../checks/scope.js";
+import { isInScope, isSigningInScope, timeNear, type AuditScope } from "../checks/scope.js";
 import type { Signing } from "../checks/signing-record.js";
 import { byStream } from "../history/sources.js";
 import { hourMs } from "../../util/durations.js";
@@ -29,6 +29,7 @@ import type {
   KeyStatistics,
   NodeStatistics,
   SigningCounts,
+  UseStatistics,
 } from "./statistics-records.js";
 import { Durations, Tally } from "../checks/tallies.js";
 import { isClusterBody } from "../../streams/wire/cluster-events.js";
@@ -38,11 +39,18 @@ const maxHours = 100_000;
 const maxSessions = 100_000;
 const maxClearings = 1000;
 
+interface Session {
+  readonly client: string;
+  readonly application: string;
+  isCounted: boolean;
+}
+
 export class Statistics {
   readonly #scope: AuditScope;
   readonly latency: Durations = new Durations();
   readonly keys: Tally<KeyStatistics> = new Tally(10_000);
   readonly applications: Tally<ApplicationStatistics> = new Tally();
+  readonly uses: Tally<UseStatistics> = new Tally(20_000);
   readonly nodes: Tally<NodeStatistics> = new Tally();
   readonly blames: Tally<BlameStatistics> = new Tally();
   readonly refusals: Tally<CodeStatistics> = new Tally();
@@ -52,8 +60,7 @@ export class Statistics {
   /** Number of attempts → how many requests needed that many. */
   readonly attempts: Map<number, number> = new Map();
   readonly #dealings = new DealingIndex();
-  /** Session → its application. */
-  readonly #sessions = new Tally<ApplicationStatistics | undefined>(maxSessions);
+  readonly #sessions = new Tally<Session>(maxSessions);
   requests = 0;
   signatures = 0;
   decryptions = 0;
@@ -103,6 +110,7 @@ export class Statistics {
       attempts: Object.fromEntries(this.attempts),
       keys,
       applications,
+      uses: this.uses,
       nodes,
       blames,
       refusals,
@@ -120,7 +128,7 @@ export class Statistics {
     if (hour !== undefined && payload !== this.#counted) hour.bytes[stream] += payload.length;
     this.#counted = payload;
     if (body === undefined || isClusterBody(body) || "inputs" in body || "object" in body) return;
-    // Sessions and keys ignore the scope, because earlier ones may sign within it.
+    // Sessions and keys from before the period may sign within it.
     if ("type" in body && body.type === "session-opened") this.#opened(body);
     else if ("proposal" in body) this.#keyEvent(body, event);
     else if ("type" in body && isDealing(body)) {
@@ -136,6 +144,7 @@ export class Statistics {
   }
 
   #keyEvent(body: KeyEvent, { message: { seq, hash }, hadNoEffect }: AuditedEvent): void {
+    if (body.key !== (this.#scope.key ?? body.key)) return;
     if (body.type === "proposed") this.keys.of(body.key, () => newKey(body));
     if (isDealing(body)) this.#dealings.add(body, hash, hadNoEffect !== true);
     if (body.type !== "activated" && isStep(body, "activate") && hadNoEffect !== true) {
@@ -157,16 +166,24 @@ export class Statistics {
     }
   }
 
-  #opened({ client, session, application: shown }: SessionOpened): void {
-    const application = shown.replace(/[ [(]*\d+[\])]?$/, "");
-    const record = this.applications.of(`${client} ${application}`, () => ({
-      client,
-      application,
-      sessions: 0,
-      ...noSignings,
-    }));
+  /** With a key in the scope, a session counts only when it uses that key. */
+  #opened(body: SessionOpened): void {
+    const { client } = body;
+    const application = body.application.replace(/[ [(]*\d+[\])]?$/, "");
+    const session = { client, application, isCounted: false };
+    this.#sessions.of(`${client} ${body.session}`, () => session);
+    if (this.#scope.key === undefined && isInScope(this.#scope, body)) this.#application(session);
+  }
+
+  /** Counts a session once, and returns its application. */
+  #application(session: Session): ApplicationStatistics | undefined {
+    const { client, application, isCounted } = session;
+    const [name, none] = [`${client} ${application}`, { sessions: 0, ...noSignings }];
+    if (isCounted) return this.applications.get(name);
+    session.isCounted = true;
+    const record = this.applications.of(name, () => ({ client, application, ...none }));
     if (record !== undefined) record.sessions++;
-    this.#sessions.of(`${client} ${session}`, () => record);
+    return record;
   }
 
   #blame({ node, client, verdict, code, text }: Misbehaviour, seq: number): void {
@@ -184,16 +201,20 @@ export class Statistics {
     countCode(this.refusals, node, code, seq, reason);
   }
 
-  #signing({ attempts, closing }: Signing, verdict: SigningAssessment | undefined): void {
+  #signing(signing: Signing, verdict: SigningAssessment | undefined): void {
+    const { attempts, closing } = signing;
     const request = attempts[0]?.body;
-    if (request === undefined) return;
+    // An audit verifies the tests of keys in any scope.
+    if (request === undefined || !isSigningInScope(this.#scope, signing)) return;
     for (const { body, answered } of attempts) this.#answers(body, answered);
     if (request.kind === "test") this.tests++;
     if (request.kind === "explain") this.explanations++;
     if (request.kind !== "sign") return;
     const key = this.keys.get(request.key);
-    const application = this.#sessions.get(`${request.client} ${request.session}`);
-    const tallies: SigningCounts[] = [this, key, application].flatMap((one) => one ?? []);
+    const session = this.#sessions.get(`${request.client} ${request.session}`);
+    const application = session && this.#application(session);
+    const use = this.#use(request, session?.application, timeNear(request, closing?.body.time));
+    const tallies: SigningCounts[] = [this, key, application, use].flatMap((one) => one ?? []);
     const add = (what: keyof SigningCounts, by = 1): void => {
       for (const tally of tallies) tally[what] += by;
     };
@@ -213,6 +234,25 @@ export class Statistics {
     const quorum = closing?.body.type === "result" ? closing.body.quorum : [];
     for (const party of quorum)
       this.#node(this.#partiesOf(request)[party - 1] ?? "").combined += made;
+  }
+
+  #use(
+    { key, client }: SignRequest,
+    application: string | undefined,
+    time: string,
+  ): UseStatistics | undefined {
+    const make = (): UseStatistics => ({
+      key,
+      client,
+      application,
+      first: time,
+      last: time,
+      ...noSignings,
+    });
+    const use = this.uses.of(JSON.stringify([key, client, application]), make);
+    if (use !== undefined && time < use.first) use.first = time;
+    if (use !== undefined && time > use.last) use.last = time;
+    return use;
   }
 
   #partiesOf(request: SignRequest): readonly string[] {

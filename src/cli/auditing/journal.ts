@@ -1,16 +1,19 @@
 /** @module `thsm audit journal`: shows who signed with which key, from copies of the nodes' journals. */
-import type { Command } from "commander";
+import { Option, type Command } from "commander";
 import { summariseJournal, type JournalSummary } from "../../audit/index.js";
 import { journalParts } from "../../streams/files/journal-segments.js";
 import { oneLine } from "../../util/one-line.js";
 import { alignColumns } from "../../util/columns.js";
 import { print, type GlobalOptions } from "../context.js";
 import { findingsExitCode } from "../exit-codes.js";
+import { parseKeyId } from "../parse.js";
 import { clusterOf } from "../../procedures/auditing/history.js";
 import { requireMatch, scopeOf, withScope, type ScopeFlags } from "./source.js";
 
 export function addJournalCommand(program: Command, audit: Command): void {
-  withScope(audit.command("journal"))
+  // A journal has no labels.
+  const byId = new Option("--key <id>", "report only on this key").argParser(parseKeyId);
+  withScope(audit.command("journal"), byId)
     .description("verify nodes' journals, and count who signed with which key (exit 3: damaged)")
     .argument("<dir...>", "copies of /var/lib/thsm/journal, one per node")
     .option("--cluster <file>", "cluster.toml (default: in the directory of $THSM_AUDITOR_CONFIG)")

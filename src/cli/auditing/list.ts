@@ -8,6 +8,7 @@ import { formatFinding, formatSigningLine, listSignings } from "../../audit/inde
 import { findingsExitCode } from "../exit-codes.js";
 import { printMessage } from "../../process/terminal.js";
 import { withHistory, type SourceFlags } from "../../procedures/auditing/history.js";
+import { withKeyId } from "../../procedures/auditing/key-scope.js";
 import {
   jobsOf,
   scopeOf,
@@ -71,7 +72,7 @@ Exit codes:
         let findings = 0;
         const items = listSignings(source, cluster, {
           ...filter,
-          scope,
+          scope: await withKeyId(scope, source),
           recombine: false,
           threads: jobsOf(flags.jobs),
         });

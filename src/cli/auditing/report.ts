@@ -8,6 +8,7 @@ import { auditExitCode, auditReport } from "../../audit/index.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { withHistory, type SourceFlags, auditorOf } from "../../procedures/auditing/history.js";
+import { withKeyId } from "../../procedures/auditing/key-scope.js";
 import {
   jobsOf,
   requireMatch,
@@ -38,10 +39,13 @@ export function addReportCommand(program: Command, audit: Command): void {
       "after",
       `
 Runs the same checks as thsm audit verify, and writes the report whether or not
-there are findings. The report lists every import, backup, redeal, restore and
-destruction of a key, and has statistics by hour, node, key and application. It
-ends with the transcript of each guard and ceremony. It is a single printable
-file that needs no network access.
+there are findings. The report shows who signed with which key. It lists every
+import, backup, redeal, restore and destruction of a key, and has statistics by
+hour, node, key and application. It ends with the transcript of each guard and
+ceremony. It is a single printable file that needs no network access.
+
+With --key, the report omits the other keys, and the sessions that did not use
+this key. Findings that concern no single key, such as a gap, remain.
 
 With --json, the same data is printed as one object, and --html is optional.
 
@@ -69,7 +73,7 @@ Exit codes:
         const progress = showProgress();
         const report = await collectReport(source, cluster, {
           recombine: flags.recombine,
-          scope,
+          scope: await withKeyId(scope, source),
           asked: describeScope(flags),
           threads: jobsOf(flags.jobs),
           onProgress: showVerifyProgress(progress),

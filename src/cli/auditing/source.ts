@@ -10,7 +10,6 @@ import type { Cluster } from "../../identity/cluster.js";
 import { printWarning } from "../../process/terminal.js";
 import { auditThreads, maxAuditThreads } from "../../process/cores.js";
 import type { Progress } from "../progress.js";
-import { parseKeyId } from "../parse.js";
 import { timeOf } from "../../util/time.js";
 import { auditorOption } from "../spellings.js";
 
@@ -90,8 +89,14 @@ export function jobsOf(text: string | undefined): number {
   throw new HsmError("ERR_INVALID_ARGUMENT", `--jobs must be a number from 1 to 256, not ${text}`);
 }
 
-/** Adds the flags that limit the scope of an audit. */
-export function withScope(command: Command): Command {
+/** Adds the flags that limit the scope of an audit. The command must call `withKeyId`, or supply its own `--key`. */
+export function withScope(
+  command: Command,
+  key: Option = new Option(
+    "--key <key>",
+    "report only on the key with this label, id, id prefix or CKA_ID",
+  ),
+): Command {
   return command
     .option(
       "--since <time>",
@@ -99,7 +104,7 @@ export function withScope(command: Command): Command {
     )
     .option("--until <time>", "report only on requests up to this time")
     .option("--session <id>", "report only on this session")
-    .option("--key <id>", "report only on this key", parseKeyId);
+    .addOption(key);
 }
 
 /** Adds the flags that locate the audit log. A command that is `liveOnly` must refuse --offline and --server. */

@@ -4,6 +4,7 @@ import type { Command } from "commander";
 import { findUnexplained, type UnexplainedReport } from "../../audit/index.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { withHistory, type SourceFlags } from "../../procedures/auditing/history.js";
+import { withKeyId } from "../../procedures/auditing/key-scope.js";
 import { oneLine } from "../../util/one-line.js";
 
 import { print, type GlobalOptions } from "../context.js";
@@ -59,9 +60,10 @@ Exit codes:
         for (const file of files) await requireReadable(file);
         const progress = showProgress();
         const onProgress = (text: string): void => progress.update(text);
-        const report = await findUnexplained(files, source, cluster, { scope, onProgress }).finally(
-          () => progress.end("finished"),
-        );
+        const report = await findUnexplained(files, source, cluster, {
+          scope: await withKeyId(scope, source),
+          onProgress,
+        }).finally(() => progress.end("finished"));
         requireMatch(report.requested + report.missingEntries);
         print(program.opts<GlobalOptions>(), report, linesOf(report).map(oneLine).join("\n"));
         const faults = report.unexplained + report.missingEntries + report.rrsigs.invalid;

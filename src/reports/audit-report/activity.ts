@@ -166,6 +166,41 @@ export function keysSection(report: Report): Html {
   ]);
 }
 
+export function usesSection(report: Report): Html {
+  const { uses, keys } = report.statistics;
+  const left = uses.left === 0 ? "" : ` Not listed: ${counted(uses.left, "request")}.`;
+  const rows = uses
+    .values()
+    .toSorted((one, other) => one.key.localeCompare(other.key) || other.signatures - one.signatures)
+    .map((one) => [
+      keyIn(report, keys.get(one.key) ?? { key: one.key, label: "" }),
+      one.client,
+      one.application ?? quiet("unknown"),
+      one.requests,
+      one.signatures,
+      one.failed,
+      when(one.first),
+      when(one.last),
+    ]);
+  const caption = `Client names are verified; application names are self-reported.${left}`;
+  const titles = [
+    "Key",
+    "Client",
+    "Application",
+    "#Requests",
+    "#Signatures",
+    "#Failed",
+    "First",
+    "Last",
+  ];
+  return section(
+    "uses",
+    "Who signed with which key",
+    table(caption, titles, rows),
+    "No client requested a signature.",
+  );
+}
+
 export function livesSection(report: Report): Html {
   const all = report.statistics.keys.values();
   return section(
@@ -218,7 +253,7 @@ export function usersSection({ statistics: { applications } }: Report): Html {
     "applications",
     "Applications",
     table(
-      `Requests by application. Client names are verified; application names are self-reported.${left}`,
+      `Requests by application.${left}`,
       ["Application", "Client", "#Sessions", "#Requests", "#Signatures", "Relative", "#Failed"],
       all.map((one) => [
         one.application,

@@ -50,6 +50,11 @@ export async function collectReport(
   const suspects = new Set<string>();
   const named = new Set<string>();
   const listed = { finding: 0, note: 0, acknowledged: 0 };
+  const codes = {
+    finding: new Set<string>(),
+    note: new Set<string>(),
+    acknowledged: new Set<string>(),
+  };
   const run = replayHistory(source, cluster, { ...options, events: true, signings: true });
   let step = await run.next();
   while (step.done !== true) {
@@ -59,14 +64,16 @@ export async function collectReport(
     if (item.type === "finding") {
       const { acknowledged, node, severity } = item.finding;
       const { code } = acknowledged ?? item.finding;
-      if (listed[acknowledged ? "acknowledged" : severity]++ < maxListed)
-        findings.push(item.finding);
+      const kind = acknowledged ? "acknowledged" : severity;
+      codes[kind].add(code);
+      if (listed[kind]++ < maxListed) findings.push(item.finding);
       if (node !== undefined && proofs.includes(code)) culprits.add(node);
       if (node !== undefined && code === "AUDIT_SUSPECT_SHARE") suspects.add(node);
       if (node !== undefined && severity === "finding") named.add(node);
     } else statistics.add(item);
     step = await run.next();
   }
+  const isWanted = (key: string | undefined): boolean => key === (options.scope?.key ?? key);
   return {
     cluster: cluster.name,
     madeAt: new Date(),
@@ -75,11 +82,14 @@ export async function collectReport(
     summary: step.value,
     statistics,
     findings,
-    operations: operations.list(),
-    transcripts: transcripts
+    codes,
+    operations: operations
       .list()
-      .filter(({ statement }) => statement.keyId === (options.scope?.key ?? statement.keyId)),
-    exposures: operations.exposures(),
+      .filter(({ key, formerKey }) => isWanted(key) || isWanted(formerKey)),
+    transcripts: transcripts.list().filter(({ statement }) => isWanted(statement.keyId)),
+    exposures: Object.fromEntries(
+      Object.entries(operations.exposures()).filter(([key]) => isWanted(key)),
+    ),
     nodes: {
       culprits,
       suspects,

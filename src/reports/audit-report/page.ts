@@ -7,6 +7,7 @@
 import { softwareVersion } from "../../package.js";
 import { hourMs } from "../../util/durations.js";
 import { ceremonySections } from "./ceremonies.js";
+import { checksSection } from "./checks.js";
 import { counted, minute } from "../format.js";
 import { untrusted, markup } from "../html/markup.js";
 import { findingsSection, verdict } from "./findings.js";
@@ -17,9 +18,10 @@ import {
   nodesSection,
   tiles,
   usersSection,
+  usesSection,
 } from "./activity.js";
 import { gravestSection, operationsSection } from "./operations.js";
-import { streamsSection, failuresSection, verifiedSection } from "./record.js";
+import { streamsSection, failuresSection } from "./record.js";
 import type { Report } from "./report.js";
 import { style } from "../html/style.js";
 import { pageHead, policyFor } from "../html/head.js";
@@ -52,10 +54,11 @@ ${tiles(report)}
 ${gravestSection(report)}
 ${findingsSection(report, "finding")}
 ${keysSection(report)}
+${usesSection(report)}
 ${operationsSection(report)}
 ${livesSection(report)}
 ${findingsSection(report, "note")}
-${verifiedSection(report)}
+${checksSection(report)}
 ${latencySection(report)}
 ${nodesSection(report)}
 ${failuresSection(report)}

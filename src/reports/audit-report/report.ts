@@ -22,8 +22,10 @@ export interface Report {
   readonly statistics: Statistics;
   /** Only the first findings. `summary` counts all of them. */
   readonly findings: readonly Finding[];
-  /** Covers the whole audit log, regardless of the scope. */
+  /** Of the scope, only the key applies to these. */
   readonly operations: readonly KeyOperation[];
+  /** The codes of all findings, listed or not. `acknowledged` has the original codes. */
+  readonly codes: Readonly<Record<Finding["severity"] | "acknowledged", ReadonlySet<string>>>;
   /** Their RRSIGs are those within the scope. */
   readonly transcripts: readonly Transcript[];
   /** What name servers call their keys. The audit log does not prove that. */
