@@ -32,7 +32,7 @@ interface Sample {
 export interface Snapshot {
   /** Absent while NATS is unreachable. */
   readonly status?: ClusterStatus;
-  readonly standing: Pick<Standing, "signing" | "summary">;
+  readonly standing: Pick<Standing, "signing" | "summary" | "next">;
   readonly findings: readonly StatusFinding[];
   readonly timeMs: number;
   /** The age above which the page is stale. */
@@ -79,7 +79,7 @@ export function renderDashboard(snapshot: Snapshot): string {
 <p class="quiet">${status && markup`Seen by ${status.role} ${untrusted(status.seenBy)}. `}Checked <span class="age">once</span>, at ${time}. All times are UTC.</p></header>
 <section class="stale verdict warn" role="alert"><span class="sign" aria-hidden="true">?</span><div><strong>This page is stale</strong>
 <p>Its last check was <span class="age"></span>, so it does not show whether signing works now. Run <code>thsm status</code>.</p></div></section>
-${verdictBox(isDown ? "bad" : isWell ? "good" : "warn", title, untrusted(details.join("; ")))}
+${verdictBox(isDown ? "bad" : isWell ? "good" : "warn", title, standing.next && markup`<b>Next:</b> ${untrusted(standing.next)}`, untrusted(details.join("; ")))}
 ${status && tiles(status, snapshot.samples)}
 <div class="${status && causes > 0 ? "columns" : ""}">${status && zonesSection(status, timeMs)}
 ${problemsSection(groups)}

@@ -119,6 +119,15 @@ describe("thsm dashboard", function () {
     expect(await browser.text("#keys")).to.include(label);
   });
 
+  inBrowser("shows a dead daemon, with the next step below the headline", async () => {
+    await browser.until('document.querySelector("#verdict.good") !== null');
+    await cluster.kill("pkcs11d");
+    await sees("#warnings", "daemon-away");
+    expect(await browser.text("#verdict:not(.good) strong + p")).to.match(/^Next: .*daemon/);
+    await cluster.startDaemon();
+    await browser.until('document.querySelector("#verdict.good") !== null');
+  });
+
   inBrowser("updates the page when a node dies", async () => {
     await cluster.kill("n2");
     await sees("#keys", "✕ n2");
