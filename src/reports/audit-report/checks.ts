@@ -21,7 +21,7 @@ function checksOf({ summary, statistics, isRecombined }: Report): Check[] {
     ],
     [
       /SEQUENCE|EVICTED|NOT_READ|OVERTAKEN|ROLLED|EXPORT|ARCHIVE|TRIMMED|ROTATED|CHECKPOINT|INCONSISTENT/,
-      "Every stream starts at entry 1, has no gaps, and agrees with its checkpoints and copies.",
+      "Every stream starts at entry 1, has no gaps, and contradicts no checkpoint or copy.",
       false,
     ],
     [

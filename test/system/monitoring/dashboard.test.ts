@@ -115,8 +115,11 @@ describe("thsm dashboard", function () {
     });
     await updated();
     await press("Enter", 13, "\r");
+    // The next update removes this row, and so moves the list.
+    await browser.evaluate('document.querySelector("#keys tbody").insertRow(0)');
     await updated();
     expect(await browser.text("#keys")).to.include(label);
+    expect(await browser.evaluate(isOnKeys)).to.equal(true);
   });
 
   inBrowser("shows a dead daemon, with the next step below the headline", async () => {
