@@ -141,7 +141,7 @@ describe("the warnings of thsm status and the dashboard", () => {
 
   it("show the latency, or why there is none", () => {
     const status = statusWith();
-    const nodes = status.nodes.map(({ latencyMs: _, ...node }) => node);
+    const nodes = status.nodes.map(({ node, alive }) => ({ node, alive }));
     expect(pageOf(status)).to.include("Latency</dt><dd>33 ms");
     expect(pageOf({ ...status, nodes })).to.include("operators see it only in clients");
     expect(pageOf({ ...status, nodes, role: "auditor" })).to.include("no recent answer");

@@ -19,8 +19,9 @@ export async function withKeyId(scope: AuditScope, source: HistorySource): Promi
     const event = "message" in entry ? unlessRefused(() => readKeyEvent(entry.message)) : undefined;
     if (event === undefined) continue;
     if (event.key === hex) return { ...scope, key: hex };
-    const names = { label: "", id: "", ...event, keyId: event.key };
-    if (name !== "" && keysNamed([names], name).length > 0) found.add(event.key);
+    const [label = "", id = ""] = "label" in event ? [event.label, event.id] : [];
+    if (name !== "" && keysNamed([{ keyId: event.key, label, id }], name).length > 0)
+      found.add(event.key);
   }
   // A request can name a key that was never proposed.
   const [key = /^[0-9a-f]{32}$/.exec(hex)?.[0], another] = found;

@@ -6,7 +6,7 @@
 import { curveWith } from "../../dns/ecdsa-curves.js";
 import { type KeyStatistics, type NodeStatistics } from "../../audit/index.js";
 import { hourMs } from "../../util/durations.js";
-import { bar, columnChart, type Column } from "../html/charts.js";
+import { columnChart, type Column } from "../html/charts.js";
 import { count, counted, day, duration, minute, percent } from "../format.js";
 import { untrusted, markup, tag, type Content, type Html } from "../html/markup.js";
 import { keep, quiet, section, tile, when } from "../html/parts.js";
@@ -77,7 +77,6 @@ export function nodesSection({
   nodes: { culprits, suspects, named, retired },
 }: Report): Html {
   const nodes = statistics.nodes.values();
-  const most = Math.max(...nodes.map(({ combined }) => combined));
   const reported = statistics.blames.values();
   const statusOf = ({ node, asked, answered }: NodeStatistics): Html => {
     const reports = reported.filter((one) => one.node === node);
@@ -99,7 +98,6 @@ export function nodesSection({
         "Node",
         "Status",
         "#Signatures with its share",
-        "Relative",
         "#Asked",
         "#Answered",
         "#Unanswered",
@@ -110,7 +108,6 @@ export function nodesSection({
         one.node,
         statusOf(one),
         one.combined,
-        bar(one.combined, most),
         one.asked,
         percent(one.answered, one.asked),
         one.asked - one.answered,
@@ -135,7 +132,6 @@ export function keysSection(report: Report): Html {
     exposures: byKey,
   } = report;
   const all = keys.values().toSorted((one, other) => other.signatures - one.signatures);
-  const most = all[0]?.signatures ?? 0;
   const namers = new Set(all.flatMap(({ label }) => report.names?.get(label)?.by ?? []));
   const source =
     namers.size === 0
@@ -144,13 +140,12 @@ export function keysSection(report: Report): Html {
   return section("keys", "Keys", [
     table(
       `Signatures by key.${source}`,
-      ["Key", "Token", "Algorithm", "#Signatures", "Relative", "#Failed"],
+      ["Key", "Token", "Algorithm", "#Signatures", "#Failed"],
       all.map((one) => [
         keyIn(report, one),
         one.token,
         [untrusted(kindOf(one)), ", ", keep(`${one.threshold} of ${one.parties.length}`)],
         one.signatures,
-        bar(one.signatures, most),
         one.failed,
       ]),
     ),
@@ -244,7 +239,6 @@ function step(
 
 export function usersSection({ statistics: { applications } }: Report): Html {
   const all = applications.values().toSorted((one, other) => other.signatures - one.signatures);
-  const most = all[0]?.signatures ?? 0;
   const left =
     applications.left === 0
       ? ""
@@ -254,14 +248,13 @@ export function usersSection({ statistics: { applications } }: Report): Html {
     "Applications",
     table(
       `Requests by application.${left}`,
-      ["Application", "Client", "#Sessions", "#Requests", "#Signatures", "Relative", "#Failed"],
+      ["Application", "Client", "#Sessions", "#Requests", "#Signatures", "#Failed"],
       all.map((one) => [
         one.application,
         one.client,
         one.sessions,
         one.requests,
         one.signatures,
-        bar(one.signatures, most),
         one.failed,
       ]),
     ),

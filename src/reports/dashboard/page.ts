@@ -136,7 +136,6 @@ function tiles(status: ClusterStatus, samples: readonly Sample[]): Html {
   const whyNoLatency = ["client", "auditor"].includes(status.role)
     ? "no recent answer is stored"
     : `${status.role}s see it only in clients' machine reports`;
-  const curve = (values: number[]): Content => (values.length > 1 ? sparkline(values) : "");
   return markup`<dl class="tiles">${[
     zonesTile(zones, standing.signing === "works"),
     failing === 0
@@ -153,14 +152,14 @@ function tiles(status: ClusterStatus, samples: readonly Sample[]): Html {
       `${count(rate)}/s`,
       "on the busiest node",
       undefined,
-      curve(samples.map((one) => one.rate)),
+      sparkline(samples.map((one) => one.rate)),
     ),
     tile(
       "Latency",
       latencyMs === undefined ? "unknown" : duration(latencyMs),
       latencyMs === undefined ? whyNoLatency : "of the latest answers",
       undefined,
-      curve(samples.flatMap((one) => one.latencyMs ?? [])),
+      sparkline(samples.flatMap((one) => one.latencyMs ?? [])),
     ),
   ]}</dl>`;
 }

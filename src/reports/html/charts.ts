@@ -68,19 +68,11 @@ function grid(y: number, value: number): Html {
     <text class="axis" x="${left - 6}" y="${fixed(y + 4)}">${value < 10 ? value : count(value)}</text>`;
 }
 
-/** A proportional bar for a table cell, shown next to its number. */
-export function bar(value: number, most: number): Html {
-  const part = most > 0 ? (100 * value) / most : 0;
-  return markup`<svg class="bar" viewBox="0 0 100 10" preserveAspectRatio="none" aria-hidden="true">
-    <rect class="rest" width="100" height="10" />
-    <rect class="column" width="${fixed(Math.max(part, value > 0 ? 1 : 0))}" height="10" />
-  </svg>`;
-}
-
-/** A small growth curve for a table cell. */
+/** A small curve for a table cell or a tile. */
 export function sparkline(values: readonly number[]): Html {
+  if (values.length < 2) return markup``;
   const most = Math.max(1, ...values);
-  const step = 120 / Math.max(1, values.length - 1);
+  const step = 120 / (values.length - 1);
   const points = values.map((value, i) => `${fixed(i * step)},${fixed(28 - (26 * value) / most)}`);
   return markup`<svg class="spark" viewBox="0 0 120 30" preserveAspectRatio="none" aria-hidden="true">
     <polygon class="area" points="0,28 ${points.join(" ")} 120,28" />

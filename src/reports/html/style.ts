@@ -34,9 +34,9 @@ p { margin: .4rem 0; max-width: 46rem; } .quiet, figcaption, caption { color: va
 figure { margin: .5rem 0; } figure svg { width: 100%; height: auto; display: block; }
 figcaption, caption { font-size: .88rem; text-align: left; } caption { padding: 0 0 .3rem; }
 svg text { font-size: 12px; fill: var(--quiet); } svg .axis { text-anchor: end; } .tick { text-anchor: middle; } .grid { stroke: var(--line); }
-.column { fill: var(--mark); } .rest { fill: var(--line); } .area { fill: var(--area); }
+.column { fill: var(--mark); } .area { fill: var(--area); }
 .line { fill: none; stroke: var(--mark); stroke-width: 1.5; vector-effect: non-scaling-stroke; }
-.bar { width: 6rem; height: .6rem; } .spark { width: 9rem; height: 2rem; display: block; }
+.spark { width: 9rem; height: 2rem; display: block; }
 .scroll { overflow-x: auto; margin: .5rem 0; } .scroll + .scroll { margin-top: 1.3rem; }
 table { border-collapse: collapse; width: 100%; font-variant-numeric: tabular-nums; }
 th, td { text-align: left; vertical-align: top; padding: .3rem .8rem .3rem 0; border-top: 1px solid var(--line); }
@@ -53,7 +53,7 @@ summary { cursor: pointer; color: var(--quiet); } footer { margin-top: 2.5rem; b
 @media screen and (max-width: 40rem) { body { padding: 1rem .8rem; font-size: 14px; overflow-wrap: anywhere; }
   .verdict { padding: .8rem; gap: .7rem; align-items: flex-start; } .verdict .sign { font-size: 1.6rem; }
   .verdict strong { font-size: 1.15rem; } ul { padding-left: 1.2rem; } .pair svg text { font-size: 22px; }
-  table, caption, tbody, tr { display: block; } thead, td:empty, td:has(.bar) { display: none; }
+  table, caption, tbody, tr { display: block; } thead, td:empty { display: none; }
   .scroll { margin: .9rem 0; } tr { padding: .45rem 0; border-top: 1px solid var(--line); }
   tbody th, td, .n { padding: .1rem 0 .1rem 6.4rem; border: 0; text-align: left; }
   tbody th, td { display: flow-root; } .n, code { white-space: normal; overflow-wrap: anywhere; }
@@ -64,6 +64,6 @@ summary { cursor: pointer; color: var(--quiet); } footer { margin-top: 2.5rem; b
   --warn: #6b4600; --warn-ground: #fff; }
   body { max-width: none; padding: 0; font-size: 10pt; } h2 { break-after: avoid; } thead { display: table-header-group; }
   .verdict, .tiles div, figure, tr { break-inside: avoid; } .scroll { overflow: visible; } thead th { white-space: normal; }
-  svg * { print-color-adjust: exact; -webkit-print-color-adjust: exact; } .screen { display: none; }
+  svg * { print-color-adjust: exact; -webkit-print-color-adjust: exact; }
   @page { margin: 16mm 14mm; @bottom-right { content: counter(page) " / " counter(pages); } } }
 `;
