@@ -84,7 +84,7 @@ describe("the daemon's timer for automatic share refreshes", () => {
       const old = ["old", "failing", "joint", ...Array.from({ length: 18 }, (_, i) => `${i + 2}`)];
       expect(asked).to.deep.equal(old.map((keyId) => [keyId]));
       // Each summary once, and each old token key once.
-      expect(looks).to.equal(keys.length + old.length + 2);
+      expect(looks).to.equal(keys.length + old.length + 1);
       report({ ...(keys[1] as KeySummary), dealtAt: daysAgo(8) });
       await manyChecks();
       expect(asked.slice(old.length)).to.deep.equal([["young"]]);

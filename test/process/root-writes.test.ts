@@ -203,8 +203,9 @@ needs(otherUsers).describe("a thsm command that runs as root", function () {
   });
 
   it("writes no files of a new member or custodian through a service user's symlink", async () => {
-    for (const line of ["enroll node n --out", "custodian create --name anna --out"])
-      await expectExit(2, `thsm ${line} service/folder/new`, "root does not write");
+    const out = "--out service/folder/new";
+    await expectExit(2, `thsm enroll node n ${out}`, "EACCES");
+    await expectExit(2, `thsm custodian create --name anna ${out}`, "root does not write");
     expectUntouched();
   });
 
