@@ -29,9 +29,9 @@ describe("the test helper that waits until a cluster is idle", () => {
     await cluster.kill("n2");
     await writeFile(join(cluster.dir, "nodes/n2/data/published"), "1");
     await cluster.settled();
-    // This process looks like n2, and does nothing.
+    // This process looks like n2, and does nothing. On a socket, bash would read ~/.bashrc, whose subshells look the same.
     const words = ["thsm-node.js", "--config", join(cluster.dir, "nodes/n2/node.toml")];
-    const stalled = cluster.adopt(spawn("bash", ["-c", "read", ...words]));
+    const stalled = cluster.adopt(spawn("bash", ["--norc", "-c", "read", ...words]));
     await until("n2 has stored 1 of");
 
     const signed = signText(session, key, "text", 100_000);
