@@ -125,4 +125,17 @@ describe("thsm doctor's advice for another machine", () => {
     reportWarnings(round, { findings: [{ code: "machine-fault", text: "", machine: "nats-n3" }] });
     expect(round.findings[0]?.command).to.include("# on the host of nats-n3");
   });
+
+  it("does not let the fault of one zone hide that of another key, or of the cluster", () => {
+    const round = new DoctorRun();
+    reportWarnings(round, {
+      findings: [
+        { code: "knot-fault", cause: "zone-key", text: "zone", keys: ["a"] },
+        { code: "no-signing", text: "cluster" },
+        { code: "key-destroyed", text: "same key", keys: ["a"] },
+        { code: "key-destroyed", text: "other key", keys: ["b"] },
+      ],
+    });
+    expect(round.findings.map(({ text }) => text)).to.deep.equal(["zone", "cluster", "other key"]);
+  });
 });
