@@ -118,7 +118,11 @@ groups:
           command: thsm audit ksk
           manual: docs/operate/accounting.md#findings
       - alert: ThsmKskFinding
-        expr: max without (instance) (thsm_ksk_findings) > 0
+        # Status also has the findings of an auditor that is not scraped. Its report outlasts an acknowledgement.
+        expr: >
+          max without (instance) (thsm_ksk_findings) > 0
+          or max without (instance) (thsm_cluster_warnings{code="ksk-finding"}) > 0
+          unless on (cluster) max_over_time(thsm_ksk_findings[10m]) > 0
         labels: { severity: page }
         annotations:
           summary: "The auditor cannot account for a KSK: {{ $labels.code }}{{ with $labels.client }}, client {{ . }}{{ end }}"
@@ -126,7 +130,7 @@ groups:
           manual: docs/repair/incidents.md#a-ksk-has-signed-something-unknown
       - alert: ThsmStatusPages
         # This outlasts a reboot and the first report after it, and still pages for a lost quorum within five minutes.
-        expr: max without (instance) (thsm_cluster_paging_warnings{code!~"archive-overdue|archive-behind"}) > 0
+        expr: max without (instance) (thsm_cluster_paging_warnings{code!~"archive-overdue|archive-behind|ksk-finding"}) > 0
         for: 3m30s
         labels: { severity: page, thsm_part_of: outage }
         annotations:
@@ -182,7 +186,10 @@ groups:
           command: thsm key redeal --all
           manual: docs/operate/members.md#replace-a-node
       - alert: ThsmKeyDestroyed
-        expr: max without (instance) (thsm_client_destroyed_keys - min_over_time(thsm_client_destroyed_keys[1d])) > 0
+        # Every rollover ends by destroying a key. Where status watches zones, it pages for a key that one still needs.
+        expr: >
+          max without (instance) (thsm_client_destroyed_keys - min_over_time(thsm_client_destroyed_keys[1d])) > 0
+          unless on (cluster) max_over_time(thsm_cluster_zones[1h])
         labels: { severity: ticket }
         annotations:
           summary: "{{ $value }} keys were destroyed in the last day; if that was not intended, revive them within the deletion delay"

@@ -15,6 +15,7 @@ const lasting: readonly WarningCode[] = [
   "knot-setup",
   "ds-awaited",
   "ksk-finding",
+  "ksk-unchecked",
   "keys-run-out",
 ];
 const bootSeconds = 180;

@@ -287,7 +287,7 @@ export const faultTable = {
   },
   "ksk-finding": {
     meaning: "The accounting for KSKs has an open finding.",
-    urgency: "ticket",
+    urgency: "page",
     onHost: "endangers",
   },
   "knot-setup": {
@@ -448,6 +448,11 @@ export const faultTable = {
     meaning: "A stream has evicted entries that no archive has.",
     urgency: "page",
     remedy: "growStream",
+  },
+  "ksk-unchecked": {
+    meaning: "The accounting for KSKs has checked no request for five minutes.",
+    urgency: "page",
+    onHost: "endangers",
   },
   "zone-risk": {
     meaning: "A zone validates, but a takeover, a rollover or a further failure could break it.",

@@ -104,11 +104,9 @@ export class Watch {
         "this signer's role for a zone has changed",
       );
     }
-    await writeReport(survey.setup.directory, {
-      ...report,
-      problems: [...report.problems, ...faults],
-      troubles: this.#aged(problems),
-    });
+    report.problems = [...report.problems, ...faults];
+    report.troubles = this.#aged(problems);
+    await writeReport(survey.setup.directory, report);
   }
 
   async #lastReport(): Promise<Report | undefined> {
@@ -120,9 +118,9 @@ export class Watch {
   async #spoilReport(all: readonly Problem[]): Promise<void> {
     const [{ directory = "" }, last] = [this.#signer, await this.#lastReport()];
     if (last === undefined) return;
-    const problems = all.flatMap(({ zone, text }) => (zone === undefined ? text : []));
+    last.problems = all.flatMap(({ zone, text }) => (zone === undefined ? text : []));
     // The log has the failure.
-    await overwriteReport(directory, { ...last, problems }).catch(() => undefined);
+    await overwriteReport(directory, last).catch(() => undefined);
   }
 
   #aged(problems: readonly Problem[]): Trouble[] {

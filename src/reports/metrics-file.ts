@@ -5,6 +5,7 @@
  * @module
  */
 import type { AuditSummary, KskReport } from "../audit/index.js";
+import { isStopped } from "../audit/accounting/ksk-report.js";
 import { describeError, HsmError } from "../errors.js";
 import { writeFileDurably } from "../identity/secret-file.js";
 import { metricsText, type Metric, type Sample } from "../metrics/open-metrics.js";
@@ -259,9 +260,7 @@ export function kskMetrics({
   findings,
 }: Pick<KskReport, "checked" | "findings">): Metric[] {
   // The timestamp shows a check that has stopped, so that an outage pages only once.
-  const open = findings.filter(
-    ({ code, basis }) => code !== "AUDIT_KSK_UNCHECKED" || basis !== "stopped",
-  );
+  const open = findings.filter((one) => !isStopped(one));
   const counts = new Map<string, number>();
   for (const { code, client = "" } of open)
     counts.set(`${code} ${client}`, (counts.get(`${code} ${client}`) ?? 0) + 1);

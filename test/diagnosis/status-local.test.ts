@@ -16,6 +16,7 @@ import { createWholeCluster } from "../support/cluster-files.js";
 import { otherUsers, skipWithout } from "../support/needs.js";
 import { checkOwnHost } from "../../src/diagnosis/host-status.js";
 import { findingsIn, withHostFaults } from "../../src/diagnosis/cluster/machines.js";
+import { faultOf } from "../../src/diagnosis/faults.js";
 import { examine } from "../../src/diagnosis/host/examine.js";
 import type { WarningCode } from "../../src/diagnosis/findings.js";
 
@@ -99,6 +100,7 @@ describe("thsm status on a name server", function () {
       run.report("KSK_FINDING", "the accounting for KSKs has open findings", "thsm audit ksk");
       return run;
     });
+    expect(own.flatMap(findingsIn).map((one) => faultOf(one).urgency)).to.deep.equal(["page"]);
     expect(own.flatMap(findingsIn).map(({ code }) => code)).to.deep.equal(["ksk-finding"]);
   });
 

@@ -40,6 +40,11 @@ export async function readKskReport(auditorFile: string): Promise<KskReport | un
   );
 }
 
+/** An outage stops the accounting too, so this finding must not page as a sign of an attack. */
+export function isStopped({ code, basis }: Finding): boolean {
+  return code === "AUDIT_KSK_UNCHECKED" && basis === "stopped";
+}
+
 export async function acknowledgedIds(
   auditorFile: string,
   owner: Bookkeeper,

@@ -387,12 +387,35 @@ describe("the alerts for Prometheus", function () {
     inFile({ rule_files: [file], tests: [test] }, (path) => promtool("test", "rules", path));
   });
 
+  it("page once for a finding on a KSK, also if only status has it", () => {
+    const ofStatus = {
+      [checked]: "0+60x9",
+      'thsm_cluster_warnings{code="ksk-finding"}': "1x9",
+      'thsm_cluster_paging_warnings{code="ksk-finding"}': "1x9",
+    };
+    const expr = 'count by (alertname) (ALERTS{severity="page"})';
+    const alert = ['{alertname="ThsmKskFinding"}'];
+    expectSeries(ofStatus, expr, "5m", alert);
+    expectSeries({ ...ofStatus, thsm_ksk_findings: "1x9" }, expr, "5m", alert);
+    expectSeries({ ...ofStatus, thsm_ksk_findings: "1x3 stale" }, expr, "5m", []);
+  });
+
+  it("raise nothing when a rollover destroys a watched zone's retired key", () => {
+    const series = {
+      [checked]: "0+60x9",
+      thsm_client_destroyed_keys: "3 4x8",
+      'thsm_cluster_zones{machine="ns1",state="valid"}': "1x9",
+    };
+    expectSeries(series, "count by (alertname) (ALERTS)", "5m", []);
+  });
+
   it("are never inhibited if they concern the audit, a guard or tampering with the streams", () => {
     const config = readFileSync("packaging/monitoring/alertmanager.yml", "utf8");
     const [inhibitions = ""] = /^inhibit_rules:\n( .*\n|\n)*/m.exec(config) ?? [];
     expect(inhibitions.match(/^ +- /gm)).to.have.length(1);
     expect(inhibitions).to.include(`target_matchers: ['thsm_part_of="outage"']`);
-    const sensitive = /audit|archiv|guard|veto|approval|history|halted|culprit|blamed|destroyed/i;
+    const sensitive =
+      /audit|archiv|guard|veto|approval|history|halted|culprit|blamed|destroyed|finding/i;
     const inhibited = text
       .split("- alert: ")
       .filter((rule) => rule.includes("thsm_part_of:"))

@@ -1,5 +1,5 @@
-/** @module Shows an open finding of the accounting for KSKs in the doctor, and so in every host's status. */
-import { readKskReport } from "../../../audit/accounting/ksk-report.js";
+/** @module Shows in the doctor, and so in every host's status, that the accounting for KSKs has open findings or has stopped. */
+import { isStopped, readKskReport } from "../../../audit/accounting/ksk-report.js";
 import { asOwner, type Owner } from "../../../process/users.js";
 import type { DoctorRun } from "../doctor-run.js";
 import { publicly } from "../public-text.js";
@@ -10,9 +10,16 @@ export async function checkAccounting(
   auditorFile: string,
 ): Promise<void> {
   const report = await asOwner(owner, () => readKskReport(auditorFile));
-  const codes = [...new Set(report?.findings.map(({ code }) => code))].join(", ");
-  if (codes === "") return;
+  const findings = report?.findings ?? [];
+  const open = findings.filter((one) => !isStopped(one));
+  const codes = [...new Set(open.map(({ code }) => code))].join(", ");
   run.facts.checked.add(codes);
-  const text = publicly`the accounting for KSKs has open findings: ${codes}`;
-  run.report("KSK_FINDING", text, "thsm audit ksk");
+  if (open.length > 0) {
+    const text = publicly`the accounting for KSKs has open findings, which thsm audit ksk shows on the auditor's host: ${codes}`;
+    run.report("KSK_FINDING", text, "thsm audit ksk");
+  }
+  if (findings.some(isStopped)) {
+    const text = publicly`the accounting for KSKs has checked no request for five minutes, or has never run, so a stray signature could stay unnoticed. The log of thsm-monitor.service has the cause`;
+    run.reportAs("ksk-unchecked", "KSK_FINDING", text, "systemctl status thsm-monitor");
+  }
 }
