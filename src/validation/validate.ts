@@ -56,9 +56,14 @@ export function validatedKnown<T extends object>(
   plain: unknown,
   code: HsmErrorCode,
 ): T {
-  const blank = new type();
-  const known = Object.entries(plain ?? {}).filter(([name]) => Object.hasOwn(blank, name));
-  return validated(type, Object.fromEntries(known), code);
+  return validated(type, knownFields(type, plain), code);
+}
+
+/** It never enumerates `plain`, which may be a string or a list of millions. */
+export function knownFields(type: new () => object, plain: unknown): object {
+  const given: object = Object(plain);
+  const names = Object.keys(new type()).filter((name) => Object.hasOwn(given, name));
+  return Object.fromEntries(names.map((name) => [name, Reflect.get(given, name)]));
 }
 
 /** Whether `validatedKnown` accepts it. */

@@ -28,6 +28,28 @@ const cases: [string, Faults, string | undefined][] = [
     "no signer is active, so updates have stopped: run thsm knot takeover on the host of ns2",
   ],
   [
+    "the takeover before a finding that has been open for days",
+    {
+      ...deadSigner,
+      findings: [...deadSigner.findings!, finding("ksk-finding", { machine: "aud" })],
+    },
+    "no signer is active, so updates have stopped: run thsm knot takeover on the host of ns2",
+  ],
+  [
+    "no takeover on a standby that is silent too",
+    {
+      ...deadSigner,
+      overdue: [],
+      findings: [...deadSigner.findings!, { ...silent, machine: "ns2" }],
+    },
+    "a name server's daemon does not answer (ns, ns2): start ns1.example.net, the host of ns2 if they are down, or else run thsm doctor there",
+  ],
+  [
+    "no takeover on a machine's own word",
+    { findings: [finding("pin-locked", { machine: "n2", cause: "no-active" })] },
+    "a name server's PIN is locked (n2): run thsm doctor on h2.example.net",
+  ],
+  [
     "the nodes first, because no takeover works without them",
     { ...deadSigner, down: ["n3", "n4"] },
     "a node is down or unreachable (n3, n4): start h3.example.net, h4.example.net if they are down, or else run thsm doctor there",
@@ -98,5 +120,18 @@ describe("the first line of thsm status", () => {
     expect(causes(orphans)).to.include("no-active");
     expect(causes(withDeadSigners(unreported, () => true))).to.not.include("no-active");
     expect(causes(withDeadSigners(pairedZones(), () => false))).to.not.include("no-active");
+  });
+
+  it("advises the takeover although a client of another token calls itself active", () => {
+    const all = [
+      ...unreported,
+      ...pairedZones({ machine: "web" }).filter(({ role }) => role === "active"),
+    ];
+    const zones = withDeadSigners(
+      all,
+      () => false,
+      (one) => one !== "web",
+    );
+    expect(zones[0]).to.include({ machine: "ns2", cause: "no-active" });
   });
 });

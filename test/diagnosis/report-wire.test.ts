@@ -161,7 +161,8 @@ describe("a machine's report, after its way through NATS,", function () {
     body: gzipSync(JSON.stringify(body) + " ".repeat(padding)).toString("base64"),
   });
   const whole = {
-    zones: [reportedZone({ keys: [{ id: "aa", role: "KSK", tag: 1 }] })],
+    findings: [],
+    zones: [reportedZone({ keys: [{ id: "aa", role: "KSK", tag: 1, isPublished: true }] })],
     zoneCount: 1,
     zonesTime: new Date(nowMs).toISOString(),
   };
@@ -189,6 +190,8 @@ describe("a machine's report, after its way through NATS,", function () {
       () => packed({ ...whole, zones: [reportedZone({ expires: 1e15 })] }),
       invalid,
     ],
+    ["its body is a long string", () => packed("a".repeat(15 << 20) as never), invalid],
+    ["a zone is a long string", () => packed({ ...whole, zones: ["a".repeat(15 << 20)] }), invalid],
     ["a list has no objects", () => packed({ ...whole, findings: [null] }), invalid],
   ];
   for (const [condition, fields, warning] of unread)
@@ -206,6 +209,11 @@ describe("a machine's report, after its way through NATS,", function () {
     );
     expect(warningsOn(report)).to.deep.equal([]);
     expect(unsureClients(["ns"], [report], "")).to.deep.equal([]);
+  });
+
+  it("counts a zone once, however often it is repeated", () => {
+    const zones = Array.from({ length: 5000 }, () => whole.zones[0]);
+    expect(causesOn(read(payloadOf(packed({ ...whole, zones }))))).to.have.lengthOf(1);
   });
 
   it("has no zones unless a client has sent it", () => {

@@ -24,7 +24,7 @@ export function nextStep(status: ClusterStatus): string | undefined {
   const [first] = candidates;
   if (first === undefined) return undefined;
   const { finding, cause, host } = first;
-  if (finding.cause === "no-active")
+  if (needsTakeover(finding))
     return `no signer is active, so updates have stopped: run thsm knot takeover on ${nameHosts([first])}`;
   const alike = candidates.filter(
     (one) => one.finding.code === finding.code && one.cause.code === cause.code,
@@ -64,21 +64,30 @@ export function firstLine({
 
 /** Urgent faults come first, and then machines that are away. The table of faults lists causes before their symptoms. */
 function rankFindings(status: ClusterStatus): Candidate[] {
-  const needsTakeover = status.findings.some(({ cause }) => cause === "no-active");
+  const canSign = (name: string | undefined): boolean =>
+    status.findings.every((one) => one.machine !== name || faultOf(one).onHost !== "stops");
   const candidates: Candidate[] = [];
   for (const { host, problems } of problemsOf(status.findings, status)) {
     for (const { findings } of problems) {
       const [cause] = findings;
       for (const finding of findings) {
-        // The takeover is quicker than the repair of the signer that has died.
-        if (needsTakeover && finding.code === "daemon-away" && finding.cause === "silent") continue;
         const tier = finding.isUrgent ? 0 : faultOf(finding).isSilence === true ? 1 : 2;
-        const rank = tier * warningCodes.length + warningCodes.indexOf(finding.code);
+        // The takeover is quicker than the repair of the signer that has died.
+        const row =
+          needsTakeover(finding) && canSign(finding.machine)
+            ? warningCodes.indexOf("daemon-away") - 0.5
+            : warningCodes.indexOf(finding.code);
+        const rank = tier * warningCodes.length + row;
         candidates.push({ finding, cause: cause ?? finding, host, rank });
       }
     }
   }
   return candidates.toSorted((a, b) => a.rank - b.rank);
+}
+
+/** A machine chooses the causes of the findings that it reports, but cannot report this code. */
+function needsTakeover({ code, cause }: StatusFinding): boolean {
+  return code === "zone-expiring" && cause === "no-active";
 }
 
 function describeFault(finding: StatusFinding): string {

@@ -1,8 +1,12 @@
 /** @module Compares what several name servers report of one zone. Pure. */
 import { conflict, type CachedSet } from "../../dns/caches.js";
+import { groupKeys } from "../../util/key-groups.js";
 import { urgencyOf, wordsOf, worstOf, type ZoneCause } from "../zone-causes.js";
 import type { ZoneView } from "../zone-views.js";
 import type { ZoneStatus } from "./zone-status.js";
+
+/** Whether two clients share a token, without which one cannot take over from the other. */
+export type Peers = (one: string, other: string) => boolean;
 
 interface Check {
   readonly timeMs: number;
@@ -41,12 +45,17 @@ export function compareSigners(own: Check, all: readonly Check[]): ZoneCause | u
 export function withDeadSigners(
   zones: readonly ZoneStatus[],
   isHeard: (machine: string) => boolean,
+  arePeers: Peers = () => true,
 ): ZoneStatus[] {
-  const active = zones.filter(({ role }) => role === "active");
-  const isDead = ({ cause, machine }: ZoneStatus): boolean =>
-    cause === "no-report" && !isHeard(machine);
-  const orphans = new Set(active.filter(isDead).map(({ zone }) => zone));
-  for (const one of active) if (!isDead(one)) orphans.delete(one.zone);
+  const active = new Map(
+    groupKeys(zones, ({ zone, role }) => (role === "active" ? zone : undefined)),
+  );
+  const isOrphan = ({ zone, machine }: ZoneStatus): boolean => {
+    const peers = (active.get(zone) ?? []).filter((one) => arePeers(one.machine, machine));
+    return (
+      peers.length > 0 && peers.every((one) => one.cause === "no-report" && !isHeard(one.machine))
+    );
+  };
   const cause = "no-active";
   return zones
     .map((one) => {
@@ -54,7 +63,7 @@ export function withDeadSigners(
         one.role === "standby" &&
         one.cause !== "no-report" &&
         urgencyOf(cause) < urgencyOf(one.cause);
-      return isReady && orphans.has(one.zone)
+      return isReady && isOrphan(one)
         ? Object.assign({}, one, { state: "expiring", cause, text: wordsOf(cause) } as const)
         : one;
     })

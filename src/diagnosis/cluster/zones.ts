@@ -15,7 +15,7 @@ import { viewIn } from "../zone-views.js";
 import { withVerdict, type Standing } from "./health.js";
 import type { KeyOverview } from "./key-overview.js";
 import { currentOf, overdueMs, type Reports } from "./machines.js";
-import { compareSigners, overallOf } from "./zone-signers.js";
+import { compareSigners, overallOf, type Peers } from "./zone-signers.js";
 import type { ZoneStatus } from "./zone-status.js";
 
 const mostZones = 10;
@@ -27,7 +27,11 @@ const warnings: Readonly<Partial<Record<ZoneStatus["state"], WarningCode>>> = {
 };
 
 /** `lost` are the results of `findingsOfZoneKeys`. */
-export function zonesOf(reports: Reports, lost: readonly StatusFinding[]): ZoneStatus[] {
+export function zonesOf(
+  reports: Reports,
+  lost: readonly StatusFinding[],
+  arePeers: Peers = () => true,
+): ZoneStatus[] {
   const current = currentOf(reports);
   const checks = reports.all.flatMap((report) => {
     const { name: machine, time: checked, hasOnlyKeys, mayBeOffline } = report;
@@ -36,7 +40,11 @@ export function zonesOf(reports: Reports, lost: readonly StatusFinding[]): ZoneS
     // A key that the token never had may only be prepared for a move to another keystore.
     const own = lost.filter((one) => one.machine === machine && one.cause !== "foreign-key");
     const lacking = new Set(own.flatMap((one) => one.zones ?? []));
-    return report.zones.map((one) => {
+    // Signers are compared in pairs, so a repeated zone would take quadratic time.
+    const distinct = groupKeys(report.zones, ({ zone }) => zoneKeyName(zone)).flatMap(([, same]) =>
+      same.slice(0, 1),
+    );
+    return distinct.map((one) => {
       const [zone, view] = [zoneKeyName(one.zone), viewIn(one)];
       const [endMs, renewMs] = [1000 * one.expires, 1000 * (one.expires - one.margin)];
       const cause = isCurrent
@@ -67,7 +75,10 @@ export function zonesOf(reports: Reports, lost: readonly StatusFinding[]): ZoneS
   );
   const zones = groupKeys(checks, ({ facts }) => facts.zone).flatMap(([, same]) =>
     same.map((check): ZoneStatus => {
-      const isHidden = hiding.some(({ name }) => same.every(({ facts }) => facts.machine !== name));
+      const isHidden = hiding.some(
+        ({ name }) =>
+          arePeers(name, check.facts.machine) && same.every(({ facts }) => facts.machine !== name),
+      );
       const compared = compareSigners(check, same);
       const cause = worstOf(check.cause, !(isHidden && compared === "no-active") && compared);
       const state: ZoneStatus["state"] = cause === undefined ? "valid" : zoneCauses[cause][0];
