@@ -426,7 +426,7 @@ describe("a name server's health check of a signed zone", () => {
       ["17 RRSIGs", version(many(17)), dsOf(ksk), "ok"],
       ["a long exponent", version([zsk], [zsk], [long]), dsOf(long), "unchecked"],
       ["Ed448", version([zsk], [zsk], [ed448]), dsOf(ed448), "unchecked"],
-      ["a rollover from Ed448", version([zsk], [zsk], [ed448, ksk]), dsOf(ed448), "ok"],
+      ["a rollover from Ed448", version([zsk], [zsk], [ed448, ksk]), dsOf(ed448), "unchecked"],
       ["another digest type", first, { apex: [reply(otherDigest)] }, "ds-unchecked"],
       ["33 DS records", first, { apex: [reply(dsRecords(ksk, ...many(32)))] }, "ds-unchecked"],
     ];

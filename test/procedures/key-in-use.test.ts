@@ -6,7 +6,7 @@ import { MachineReport, type ReportedKey } from "../../src/streams/channels/mach
 import { reportedZone } from "../diagnosis/reported-zone.js";
 
 const [before, created, after] = ["01", "02", "03"].map((day) => `2027-01-${day}T00:00:00.000Z`);
-const ksk = { id: "aa", role: "KSK", tag: 1 };
+const ksk = { id: "aa", role: "KSK", tag: 1, isPublished: true };
 const zonesWith = (...keys: ReportedKey[]) => [reportedZone({ keys })];
 const whole = {
   name: "ns",
@@ -26,6 +26,11 @@ describe("thsm key destroy", () => {
     [
       "does not trust a zone whose keys were never listed",
       { zones: zonesWith({ algorithm: 13, tag: 1, isPublished: true }) },
+      ["ns"],
+    ],
+    [
+      "does not trust a zone that is not served",
+      { zones: zonesWith({ ...ksk, isPublished: false }) },
       ["ns"],
     ],
     [
@@ -55,6 +60,7 @@ describe("thsm key destroy", () => {
     };
     expect(use({ algorithm: 15, tag: 3613 })).to.include("3613 that a. publishes");
     expect(use({ algorithm: 15, tag: 3612 })).to.include("3612");
+    expect(use({ algorithm: 15, tag: 3612, isPublished: false, signs: true })).to.include("3612");
     expect(use({ algorithm: 13, tag: 3613 })).to.equal(undefined);
     expect(use({ ...ksk, algorithm: 15, tag: 3613 })).to.equal(undefined);
   });

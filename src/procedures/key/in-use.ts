@@ -65,8 +65,7 @@ export function publication(
     for (const { zone, keys } of zones) {
       // Among thousands of keys, some have the same tag. One with an id is another key.
       const found = keys.find(
-        ({ id, isPublished, algorithm, tag }) =>
-          id === undefined && isPublished === true && marks.includes(`${algorithm}.${tag}`),
+        ({ id, algorithm, tag }) => id === undefined && marks.includes(`${algorithm}.${tag}`),
       );
       if (found) return { by, name: `the DNSKEY ${found.tag} that ${zone} publishes` };
     }
@@ -87,8 +86,8 @@ export function unsureClients(
   return clients.filter((name) => !reports.some((one) => one.name === name && isWhole(one)));
 }
 
-/** A zone has no keys until they were read, and a full list may have been cut. */
+/** A zone has no keys until they were read, and a full list may have been cut. One that does not validate shows no successor. */
 function isListed(zone: ReportedZone): boolean {
   const { length } = neededKeysOf(zone);
-  return length > 0 && length < mostZoneKeys;
+  return length > 0 && length < mostZoneKeys && zone.keys.some(({ isPublished }) => isPublished);
 }

@@ -103,7 +103,7 @@ export function judgeZone(
     worst?.fault === "unsigned" ? "bogus" : worst?.fault,
     rrsets.some(({ signers }) => signers.some((key) => repeated.includes(key))) && "tag-collision",
     renewMs < nowMs && "late",
-    isUnasked && "unchecked",
+    (isUnasked || dnskey.unverified.length > 0) && "unchecked",
     repeated.length > 0 && "tag-repeated",
   ];
   return {
