@@ -6,7 +6,7 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import type { AddressInfo } from "node:net";
 import { describeError, HsmError } from "../errors.js";
 import type { Logger } from "../log.js";
-import { contentTypes, metricsText, type Metric } from "./open-metrics.js";
+import { contentTypes, counter, gauge, metricsText, type Metric } from "./open-metrics.js";
 import { Setting } from "../validation/setting.js";
 import { IsOptional, Matches } from "../validation/validators.js";
 
@@ -107,23 +107,20 @@ function portOf(address: AddressInfo | string | null): number {
 function processMetrics(): Metric[] {
   const { user, system } = process.cpuUsage();
   return [
-    {
-      name: "process_cpu_seconds",
-      type: "counter",
-      help: "CPU time that the process has used, in seconds.",
-      samples: (user + system) / 1e6,
-    },
-    {
-      name: "process_resident_memory_bytes",
-      type: "gauge",
-      help: "Resident memory of the process, in bytes.",
-      samples: process.memoryUsage.rss(),
-    },
-    {
-      name: "process_start_time_seconds",
-      type: "gauge",
-      help: "Start time of the process, in seconds since 1970.",
-      samples: Math.round(Date.now() / 1000 - process.uptime()),
-    },
+    counter(
+      "process_cpu_seconds",
+      "CPU time that the process has used, in seconds.",
+      (user + system) / 1e6,
+    ),
+    gauge(
+      "process_resident_memory_bytes",
+      "Resident memory of the process, in bytes.",
+      process.memoryUsage.rss(),
+    ),
+    gauge(
+      "process_start_time_seconds",
+      "Start time of the process, in seconds since 1970.",
+      Math.round(Date.now() / 1000 - process.uptime()),
+    ),
   ];
 }

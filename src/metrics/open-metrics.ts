@@ -22,6 +22,28 @@ export interface Metric {
   readonly samples: Samples;
 }
 
+type Declare = (name: string, help: string, samples: Samples) => Metric;
+
+function declare(type: Metric["type"]): Declare {
+  return (name, help, samples) => ({ name, type, help, samples });
+}
+
+export const gauge: Declare = declare("gauge");
+export const counter: Declare = declare("counter");
+export const histogram: Declare = declare("histogram");
+
+/** Nodes and daemons export the same series. `expiries` are in milliseconds since 1970. */
+export function certificateMetric(expiries: Readonly<Record<string, number>>): Metric {
+  return gauge(
+    "thsm_certificate_end_timestamp_seconds",
+    "Expiry time of a certificate for the NATS connection, in seconds since 1970.",
+    labelled(
+      "certificate",
+      Object.entries(expiries).map(([what, ms]) => [what, ms / 1000]),
+    ),
+  );
+}
+
 /** One sample per name, with the name as the value of `label`. */
 export function labelled(
   label: string,
@@ -56,8 +78,11 @@ function linesOf({ name, type, help, samples }: Metric, format: MetricsFormat): 
   return [`# HELP ${family} ${help}`, `# TYPE ${family} ${type}`, ...lines];
 }
 
-function linesOfHistogram(name: string, labels: Sample["labels"], histogram: Histogram): string[] {
-  const { upTo, count, sum } = histogram;
+function linesOfHistogram(
+  name: string,
+  labels: Sample["labels"],
+  { upTo, count, sum }: Histogram,
+): string[] {
   return [
     ...upTo.map((below, index) => {
       const bound = bounds[index];

@@ -310,7 +310,7 @@ async function startMetrics(
   if (metrics === undefined) return;
   const files = cluster.tlsOf({ tlsCert: tls?.certFile, tlsKey: tls?.keyFile });
   const collect = async (): Promise<Metric[]> =>
-    nodeMetrics(name, holder.node?.snapshot(), files === undefined ? {} : await expiriesOf(files));
+    nodeMetrics(name, holder.node?.measured, files === undefined ? {} : await expiriesOf(files));
   await serveMetrics(metrics, collect, log).catch((error: unknown) => {
     log.error(
       { event: "no-metrics", error: describeError(error) },

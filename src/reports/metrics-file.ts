@@ -8,7 +8,7 @@ import type { AuditSummary, KskReport } from "../audit/index.js";
 import { isStopped } from "../audit/accounting/ksk-report.js";
 import { describeError, HsmError } from "../errors.js";
 import { writeFileDurably } from "../identity/secret-file.js";
-import { metricsText, type Metric, type Sample } from "../metrics/open-metrics.js";
+import { gauge, metricsText, type Metric, type Sample } from "../metrics/open-metrics.js";
 import { streamMetrics } from "../streams/layout/stream-usage.js";
 import { faultOf } from "../diagnosis/faults.js";
 import {
@@ -49,48 +49,41 @@ function zoneMetrics({
   deadlines = [],
 }: Partial<Pick<ClusterStatus, "zones" | "deadlines">>): Metric[] {
   return [
-    {
-      name: "thsm_cluster_zones",
-      type: "gauge",
-      help: "Number of the name server's zones in each state: valid, expiring, failing, unknown or pending.",
-      samples: [...new Set(zones.map(({ machine }) => machine))].flatMap((machine) =>
+    gauge(
+      "thsm_cluster_zones",
+      "Number of the name server's zones in each state: valid, expiring, failing, unknown or pending.",
+      [...new Set(zones.map(({ machine }) => machine))].flatMap((machine) =>
         zoneStates.map((state) => ({
           labels: { machine, state },
           value: zones.filter((one) => one.machine === machine && one.state === state).length,
         })),
       ),
-    },
-    {
-      name: "thsm_cluster_zone_state",
-      type: "gauge",
-      help: "1 for the zone's present state on the name server. Its other states have no series.",
-      samples: zones.map(({ zone, machine, state }) => ({
+    ),
+    gauge(
+      "thsm_cluster_zone_state",
+      "1 for the zone's present state on the name server. Its other states have no series.",
+      zones.map(({ zone, machine, state }) => ({
         labels: { zone, machine, state },
         value: 1,
       })),
-    },
-    {
-      name: "thsm_cluster_zone_expiry_timestamp_seconds",
-      type: "gauge",
-      help: "Time at which the first of the zone's checked RRSIGs expires, as a Unix timestamp.",
-      samples: zones.map(({ zone, machine, expires }) => timeSample({ zone, machine }, expires)),
-    },
-    {
-      name: "thsm_cluster_zone_renew_timestamp_seconds",
-      type: "gauge",
-      help: "Time from which the renewal of that RRSIG is overdue, as a Unix timestamp.",
-      samples: zones.map(({ zone, machine, renewBefore }) =>
-        timeSample({ zone, machine }, renewBefore),
-      ),
-    },
-    {
-      name: "thsm_cluster_zone_keys_end_timestamp_seconds",
-      type: "gauge",
-      help: "Time of the first rollover for which Knot has no pregenerated RSA key, as a Unix timestamp, for each name server's five most urgent zones.",
-      samples: deadlines.flatMap(({ kind, subject: zone, machine = "", time }) =>
+    ),
+    gauge(
+      "thsm_cluster_zone_expiry_timestamp_seconds",
+      "Time at which the first of the zone's checked RRSIGs expires, as a Unix timestamp.",
+      zones.map(({ zone, machine, expires }) => timeSample({ zone, machine }, expires)),
+    ),
+    gauge(
+      "thsm_cluster_zone_renew_timestamp_seconds",
+      "Time from which the renewal of that RRSIG is overdue, as a Unix timestamp.",
+      zones.map(({ zone, machine, renewBefore }) => timeSample({ zone, machine }, renewBefore)),
+    ),
+    gauge(
+      "thsm_cluster_zone_keys_end_timestamp_seconds",
+      "Time of the first rollover for which Knot has no pregenerated RSA key, as a Unix timestamp, for each name server's five most urgent zones.",
+      deadlines.flatMap(({ kind, subject: zone, machine = "", time }) =>
         kind === "keys" ? timeSample({ zone, machine }, time) : [],
       ),
-    },
+    ),
   ];
 }
 
@@ -109,117 +102,101 @@ export function statusMetrics(
     streams.map((one) => ({ labels: { stream: one.stream }, value: value(one) }));
   const weakest = margins.toSorted((a, b) => a.spare - b.spare);
   return [
-    {
-      name: "thsm_cluster_signing",
-      type: "gauge",
-      help: "1 if every key can sign and no zone has a fault; 0 otherwise, or if status cannot tell.",
+    gauge(
+      "thsm_cluster_signing",
+      "1 if every key can sign and no zone has a fault; 0 otherwise, or if status cannot tell.",
       // A fault of the name server makes the verdict of every other host "unknown".
-      samples: Number(standing.signing === "works"),
-    },
-    {
-      name: "thsm_cluster_next_step",
-      type: "gauge",
-      help: "1, with the first step to take as its label. There is no series without a warning.",
-      samples: standing.next === undefined ? [] : [{ labels: { step: standing.next }, value: 1 }],
-    },
+      Number(standing.signing === "works"),
+    ),
+    gauge(
+      "thsm_cluster_next_step",
+      "1, with the first step to take as its label. There is no series without a warning.",
+      standing.next === undefined ? [] : [{ labels: { step: standing.next }, value: 1 }],
+    ),
     ...zoneMetrics(status),
-    {
-      name: "thsm_cluster_spare_nodes",
-      type: "gauge",
-      help: "How many more nodes may fail before some key cannot sign. A value of -1 means that one more node is needed.",
-      samples: standing.nodes?.spare,
-    },
-    {
-      name: "thsm_cluster_key_spare_nodes",
-      type: "gauge",
-      help: "How many more nodes may fail before the key cannot sign, for the 100 weakest keys. Only nodes with a usable share count.",
-      samples: weakest.slice(0, 100).map(({ keyId: key, label, token, spare: value }) => ({
+    gauge(
+      "thsm_cluster_spare_nodes",
+      "How many more nodes may fail before some key cannot sign. A value of -1 means that one more node is needed.",
+      standing.nodes?.spare,
+    ),
+    gauge(
+      "thsm_cluster_key_spare_nodes",
+      "How many more nodes may fail before the key cannot sign, for the 100 weakest keys. Only nodes with a usable share count.",
+      weakest.slice(0, 100).map(({ keyId: key, label, token, spare: value }) => ({
         labels: { key, label, token },
         value,
       })),
-    },
-    {
-      name: "thsm_cluster_key_guard_complete",
-      type: "gauge",
-      help: "1 if the key's guard is complete; 0 if it is incomplete, or the key is locked.",
-      samples: guardedKeys.map(({ keyId: key, label, state }) => ({
+    ),
+    gauge(
+      "thsm_cluster_key_guard_complete",
+      "1 if the key's guard is complete; 0 if it is incomplete, or the key is locked.",
+      guardedKeys.map(({ keyId: key, label, state }) => ({
         labels: { key, label },
         value: Number(state === "complete"),
       })),
-    },
-    {
-      name: "thsm_cluster_approvals_end_timestamp_seconds",
-      type: "gauge",
-      help: "Time at which the signed key sets of the zone's guarded keys end, as a Unix timestamp.",
-      samples: approvals.map(({ zone, approvedUntil }) => timeSample({ zone }, approvedUntil)),
-    },
-    {
-      name: "thsm_cluster_approvals_renew_timestamp_seconds",
-      type: "gauge",
-      help: "Time before which the zone's name server needs the next SKR, as a Unix timestamp.",
-      samples: approvals.map(({ zone, renewBefore }) => timeSample({ zone }, renewBefore)),
-    },
-    {
-      name: "thsm_cluster_warnings",
-      type: "gauge",
-      help: "Warnings of the last status check, by code.",
-      samples: warningCodes.map((code) => ({
+    ),
+    gauge(
+      "thsm_cluster_approvals_end_timestamp_seconds",
+      "Time at which the signed key sets of the zone's guarded keys end, as a Unix timestamp.",
+      approvals.map(({ zone, approvedUntil }) => timeSample({ zone }, approvedUntil)),
+    ),
+    gauge(
+      "thsm_cluster_approvals_renew_timestamp_seconds",
+      "Time before which the zone's name server needs the next SKR, as a Unix timestamp.",
+      approvals.map(({ zone, renewBefore }) => timeSample({ zone }, renewBefore)),
+    ),
+    gauge(
+      "thsm_cluster_warnings",
+      "Warnings of the last status check, by code.",
+      warningCodes.map((code) => ({
         labels: { code },
         value: findings?.filter((one) => one.code === code).length,
       })),
-    },
-    {
-      name: "thsm_cluster_paging_warnings",
-      type: "gauge",
-      help: "Warnings of the last status check that have the urgency page, by code.",
-      samples: warningCodes.flatMap((code) => {
+    ),
+    gauge(
+      "thsm_cluster_paging_warnings",
+      "Warnings of the last status check that have the urgency page, by code.",
+      warningCodes.flatMap((code) => {
         const value = findings?.filter((one) => one.code === code && pages(one)).length;
         return value || pages({ code }) ? { labels: { code }, value } : [];
       }),
-    },
-    {
-      name: "thsm_cluster_servers_away",
-      type: "gauge",
-      help: "NATS servers that are down, unreachable or storing nothing.",
-      samples: standing.servers && standing.servers.away.length + standing.servers.stopped.length,
-    },
-    {
-      name: "thsm_cluster_spare_servers",
-      type: "gauge",
-      help: "Number of additional NATS server failures that signing tolerates; if negative, the number of missing servers.",
-      samples: standing.servers?.spare,
-    },
-    {
-      name: "thsm_cluster_node_up",
-      type: "gauge",
-      help: "1 if the node's heartbeats are received, otherwise 0.",
-      samples: byNode(({ alive }) => Number(alive)),
-    },
-    {
-      name: "thsm_cluster_node_lag_requests",
-      type: "gauge",
-      help: "Requests in the stream that the node has not yet processed.",
-      samples: byNode(({ lag }) => lag),
-    },
+    ),
+    gauge(
+      "thsm_cluster_servers_away",
+      "NATS servers that are down, unreachable or storing nothing.",
+      standing.servers && standing.servers.away.length + standing.servers.stopped.length,
+    ),
+    gauge(
+      "thsm_cluster_spare_servers",
+      "Number of additional NATS server failures that signing tolerates; if negative, the number of missing servers.",
+      standing.servers?.spare,
+    ),
+    gauge(
+      "thsm_cluster_node_up",
+      "1 if the node's heartbeats are received, otherwise 0.",
+      byNode(({ alive }) => Number(alive)),
+    ),
+    gauge(
+      "thsm_cluster_node_lag_requests",
+      "Requests in the stream that the node has not yet processed.",
+      byNode(({ lag }) => lag),
+    ),
     ...streamMetrics(streams),
-    {
-      name: "thsm_stream_unarchived_messages",
-      type: "gauge",
-      help: "Entries of the stream that an archiving auditor lacks.",
-      samples: byStream(({ unarchived }) => unarchived?.messages),
-    },
-    {
-      name: "thsm_stream_unarchived_ratio",
-      type: "gauge",
-      help: "Estimated fraction of the stream's capacity that unarchived entries take.",
-      samples: byStream(({ unarchived }) => unarchived?.fraction),
-    },
-    {
-      name: "thsm_cluster_status_timestamp_seconds",
-      type: "gauge",
-      help: "Time of the last status check, as a Unix timestamp.",
-      samples: Math.round(timeMs / 1000),
-    },
+    gauge(
+      "thsm_stream_unarchived_messages",
+      "Entries of the stream that an archiving auditor lacks.",
+      byStream(({ unarchived }) => unarchived?.messages),
+    ),
+    gauge(
+      "thsm_stream_unarchived_ratio",
+      "Estimated fraction of the stream's capacity that unarchived entries take.",
+      byStream(({ unarchived }) => unarchived?.fraction),
+    ),
+    gauge(
+      "thsm_cluster_status_timestamp_seconds",
+      "Time of the last status check, as a Unix timestamp.",
+      Math.round(timeMs / 1000),
+    ),
   ];
 }
 
@@ -228,30 +205,26 @@ export function auditMetrics(
   timeMs: number = Date.now(),
 ): Metric[] {
   return [
-    {
-      name: "thsm_audit_findings",
-      type: "gauge",
-      help: "Number of findings in the last audit; 0 for a clean audit log.",
-      samples: summary.findings,
-    },
-    {
-      name: "thsm_audit_notes",
-      type: "gauge",
-      help: "Number of notes on unusual events in the last audit.",
-      samples: summary.notes,
-    },
-    {
-      name: "thsm_audit_verified_signatures",
-      type: "gauge",
-      help: "Number of signatures that the last audit verified.",
-      samples: summary.signaturesValid,
-    },
-    {
-      name: "thsm_audit_end_timestamp_seconds",
-      type: "gauge",
-      help: "Time at which the last audit finished, as a Unix timestamp.",
-      samples: Math.round(timeMs / 1000),
-    },
+    gauge(
+      "thsm_audit_findings",
+      "Number of findings in the last audit; 0 for a clean audit log.",
+      summary.findings,
+    ),
+    gauge(
+      "thsm_audit_notes",
+      "Number of notes on unusual events in the last audit.",
+      summary.notes,
+    ),
+    gauge(
+      "thsm_audit_verified_signatures",
+      "Number of signatures that the last audit verified.",
+      summary.signaturesValid,
+    ),
+    gauge(
+      "thsm_audit_end_timestamp_seconds",
+      "Time at which the last audit finished, as a Unix timestamp.",
+      Math.round(timeMs / 1000),
+    ),
   ];
 }
 
@@ -265,20 +238,18 @@ export function kskMetrics({
   for (const { code, client = "" } of open)
     counts.set(`${code} ${client}`, (counts.get(`${code} ${client}`) ?? 0) + 1);
   return [
-    {
-      name: "thsm_ksk_findings",
-      type: "gauge",
-      help: "Unacknowledged findings of the accounting for KSKs, by code and by the client that made the request.",
-      samples: [...counts].map(([name, value]) => {
+    gauge(
+      "thsm_ksk_findings",
+      "Unacknowledged findings of the accounting for KSKs, by code and by the client that made the request.",
+      [...counts].map(([name, value]) => {
         const [code = "", client = ""] = name.split(" ");
         return { labels: { code, client }, value };
       }),
-    },
-    {
-      name: "thsm_ksk_checked_timestamp_seconds",
-      type: "gauge",
-      help: "Time up to which all requests have been compared with the zones' key sets, as a Unix timestamp.",
-      samples: checked === undefined ? 0 : Math.round(Date.parse(checked) / 1000),
-    },
+    ),
+    gauge(
+      "thsm_ksk_checked_timestamp_seconds",
+      "Time up to which all requests have been compared with the zones' key sets, as a Unix timestamp.",
+      checked === undefined ? 0 : Math.round(Date.parse(checked) / 1000),
+    ),
   ];
 }

@@ -1,6 +1,6 @@
 /** @module A stream's usage and the estimated time until it is full, for `thsm status` and the metrics. */
 import type { StreamInfo } from "@nats-io/jetstream";
-import type { Metric } from "../../metrics/open-metrics.js";
+import { gauge, labelled, type Metric } from "../../metrics/open-metrics.js";
 import { dayMs } from "../../util/durations.js";
 import { streamNames } from "../wire/subjects.js";
 
@@ -42,23 +42,32 @@ type Measured = Omit<StreamUsage, "since"> & {
 
 /** Nodes and `thsm status --metrics` export the same series. */
 export function streamMetrics(streams: readonly Measured[]): Metric[] {
-  const gauge = (name: string, help: string, of: (one: Measured) => number | undefined): Metric => {
-    const samples = streams.map((one) => ({ labels: { stream: one.stream }, value: of(one) }));
-    return { name, type: "gauge", help, samples };
-  };
-  return [
-    gauge("thsm_stream_size_bytes", "Size of the stream, in bytes.", ({ bytes }) => bytes),
+  const byStream = (
+    name: string,
+    help: string,
+    of: (one: Measured) => number | undefined,
+  ): Metric =>
     gauge(
+      name,
+      help,
+      labelled(
+        "stream",
+        streams.map((one) => [one.stream, of(one)]),
+      ),
+    );
+  return [
+    byStream("thsm_stream_size_bytes", "Size of the stream, in bytes.", ({ bytes }) => bytes),
+    byStream(
       "thsm_stream_limit_bytes",
       "Size limit of the stream, in bytes. A full stream can stop signing, unless it evicts.",
       ({ maxBytes }) => (maxBytes > 0 ? maxBytes : undefined),
     ),
-    gauge(
+    byStream(
       "thsm_stream_evicts",
       "1 if the stream evicts its oldest entries when it is full.",
       ({ evicts = false }) => Number(evicts),
     ),
-    gauge(
+    byStream(
       "thsm_stream_room_seconds",
       "Estimated time until the stream is full, at its average growth rate since its oldest message. Absent if it evicts.",
       (one) => one.lastsMs && one.lastsMs / 1000,
