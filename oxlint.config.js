@@ -176,6 +176,8 @@ export default {
         "no-console": "off",
         "import/no-cycle": ["error", { ignoreTypes: true }],
         "typescript/no-unsafe-type-assertion": "off",
+        // Partial stand-ins are cast to `never`.
+        "typescript/no-unsafe-never": "off",
         "unicorn/consistent-function-scoping": "off",
       },
     },

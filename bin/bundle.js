@@ -54,7 +54,7 @@ const built = await Promise.all(
       bundle: true,
       format: "esm",
       platform: "node",
-      target: "node20",
+      target: "node26",
       // Dynamic imports stay in separate files.
       splitting: true,
       // Prefer a package's ES modules, which allow tree shaking.

@@ -1,5 +1,5 @@
 // Stops with one line where the project cannot run. This is no shell script, because such a system may have no bash.
-const [major, minor] = process.versions.node.split(".").map(Number);
+const [major] = process.versions.node.split(".").map(Number);
 
 function fail(text) {
   console.error(text);
@@ -8,5 +8,4 @@ function fail(text) {
 
 if (process.platform !== "linux")
   fail("Threshold HSM needs Linux: run this command in a Debian 13 virtual machine or container");
-if (major < 20 || (major === 20 && minor < 19))
-  fail(`Node.js ${process.version} is too old: install version 20.19 or newer`);
+if (major < 26) fail(`Node.js ${process.version} is too old: install version 26 or newer`);

@@ -21,10 +21,8 @@ jobs:
     if: github.event_name == 'push' || github.event_name == 'pull_request'
     runs-on: ubuntu-24.04
     timeout-minutes: 120
-    # Debian 12 has OpenDNSSEC, and builds the packages for both releases. The gate's simulated hosts run Debian 13.
-    # This is the oldest Node.js that we support. bin/setup adds the newer releases.
     container: &debian
-      image: node:20-bookworm
+      image: gcc:16
       # The tests create namespaces and overlay mounts, which cannot be on the container's own overlay.
       options: --privileged --init --volume /tmp --volume /var/cache/thsm-hosts
     env:
@@ -35,6 +33,9 @@ jobs:
           # The upgrade tests build earlier releases.
           fetch-depth: 0
           persist-credentials: false
+      - uses: actions/setup-node@49933ea5288caeca8642d1e84afbd3f7d6820020 # v4.4.0
+        with:
+          node-version: 26
       - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
         with:
           go-version: stable
@@ -44,26 +45,16 @@ jobs:
       - run: bash -c "$COMMAND"
 
   readme:
-    strategy:
-      fail-fast: false
-      matrix:
-        # Without an image, an ordinary user runs the commands on Ubuntu.
-        image: ["", "node:24-trixie"]
     runs-on: ubuntu-24.04
     container:
-      image: ${{ matrix.image }}
+      image: node:26-trixie
       options: --init
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
           persist-credentials: false
-      - if: matrix.image == ''
-        uses: actions/setup-node@49933ea5288caeca8642d1e84afbd3f7d6820020 # v4.4.0
-        with:
-          node-version: 24
-      - if: matrix.image != ''
-        run: chown -R root:root . "$HOME"
+      - run: chown -R root:root . "$HOME"
       - run: npm run quickstart
       - run: npm test
 

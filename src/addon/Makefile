@@ -1,6 +1,8 @@
-# Builds kernel.node and elliptic.node into $(BUILD), against the stable Node-API: one build serves every Node.js from 20 on.
+# Builds kernel.node and elliptic.node into $(BUILD), against the stable Node-API: one build serves every supported Node.js.
 BUILD ?= build
 CC ?= cc
+# Debian 12's cross compilers know C23 only as c2x.
+STD ?= c23
 # The gate sets this to -Werror.
 WERROR ?=
 # The headers of the package node-api-headers, or else Node's own.
@@ -12,7 +14,7 @@ HARDEN := -fstack-protector-strong -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2
 MODULE := ../pkcs11-bridge/module
 SOURCES := kernel.c module-config.c power.c montgomery.c $(MODULE)/config.c
 
-COMPILE = $(CC) -std=c11 -D_GNU_SOURCE -DNAPI_VERSION=8 $(WARN) -isystem "$(NODE_INCLUDE)" $(HARDEN) -O2 -fPIC -fvisibility=hidden \
+COMPILE = $(CC) -std=$(STD) -D_GNU_SOURCE -DNAPI_VERSION=8 $(WARN) -isystem "$(NODE_INCLUDE)" $(HARDEN) -O2 -fPIC -fvisibility=hidden \
   $(CFLAGS) -shared -Wl,-z,relro,-z,now,-z,noexecstack $(LDFLAGS)
 # The elliptic arithmetic needs a 64-bit processor. Others use the reference code in JavaScript.
 IS_64_BIT := $(shell $(CC) $(CFLAGS) -dM -E - </dev/null | grep __SIZEOF_INT128__)

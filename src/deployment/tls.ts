@@ -268,7 +268,7 @@ function keyIdOf(spki: Uint8Array): string {
 }
 
 function toPem(key: KeyObject): string {
-  return key.export({ type: "pkcs8", format: "pem" }).toString();
+  return key.export({ type: "pkcs8", format: "pem" });
 }
 
 /** Types of GeneralName, RFC 5280 section 4.2.1.6: 2 is dNSName, 7 is iPAddress. */

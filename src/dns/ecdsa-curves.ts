@@ -1,5 +1,5 @@
 /** @module The supported ECDSA curves, as DNSSEC (RFC 6605) and the formats of key files identify them. */
-import type { JsonWebKey } from "node:crypto";
+import type { webcrypto } from "node:crypto";
 
 export interface NamedCurve {
   /** The algorithm of its keys. */
@@ -53,7 +53,7 @@ export function isEcdsa(algorithm: string): boolean {
 }
 
 /** The JWK of the point x ‖ y. If no curve has points of this length, node:crypto rejects the result. */
-export function ecdsaJwk(point: Uint8Array): JsonWebKey {
+export function ecdsaJwk(point: Uint8Array): webcrypto.JsonWebKey {
   const [bytes, half] = [Buffer.from(point), point.length / 2];
   const crv = curveWith("numberLength", half)?.name ?? "unknown";
   return {

@@ -19,6 +19,18 @@ export function nkeyBytes(nkey: string): Uint8Array {
   );
 }
 
+/** A user's public NKey: the type byte, the Ed25519 key and a CRC-16/XMODEM, in Base32. */
+export function nkeyOf(publicKey: Uint8Array): string {
+  const bytes = [base32.indexOf("U") << 3, ...publicKey];
+  let crc = 0;
+  for (const byte of bytes) {
+    crc ^= byte << 8;
+    for (let i = 0; i < 8; i++) crc = (crc << 1) ^ (crc & 0x8000 ? 0x1_1021 : 0);
+  }
+  const bits = [...bytes, crc & 0xff, crc >> 8].map((one) => one.toString(2).padStart(8, "0"));
+  return bits.join("").replaceAll(/.{5}/g, (five) => base32.charAt(Number.parseInt(five, 2)));
+}
+
 export function isLoopback(host: string): boolean {
   return ["localhost", "::1", "[::1]"].includes(host) || /^127(\.\d{1,3}){3}$/.test(host);
 }

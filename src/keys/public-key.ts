@@ -1,5 +1,5 @@
 /** @module Converts a public key to DER, to a node:crypto object and to a DNSKEY. */
-import { createPublicKey, type JsonWebKey, type KeyObject } from "node:crypto";
+import { createPublicKey, type webcrypto, type KeyObject } from "node:crypto";
 import { curveWith, ecdsaJwk } from "../dns/ecdsa-curves.js";
 import { rsaKeyData, type Dnskey } from "../dns/dnskey.js";
 import { fromBase64url, toBase64url } from "../util/encoding.js";
@@ -35,7 +35,7 @@ export function dnskeyOf(key: KeyObject, hashes: readonly string[]): Dnskey {
   return { flags: 257, algorithm, key: data };
 }
 
-function jwkOf(key: PublicNumbers): JsonWebKey {
+function jwkOf(key: PublicNumbers): webcrypto.JsonWebKey {
   if (!("point" in key)) {
     return { kty: "RSA", n: toBase64url(key.modulus), e: toBase64url(key.publicExponent) };
   }

@@ -3,7 +3,7 @@
  * 64 KiB, passes on a copy, and frees the buffer without erasing it. The option `onread` avoids that, but `net.Server`
  * does not offer it, so the connection's handle moves to a new socket.
  */
-import { Socket } from "node:net";
+import { Socket, type SocketConstructorOpts } from "node:net";
 
 /** All sockets share it, because each read is handled before the next one starts. */
 const buffer = Buffer.alloc(64 * 1024);
@@ -15,7 +15,7 @@ export function erasingSocket(accepted: Socket, receive: (chunk: Buffer) => void
     buffer.fill(0, 0, length);
     return true;
   };
-  const handle: unknown = Reflect.get(accepted, "_handle");
+  const handle: SocketConstructorOpts["handle"] = Reflect.get(accepted, "_handle");
   Reflect.set(accepted, "_handle", null);
   const options = { handle, allowHalfOpen: false, onread: { buffer, callback } };
   // The server counts the connection until the accepted socket is destroyed.

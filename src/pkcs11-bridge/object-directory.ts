@@ -206,7 +206,7 @@ export class ObjectDirectory {
     if (this.#catalog !== undefined) return this.#catalog;
     const catalog = await client.keyCatalog(options);
     const stored = await storedOf(client, options);
-    // Another call may have built it meanwhile.
+    // oxlint-disable-next-line typescript/no-unsafe-never -- another call may have built it meanwhile
     if (this.#catalog !== undefined) return this.#catalog;
     const entryOf = (key: KeySummary): Entry | undefined =>
       key.state === "active" && !key.letGo.includes(client.name) ? keyEntry(key) : undefined;

@@ -2,7 +2,7 @@
  * @module Public keys that applications store on a token. Each is kept as a data object that holds a
  * SubjectPublicKeyInfo, the only form in which releases have stored one.
  */
-import { createPublicKey, type JsonWebKey } from "node:crypto";
+import { createPublicKey, type webcrypto } from "node:crypto";
 import { curveWith, ecdsaJwk } from "../dns/ecdsa-curves.js";
 import type { KeyInfo, TokenObject } from "../client/index.js";
 import { cka, ckr } from "./ckr.js";
@@ -37,7 +37,7 @@ export function publicKeyInfoOf(attributes: ReadonlyMap<number, Uint8Array>): Bu
   }
 }
 
-function jwkOf(attributes: ReadonlyMap<number, Uint8Array>): JsonWebKey {
+function jwkOf(attributes: ReadonlyMap<number, Uint8Array>): webcrypto.JsonWebKey {
   const [modulus, point = nothing] = [attributes.get(cka.MODULUS), attributes.get(cka.EC_POINT)];
   if (modulus !== undefined) {
     return { kty: "RSA", n: text(modulus), e: text(attributes.get(cka.PUBLIC_EXPONENT)) };

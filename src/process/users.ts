@@ -1,6 +1,5 @@
 /** @module The Unix user that a program runs as. Root makes each check as that user, with that user's groups. */
 import { existsSync, readFileSync } from "node:fs";
-import { HsmError } from "../errors.js";
 import { concealAgain } from "./conceal.js";
 
 /** The user of the container images. */
@@ -85,27 +84,10 @@ export async function asCaller<T>(action: () => Promise<T>): Promise<T> {
   return await (isOther ? withCredentials(userWith(0, 0), action) : action());
 }
 
-/** Node.js 20 refuses all changes of user if it is linked to a system's libuv, as on Debian 13 (CVE-2024-22017). */
-export function allowsUserChanges(): boolean {
-  try {
-    process.seteuid?.(process.geteuid?.() ?? 0);
-    return true;
-  } catch {
-    return false;
-  }
-}
-
-function requireUserChanges(): void {
-  if (allowsUserChanges()) return;
-  const text = `this build of Node.js (${process.execPath}) does not let root act as another user: run the command as the user who owns the files, or use our Debian packages or a Node.js from nodejs.org`;
-  throw new HsmError("ERR_INVALID_CONFIG", text);
-}
-
 async function withCredentials<T>(user: Owner, action: () => Promise<T>): Promise<T> {
   const { geteuid, seteuid, getegid, setegid, getgroups, setgroups } = process;
   if (!geteuid || !seteuid || !getegid || !setegid || !getgroups || !setgroups)
     return await action();
-  requireUserChanges();
   const before = { uid: geteuid(), gid: getegid(), groups: getgroups() };
   const take = ({ uid, gid, groups }: Omit<Owner, "name">): void => {
     seteuid(0);
@@ -131,7 +113,6 @@ export function isImpersonating(): boolean {
 
 /** Drops root's privileges for good, and the variables that name root's files. */
 export function becomeUser({ uid, gid, groups }: Owner): void {
-  requireUserChanges();
   process.setgroups?.([...groups]);
   process.setgid?.(gid);
   process.setuid?.(uid);

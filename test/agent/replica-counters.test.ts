@@ -90,14 +90,14 @@ describe("the agent's damage assessment of a large stream", () => {
     expect(after([seen("5000 9000", ["1 9000", "1 9000"])], 1).isLikely).to.equal(true);
   });
 
-  it("finds no damage in any history of growth, trimming and eviction that the servers apply late", () => {
+  it("finds no damage in any history of growth, trimming and eviction that the servers apply late", async () => {
     const change = fc.record({ added: fc.nat(5000), removed: fc.nat(5000) });
     const delays = fc.tuple(fc.nat(15), fc.nat(15), fc.nat(15));
     const history = fc.array(fc.oneof(change, fc.constant({ added: 0, removed: 0 })), {
       minLength: 60,
       maxLength: 90,
     });
-    fc.assert(
+    await fc.assert(
       fc.property(history, delays, (changes, lags) => {
         const states: Counters[] = Array.from({ length: 16 }, () => of("1 0"));
         let verdict: CounterAssessment = {};

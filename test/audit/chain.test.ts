@@ -52,9 +52,9 @@ const shuffled = fc.integer({ min: 1, max: 40 }).chain((length) => {
 });
 
 describe("the audit's list of the ranges of a hash chain that it has read", () => {
-  it("stays sorted, in whatever order ranges are added and removed", () => {
+  it("stays sorted, in whatever order ranges are added and removed", async () => {
     const numbers = fc.uniqueArray(fc.nat({ max: 5000 }), { minLength: 1200, maxLength: 2000 });
-    fc.assert(
+    await fc.assert(
       fc.property(numbers, fc.nat({ max: 5000 }), (firsts, n) => {
         const runs = new Runs<{ readonly first: number }>();
         for (const first of firsts) runs.insert({ first });
@@ -74,16 +74,16 @@ describe("the audit's list of the ranges of a hash chain that it has read", () =
 });
 
 describe("the audit of a hash chain", () => {
-  it("finds no gap, in whatever order the messages are read", () => {
-    fc.assert(
+  it("finds no gap, in whatever order the messages are read", async () => {
+    await fc.assert(
       fc.property(shuffled, (links) => {
         expect(fed(links)).to.deep.include({ codes: [], n: links.length });
       }),
     );
   });
 
-  it("distinguishes repeats from forks, in whatever order", () => {
-    fc.assert(
+  it("distinguishes repeats from forks, in whatever order", async () => {
+    await fc.assert(
       fc.property(shuffled, fc.nat(), (links, pick) => {
         const again = links[pick % links.length];
         if (again === undefined) throw new RangeError("empty chain");
@@ -94,8 +94,8 @@ describe("the audit of a hash chain", () => {
     );
   });
 
-  it("reports a missing message as one gap, and a wrong previous hash as one broken link", () => {
-    fc.assert(
+  it("reports a missing message as one gap, and a wrong previous hash as one broken link", async () => {
+    await fc.assert(
       fc.property(shuffled, fc.nat(), (links, pick) => {
         const broken = pick % links.length;
         const spoilt = links.map((link, at) =>

@@ -132,9 +132,9 @@ describe("checkpoint verification after a gap in THSM_REQ:", () => {
       await failure(() => checkpointIn(cluster, named(first)), "ERR_INVALID_ARGUMENT");
   });
 
-  it("Merkle proofs are unchanged if subtree hashes stand in for the lost leaves", () => {
+  it("Merkle proofs are unchanged if subtree hashes stand in for the lost leaves", async () => {
     const all = (index: number): Uint8Array => leafHash(Buffer.of(index));
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(70), fc.nat(40), fc.nat(40), (lost, ahead, rest) => {
         const base = new RequestTree();
         while (base.size < lost) base.append(all(base.size));

@@ -49,7 +49,7 @@ describe("the accounting for KSKs", () => {
   const server = createServer((socket) =>
     socket
       .on("error", () => undefined)
-      .on("data", (data) => {
+      .on("data", (data: Buffer) => {
         for (let at = 0; at < data.length; at += 2 + data.readUInt16BE(at)) {
           const query = data.subarray(at + 2, at + 2 + data.readUInt16BE(at) - 11);
           const records = served.get(query.readUInt16BE(query.length - 4)) ?? [];

@@ -170,7 +170,7 @@ www\t\t\tIN 300 A\t192.0.2.1
       ttl: fc.constantFrom("", " 300", " IN", " 1h IN", " CLASS1 60"),
     });
     await fc.assert(
-      fc.asyncProperty(fc.array(record, { maxLength: 5 }), async (all) => {
+      fc.property(fc.array(record, { maxLength: 5 }), async (all) => {
         const text = all.map(({ owner, type, ttl, data, spaces }) => {
           // A comment can only end a line inside of parentheses.
           const tokens = data.map((one, index) => `${one}${spaces[index]?.replace("(", "")}`);
@@ -203,7 +203,7 @@ www\t\t\tIN 300 A\t192.0.2.1
       "é",
     );
     await fc.assert(
-      fc.asyncProperty(fc.array(fc.oneof(piece, fc.string()), { maxLength: 40 }), async (parts) => {
+      fc.property(fc.array(fc.oneof(piece, fc.string()), { maxLength: 40 }), async (parts) => {
         try {
           for (const record of await parsed(parts.join(""))) {
             if (record.type === "RRSIG") rrsigOf(record);

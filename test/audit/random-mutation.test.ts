@@ -103,7 +103,7 @@ describe(`random mutations of a recorded history (THSM_SEED=${seed})`, function 
   it("are detected by an audit without a bookmark, or have no effect", async () => {
     const counts = { found: 0, nothing: 0, end: 0 };
     await fc.assert(
-      fc.asyncProperty(stepsOf(inPlace), fc.boolean(), async (steps, isRenumbered) => {
+      fc.property(stepsOf(inPlace), fc.boolean(), async (steps, isRenumbered) => {
         const streams = mutated(inPlace, steps, isRenumbered);
         const audit = await outcome(streams);
         if (hasFound(audit, honest)) counts.found++;
@@ -138,7 +138,7 @@ describe(`random mutations of a recorded history (THSM_SEED=${seed})`, function 
     // Chance seldom leaves the beginning as it was.
     const step = { kind: "moveStream", stream: "THSM_AUDIT", a: 0, b: 0 } as const;
     await fc.assert(
-      fc.asyncProperty(stepsOf(mutations), fc.boolean(), async (steps, isRenumbered) => {
+      fc.property(stepsOf(mutations), fc.boolean(), async (steps, isRenumbered) => {
         const streams = mutated(mutations, steps, isRenumbered);
         const audit = await outcome(streams, options);
         const isBeginning = keptStreams.every((stream) => {

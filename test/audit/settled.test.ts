@@ -11,13 +11,13 @@ const name = fc.record({ client: fc.constantFrom("knot", "bind"), rid: id });
 const hashOf = (text: string): string => hash("sha256", text);
 
 describe("the audit's table of the ids of fully checked requests", () => {
-  it("contains exactly the inserted ids as it grows", () => {
+  it("contains exactly the inserted ids as it grows", async () => {
     const names = fc.uniqueArray(name, {
       minLength: 3000,
       maxLength: 3000,
       selector: ({ client, rid }) => `${client}.${rid}`,
     });
-    fc.assert(
+    await fc.assert(
       fc.property(names, (all) => {
         const settled = new Settled();
         const [inside, outside] = [all.slice(0, 2500), all.slice(2500)];

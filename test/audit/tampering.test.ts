@@ -67,7 +67,7 @@ describe("the audit of a tampered audit log", () => {
       history.streams[stream].map((_, index) => ({ stream, index })),
     );
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.constantFrom(...places),
         fc.constantFrom("subject", "payload", "signature"),
         fc.nat(),

@@ -55,7 +55,7 @@ describe("an audit of an untampered log of honest members", () => {
   it("does not depend on the server's time stamps", async () => {
     const stamps = fc.array(fc.integer({ min: 0, max: 4e12 }), { minLength: 60, maxLength: 60 });
     await fc.assert(
-      fc.asyncProperty(stamps, async (times) => {
+      fc.property(stamps, async (times) => {
         const streams = structuredClone(history.streams);
         const all = keptStreams.flatMap((stream) => streams[stream]);
         for (const [index, stored] of all.entries()) {

@@ -61,9 +61,9 @@ const manyLeaves = many.map(leafHash);
 const manyLeafAt = (index: number): Uint8Array => manyLeaves[index] ?? Buffer.alloc(0);
 
 describe("the Merkle tree", () => {
-  it("is the same whether equal leaves are appended in bulk or one by one", () => {
+  it("is the same whether equal leaves are appended in bulk or one by one", async () => {
     const leaf = leafHash(Buffer.of());
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(70), fc.nat(70), fc.nat(5), (before, same, after) => {
         const [one, other] = [new GrowingTree(), new GrowingTree()];
         for (let size = 0; size < before + same + after; size++) one.append(leaf);
@@ -99,8 +99,8 @@ describe("the Merkle tree", () => {
     ]);
   });
 
-  it("has the root that the RFC defines, whether built at once or resumed", () => {
-    fc.assert(
+  it("has the root that the RFC defines, whether built at once or resumed", async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.uint8Array({ maxLength: 40 }), { maxLength: 70 }),
         fc.nat(),
@@ -129,8 +129,8 @@ describe("the Merkle tree", () => {
     }
   });
 
-  it("proves each leaf, and no other leaf, place, size or root", () => {
-    fc.assert(
+  it("proves each leaf, and no other leaf, place, size or root", async () => {
+    await fc.assert(
       fc.property(sizes, fc.nat(), fc.nat(), (size, place, change) => {
         const index = place % size;
         const root = treeOf(many.slice(0, size)).root();
@@ -155,8 +155,8 @@ describe("the Merkle tree", () => {
     );
   });
 
-  it("proves consistency with each of its prefixes, and with no other tree", () => {
-    fc.assert(
+  it("proves consistency with each of its prefixes, and with no other tree", async () => {
+    await fc.assert(
       fc.property(sizes, fc.nat(), fc.nat(), (size, cut, change) => {
         const olderTree = treeOf(many.slice(0, (cut % size) + 1));
         const older = { size: olderTree.size, root: olderTree.root() };

@@ -81,7 +81,7 @@ describe("a checkpoint in the signed-note format", () => {
     ]) {
       await failure(() => parseNote(wrong), "ERR_INVALID_ARGUMENT");
     }
-    fc.assert(
+    await fc.assert(
       fc.property(fc.string(), (any) => {
         expect(() => parseNote(any)).to.throw(HsmError);
       }),

@@ -60,16 +60,14 @@ describe("the import of ECDSA and Ed25519 key files", () => {
       };
       it(`reads ${kind} keys in PEM and DER, ${type}, encrypted ones with their passphrase`, () => {
         const wanted = expected.toString("hex");
-        const plain = key.export({ type, format: "pem" }).toString();
+        const plain = key.export({ type, format: "pem" });
         expect(publicKeyIn(plain)).to.equal(wanted);
         expect(publicKeyIn(key.export({ type, format: "der" }))).to.equal(wanted);
         // As openssl ecparam -genkey writes it.
         const parameters =
           "-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n";
         expect(publicKeyIn(`${parameters}${plain}`)).to.equal(wanted);
-        const text = key
-          .export({ type, format: "pem", cipher: "aes-256-cbc", passphrase })
-          .toString();
+        const text = key.export({ type, format: "pem", cipher: "aes-256-cbc", passphrase });
         expect(read(text)).to.equal(undefined);
         expect(publicKeyIn(text, passphrase)).to.equal(wanted);
         expectCode(() => read(text, Buffer.from("wrong")), "ERR_WRONG_PIN");
@@ -77,7 +75,7 @@ describe("the import of ECDSA and Ed25519 key files", () => {
     }
 
     it(`splits ${kind} keys into shares without changing the public key`, async () => {
-      const found = read(key.export({ type: "pkcs8", format: "pem" }).toString());
+      const found = read(key.export({ type: "pkcs8", format: "pem" }));
       if (found === undefined || found.kind === "rsa") throw new Error("expected an elliptic key");
       const scheme = schemeOfNew(found.kind);
       const dealt = await scheme?.deal?.(wholeOf(found), 5, 3);

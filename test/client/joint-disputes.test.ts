@@ -19,9 +19,9 @@ describe("the choice of nodes after failed joint dealings", () => {
     expect(waitMs).to.be.within(1000, dealingMs(stepMs) - stepMs - 5000);
   });
 
-  it("leaves out one faulty node, and no other, by the third attempt", () => {
+  it("leaves out one faulty node, and no other, by the third attempt", async () => {
     const move = fc.record({ isComplainant: fc.boolean(), others: fc.shuffledSubarray(nodes) });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.constantFrom(...nodes), fc.tuple(move, move), (faulty, moves) => {
         const disputes = new Disputes();
         for (const { isComplainant, others } of moves) {

@@ -38,7 +38,7 @@ function number(text: string): bigint {
 }
 
 function textOf(key: KeyObject, type: "pkcs1" | "pkcs8"): string {
-  return key.export({ type, format: "pem" }).toString();
+  return key.export({ type, format: "pem" });
 }
 
 function utf16(text: string, isBig = false): Buffer {
@@ -54,7 +54,7 @@ function numbersIn(bytes: Uint8Array | string, secret?: Uint8Array): bigint[] {
 describe("the import of RSA key files", () => {
   const wanted = [p, q, e].map(number);
   const encrypted = (type: "pkcs1" | "pkcs8"): string =>
-    privateKey.export({ type, format: "pem", cipher: "aes-256-cbc", passphrase }).toString();
+    privateKey.export({ type, format: "pem", cipher: "aes-256-cbc", passphrase });
   const der = (type: "pkcs1" | "pkcs8"): Buffer => privateKey.export({ type, format: "der" });
   const indented = pem.replaceAll(/^/gm, "    ");
 
@@ -109,7 +109,7 @@ describe("the import of RSA key files", () => {
   });
 
   const { privateKey: other } = generateKeyPairSync("ec", { namedCurve: "P-521" });
-  const publicPem = createPrivateKey(pem).export({ type: "pkcs1", format: "pem" }).toString();
+  const publicPem = createPrivateKey(pem).export({ type: "pkcs1", format: "pem" });
   const wrong: [name: string, bytes: Uint8Array | string, text: string][] = [
     ["an empty file", "", "the file is empty"],
     ["something else", "-- no key --", "expected a BIND K*.private file or PEM"],

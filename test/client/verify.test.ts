@@ -66,14 +66,14 @@ describe("the client's RSA signature verification", () => {
     }
   });
 
-  it("rejects invalid signatures", () => {
+  it("rejects invalid signatures", async () => {
     const signature = sign("sha256", text, privateKey);
     const hostile = fc.oneof(
       fc.uint8Array({ maxLength: 200 }),
       fc.nat(127).map((at) => signature.map((byte, i) => (i === at ? byte ^ 1 : byte))),
       fc.constantFrom(publicKey.modulus, new Uint8Array(128), new Uint8Array(128).fill(255)),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(hostile, fc.constantFrom("pkcs1v15", "pss"), (bytes, encoding) => {
         expect(verifySignature(publicKey, inputOf(encoding, "sha256"), bytes)).to.equal(false);
       }),

@@ -13,7 +13,7 @@ import { asOwner, userNamed, userWith } from "../../src/process/users.js";
 import { runProgram } from "../../src/diagnosis/host/services/programs.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { readLog } from "../../src/diagnosis/host/services/service-log.js";
-import { need, otherUsers, skipWithout } from "../support/needs.js";
+import { need, root as asRoot, skipWithout } from "../support/needs.js";
 import { statusOnHost } from "../../src/diagnosis/host-status.js";
 import { faults } from "../../src/diagnosis/faults.js";
 import { remedy } from "../../src/diagnosis/remedies.js";
@@ -48,7 +48,7 @@ describe("thsm doctor, run on a host with untrusted users,", function () {
   const at = (path: string): string => join(root, path);
 
   before(function () {
-    skipWithout(this, otherUsers);
+    skipWithout(this, asRoot);
   });
   beforeEach(() => {
     root = fs.mkdtempSync(join(tmpdir(), "thsm-trust-"));

@@ -5,11 +5,11 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { layouts } from "../../src/deployment/layouts.js";
 import { ownViewer } from "../../src/diagnosis/host-status.js";
-import { needs, otherUsers } from "../support/needs.js";
+import { needs, root } from "../support/needs.js";
 
 const [service, admin, stranger] = [61_001, 61_002, 61_003];
 
-needs(otherUsers).describe(
+needs(root).describe(
   "thsm status on a host that is both a client and the admin workstation",
   () => {
     const [start, usual] = [process.cwd(), structuredClone(layouts)];

@@ -13,7 +13,7 @@ import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { userWith } from "../../src/process/users.js";
 import { commonOffsetMs } from "../../src/client/clocks.js";
 import { createWholeCluster } from "../support/cluster-files.js";
-import { otherUsers, skipWithout } from "../support/needs.js";
+import { root as asRoot, skipWithout } from "../support/needs.js";
 import { checkOwnHost } from "../../src/diagnosis/host-status.js";
 import { findingsIn, withHostFaults } from "../../src/diagnosis/cluster/machines.js";
 import { faultOf } from "../../src/diagnosis/faults.js";
@@ -132,7 +132,7 @@ describe("thsm status on a name server", function () {
   });
 
   it("warns root of a directory in which the daemon cannot count PIN attempts", async function () {
-    skipWithout(this, otherUsers);
+    skipWithout(this, asRoot);
     const nobody = userWith(65_534, 65_534);
     await Promise.all([chmod(root, 0o755), chmod(at("state"), 0o755)]);
     execFileSync("chown", ["-R", "65534", at("client")]);

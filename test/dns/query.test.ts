@@ -32,7 +32,7 @@ describe("the DNS query client", () => {
   async function serve(handle: (queries: Buffer[], socket: Socket) => void): Promise<string> {
     server = createServer((socket) => {
       socket.on("error", () => undefined);
-      socket.on("data", (data) => {
+      socket.on("data", (data: Buffer) => {
         const queries = [];
         for (let at = 0; at < data.length; at += 2 + data.readUInt16BE(at))
           queries.push(data.subarray(at + 2, at + 2 + data.readUInt16BE(at)));
@@ -131,10 +131,10 @@ describe("the DNS query client", () => {
     );
   });
 
-  it("survives any damage to a message, such as a loop of pointers", () => {
+  it("survives any damage to a message, such as a loop of pointers", async () => {
     const good = answerTo(Buffer.concat([Buffer.alloc(12), wireOf("a."), Buffer.alloc(15)]));
     expect(replyIn(Buffer.from(good).fill(Buffer.of(0xc0, 12), 12, 14))).to.equal(undefined);
-    assert(
+    await assert(
       property(nat(good.length - 1), nat(255), nat(good.length), (at, byte, end) => {
         const reply = replyIn(
           Buffer.from(good)

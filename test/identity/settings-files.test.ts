@@ -14,7 +14,7 @@ import { requireSecretFiles } from "../../src/identity/secret-file.js";
 import { readNodeConfig } from "../../src/node/config.js";
 import { readDaemonConfig } from "../../src/pkcs11-bridge/config.js";
 import { rejection } from "../support/errors.js";
-import { needs, otherUsers } from "../support/needs.js";
+import { needs, root } from "../support/needs.js";
 
 const self = process.geteuid?.() ?? 0;
 const nobody = 65534;
@@ -85,7 +85,7 @@ describe("a file with settings", () => {
   });
 
   // Only root can give a file away.
-  needs(otherUsers).it(
+  needs(root).it(
     "is refused when it belongs to somebody else, and warned of when others are in its group",
     async () => {
       chmodSync(above, 0o755);

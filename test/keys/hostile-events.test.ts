@@ -127,7 +127,7 @@ describe("the handling of hostile events in THSM_KEY", () => {
     expect(agreedKey([...active.slice(0, -1), long])?.state).to.equal("proposed");
   });
 
-  it("reads any signed JSON alike in nodes, clients, the audit and the recovery", () => {
+  it("reads any signed JSON alike in nodes, clients, the audit and the recovery", async () => {
     const bodies: Body[] = Object.keys(keyEventTypes).map((type) =>
       "proposal" in example(type)
         ? { ...example(type), proposal }
@@ -153,7 +153,7 @@ describe("the handling of hostile events in THSM_KEY", () => {
           );
       });
     const history = [...active, requested, ended];
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.constantFrom(0, 1, active.length, history.length, history.length),
         fc.array(event, { minLength: 1, maxLength: 12, size: "max" }),

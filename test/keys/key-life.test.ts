@@ -191,7 +191,7 @@ describe("the state machine of a key", () => {
     await failure(() => lives.apply(byClient("let-go")), "ERR_CONFLICT");
   });
 
-  it("never reaches an impossible state, for any events in any order", () => {
+  it("never reaches an impossible state, for any events in any order", async () => {
     const anything = [
       proposed,
       ...parties.flatMap((type) => [1, 2, 3].map((party) => byParty(type, party))),
@@ -210,7 +210,7 @@ describe("the state machine of a key", () => {
       abandoned: [],
       destroyed: [],
     };
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.constantFrom(...anything), { maxLength: 60 }), (messages) => {
         const lives = new KeyTracker(cluster);
         let state: string | undefined;

@@ -88,8 +88,8 @@ describe("the members' views of THSM_KEY", () => {
   const paths = keyIds.map((key) => orderly(key, anything));
   const seen = new Set<string>();
 
-  it("agree on every key, for any events in any order", () => {
-    fc.assert(
+  it("agree on every key, for any events in any order", async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.nat(anything.length - 1), { minLength: 1, maxLength: 60 }),
         fc.tuple(fc.nat(6), fc.nat(6)),

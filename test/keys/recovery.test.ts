@@ -101,7 +101,7 @@ describe("the recovery of THSM_KEY from the nodes' key logs", () => {
     expect(warnings.join()).to.match(/is destroyed, but in use by log3: .*thsm key keep/);
   });
 
-  it("either keeps an active key active or refuses to run, whatever one log holds and however outdated a second log is", () => {
+  it("either keeps an active key active or refuses to run, whatever one log holds and however outdated a second log is", async () => {
     const pool = [
       ...history,
       byNode("rejected", 3),
@@ -122,7 +122,7 @@ describe("the recovery of THSM_KEY from the nodes' key logs", () => {
       recovered++;
       return isInUse(result);
     });
-    fc.assert(property, { numRuns: 150 });
+    await fc.assert(property, { numRuns: 150 });
     expect(recovered).to.be.above(0);
   });
 

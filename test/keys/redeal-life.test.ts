@@ -480,7 +480,7 @@ describe("a key that is redealt", () => {
     lives.apply(byNode("erased", "n2", first.hash, { party: 2 }));
   });
 
-  it("always has one dealing that signs, for any events in any order", () => {
+  it("always has one dealing that signs, for any events in any order", async () => {
     const other = course(first.hash, 1, ["n1", "n2", "n3"], ["n1", "n2"]);
     const third = course(next.dealt.hash, 2, ["n1", "n3", "n4"], ["n2", "n3", "n4"]);
     const courses = [next, other, third];
@@ -497,7 +497,7 @@ describe("a key that is redealt", () => {
       byNode("redealt-erased", `n${party}`, first.hash, { party }),
     );
     const epochs = new Set<number>();
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(fc.constantFrom(...anything, ...erased), { maxLength: 60 }),
         fc.tuple(fc.nat(next.whole.length), fc.nat(third.whole.length)),

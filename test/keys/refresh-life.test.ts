@@ -296,7 +296,7 @@ describe("a key whose shares are refreshed", () => {
     expect(refreshCount(again)).to.equal(1);
   });
 
-  it("always has one dealing that signs, for any events in any order", () => {
+  it("always has one dealing that signs, for any events in any order", async () => {
     const other = course(first.hash, 1, "bob");
     const third = course(next.record.hash, 2);
     const anything = [next, other, third].flatMap((one) => [
@@ -311,7 +311,7 @@ describe("a key whose shares are refreshed", () => {
       ),
     ]);
     const epochs = new Set<number>();
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(fc.constantFrom(...anything, ...erased), { maxLength: 60 }),
         fc.tuple(fc.nat(next.whole.length), fc.nat(third.whole.length)),

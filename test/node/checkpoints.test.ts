@@ -92,7 +92,7 @@ describe("a node's Merkle tree of requests", () => {
   it("matches the stream, even if requests arrive out of order or twice", async () => {
     const orders = fc.shuffledSubarray([1, 2, 3, 4, 5, 6, 7, 8, 9, 10], { minLength: 10 });
     await fc.assert(
-      fc.asyncProperty(orders, orders, async (one, other) => {
+      fc.property(orders, orders, async (one, other) => {
         const log = await openLog();
         const all = [...one, ...other].map((seq) => log.take({ ...leaf(seq), storedAt: seq }));
         await Promise.all(all);

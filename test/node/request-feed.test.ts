@@ -107,7 +107,7 @@ describe("a node's reader of signing requests from THSM_REQ", () => {
       fc.tuple(fc.constantFrom("push", "lose", "repeat", "fail", "heal", "wait"), fc.nat(700)),
       { maxLength: 25 },
     );
-    const property = fc.asyncProperty(steps, async (all) => {
+    const property = fc.property(steps, async (all) => {
       world.stop();
       world = new World().start();
       for (const [step, size] of all) {

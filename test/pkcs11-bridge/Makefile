@@ -1,5 +1,6 @@
 # The C programs that tests run against the module, plain and with sanitizers. harness.ts calls this with BUILD set.
-CFLAGS := -std=c11 -D_GNU_SOURCE -Wall -Wextra $(WERROR) -g $(shell pkg-config --cflags p11-kit-1)
+STD ?= c23
+CFLAGS := -std=$(STD) -D_GNU_SOURCE -Wall -Wextra $(WERROR) -g $(shell pkg-config --cflags p11-kit-1)
 HEADERS := expect.h conformance/suite.h
 
 $(BUILD)/module-test $(BUILD)/asan/module-test: module-test.c

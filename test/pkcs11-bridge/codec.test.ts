@@ -8,8 +8,8 @@ import { HsmError } from "../../src/errors.js";
 import { helloPayload } from "./raw-module.js";
 
 describe("the codec of the protocol between the PKCS#11 module and the daemon", () => {
-  it("decodes the values that it has encoded", () => {
-    fc.assert(
+  it("decodes the values that it has encoded", async () => {
+    await fc.assert(
       fc.property(
         fc.nat(0xff),
         fc.nat(0xffff),
@@ -34,8 +34,8 @@ describe("the codec of the protocol between the PKCS#11 module and the daemon", 
     );
   });
 
-  it("reassembles frames however the byte stream is split", () => {
-    fc.assert(
+  it("reassembles frames however the byte stream is split", async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.uint8Array({ minLength: 1, maxLength: 50 }), { maxLength: 8 }),
         fc.integer({ min: 1, max: 60 }),
@@ -61,13 +61,13 @@ describe("the codec of the protocol between the PKCS#11 module and the daemon", 
     }
   });
 
-  it("throws only ERR_INVALID_MESSAGE or a parameter error when it decodes arbitrary bytes", () => {
+  it("throws only ERR_INVALID_MESSAGE or a parameter error when it decodes arbitrary bytes", async () => {
     const parse: readonly ((bytes: Uint8Array) => unknown)[] = [
       parseHello,
       parseRequest,
       ...opNames.map((name) => (bytes: Uint8Array) => parsers[name](new Reader(bytes))),
     ];
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 80 }), fc.nat(parse.length - 1), (bytes, which) => {
         try {
           parse[which]?.(bytes);

@@ -266,7 +266,7 @@ export class FakeClient implements HsmClient {
         ? {}
         : { owner: options.bond.owner, ends: options.bond.ends.toISOString() }),
     };
-    const pem = privateKey.export({ type: "pkcs8", format: "pem" }).toString();
+    const pem = privateKey.export({ type: "pkcs8", format: "pem" });
     this.#keys.push({ operationId, pem, info });
     this.#changed(info);
     return info;

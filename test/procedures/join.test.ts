@@ -51,7 +51,7 @@ import { stepOf, type Change } from "../support/rosters.js";
 import { runThsm } from "../support/commands.js";
 import { run, succeed } from "../support/run.js";
 import { savedVariants } from "../support/saved-variants.js";
-import { needs, otherUsers } from "../support/needs.js";
+import { needs, root } from "../support/needs.js";
 
 describe("the installation of a host from a bundle with thsm join", function () {
   this.timeout(120_000);
@@ -241,7 +241,7 @@ describe("the installation of a host from a bundle with thsm join", function () 
     }
   });
 
-  needs(otherUsers).it(
+  needs(root).it(
     "lets no service's user read root's files through a link in its directory",
     async () => {
       await joinOn("alice", first);

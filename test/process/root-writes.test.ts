@@ -35,7 +35,7 @@ import { AuditCommand } from "../cli/audit-command.js";
 import { programOf } from "../support/agents.js";
 import { thsmProgram } from "../support/commands.js";
 import { failure } from "../support/errors.js";
-import { needs, otherUsers } from "../support/needs.js";
+import { needs, root } from "../support/needs.js";
 import { run, type Outcome } from "../support/run.js";
 
 const nobody = 65_534;
@@ -84,7 +84,7 @@ function useDirectory(): void {
   afterEach(() => rmSync(dir, { recursive: true }));
 }
 
-needs(otherUsers).describe("a thsm command that runs as root", function () {
+needs(root).describe("a thsm command that runs as root", function () {
   this.timeout(120_000);
   let untouched: string;
   useDirectory();

@@ -20,7 +20,7 @@ import { addNodeCommands } from "../../src/cli/node.js";
 import { reasonOf } from "../../src/errors.js";
 import { writeSecretFile } from "../../src/identity/secret-file.js";
 import { failure } from "../support/errors.js";
-import { needs, otherUsers } from "../support/needs.js";
+import { needs, root } from "../support/needs.js";
 import { Mailbox } from "../../src/approvals/mailbox.js";
 
 const nobody = 65_534;
@@ -61,7 +61,7 @@ describe("the protection against symlinks in a service user's directory", () => 
     expect(await readdir(at("service"))).to.deep.equal([]);
   });
 
-  needs(otherUsers).it(
+  needs(root).it(
     "keeps root's command from being redirected to another node's console",
     async () => {
       const redeals = await new Mailbox(at("other"), "redeal").open();
@@ -82,7 +82,7 @@ describe("the protection against symlinks in a service user's directory", () => 
     },
   );
 
-  needs(otherUsers).it("keeps thsm agent set from being redirected to root's files", async () => {
+  needs(root).it("keeps thsm agent set from being redirected to root's files", async () => {
     await symlink(at("other/secret"), at("service/agent.toml"));
     await chown(at("service"), nobody, nobody);
     const { cause } = await failure(
@@ -92,12 +92,9 @@ describe("the protection against symlinks in a service user's directory", () => 
     expect(cause).to.include({ code: "EACCES" });
   });
 
-  needs(otherUsers).it(
-    "refuses the directory if another user's configuration names it",
-    async () => {
-      await chown(at("service"), nobody, nobody);
-      await chown(at("node.toml"), nobody - 1, nobody - 1);
-      await failure(thsm("node.toml", "node reject 00"), "ERR_UNTRUSTED_FILE");
-    },
-  );
+  needs(root).it("refuses the directory if another user's configuration names it", async () => {
+    await chown(at("service"), nobody, nobody);
+    await chown(at("node.toml"), nobody - 1, nobody - 1);
+    await failure(thsm("node.toml", "node reject 00"), "ERR_UNTRUSTED_FILE");
+  });
 });

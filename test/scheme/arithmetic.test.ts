@@ -27,8 +27,8 @@ const { modulus } = group;
 const below = fc.bigInt({ min: 0n, max: modulus - 1n });
 
 describe("the conversion between big integers and bytes", () => {
-  it("round-trips a number at exactly the requested length", () => {
-    fc.assert(
+  it("round-trips a number at exactly the requested length", async () => {
+    await fc.assert(
       fc.property(below, (value) => {
         const bytes = numberToBytes(value, 130);
         expect(bytes).to.have.length(130);
@@ -68,8 +68,8 @@ describe("the conversion between big integers and bytes", () => {
 });
 
 describe("modular inversion", () => {
-  it("agrees with extended Euclid", () => {
-    fc.assert(
+  it("agrees with extended Euclid", async () => {
+    await fc.assert(
       fc.property(
         fc.bigInt({ min: 2n, max: 2n ** 600n }),
         fc.bigInt({ min: 1n, max: 2n ** 600n }),
@@ -129,9 +129,9 @@ describe("modular exponentiation", () => {
       );
     });
 
-    it(`computes with secret exponents, also where OpenSSL's Diffie-Hellman would refuse (${way})`, () => {
+    it(`computes with secret exponents, also where OpenSSL's Diffie-Hellman would refuse (${way})`, async () => {
       const exponentiator = new Exponentiator(modulus, way);
-      fc.assert(
+      await fc.assert(
         fc.property(fc.oneof(below, fc.constantFrom(...edges)), exponent, (base, power) => {
           exponentiator.setExponent(power);
           expect(exponentiator.power(base)).to.equal(modPow(base, power, modulus));
@@ -167,9 +167,9 @@ describe("modular exponentiation", () => {
     }
   });
 
-  it("computes a product of several powers correctly", () => {
+  it("computes a product of several powers correctly", async () => {
     const small = fc.bigInt({ min: 0n, max: 100n });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.tuple(below, small), { maxLength: 5 }), (factors) => {
         const expected = factors.reduce(
           (product, [base, power]) => (product * modPow(base, power, modulus)) % modulus,
@@ -198,7 +198,7 @@ describe("modular exponentiation", () => {
 describe("the secret-sharing polynomial", () => {
   const order = 2n ** 127n - 1n;
 
-  it("interpolates every value from any k others, with a denominator that divides n!", () => {
+  it("interpolates every value from any k others, with a denominator that divides n!", async () => {
     const cases = fc.integer({ min: 1, max: 12 }).chain((parties) =>
       fc.record({
         parties: fc.constant(parties),
@@ -206,7 +206,7 @@ describe("the secret-sharing polynomial", () => {
         at: fc.integer({ min: 0, max: parties }),
       }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(cases, ({ parties, quorum, at }) => {
         const f = randomPolynomial(42n, quorum.length, order, fixedRandom("f"));
         const { denominator, coefficients } = interpolation(quorum, at);

@@ -386,8 +386,8 @@ describe("threshold Ed25519 signing with FROST", function () {
       }
     });
 
-    it("that sends an invalid share is identified by it, and no other party is blamed", () => {
-      fc.assert(
+    it("that sends an invalid share is identified by it, and no other party is blamed", async () => {
+      await fc.assert(
         fc.property(
           fc.integer({ min: 0, max: 2 }),
           fc.integer({ min: 0, max: 255 }),

@@ -82,9 +82,9 @@ const messageOf = (bytes: Uint8Array): Uint8Array => Uint8Array.from([1, ...byte
 describe("RSA sharing over the integers", function () {
   this.timeout(120_000);
 
-  it("signs with every k of n parties, for every public exponent that works with n parties", () => {
+  it("signs with every k of n parties, for every public exponent that works with n parties", async () => {
     const exponents = fc.constantFrom(3n, 17n, 65537n, 2n ** 32n + 1n, 2n ** 64n - 59n);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.constantFrom(...choices), exponents, fc.nat(99), messages, (...drawn) => {
         const [choice, publicExponent, seed, bytes] = drawn;
         fc.pre(isExponent(publicExponent, choice[0]));
@@ -114,8 +114,8 @@ describe("RSA sharing over the integers", function () {
     expect(() => deal([3, 2], "few", { publicExponent: 3n })).to.throw(RangeError, "exponent 3");
   });
 
-  it("makes no signature from a wrong signature share, and marks the sender as a suspect, never as a proven culprit", () => {
-    fc.assert(
+  it("makes no signature from a wrong signature share, and marks the sender as a suspect, never as a proven culprit", async () => {
+    await fc.assert(
       fc.property(fc.nat(99), fc.integer({ min: 1, max: 5 }), messages, (seed, party, bytes) => {
         const dealing = deal([5, 3], String(seed));
         const { group } = dealing;
@@ -140,8 +140,8 @@ describe("RSA sharing over the integers", function () {
     );
   });
 
-  it("makes no signature from shares of two different dealings", () => {
-    fc.assert(
+  it("makes no signature from shares of two different dealings", async () => {
+    await fc.assert(
       fc.property(fc.nat(99), messages, (seed, bytes) => {
         const [one, other] = [deal([4, 3], `${seed}`), deal([4, 3], `${seed}`, { again: "2" })];
         expect(other.group.modulus).to.equal(one.group.modulus);
@@ -217,8 +217,8 @@ describe("RSA sharing over the integers", function () {
     }
   });
 
-  it("never deals a coefficient or share that exceeds its maximum size", () => {
-    fc.assert(
+  it("never deals a coefficient or share that exceeds its maximum size", async () => {
+    await fc.assert(
       fc.property(fc.constantFrom(...choices), fc.nat(99), (choice, seed) => {
         const { group, shares } = deal(choice, String(seed));
         for (const { secret } of shares) {
@@ -229,8 +229,8 @@ describe("RSA sharing over the integers", function () {
     );
   });
 
-  it("lets k parties recover the primes, and no fewer", () => {
-    fc.assert(
+  it("lets k parties recover the primes, and no fewer", async () => {
+    await fc.assert(
       fc.property(fc.nat(99), (seed) => {
         const { group, shares, key } = deal([5, 3], String(seed), { bits: 1024 });
         const opened = openKey(new ShoupKey(group).record);

@@ -196,8 +196,8 @@ describe("an RSA key share", () => {
     expect(parseKeyShare(withSecret(group.modulus / 4n), group).index).to.equal(1);
   });
 
-  it("is parsed from random bytes without a crash", () => {
-    fc.assert(
+  it("is parsed from random bytes without a crash", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), (garbage) => {
         expectCode(() => parseKeyShare(garbage, group), "ERR_INVALID_KEY_SHARE");
       }),

@@ -39,8 +39,8 @@ describe("the proof of an RSA signature share", () => {
     expect(again).to.not.deep.equal(proof);
   });
 
-  it("verifies for every party and message", () => {
-    fc.assert(
+  it("verifies for every party and message", async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 1, max: 5 }), fc.string(), (index, text) => {
         const encodedMessage = encoded(group, text);
         const of = allShares(key, encodedMessage)[index - 1] as SignatureShare;

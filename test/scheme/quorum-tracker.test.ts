@@ -59,8 +59,8 @@ const accused = (tracker: QuorumTracker): number[] =>
   tracker.accusations.map(({ party }) => party).toSorted((a, b) => a - b);
 
 describe("the combination of RSA signature shares as the nodes' answers arrive", () => {
-  it("finds the signatures whenever three answers are valid, and blames no honest party", () => {
-    fc.assert(
+  it("finds the signatures whenever three answers are valid, and blames no honest party", async () => {
+    await fc.assert(
       fc.property(
         fc.shuffledSubarray([1, 2, 3, 4, 5], { minLength: 5 }),
         fc.subarray([1, 2, 3, 4, 5], { maxLength: 2 }),

@@ -51,7 +51,7 @@ describe("the search for k valid RSA signature shares", () => {
     });
   }
 
-  it("finds the signature with up to n-k wrong shares", () => {
+  it("finds the signature with up to n-k wrong shares", async () => {
     const picks = fc.constantFrom(...choices).chain(([parties, threshold]) =>
       fc.record({
         choice: fc.constant([parties, threshold] as const),
@@ -61,7 +61,7 @@ describe("the search for k valid RSA signature shares", () => {
         ),
       }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(picks, ({ choice, bad }) => {
         const dealt = testKey(1024, ...choice);
         const encodedMessage = encoded(dealt.group, "spare");
@@ -109,8 +109,8 @@ describe("the search for k valid RSA signature shares", () => {
       expect(all[0]?.value).to.not.equal(shares[0]?.value);
     });
 
-    it("cannot get honest parties blamed, whichever shares arrive", () => {
-      fc.assert(
+    it("cannot get honest parties blamed, whichever shares arrive", async () => {
+      await fc.assert(
         fc.property(fc.shuffledSubarray([0, 1, 2, 3, 4], { minLength: 3 }), (arrived) => {
           const some = arrived.flatMap((i) => all[i] ?? []);
           const found = findQuorum(group, message, some);

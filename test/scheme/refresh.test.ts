@@ -135,8 +135,8 @@ function expectWhole(dealing: Dealing): void {
 describe("the refresh of key shares", function () {
   this.timeout(300_000);
 
-  it("produces shares with which any k of n sign, for each kind of sharing", () => {
-    fc.assert(
+  it("produces shares with which any k of n sign, for each kind of sharing", async () => {
+    await fc.assert(
       fc.property(
         fc.constantFrom(...choices.slice(1)),
         fc.nat(99),
@@ -195,8 +195,8 @@ describe("the refresh of key shares", function () {
     expect((words[1] ?? 0) / (words[0] ?? 1)).to.be.below(1.1);
   });
 
-  it("gives no signature from a mix of k-1 old shares and new ones", () => {
-    fc.assert(
+  it("gives no signature from a mix of k-1 old shares and new ones", async () => {
+    await fc.assert(
       fc.property(
         fc.constantFrom(...choices.slice(2, 5)),
         fc.nat(99),

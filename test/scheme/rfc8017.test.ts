@@ -189,8 +189,8 @@ describe("the parser of DigestInfo (RFC 8017 section 9.2)", () => {
     }
   });
 
-  it("never crashes on random bytes", () => {
-    fc.assert(
+  it("never crashes on random bytes", async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 100 }), (garbage) => {
         expect(parseDigestInfo(garbage)).to.equal(undefined);
       }),

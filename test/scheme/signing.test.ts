@@ -110,8 +110,8 @@ describe("one party's RSA signer", () => {
 describe("an RSA signature share", () => {
   const right = numberToBytes(shares[0]?.value ?? 0n, length);
 
-  it("round-trips through serialisation", () => {
-    fc.assert(
+  it("round-trips through serialisation", async () => {
+    await fc.assert(
       fc.property(fc.integer({ min: 1, max: 5 }), fc.string(), (index, text) => {
         const bytes = signersOf(key)[index - 1]?.sign(encoded(group, text)) ?? new Uint8Array();
         const share = parseSignatureShare(group, index, bytes);
@@ -179,12 +179,12 @@ describe("an RSA signature share", () => {
 });
 
 describe("the combination of RSA signature shares", () => {
-  it("gives the same signature for any k of n shares, in any order", () => {
-    fc.assert(
+  it("gives the same signature for any k of n shares, in any order", async () => {
+    await fc.assert(
       fc.property(
         fc.constantFrom(...choices),
         fc.string(),
-        fc.infiniteStream(fc.nat()),
+        fc.iterator(fc.nat(), { minLength: Infinity }),
         (choice, text, ranks) => {
           const [parties, threshold] = choice;
           const dealt = testKey(1024, parties, threshold);
@@ -205,12 +205,12 @@ describe("the combination of RSA signature shares", () => {
     );
   });
 
-  it("makes no signature from k-1 valid shares, alone or with a guessed or copied share", () => {
+  it("makes no signature from k-1 valid shares, alone or with a guessed or copied share", async () => {
     const guess = fc.oneof(
       fc.bigInt({ min: 2n, max: modulus / 2n }),
       fc.constantFrom(...shares.map(({ value }) => value)),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(guess, (value) => {
         fc.pre(value !== shares[2]?.value);
         const quorum = [...shares.slice(0, 2), { index: 3, value }];
@@ -236,8 +236,8 @@ describe("the combination of RSA signature shares", () => {
     }
   });
 
-  it("gives the same results for a batch as for each message, even if one fails", () => {
-    fc.assert(
+  it("gives the same results for a batch as for each message, even if one fails", async () => {
+    await fc.assert(
       fc.property(fc.array(fc.tuple(fc.string(), fc.boolean()), { maxLength: 5 }), (wishes) => {
         const messages = wishes.map(([text]) => encoded(group, text));
         const given = wishes.map(([, isRight], i) => {

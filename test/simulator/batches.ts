@@ -109,8 +109,6 @@ export function runBatch(
 ): Promise<Summary & { readonly report: string }> {
   // Runs leave much short-lived garbage, and inlining costs the compiler more time than it saves.
   const flags = ["--min-semi-space-size=32", "--single-threaded-gc", "--no-turbo-inlining"];
-  // Much code is only briefly hot, so optimizing it later saves time. Newer releases lack this flag.
-  if (process.version.startsWith("v20.")) flags.push("--interrupt-budget=1000000");
   const options = { timeout: timeoutMs, maxBuffer: Infinity };
   return new Promise((resolve, reject) => {
     execFile(process.execPath, [...flags, main, ...words], options, (error, stdout, report) => {

@@ -5,8 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createUser } from "@nats-io/nkeys";
 import { expect } from "chai";
-import type { NatsConnection } from "nats";
-import { NodeTransport } from "nats/lib/node_transport.js";
+import { getTransportFactory, type NatsConnection } from "nats";
 import { Authority, createTlsKey } from "../../src/deployment/tls.js";
 import { silentLogger } from "../../src/log.js";
 import type { TlsFiles } from "../../src/streams/connection/certificates.js";
@@ -40,7 +39,7 @@ describe("a TLS connection to NATS", () => {
   before(async () => {
     dir = await mkdtemp(join(tmpdir(), "thsm-handshake-"));
     const [authority, { key, request }] = [Authority.create("test"), createTlsKey("s1")];
-    const cert = authority.certify(request, { name: "s1", usage: "server", hosts: ["localhost"] });
+    const cert = authority.certify(request, { name: "s1", usage: "server", hosts: ["127.0.0.1"] });
     tls = {
       caFile: await write("ca", authority.pem.cert),
       certFile: await write("cert", cert),
@@ -85,9 +84,11 @@ describe("a TLS connection to NATS", () => {
 
   for (const step of ["peekInfo", "loadFile", "setupHandlers"] as const) {
     it(`recovers from a TCP reset at the step ${step}, both when it first connects and when it reconnects`, async () => {
-      const original = Reflect.get(NodeTransport.prototype, step) as (...all: unknown[]) => unknown;
+      await (await open()).close();
+      const prototype = Object.getPrototypeOf(getTransportFactory().factory!());
+      const original = Reflect.get(prototype, step) as (...all: unknown[]) => unknown;
       let resets = 1;
-      function resetting(this: NodeTransport, ...all: unknown[]): unknown {
+      function resetting(this: { socket: Socket }, ...all: unknown[]): unknown {
         const [result, { socket }] = [original.apply(this, all), this];
         if (resets === 0) return result;
         resets -= 1;
@@ -101,7 +102,7 @@ describe("a TLS connection to NATS", () => {
           ? result
           : eventually("the reset", () => socket.destroyed).then(() => result);
       }
-      replace.value(NodeTransport.prototype, step, resetting);
+      replace.value(prototype, step, resetting);
       const opened = await open();
       expect(resets++).to.equal(0);
       await reconnect(opened);

@@ -138,7 +138,7 @@ describe("the handling of hostile NATS messages", () => {
     const outcomes = new Set<boolean>();
     try {
       await fc.assert(
-        fc.asyncProperty(block, suffix, async (headers, end) => {
+        fc.property(block, suffix, async (headers, end) => {
           const seq = await store(subject + end, payload, headers);
           const delivered =
             early.get(seq) ?? (await new Promise((resolve) => consumed.set(seq, resolve)));

@@ -222,9 +222,9 @@ describe("the cluster's protocol messages", () => {
     }
   });
 
-  it("with arbitrary content make the parser throw only HsmError", () => {
+  it("with arbitrary content make the parser throw only HsmError", async () => {
     const subjects = Object.values(examples).map(({ subject }) => subject);
-    fc.assert(
+    await fc.assert(
       fc.property(fc.constantFrom(...subjects), fc.json(), (subject, text) => {
         try {
           read(raw(subject, text));
@@ -272,8 +272,8 @@ describe("NATS subjects", () => {
     fc.record({ kind: fc.constant("beat" as const), node: token }),
   );
 
-  it("round-trip through formatting and parsing", () => {
-    fc.assert(
+  it("round-trip through formatting and parsing", async () => {
+    await fc.assert(
       fc.property(subjects, (subject) => {
         expect({ ...parseSubject(formatSubject(subject)) }).to.deep.equal({ ...subject });
       }),
@@ -281,8 +281,8 @@ describe("NATS subjects", () => {
     );
   });
 
-  it("of the nodes' answers identify the request that they answer", () => {
-    fc.assert(
+  it("of the nodes' answers identify the request that they answer", async () => {
+    await fc.assert(
       fc.property(requests, token, (request, node) => {
         const answer = formatSubject({ ...request, kind: "share", node });
         expect(answerSubject(formatSubject(request), node)).to.equal(answer);

@@ -17,7 +17,7 @@ export async function compile(
 ): Promise<void> {
   const file = fileURLToPath(new URL(`../../../${source}`, import.meta.url));
   const { stdout } = await succeed("pkg-config", ["--cflags", "p11-kit-1"]);
-  const flags = ["-std=c11", "-D_GNU_SOURCE", "-O1", ...warnings];
+  const flags = ["-std=c23", "-D_GNU_SOURCE", "-O1", ...warnings];
   const include = stdout.toString("utf8").trim().split(/\s+/);
   await succeed("cc", [...flags, ...include, file, "-o", program, "-ldl", "-lpthread", ...more]);
 }

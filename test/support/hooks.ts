@@ -80,8 +80,6 @@ async function addPreloads(): Promise<void> {
     process.env["NODE_OPTIONS"] = `${process.env["NODE_OPTIONS"] ?? ""} --import=${href}`.trim();
     return href;
   };
-  // The long loops compare speeds, and should meet the faults of the optimizer that a service would meet.
-  if (!isSlow) preload("dist/test/support/late-optimizer.js", "late-optimizer.mjs");
   copy("test/vectors/safe-primes.json", "safe-primes.json");
   await import(preload("dist/test/support/fixed-primes.js", preloadName));
 }

@@ -6,7 +6,6 @@ import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { packageFolder } from "../../src/package.js";
-import { allowsUserChanges } from "../../src/process/users.js";
 import { runsAll, tier } from "./slow.js";
 import { findProgram } from "../../src/process/find-program.js";
 
@@ -20,7 +19,6 @@ export function need(isMet: boolean, what: string): Need {
 export const gate: Need = need(tier !== "quick", "the gate");
 export const slow: Need = need(runsAll, "test:all");
 export const root: Need = need(process.geteuid?.() === 0, "root");
-export const otherUsers: Need = root || need(allowsUserChanges(), "a Node.js that allows seteuid");
 
 export function installed(program: string): Need {
   return need(findProgram(program) !== undefined, program);

@@ -1,6 +1,6 @@
 /**
  * @module A clock that moves only when a test moves it, while files and sockets stay real. It replaces the timers,
- * `Date.now` and `performance.now`. The mock timers of Node.js 20 cover neither `performance.now` nor `refresh`.
+ * `Date.now` and `performance.now`. The mock timers of Node.js cover neither `performance.now` nor `refresh`.
  * `new Date()` without an argument still shows real time.
  * `eventually` does not work while it is installed: use `clock.until`.
  */

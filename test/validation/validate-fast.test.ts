@@ -34,14 +34,14 @@ describe("the fast path of message validation", () => {
     }
   });
 
-  it("accepts nothing that class-validator refuses", () => {
+  it("accepts nothing that class-validator refuses", async () => {
     const odd = fc.oneof(
       fc.constantFrom<unknown>(undefined, null, [], {}, "", 0, -1, 1.5, 33, 2 ** 53, NaN, true),
       fc.constantFrom<unknown>([1, 1], ["AAAA"], ["A"], [1, "1"], new Set([1]), new Map(), [null]),
       fc.string(),
       fc.array(fc.oneof(fc.string(), fc.integer()), { maxLength: 70 }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.constantFrom(...bodies), fc.nat(), odd, ({ type, plain }, at, value) => {
         const fields = [...Object.keys(new type()), "stranger"];
         const spoilt = instance(type, { ...plain, [fields[at % fields.length] ?? ""]: value });

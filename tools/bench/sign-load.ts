@@ -1,5 +1,5 @@
 /** @module Runs sign-load.c on a PKCS#11 token, and verifies its sample of the signatures with OpenSSL. */
-import { createPublicKey, hash, verify, type JsonWebKey } from "node:crypto";
+import { createPublicKey, hash, verify, type webcrypto } from "node:crypto";
 import { succeed } from "../../test/support/run.js";
 
 export interface KeyType {
@@ -14,7 +14,7 @@ export interface KeyType {
   /** What precedes the digest, in hex. */
   readonly prefix?: string;
   /** From CKA_MODULUS or CKA_EC_POINT. */
-  jwk(value: Buffer): JsonWebKey;
+  jwk(value: Buffer): webcrypto.JsonWebKey;
 }
 
 const ckm = { RSA_PKCS: 0x1, ECDSA: 0x1041, EDDSA: 0x1057 };

@@ -115,7 +115,9 @@ class Threads implements Arithmetic {
     task: ArithmeticTask,
     transferList?: ArrayBuffer[],
   ): Promise<boolean[] | SigningAssessment[]> {
-    const running = this.#pool.run(task, transferList === undefined ? {} : { transferList });
+    // piscina derives its type from the last overload of `postMessage`, but passes the list on as it is.
+    const options: object = { transferList };
+    const running = this.#pool.run(task, options);
     this.#inFlight.add(running);
     try {
       return await running;

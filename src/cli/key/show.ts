@@ -73,7 +73,7 @@ ${exitCodes}`,
         const found = await chooseKey(client, token, wanted);
         const chosen = algorithm ?? found.guard?.statement.key.algorithm;
         if (pem === true) {
-          const text = publicKeyObject(found).export({ type: "spki", format: "pem" }).toString();
+          const text = publicKeyObject(found).export({ type: "spki", format: "pem" });
           print(options, { keyId: found.keyId, pem: text }, text.trimEnd());
         } else if (zone !== undefined) {
           const ds = dsRecord(

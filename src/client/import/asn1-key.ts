@@ -88,7 +88,7 @@ function plainKey(file: Element): KeyInFile {
   throw damaged("OpenSSL cannot parse it");
 }
 
-/** Version 2 of PKCS #8 (RFC 5958) adds the public key. The OpenSSL of Node.js 20 reads only version 1. */
+/** Version 2 of PKCS #8 (RFC 5958) adds the public key. It is checked here, and OpenSSL reads the rest as version 1. */
 function version2Key({ children }: Element): KeyInFile {
   const fields = children.slice(1, 3).map(({ encoded }) => encoded);
   // SEQUENCE with a length of four bytes, and version 1.

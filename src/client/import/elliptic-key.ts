@@ -4,7 +4,7 @@ import {
   createHash,
   createPrivateKey,
   createPublicKey,
-  type JsonWebKey,
+  type webcrypto,
   type KeyObject,
 } from "node:crypto";
 import { curveWith, type NamedCurve } from "../../dns/ecdsa-curves.js";
@@ -32,7 +32,7 @@ export function ellipticKindOf(key: KeyObject): EllipticKey["kind"] | undefined 
 
 /** Undefined unless the private and public keys match, which OpenSSL does not check. */
 export function ellipticKeyOf(kind: EllipticKey["kind"], key: KeyObject): EllipticKey | undefined {
-  let jwk: JsonWebKey;
+  let jwk: webcrypto.JsonWebKey;
   try {
     jwk = key.export({ format: "jwk" });
   } catch {

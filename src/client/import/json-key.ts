@@ -2,7 +2,7 @@
  * @module Private keys in JSON: a JWK (RFC 7517), or a key file in a string, as the API of PowerDNS returns it. Runs only
  * in the dealer process.
  */
-import { createPrivateKey, type JsonWebKey, type KeyObject } from "node:crypto";
+import { createPrivateKey, type webcrypto, type KeyObject } from "node:crypto";
 import { isBindKey } from "./bind-key.js";
 import { damaged, onlyPublic, refusal, severalKeys, unsupported } from "./key-refusals.js";
 import { keyOfObject, requireKey, type KeyInFile } from "./private-key.js";
@@ -16,7 +16,7 @@ export function keyInJson(text: string): KeyInFile | string | undefined {
     if (text.includes('"kty"')) throw damaged("the JWK is truncated, or has text after its end");
     return undefined;
   }
-  const found: (JsonWebKey | string)[] = [];
+  const found: (webcrypto.JsonWebKey | string)[] = [];
   let hasPublicJwk = false;
   while (pending.length > 0) {
     const value = pending.pop();
@@ -36,11 +36,11 @@ export function keyInJson(text: string): KeyInFile | string | undefined {
   throw refusal("the file is JSON without a private key in JWK, PEM or BIND format");
 }
 
-function isJwk(value: object): value is JsonWebKey {
+function isJwk(value: object): value is webcrypto.JsonWebKey {
   return "kty" in value && typeof value.kty === "string";
 }
 
-function jwkKey(jwk: JsonWebKey): KeyInFile {
+function jwkKey(jwk: webcrypto.JsonWebKey): KeyInFile {
   let object: KeyObject;
   try {
     object = createPrivateKey({ key: jwk, format: "jwk" });

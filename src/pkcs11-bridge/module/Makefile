@@ -2,9 +2,11 @@
 # libraries: `make aarch64`, `make musl`; `make clean`. The fuzzers are built in test/pkcs11-bridge/fuzz.
 BUILD ?= build
 CC ?= cc
+# Debian 12's cross compilers know C23 only as c2x.
+STD ?= c23
 # The gate sets this to -Werror.
 WERROR ?=
-CSTD := -std=c11 -D_GNU_SOURCE
+CSTD := -std=$(STD) -D_GNU_SOURCE
 WARN := -Wall -Wextra -Wconversion -Wsign-conversion -Wshadow -Wstrict-prototypes -Wmissing-prototypes \
   -Wold-style-definition -Wpointer-arith -Wcast-qual -Wformat=2 -Wnull-dereference -Wvla $(WERROR)
 HARDEN := -fstack-protector-strong -fstack-clash-protection -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=2
@@ -36,10 +38,10 @@ $(BUILD)/asan/obj/%.o: %.c $(wildcard *.h) Makefile | $(BUILD)/asan/obj
 
 # PKCS#11's declarations are the same everywhere; everything else comes from the other compiler's own library.
 aarch64:
-	$(MAKE) BUILD=$(BUILD)/aarch64 CC=aarch64-linux-gnu-gcc all
+	$(MAKE) BUILD=$(BUILD)/aarch64 CC=aarch64-linux-gnu-gcc STD=c2x all
 
 musl:
-	$(MAKE) BUILD=$(BUILD)/musl CC=musl-gcc all
+	$(MAKE) BUILD=$(BUILD)/musl CC=musl-gcc STD=c2x all
 
 $(BUILD)/obj $(BUILD)/asan/obj:
 	mkdir -p $@

@@ -74,13 +74,10 @@ function opensslEngine(modulus: bigint): Engine {
       // As a key agreement, OpenSSL refuses the bases 0, 1 and N-1 and the results 1 and N-1. They are legal here,
       // and `factorsBy` meets those results half of the time.
       try {
-        const result = bytesToNumber(dh.computeSecret(numberToBytes(base, length)));
-        // Node.js 22 and early releases of 24 report a refused result as an empty buffer.
-        if (result !== 0n) return result;
+        return bytesToNumber(dh.computeSecret(numberToBytes(base, length)));
       } catch {
-        // Other releases throw.
+        return modPow(base, bytesToNumber(dh.getPrivateKey()), modulus);
       }
-      return modPow(base, bytesToNumber(dh.getPrivateKey()), modulus);
     },
   };
 }

@@ -125,11 +125,7 @@ export class Link {
     const known = connection.protocol.servers;
     const listed = new Set(known.getServers().map(({ src }) => src));
     // The library drops servers that did not respond at the start.
-    for (const one of servers.filter((server) => !listed.has(server))) {
-      known.addServer(one);
-      // Otherwise a server given by IP address would need a certificate for the current server's name.
-      Object.assign(known.getServers().at(-1) ?? {}, { tlsName: "" });
-    }
+    for (const one of servers.filter((server) => !listed.has(server))) known.addServer(one);
     this.#putOthersFirst();
     this.#watchDials();
     void connection.closed().finally(every(tickMs, () => this.#tick()));
@@ -167,19 +163,6 @@ export class Link {
     this.#dials += 1;
     const rounds = Math.floor(this.#dials / this.#connection.protocol.servers.length());
     this.#connection.protocol.options.timeout = Math.min(maxDialMs, dialMs * 2 ** rounds);
-  }
-
-  /**
-   * Call this on each disconnect. If a connection closes during login, as when a server is stopping, the
-   * library would otherwise wait for the login to time out.
-   */
-  disconnected(): void {
-    const { transport, connectError } = this.#connection.protocol;
-    if (!transport.isClosed) return;
-    // With TLS 1.3, a server rejects a certificate only after the handshake.
-    connectError?.(
-      transport.closeError ?? new Error("the server closed the connection during login"),
-    );
   }
 
   /** Call this after a successful reconnect. */

@@ -1,10 +1,11 @@
 /**
  * @module The NKey login to NATS. The library's authenticator computes Ed25519 in JavaScript, which costs each process a
- * tenth of a second and does not run in constant time. This one uses the library's codec and OpenSSL's arithmetic.
+ * tenth of a second and does not run in constant time. This one uses OpenSSL's arithmetic.
  */
-import { Codec } from "@nats-io/nkeys/lib/codec.js";
+import { fromSeed } from "@nats-io/nkeys";
 import { HsmError } from "../../errors.js";
 import { IdentityKey } from "../../identity/identity-key.js";
+import { nkeyOf } from "../../identity/names.js";
 import { readSecretFile } from "../../identity/secret-file.js";
 import { decodeText } from "../../util/small-file.js";
 
@@ -34,9 +35,11 @@ export async function readLoginKey(path: string): Promise<{ key: IdentityKey; nk
 
 /** @throws the library's error unless `encoded` is an NKey seed */
 export function loginKeyOf(encoded: Uint8Array): { key: IdentityKey; nkey: string } {
-  const { prefix, buf: seed } = Codec.decodeSeed(encoded);
+  const pair = fromSeed(encoded);
+  // The library's interface omits this method.
+  const seed: Uint8Array = Reflect.get(pair, "getRawSeed").call(pair);
   const key = new IdentityKey(seed);
   seed.fill(0);
   const publicKey = Buffer.from(key.publicKey.text, "base64url");
-  return { key, nkey: Buffer.from(Codec.encode(prefix, publicKey)).toString("utf8") };
+  return { key, nkey: nkeyOf(publicKey) };
 }

@@ -3,42 +3,35 @@
  * when it closes a socket. Node.js throws an error that has no listener, so a reset at such a moment would be fatal.
  */
 import type { Socket } from "node:net";
-import { connect, type ConnectionOptions, type NatsConnection } from "nats";
-import { NodeTransport } from "nats/lib/node_transport.js";
+import { connect, getTransportFactory, type ConnectionOptions, type NatsConnection } from "nats";
+
+type Opener = (...all: unknown[]) => Promise<Socket>;
 
 let isPatched = false;
 
 /** Use this instead of the library's `connect`. */
 export function connectSafely(options: ConnectionOptions): Promise<NatsConnection> {
-  if (!isPatched) patch(NodeTransport.prototype);
-  isPatched = true;
-  return connect(options);
+  // The library does not export its transport. `connect` registers the factory at once, and dials only later.
+  const connecting = connect(options);
+  const transport = isPatched ? undefined : getTransportFactory().factory?.();
+  if (transport !== undefined) patch(Object.getPrototypeOf(transport));
+  return connecting;
 }
 
-/** A subclass would not do: each `connect` in the process resets the factory from which all reconnects take their transport. */
-function patch(prototype: NodeTransport): void {
-  // oxlint-disable-next-line typescript/unbound-method -- each is called with its transport
-  const { dial, loadClientCerts, startTLS } = prototype;
-  prototype.dial = async function (server) {
-    return withErrorListener(await dial.call(this, server));
-  };
-  prototype.startTLS = async function () {
-    return withErrorListener(await startTLS.call(this));
-  };
-  prototype.loadClientCerts = async function () {
-    const certificates = await loadClientCerts.call(this);
-    // TLS on a closed socket would neither succeed nor fail. With `handshakeFirst`, there is no socket yet.
-    if (!this.socket?.destroyed) return certificates;
-    throw Object.assign(new Error("the server closed the connection before the TLS handshake"), {
-      code: "ECONNRESET",
-    });
-  };
+function patch(prototype: Record<"dial" | "startTLS", Opener>): void {
+  isPatched = true;
+  for (const name of ["dial", "startTLS"] as const) {
+    const open = prototype[name];
+    prototype[name] = async function (...all) {
+      return withErrorListener(await open.apply(this, all));
+    };
+  }
 }
 
 function withErrorListener<T extends Socket>(socket: T): T {
   const removeAll = socket.removeAllListeners.bind(socket);
   const listen = (): T => socket.off("error", ignore).on("error", ignore);
-  socket.removeAllListeners = (...event) => {
+  socket.removeAllListeners = (...event: [name?: string | symbol]) => {
     removeAll(...event);
     return listen();
   };

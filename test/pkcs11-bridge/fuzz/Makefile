@@ -4,7 +4,7 @@ CC := cc
 MODULE := ../../../src/pkcs11-bridge/module
 # What talks to the world is replaced by in-process.c.
 SOURCES := $(filter-out $(addprefix $(MODULE)/,config.c socket.c log.c),$(sort $(wildcard $(MODULE)/*.c))) in-process.c
-FLAGS := -std=gnu11 -D_GNU_SOURCE -Wall -Wextra $(WERROR) -g -O1 -fno-omit-frame-pointer -pthread -I$(MODULE) \
+FLAGS := -std=gnu23 -D_GNU_SOURCE -Wall -Wextra $(WERROR) -g -O1 -fno-omit-frame-pointer -pthread -I$(MODULE) \
   $(shell pkg-config --cflags p11-kit-1) -fsanitize=address,undefined -fno-sanitize-recover=undefined
 WRAP := -Wl,--wrap=clock_gettime,--wrap=poll
 WRAP_MEMORY := -Wl,--wrap=malloc,--wrap=calloc,--wrap=realloc
@@ -21,7 +21,7 @@ $(BUILD)/replay-%: $(BUILD)/cc/%.o $(BUILD)/cc/replay.o $(call objects,cc)
 	$(CC) $(FLAGS) $^ $(WRAP) -o $@
 
 $(BUILD)/fuzz-%: $(BUILD)/clang/%.o $(call objects,clang)
-	clang $(FLAGS) -fsanitize=fuzzer $^ $(WRAP) -o $@
+	clang-22 $(FLAGS) -fsanitize=fuzzer $^ $(WRAP) -o $@
 
 $(BUILD)/no-memory: $(BUILD)/cc/no-memory.o $(call objects,cc)
 	$(CC) $(FLAGS) $^ $(WRAP) $(WRAP_MEMORY) -o $@
@@ -30,7 +30,7 @@ $(BUILD)/cc/%.o: %.c $(HEADERS) | $(BUILD)/cc
 	$(CC) $(FLAGS) -c $< -o $@
 
 $(BUILD)/clang/%.o: %.c $(HEADERS) | $(BUILD)/clang
-	clang $(FLAGS) -fsanitize=fuzzer -c $< -o $@
+	clang-22 $(FLAGS) -fsanitize=fuzzer -c $< -o $@
 
 $(BUILD)/cc $(BUILD)/clang:
 	mkdir -p $@

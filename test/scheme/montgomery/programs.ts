@@ -26,7 +26,7 @@ export function output(program: string, ...parameters: string[]): string {
 }
 
 export function compile(file: string, ...parameters: string[]): string {
-  const flags = ["-std=c11", "-D_GNU_SOURCE", ...warnings, "-I", addonSources];
+  const flags = ["-std=c23", "-D_GNU_SOURCE", ...warnings, "-I", addonSources];
   output("cc", ...flags, ...parameters, "-o", file);
   return file;
 }
@@ -41,6 +41,7 @@ export function buildAddon(directory: string, compiler: string): string {
     addonSources,
     `BUILD=${directory}`,
     `CC=${compiler}`,
+    ...(compiler.endsWith("-gcc") ? ["STD=c2x"] : []),
     "WERROR=-Werror",
     file,
   );

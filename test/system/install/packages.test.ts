@@ -17,7 +17,7 @@ const quick = ["--no-audit", "--no-fund", "--prefer-offline"];
 /** npm 12 refuses a git URL without this flag. */
 const fromGit = ["--allow-git=all", `git+file://${checkout}`];
 const configuration = {
-  compilerOptions: { strict: true, module: "nodenext", target: "es2023", types: ["node"] },
+  compilerOptions: { strict: true, module: "nodenext", target: "es2025", types: ["node"] },
 };
 
 interface Component {

@@ -84,18 +84,18 @@ describe("the PKCS#11 module as it is built", function () {
       library: "libc.so",
     },
     {
-      name: "clang",
-      compiler: "clang",
-      parameters: ["CC=clang", "all"],
+      name: "clang-22",
+      compiler: "clang-22",
+      parameters: ["CC=clang-22", "all"],
       directory: "",
       machine: "X86-64",
       library: "libc.so.6",
     },
   ]) {
     needs(
-      compiler !== "clang" && slow,
+      compiler !== "clang-22" && slow,
       installed(compiler),
-      need(process.arch === "x64" || compiler === "clang", "x86-64"),
+      need(process.arch === "x64" || compiler === "clang-22", "x86-64"),
     ).it(`compiles without a warning for ${name}`, async () => {
       const build = mkdtempSync(join(tmpdir(), "thsm-build-"));
       try {

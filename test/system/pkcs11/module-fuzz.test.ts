@@ -26,10 +26,12 @@ function make(target: string): Promise<unknown> {
 function hasLibFuzzer(): boolean {
   try {
     const name = `libclang_rt.fuzzer-${process.arch === "arm64" ? "aarch64" : "x86_64"}.a`;
-    const found = execFileSync("clang", [`-print-file-name=lib/linux/${name}`], {
+    const found = execFileSync("clang-22", [`-print-file-name=lib/linux/${name}`], {
       encoding: "utf8",
     });
-    const resources = execFileSync("clang", ["-print-resource-dir"], { encoding: "utf8" }).trim();
+    const resources = execFileSync("clang-22", ["-print-resource-dir"], {
+      encoding: "utf8",
+    }).trim();
     return existsSync(found.trim()) || existsSync(join(resources, "lib/linux", name));
   } catch {
     return false;

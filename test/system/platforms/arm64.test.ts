@@ -32,7 +32,7 @@ needs(slow, ...tools).describe("the C code on arm64", function () {
     build = new Bench();
     const options = {
       cwd,
-      env: { ...process.env, CC: compiler, WERROR: "-Werror", BUILD: build.directory },
+      env: { ...process.env, CC: compiler, STD: "c2x", WERROR: "-Werror", BUILD: build.directory },
       timeoutMs,
     };
     const programs = [...Object.keys(scenarios), "refusal-paths"].map((name) => build.path(name));

@@ -1,4 +1,5 @@
 /** @module The source on Debian 13, whatever system runs the tests. `tools/fresh-system` also runs `npm test` there. */
+import { readFileSync } from "node:fs";
 import { expect } from "chai";
 import { bootableHosts, Hosts } from "../../support/hosts.js";
 import { needs } from "../../support/needs.js";
@@ -6,6 +7,9 @@ import { procedure } from "../../support/steps.js";
 
 /** Too long for a Unix socket, and with characters that a shell, a URI or Knot's configuration would interpret. */
 const directory = `/home/ada/My Projects/Ada's #1 (für ${"long ".repeat(16)}paths)`;
+const release = /^node_version=(.+)$/m.exec(readFileSync("packaging/node.pin", "utf8"))![1];
+/** Debian's own is too old. */
+const node = `.tools/node/${release}/node_modules/node-linux-${process.arch}/bin/node`;
 
 needs(bootableHosts()).describe("the source on Debian 13", function () {
   this.timeout(1_200_000);
@@ -23,9 +27,11 @@ needs(bootableHosts()).describe("the source on Debian 13", function () {
       ...source,
       "dist/programs",
       "node_modules/node-api-headers",
+      node,
     );
     await run(`useradd ada; apt-get install -y gcc libc6-dev make pkgconf libp11-kit-dev libssl-dev valgrind \\
-      nodejs nats-server knot knot-dnssecutils bind9-utils`);
+      libatomic1 nats-server knot knot-dnssecutils bind9-utils`);
+    await run(`install ${node} /usr/local/bin`);
     expect(await run("cat /etc/debian_version")).to.match(/^13\./);
   });
   after(() => hosts.close());

@@ -113,13 +113,13 @@ describe("the native addon for elliptic-curve arithmetic", function () {
     const files = readdirSync(sources).filter(
       (file) => file.endsWith(".c") && file !== "binding.c",
     );
-    const options = `-std=c11 -D_GNU_SOURCE -pthread -gdwarf-4 ${flags}`.split(" ");
+    const options = `-std=c23 -D_GNU_SOURCE -pthread -gdwarf-4 ${flags}`.split(" ");
     const paths = [join(own, "replay.c"), ...files.map((file) => join(sources, file))];
     output(compiler, ...options, "-I", addonSources, ...paths, "-lcrypto", "-o", program);
     return program;
   }
 
-  for (const compiler of ["cc", "clang"]) {
+  for (const compiler of ["cc", "clang-22"]) {
     needs(installed(compiler), compiler !== "cc" && slow).it(
       `has no branch and no address that depends on a secret, when ${compiler} builds it`,
       () => {

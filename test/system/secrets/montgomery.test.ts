@@ -180,8 +180,8 @@ describe("the native addon for Montgomery exponentiation", () => {
     ];
     if (runsAll) shapes.push([416, 1]);
     const builds: Record<string, () => string> = { "as built": () => builtAddon };
-    if (runsAll && isInstalled("clang")) {
-      builds["by clang"] = () => buildAddon(join(directory, "clang"), "clang");
+    if (runsAll && isInstalled("clang-22")) {
+      builds["by clang"] = () => buildAddon(join(directory, "clang-22"), "clang-22");
     }
 
     for (const [name, build] of Object.entries(builds)) {
@@ -287,7 +287,7 @@ describe("the native addon for Montgomery exponentiation", () => {
     for (const [compiler, machine] of [
       ["aarch64-linux-gnu-gcc", "AArch64"],
       ["musl-gcc", "X86-64"],
-      ["clang", "X86-64"],
+      ["clang-22", "X86-64"],
     ] as const) {
       needs(installed(compiler)).it(`compiles without a warning by ${compiler}`, () => {
         const file = buildAddon(join(directory, compiler), compiler);

@@ -4,7 +4,7 @@ import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from
 import { rename, truncate, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
-import { Codec } from "@nats-io/nkeys/lib/codec.js";
+import { fromSeed } from "@nats-io/nkeys";
 import { openHistory } from "../../../src/audit/index.js";
 import { unlessRefused } from "../../../src/errors.js";
 import { readCluster, type Cluster } from "../../../src/identity/cluster.js";
@@ -51,7 +51,9 @@ function keysIn(files: readonly Buffer[]): IdentityKey[] {
         Buffer.from(one, "base64url"),
       ),
       ...(text.match(/\bSU[A-Z2-7]{56}\b/g) ?? []).map((one) =>
-        Buffer.from(Codec.decodeSeed(Buffer.from(one)).buf),
+        Buffer.from(
+          (fromSeed(Buffer.from(one)) as unknown as { getRawSeed(): Uint8Array }).getRawSeed(),
+        ),
       ),
     ];
   };
