@@ -1,8 +1,7 @@
 /** @module Markdown as GitHub shows it, with links for the site. Parsing a page also collects its links, anchors and text. */
 import { statSync } from "node:fs";
 import { dirname, join, relative } from "node:path";
-import MarkdownIt from "markdown-it";
-import type Token from "markdown-it/lib/token.mjs";
+import markdownIt, { type MarkdownIt, type Token } from "markdown-it";
 import { anchor } from "../manual/anchor.js";
 
 /** A section, or a row of a long table. */
@@ -39,8 +38,8 @@ function textOf(inline?: Token): string {
 
 function rewriteLink(token: Token, page: Outline): void {
   const name = token.type === "image" ? "src" : "href";
-  const target = token.attrGet(name);
-  if (target === null || /^[a-z]+:/.test(target)) return;
+  const target = token.attrGet(name)?.toString();
+  if (target === undefined || /^[a-z]+:/.test(target)) return;
   const [path = "", section] = decodeURI(target).split("#");
   const file = path === "" ? page.source : join(dirname(page.source), path);
   // The site has no listings of folders.
@@ -94,12 +93,12 @@ function collectPassages(tokens: readonly Token[], { passages }: Outline): void 
   }
 }
 
-export const markdown: MarkdownIt = new MarkdownIt({ html: true });
+export const markdown: MarkdownIt = markdownIt({ html: true });
 markdown.core.ruler.push("site", ({ tokens, env }) => {
-  const page: Outline = { source: (env as Outline).source, links: [], passages: [] };
+  const page: Outline = { source: String(env["source"]), links: [], passages: [] };
   for (const token of tokens.flatMap(({ children }) => children ?? [])) rewriteLink(token, page);
   collectPassages(tokens, page);
-  (env as { outline?: Outline }).outline = page;
+  env["outline"] = page;
 });
 markdown.renderer.rules["table_open"] = () => '<div class="table" tabindex="0"><table>';
 // On a narrow screen, a table scrolls before its sentences have one word per line.
