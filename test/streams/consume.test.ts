@@ -1,11 +1,16 @@
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { jetstreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
+import { connect } from "nats";
 import { silentLogger as log } from "../../src/log.js";
 import { connectNats } from "../../src/streams/connection/connection.js";
 import { consume } from "../../src/streams/access/consume.js";
 import { nodeConsumer } from "../../src/streams/layout/settings.js";
 import { startCluster } from "../support/cluster.js";
 import { eventually } from "../support/eventually.js";
+import { startNatsServer } from "../support/nats-server.js";
 import { NatsProxy } from "../support/proxy.js";
 import { replacements } from "../support/replace.js";
 
@@ -42,6 +47,43 @@ describe("a node whose consumer does not respond", () => {
       await connection.close();
       proxy.close();
       await cluster.stop();
+    }
+  });
+});
+
+describe("a consumer whose handler throws", () => {
+  it("logs the error once, and delivers the next message", async () => {
+    const dir = await mkdtemp(join(tmpdir(), "thsm-consume-"));
+    const config = `host: 127.0.0.1\njetstream { store_dir: "${dir}" }\n`;
+    const server = await startNatsServer({ dir, config });
+    const connection = await connect({ servers: server.url });
+    const [stop, warnings] = [new AbortController(), [] as object[]];
+    let calls = 0;
+    try {
+      const manager = await jetstreamManager(connection);
+      await manager.streams.add({ name: "THSM_DEAL", subjects: ["junk"] });
+      await manager.consumers.add("THSM_DEAL", { durable_name: "n1", ack_policy: "explicit" });
+      for (let i = 0; i < 2; i++) connection.publish("junk");
+      void consume({
+        connection,
+        stream: "THSM_DEAL",
+        consumer: "n1",
+        log: { ...log, warn: (fields: object) => void warnings.push(fields) },
+        signal: stop.signal,
+        handle: () => undefined,
+        ignore() {
+          calls += 1;
+          throw new Error("a fault of the handler");
+        },
+      });
+      await eventually("both messages", () => calls === 2);
+      expect(warnings).to.have.lengthOf(1);
+      expect(warnings[0]).to.include({ event: "cannot-consume" });
+    } finally {
+      stop.abort();
+      await connection.close();
+      await server.stop();
+      await rm(dir, { recursive: true });
     }
   });
 });

@@ -1,3 +1,4 @@
+import dns from "node:dns";
 import { once } from "node:events";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { connect, createServer, type AddressInfo, type Socket } from "node:net";
@@ -12,6 +13,7 @@ import type { TlsFiles } from "../../src/streams/connection/certificates.js";
 import { connectNats } from "../../src/streams/connection/connection.js";
 import { startNatsServer, type NatsServer } from "../support/nats-server.js";
 import { replacements } from "../support/replace.js";
+import { failure } from "../support/errors.js";
 import { eventually } from "../support/eventually.js";
 
 describe("a TLS connection to NATS", () => {
@@ -39,7 +41,11 @@ describe("a TLS connection to NATS", () => {
   before(async () => {
     dir = await mkdtemp(join(tmpdir(), "thsm-handshake-"));
     const [authority, { key, request }] = [Authority.create("test"), createTlsKey("s1")];
-    const cert = authority.certify(request, { name: "s1", usage: "server", hosts: ["127.0.0.1"] });
+    const cert = authority.certify(request, {
+      name: "s1",
+      usage: "server",
+      hosts: ["127.0.0.1", "nats.test"],
+    });
     tls = {
       caFile: await write("ca", authority.pem.cert),
       certFile: await write("cert", cert),
@@ -57,14 +63,14 @@ describe("a TLS connection to NATS", () => {
     await rm(dir, { recursive: true });
   });
 
-  async function open(): Promise<NatsConnection> {
+  async function open(host = "127.0.0.1", timeoutMs = 3_600_000): Promise<NatsConnection> {
     return (connection = await connectNats({
-      servers: [`tls://127.0.0.1:${(proxy.address() as AddressInfo).port}`],
+      servers: [`tls://${host}:${(proxy.address() as AddressInfo).port}`],
       name: "op",
       loginFile: await write("login", createUser().getSeed()),
       tls,
       log: silentLogger,
-      timeoutMs: 3_600_000,
+      timeoutMs,
     }));
   }
 
@@ -80,6 +86,30 @@ describe("a TLS connection to NATS", () => {
     isFirstMuted = true;
     await open();
     expect(sockets.length).to.be.above(1);
+  });
+
+  it("waits for a DNS lookup that takes longer than a dial may, also when it reconnects", async () => {
+    let lookups = 0;
+    const { lookup } = dns;
+    replace.value<{ lookup: Function }, "lookup">(
+      dns,
+      "lookup",
+      (name: string, options: never, done: Function) => {
+        if (name !== "nats.test") return lookup(name, options, done as never);
+        setTimeout(() => (lookups++, done(null, [{ address: "127.0.0.1", family: 4 }])), 2200);
+      },
+    );
+    await reconnect(await open("nats.test", 2000));
+    expect(lookups).to.be.at.least(2);
+  }).timeout(30_000);
+
+  it("is refused if the certificate lacks the address that was dialled", async () => {
+    const other = createServer((near) => void proxy.emit("connection", near));
+    await once(other.listen((proxy.address() as AddressInfo).port, "127.0.0.2"), "listening");
+    const { message } = await failure(open("127.0.0.2"), "ERR_BROKER_UNREACHABLE").finally(() =>
+      other.close(),
+    );
+    expect(message).to.include("certificate is for another host name");
   });
 
   for (const step of ["peekInfo", "loadFile", "setupHandlers"] as const) {

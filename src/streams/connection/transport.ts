@@ -1,9 +1,12 @@
-/**
- * @module Keeps a socket's error from ending the process. nats.js removes all listeners between the steps of a dial, and
- * when it closes a socket. Node.js throws an error that has no listener, so a reset at such a moment would be fatal.
- */
+/** @module Corrects how nats.js dials. */
 import type { Socket } from "node:net";
-import { connect, getTransportFactory, type ConnectionOptions, type NatsConnection } from "nats";
+import {
+  connect,
+  getTransportFactory,
+  ProtocolHandler,
+  type ConnectionOptions,
+  type NatsConnection,
+} from "nats";
 
 type Opener = (...all: unknown[]) => Promise<Socket>;
 
@@ -11,15 +14,33 @@ let isPatched = false;
 
 /** Use this instead of the library's `connect`. */
 export function connectSafely(options: ConnectionOptions): Promise<NatsConnection> {
+  if (!isPatched) awaitLookups(ProtocolHandler.prototype);
   // The library does not export its transport. `connect` registers the factory at once, and dials only later.
   const connecting = connect(options);
-  const transport = isPatched ? undefined : getTransportFactory().factory?.();
-  if (transport !== undefined) patch(Object.getPrototypeOf(transport));
+  if (!isPatched) keepErrorListeners(Object.getPrototypeOf(getTransportFactory().factory?.()));
+  isPatched = true;
   return connecting;
 }
 
-function patch(prototype: Record<"dial" | "startTLS", Opener>): void {
-  isPatched = true;
+/**
+ * The library gives a DNS lookup only the time of a dial. If a host's first name server is down, every lookup takes longer,
+ * and no member could connect. The resolver has its own deadline.
+ */
+function awaitLookups(prototype: ProtocolHandler): void {
+  const dial: ProtocolHandler["_doDial"] = Reflect.get(prototype, "_doDial");
+  // oxlint-disable-next-line no-underscore-dangle -- the library's name
+  prototype._doDial = async function (server) {
+    const fn = this.transportFactory.dnsResolveFn;
+    const found = await server.resolve({ ...(fn && { fn }), randomize: !this.options.noRandomize });
+    return dial.call(this, Object.assign(Object.create(server), { resolve: async () => found }));
+  };
+}
+
+/**
+ * The library removes all listeners between the steps of a dial, and when it closes a socket. Node.js throws an error that
+ * has no listener, so a reset at such a moment would end the process.
+ */
+function keepErrorListeners(prototype: Record<"dial" | "startTLS", Opener>): void {
   for (const name of ["dial", "startTLS"] as const) {
     const open = prototype[name];
     prototype[name] = async function (...all) {

@@ -201,7 +201,9 @@ describe("thsm doctor", function () {
   it("reports nothing for a healthy cluster", async () => {
     const { at } = await healthy();
     const env = { ...root.env, THSM_PKCS11_CONF: at("client", "pkcs11.conf") };
-    const { code, text } = await runThsm(["doctor", at()], { env });
+    const { code, text: all } = await runThsm(["doctor", at()], { env });
+    // Unlike thsm join, the fixture leaves the nodes' identities beside their configuration.
+    const text = all.replaceAll(/^note: any copy of \S+identity\.json .*\n/gm, "");
     const isOld = knownVulnerabilities(versionOf(newest)) !== undefined;
     if (isOld) expect(text).to.match(/^SERVER_OLD.*\n.*\n$/);
     else expect([code, text]).to.deep.equal([0, ""]);

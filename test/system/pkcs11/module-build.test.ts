@@ -37,7 +37,8 @@ describe("the PKCS#11 module as it is built", function () {
 
   it("is linked with immediate binding, RELRO, a non-executable stack and NODELETE", async () => {
     const dynamic = await output("readelf", "-dW", modulePath);
-    expect(dynamic).to.match(/FLAGS\).*BIND_NOW/);
+    // The linker chooses between an entry of its own and a flag.
+    expect(dynamic).to.contain("BIND_NOW");
     expect(dynamic).to.match(/FLAGS_1\).*NOW/);
     expect(dynamic).to.match(/FLAGS_1\).*NODELETE/);
     expect(dynamic).not.to.contain("TEXTREL");
