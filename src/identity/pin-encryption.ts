@@ -25,9 +25,10 @@ export async function deriveKey(
   const password = Buffer.from(text);
   const options = { N, r, p, maxmem: 256 * N * r };
   return await new Promise((resolve, reject) => {
-    scrypt(password, fromBase64url(salt, "salt"), keyLength, options, (error, key) => {
+    // OpenSSL leaves the last block of the output on its thread's stack. A spare block does not change the first one.
+    scrypt(password, fromBase64url(salt, "salt"), 2 * keyLength, options, (error, key) => {
       password.fill(0);
-      if (error === null) resolve(key);
+      if (error === null) resolve(key.subarray(0, keyLength));
       else reject(error);
     });
   });
