@@ -769,13 +769,18 @@ describe("the installation of a host from a bundle with thsm join", function () 
   }
 });
 
+/** Keeps stopped work reachable, because Node.js throws if it collects an open file. */
+const abandoned: unknown[] = [];
+
 /** Lets the work complete so many atomic writes, and then never continue. Returns false if it needed no more. */
 async function stopsAt(writes: number, work: () => Promise<unknown>): Promise<boolean> {
   const { rename: original } = files;
   let left = writes;
   const stopped = new Promise<boolean>((resolve) => {
     files.rename = (from, to) =>
-      left-- > 0 ? original(from, to) : new Promise(() => resolve(true));
+      left-- > 0
+        ? original(from, to)
+        : new Promise((wake) => (abandoned.push(wake), resolve(true)));
   });
   syncBuiltinESMExports();
   try {
