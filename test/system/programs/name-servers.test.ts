@@ -321,6 +321,8 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
         "port 53": `port ${port}`,
         "-p 53": `-p ${port}`,
         "algorithm ecdsap256sha256": `algorithm ${algorithm}`,
+        // BIND labels a key with its zone, its policy and the present second, and fails if two keys share a label.
+        'dnssec-policy "threshold"': `dnssec-policy "threshold-${port}"`,
         "chgrp bind": "chgrp root",
         "chown bind": "chown root",
       });
