@@ -17,6 +17,8 @@ say "release 0.6.0 signs without a roster"
 mkdir -p "$old/bin"
 git archive b90899f compose packaging/nats-server.pin package.json LICENSE | tar -x -C "$old"
 ln -s "$PWD/.tools" "$PWD/.tools/released/b90899f/dist" "$old"
+# That release misses libraries outside the standard directories.
+cp compose/build-local "$old/compose"
 ln -s /bin/true "$old/bin/setup"
 logged node "$old/dist/programs/thsm.js" init --dir "$deployment" --compose --zone "$zone" --owner 10001:10001
 THSM_IMAGE_PREFIX=localhost/thsm-test-old- logged "$old/compose/up" --local "$deployment" "$zone"
