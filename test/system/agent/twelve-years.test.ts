@@ -130,7 +130,8 @@ needs(installed("go")).describe(
             key,
           ).to.equal(true);
         }
-        await thsm("key", "destroy", `${algorithm}-${from}`);
+        // These clients report no zones, so nothing shows that the key is unused.
+        await thsm("key", "destroy", "--force", `${algorithm}-${from}`);
       }
       expect(await status())
         .to.include("SIGNING WORKS")

@@ -151,7 +151,7 @@ needs(newerKnot).describe("an active and a standby Knot signer", function () {
     }
     expect(await active.shell("keymgr example.com list")).not.to.include("retire=");
     expect((await active.attempt("thsm doctor /etc/knot/knot.conf")).text).to.include(
-      "secondary2 stays at serial",
+      "a secondary does not follow",
     );
     await servers.secondary2.shell("knotc -b zone-thaw example.com");
     await dns.update();
