@@ -67,8 +67,9 @@ interface Place {
 }
 
 /** Each resharing lengthens the shares of an RSA key, and each dealing without proofs leaves an older share. One key would reach either limit during the full run. */
-async function replaceWornKey(place: Place): Promise<void> {
-  if (++place.uses % 4 !== 0) return;
+async function replaceWornKey(place: Place, { event }: Point): Promise<void> {
+  // After a resharing, the receipts of a dealer's redeal have another name.
+  if (++place.uses % 4 !== 0 && event !== "erased") return;
   const destroyed = await place.stage.ask({ op: "destroy", key: place.key });
   expect(destroyed?.error).to.equal(undefined);
   place.key = await place.stage.generateKey();
@@ -155,11 +156,11 @@ describe(`replacing a key's shares, with a crash at ${isSlow ? "each" : "some"} 
   );
 
   let cases = 0;
-  function onNextLane(title: string, body: (place: Place) => Promise<void>): void {
+  function onNextLane(point: Point, title: string, body: (place: Place) => Promise<void>): void {
     const lane = cases++ % lanes;
     const place = places[lane] ?? expect.fail("no such lane");
     const run = async (own: Place): Promise<void> => {
-      await replaceWornKey(own);
+      await replaceWornKey(own, point);
       await body(own);
     };
     scenario(title, async () => await run(await place()), lane);
@@ -168,6 +169,7 @@ describe(`replacing a key's shares, with a crash at ${isSlow ? "each" : "some"} 
   for (const crash of chosen) {
     const { victim, event, count, stage: when, phase } = crash;
     onNextLane(
+      crash,
       `${phase}: ${victim} is killed when the event ${event} number ${count} is ${when}, and the key still signs`,
       async (place) => {
         const { asked } = await begin(place, crash);
@@ -181,6 +183,7 @@ describe(`replacing a key's shares, with a crash at ${isSlow ? "each" : "some"} 
 
   for (const point of inDealing) {
     onNextLane(
+      point,
       `redeal: the key still signs if the processes that hold the whole key are killed when the first ${point.event} is stored`,
       async (place) => {
         let killed = 0;
@@ -210,6 +213,7 @@ describe(`replacing a key's shares, with a crash at ${isSlow ? "each" : "some"} 
   for (const point of copied) {
     const { victim, event, phase } = point;
     onNextLane(
+      point,
       `${phase}: ${victim} has its files rolled back to when the first ${event} was stored, and the key still signs`,
       async (place) => {
         const { cluster } = place.stage;

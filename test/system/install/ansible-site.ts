@@ -78,7 +78,7 @@ export class AnsibleSite extends Hosts {
       names.map((host) =>
         this.on(
           host,
-          `apt-get install -y openssh-server python3-apt ${nameServers.includes(host) ? "knot" : ""}
+          `apt-get install -y openssh-server python3-apt libatomic1 ${nameServers.includes(host) ? "knot" : ""}
           mkdir -p .ssh; echo ${key} >.ssh/authorized_keys; mv /etc/apt/sources.list .`,
         ),
       ),
