@@ -137,6 +137,8 @@ export class Hosts {
   async buildRelease(commit: string): Promise<void> {
     const script = `mkdir "$0/$1"; git archive $1 | tar -x -C "$0/$1"
       cp -R .tools/released/$1/dist "$0/$1"; ln -s "$PWD/.tools" "$0/$1"
+      # No test reads that release's manual, and its generator needs other libraries than .tools has.
+      { echo '#!/bin/sh'; echo 'install -D /dev/null "$1/index.html"'; } >"$0/$1/tools/site/build"
       "$0/$1/packaging/build-deb" "$0/deb/$1"`;
     await succeed("bash", ["-ec", script, this.#dir, commit], { cwd, timeoutMs });
   }

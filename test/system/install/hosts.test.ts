@@ -284,8 +284,10 @@ needs(...machine).describe("the Debian packages, on simulated hosts with systemd
       );
       // The first segment may have no request. Its file then has 20 bytes, and gzip ignores added zeros.
       await hosts.on("aud", "truncate -s 10 /var/lib/thsm-archive/000001/THSM_REQ.ndjson.gz");
-      // A timer's report has a low priority, so a busy machine can delay it for minutes.
+      await hosts.until("aud", "! systemctl start thsm-archive.service");
+      // A timer's job has a low priority, so a busy machine can delay it for minutes.
       await hosts.report(["n1"]);
+      await hosts.on("aud", "systemctl start thsm-report.service");
       await warns("dnssec-signing is off");
       await warns("changed after thsm-node@node.service");
       await warns("thsm-archive.service has failed");
