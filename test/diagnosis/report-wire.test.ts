@@ -116,6 +116,22 @@ describe("a machine's report, after its way through NATS,", function () {
     expect(warningsOn(report)).to.deep.equal(["unchecked report-cut"]);
   });
 
+  it("keeps its findings if a check has allowed an empty word, and loses only a malformed one", () => {
+    const facts = new HostFacts();
+    facts.checked.add("").add("a b");
+    const aud = {
+      name: "aud",
+      role: "auditor",
+      configFile: "",
+      owner: currentUser(),
+      isJoined: true,
+    } as const;
+    const failed = { warning: "unit-fault", code: "UNIT", text: "it has failed" } as const;
+    expect(warningsOn(sent(facts.reportOf(aud, [failed])))).to.deep.equal(["unit-fault UNIT"]);
+    const report = sent(facts.reportOf(aud, [failed, { ...failed, address: "a b" }]));
+    expect(warningsOn(report)).to.have.members(["unit-fault UNIT", "unchecked report-cut"]);
+  });
+
   it("keeps a zone's keys and servers, also those keys that the signer does not list", () => {
     const zone = zoneAt(1, "active");
     const listed = zone.watched.view!.published[0]!;

@@ -10,8 +10,9 @@ import {
   mostFindings,
   mostMoments,
   type MachineReport,
-  type ReportedFinding,
+  ReportedFinding,
 } from "../../streams/channels/machine-report.js";
+import { isValid } from "../../validation/validate.js";
 import { oneLine } from "../../util/one-line.js";
 import type { DoctorCode, PartName, WarningCode } from "../faults.js";
 import { existsSync } from "node:fs";
@@ -102,9 +103,13 @@ export class HostFacts {
       const { warning: code, code: cause, address = "" } = one;
       const full = oneLine(staysHere ? one.text : publicText(one, checked));
       const text = full.length > longestFinding ? `${full.slice(0, longestFinding - 1)}…` : full;
-      return { code, cause, text, ...(checked.has(address) && { address }) };
+      return { code, cause, text, ...(address !== "" && checked.has(address) && { address }) };
     };
     const findings = new Map(warnings.map(findingOf).map((one) => [JSON.stringify(one), one]));
+    // One odd finding must not make the whole report invalid.
+    const kept = [...findings.values()]
+      .filter((one) => isValid(ReportedFinding, one))
+      .slice(0, mostFindings);
     const isClient = role === "client";
     return {
       version: formatVersion,
@@ -114,8 +119,8 @@ export class HostFacts {
       time: new Date().toISOString(),
       ...(hostForm.test(hostname()) && { host: hostname() }),
       mayBeOffline: !isJoined || role === "operator" || (isClient && !this.hasApplication),
-      findings: [...findings.values()].slice(0, mostFindings),
-      ...(findings.size > mostFindings && { gap: "cut" }),
+      findings: kept,
+      ...(kept.length < findings.size && { gap: "cut" }),
       deadlines: reported(this.deadlines),
       jobs: reported(this.jobs),
       latencies: [],
