@@ -7,7 +7,7 @@ import { maxListedKeys } from "../streams/wire/beats.js";
 import { listenForHeartbeats, reportsOf } from "../streams/channels/heartbeats.js";
 import { StreamReader } from "../streams/access/read.js";
 import { formatSubject, streamNames } from "../streams/wire/subjects.js";
-import { isClusterFault, parseFault } from "../streams/wire/fault-line.js";
+import { faultsIn, isClusterFault } from "../streams/wire/finding.js";
 import { isSpare } from "./budget-plan.js";
 
 /** Nodes send a heartbeat every second. */
@@ -73,16 +73,17 @@ export function watchSigner(
     newest = time;
   });
   const canSign = (keyId: string): boolean => {
-    const { missing = [], faults = [] } = reportsOf(source).get(node) ?? {};
+    const report = reportsOf(source).get(node);
+    // Nothing is known of its shares, for example while it runs release 0.6.0.
+    if (report === undefined) return false;
     // The suspect would share a fault of the cluster, and the heartbeat shows one of publishing.
-    const isSound = faults
-      .map(parseFault)
-      .every(
-        (one) => one.stops === "nothing" || isClusterFault(one) || one.code === "cannot-publish",
-      );
+    const isSound = faultsIn(report).every(
+      (one) => one.stops === "nothing" || isClusterFault(one) || one.code === "cannot-publish",
+    );
     const nowMs = performance.now();
     const isStuck = stuckFromMs <= nowMs && nowMs < stuckUntilMs;
-    const mayLack = missing.includes(keyId) || missing.length >= maxListedKeys;
+    const { unusable } = report;
+    const mayLack = unusable.some(({ key }) => key === keyId) || unusable.length >= maxListedKeys;
     return nowMs < aliveUntilMs && !isStuck && isSound && !mayLack;
   };
   return { canSign, close: () => subscription.unsubscribe() };

@@ -15,7 +15,7 @@ export class Warnings {
     this.#log = log;
   }
 
-  /** Within the limits of a heartbeat. */
+  /** Within the limits of a heartbeat of release 0.6.0. */
   get all(): string[] {
     return [...this.#texts.values()].slice(0, 16).map((text) => text.slice(0, 1000));
   }

@@ -11,7 +11,9 @@ export function censusOf(
 ): Pick<SigningFigures, Counted> {
   // Keys of one group have the same margin, unless a node's report names them.
   const reports = [...view.reports.values()];
-  const sample = new Set(reports.flatMap((one) => [...one.missing, ...one.unrecorded]));
+  const sample = new Set(
+    reports.flatMap((one) => [...one.unusable.map(({ key }) => key), ...one.unrecorded]),
+  );
   const counts = { keysOnRetiredNodes: 0, destroyedKeys: 0, epochs: new Map<number, number>() };
   for (const { outline, keyIds } of table.groups) {
     const { state, owner, dealing } = outline;

@@ -5,7 +5,7 @@ import { HeartbeatSender, type HeartbeatState } from "../../src/node/monitoring/
 import { memoryCluster } from "../node/memory-cluster.js";
 import { randomId } from "../support/ids.js";
 import { VirtualClock } from "../support/virtual-clock.js";
-import { formatFault, type Fault } from "../../src/streams/wire/fault-line.js";
+import { type Fault } from "../../src/streams/wire/finding.js";
 
 const { cluster, keys } = memoryCluster();
 const keyId = "0".repeat(32);
@@ -35,10 +35,10 @@ describe("the agent's check that a quorum remains if a flooding node is suspende
     ...faults: Pick<Fault, "code" | "stops">[]
   ): Promise<boolean> {
     const state = { queued: 0, activeKeys: 1, software: "0.4.0", signed: 0 };
-    const report = { cluster: keyId, lifetimeMs: 1000, missing: [], causes: [], unrecorded: [] };
+    const report = { cluster: keyId, lifetimeMs: 1000, unusable: [], unrecorded: [] };
     for (let second = 0; second < seconds; second++) {
       await clock.advance(1000);
-      sender.report({ ...report, faults: faults.map((one) => formatFault({ ...one, text: "x" })) });
+      sender.report({ ...report, findings: faults.map((one) => ({ ...one, text: "x" })) });
       sender.beat(state);
       sender.beat({ ...state, ...trouble });
     }
@@ -61,6 +61,11 @@ describe("the agent's check that a quorum remains if a flooding node is suspende
   it("counts as available if a stream is full for all nodes, but not if NATS denies that node a permission", async () => {
     expect(await counts(1, {}, { code: "stream-full", stops: "signing" })).to.equal(true);
     expect(await counts(1, {}, { code: "permission-denied", stops: "signing" })).to.equal(false);
+  });
+
+  it("does not count without a readable report, because it may lack the share", () => {
+    sender.beat({ queued: 0, activeKeys: 1 });
+    expect(canSign(keyId)).to.equal(false);
   });
 
   it("counts as unavailable as soon as its disk is full", async () => {

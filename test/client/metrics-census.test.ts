@@ -30,7 +30,11 @@ describe("the client's metrics of 1,000 keys", () => {
     const get = table.get.bind(table);
     table.get = (keyId) => (reads++, get(keyId));
     const scrape = (missing: string[] = []) => {
-      const lists = { missing, causes: missing.map(() => "missing"), unrecorded: [], faults: [] };
+      const lists = {
+        unusable: missing.map((key) => ({ key, cause: "missing" })),
+        unrecorded: [],
+        findings: [],
+      };
       const report = { cluster: clusterDigest(cluster), lifetimeMs: 120_000, ...lists };
       return censusOf(table, {
         cluster,

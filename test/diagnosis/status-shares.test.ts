@@ -44,9 +44,13 @@ function recordsAfter(...messages: StoredMessage[]): KeyRecord[] {
   return [...lives.all()];
 }
 
+function lacking(keys: string[], cause = "missing"): Partial<ShareGaps> {
+  return { unusable: keys.map((key) => ({ key, cause })) };
+}
+
 /** All nodes work, and those in `nodes` have sent a report with these changes. */
 function viewOf(nodes: string[], changes: Partial<NodeHealthReport> = {}): MarginView {
-  const lists = { missing: [], causes: [], unrecorded: [], faults: [] };
+  const lists = { unusable: [], unrecorded: [], findings: [] };
   const report = { cluster: clusterDigest(cluster), lifetimeMs: 120_000, ...lists, ...changes };
   return { cluster, reports: new Map(nodes.map((node) => [node, report])), isWorking: () => true };
 }
@@ -54,14 +58,13 @@ function viewOf(nodes: string[], changes: Partial<NodeHealthReport> = {}): Margi
 /** The same in a cluster whose nodes have this host's roster. */
 function memberViewOf(nodes: string[], changes: Partial<NodeHealthReport>): MarginView {
   const own = rosterCluster();
-  const same = { cluster: clusterDigest(own), roster: `1 ${own.roster!.hash}` };
+  const same = { cluster: clusterDigest(own), rosterVersion: 1, rosterHash: own.roster!.hash };
   return { ...viewOf(nodes, { ...same, ...changes }), cluster: own };
 }
 
 describe("thsm status, when it evaluates the nodes' reports on their shares,", () => {
   function look(records: KeyRecord[], nodes: string[], gaps: Partial<ShareGaps>): [string, string] {
-    const causes = gaps.missing?.map(() => "missing") ?? [];
-    const { needs, findings } = sharesOf(records, viewOf(nodes, { causes, ...gaps }));
+    const { needs, findings } = sharesOf(records, viewOf(nodes, gaps));
     const warnings = findings.map(({ text }) => text);
     const { summary } = healthOf({
       nodes: parties.map((party) => ({ node: `n${party}`, alive: true, refuses: false })),
@@ -78,29 +81,27 @@ describe("thsm status, when it evaluates the nodes' reports on their shares,", (
     const missing = Array.from({ length: maxListedKeys }, (_, i) =>
       i.toString(16).padStart(32, "0"),
     );
-    const causes = missing.map(() => "rate-limited");
-    expect(look(recordsAfter(), nodes, { missing, causes })[0]).to.equal("SIGNING WORKS");
-    const [verdict, warnings] = look(recordsAfter(), nodes, {
-      missing: [keyId],
-      causes: ["rate-limited"],
-    });
+    expect(look(recordsAfter(), nodes, lacking(missing, "rate-limited"))[0]).to.equal(
+      "SIGNING WORKS",
+    );
+    const [verdict, warnings] = look(recordsAfter(), nodes, lacking([keyId], "rate-limited"));
     expect(verdict).to.equal("NO SIGNING");
     expect(warnings).to.include("cannot sign for now").and.not.include("lost");
   });
 
   it("counts only holders that have their share", () => {
     expect(look(recordsAfter(), [], {})).to.deep.equal(["SIGNING WORKS", ""]);
-    expect(look(recordsAfter(), ["n1"], { missing: [keyId] })[0]).to.equal("SIGNING WORKS");
-    const [verdict, warnings] = look(recordsAfter(), ["n1", "n2"], { missing: [keyId] });
+    expect(look(recordsAfter(), ["n1"], lacking([keyId]))[0]).to.equal("SIGNING WORKS");
+    const [verdict, warnings] = look(recordsAfter(), ["n1", "n2"], lacking([keyId]));
     expect(verdict).to.equal("NO SIGNING");
     expect(warnings).to.match(/n2 lacks its share .* thsm cluster recover/);
     const cutShort = Array.from({ length: maxListedKeys }, () => other);
-    expect(look(recordsAfter(), ["n1", "n2"], { missing: cutShort })[0]).to.equal("NO SIGNING");
+    expect(look(recordsAfter(), ["n1", "n2"], lacking(cutShort))[0]).to.equal("NO SIGNING");
   });
 
   it("selects no keys for a restore from a list of missing shares that is cut short", () => {
     const select = (missing: string[], lost: string[], token = "zones"): string[] => {
-      const view = viewOf(["n1", "n2"], { missing, causes: missing.map(() => "missing") });
+      const view = viewOf(["n1", "n2"], lacking(missing));
       const { margins } = sharesOf(recordsAfter(), view);
       const backedUp = margins.map((one) => Object.assign({}, one, { hasBackup: true }));
       return idsNeedingRestore(backedUp, lost, [token]);
@@ -180,10 +181,7 @@ describe("thsm status, when it evaluates the nodes' reports on their shares,", (
 });
 
 describe("the check of each key's redundancy in thsm status", () => {
-  const lacks = (cause: string): Partial<NodeHealthReport> => ({
-    missing: [keyId],
-    causes: [cause],
-  });
+  const lacks = (cause: string): Partial<NodeHealthReport> => lacking([keyId], cause);
   const foreign = { cluster: "0".repeat(32) };
   function judge(
     view: MarginView,
@@ -296,7 +294,9 @@ describe("the check of each key's redundancy in thsm status", () => {
   });
 
   it("does not count a node that cannot exchange round messages, except for RSA", () => {
-    const view = viewOf(["n1"], { faults: ["permission-denied rounds it may not"] });
+    const view = viewOf(["n1"], {
+      findings: [{ code: "permission-denied", stops: "rounds", text: "it may not" }],
+    });
     const elliptic = recordsAfter().map((one) =>
       Object.assign({}, one, { proposal: Object.assign({}, one.proposal, { algorithm: "p256" }) }),
     );
@@ -322,7 +322,9 @@ describe("the warnings of thsm status on members and unfinished work", () => {
       );
     expect(codes({})).to.deep.equal([]);
     expect(codes({ cluster: "0".repeat(32) })).to.deep.equal(["cluster-file-differs n2"]);
-    expect(codes({ roster: `2 ${"0".repeat(64)}` })).to.deep.equal(["roster-differs n2"]);
+    expect(codes({ rosterVersion: 2, rosterHash: "0".repeat(64) })).to.deep.equal([
+      "roster-differs n2",
+    ]);
   });
 
   it("name a client that is retired or has lost its token", () => {
@@ -337,8 +339,19 @@ describe("the warnings of thsm status on members and unfinished work", () => {
     expect(findings.map(({ code }) => code)).to.deep.equal(["key-without-client"]);
   });
 
+  it("never take a node without a readable report for a healthy one", () => {
+    const view = memberViewOf([], {});
+    const codes = (software: string): string[] =>
+      findingsOfMembers([{ node: "n1", alive: true, software }], view, 10_000).map(
+        ({ code, node }) => `${code} ${node}`,
+      );
+    expect(codes("0.6.0-gb90899f2")).to.deep.equal(["restart-needed n1"]);
+    expect(codes("0.9.0")).to.deep.equal(["unchecked n1"]);
+  });
+
   it("do not rely on a single node's report of a stream's state", () => {
-    const full = { faults: ["stream-full signing THSM_REQ is full"] };
+    const found = { code: "stream-full", stops: "signing", stream: "THSM_REQ" };
+    const full = { findings: [{ ...found, text: "THSM_REQ is full" }] };
     const count = (agreeing: string[], others: string[]): number =>
       clusterFaultsOf(
         [],
@@ -346,7 +359,7 @@ describe("the warnings of thsm status on members and unfinished work", () => {
       ).length;
     expect([count(["n1"], ["n2", "n3"]), count(["n1", "n2"], ["n3"])]).to.deep.equal([0, 1]);
     expect(count(["n1"], [])).to.equal(0);
-    const advice = { faults: ["stream-full signing THSM_REQ is full: delete it"] };
+    const advice = { findings: [{ ...found, text: "delete it" }] };
     const reports = [viewOf(["n1", "n2"], full), viewOf(["n3"], advice)];
     const [fault] = clusterFaultsOf(
       [],

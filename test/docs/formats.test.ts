@@ -4,7 +4,8 @@ import { TokenEntry } from "../../src/identity/membership.js";
 import { memberName } from "../../src/identity/names.js";
 import { AddedMember, RosterChange, StartingSettings } from "../../src/identity/roster-change.js";
 import { auditEvents } from "../../src/streams/wire/audit-events.js";
-import { CapabilityAnnouncement, Heartbeat, NodeReport } from "../../src/streams/wire/beats.js";
+import { Heartbeat, NodeReport, UnusableShare } from "../../src/streams/wire/beats.js";
+import { ReportedFinding } from "../../src/streams/wire/finding.js";
 import { clusterEventTypes } from "../../src/streams/wire/cluster-events.js";
 import { EncryptedShare } from "../../src/streams/wire/deals.js";
 import { canonical } from "../../src/streams/wire/fields.js";
@@ -44,6 +45,7 @@ const phrases: Readonly<Record<string, (first: unknown, second: unknown) => stri
   isArray: () => "list",
   isBoolean: () => "boolean",
   isInt: () => "integer",
+  isListOf: () => "list of the objects below",
   isNumber: () => "number",
   isObject: () => "object",
   isString: () => "text",
@@ -135,8 +137,9 @@ describe(page, () => {
         "round message": RoundMessageBody,
         "encrypted share": EncryptedShare,
         heartbeat: Heartbeat,
-        capabilities: CapabilityAnnouncement,
         report: NodeReport,
+        "unusable share": UnusableShare,
+        finding: ReportedFinding,
       }),
       "fields that events share": rendered("Group", groups),
       "fields of audit events": events(auditEvents),

@@ -71,7 +71,7 @@ describe("a node with many keys", function () {
     const { shares, gaps } = watch();
     await shares.check(count);
     await rig.pass(10_000, 1000);
-    expect(gaps.gaps.missing).to.deep.equal([]);
+    expect(gaps.gaps.unusable).to.deep.equal([]);
     expect(directory.active.map((one) => one.keyIds.size)).to.deep.equal([count]);
     expect([...unpacked]).to.deep.equal([]);
   });
@@ -92,7 +92,7 @@ describe("a node with many keys", function () {
     const lost = [ids[150]!, ids[280]!];
     for (const key of lost) rmSync(sharePath(dataDir, key));
     await shares.check();
-    expect(gaps.gaps.missing).to.deep.equal(lost);
+    expect(gaps.gaps.unusable.map(({ key }) => key)).to.deep.equal(lost);
   });
 
   it("loads a key's full record at the start if that key's share file is missing", async () => {

@@ -8,7 +8,7 @@ import {
   streamSettings,
   dealConsumer,
 } from "../../src/streams/layout/settings.js";
-import { formatFault, parseFault } from "../../src/streams/wire/fault-line.js";
+import { faultsIn } from "../../src/streams/wire/finding.js";
 
 function stream(name: string, config: object = {}, more: object = {}): StreamInfo {
   const declared = streamSettings(developmentLimits, 1).find((one) => one.name === name);
@@ -62,7 +62,7 @@ describe("a node's self-check that it can receive and answer signing requests", 
       now += 10_000;
       const streams = { requests: stream("THSM_REQ"), keys: stream("THSM_KEY") };
       watch.judge({ ...streams, deals: consumer(), ...changes });
-      return watch.faults.map(formatFault).join("\n");
+      return watch.faults.map(({ code, stops, text }) => `${code} ${stops} ${text}`).join("\n");
     };
     return { node, look, watch, wait: (ms: number) => (now += ms) };
   }
@@ -139,6 +139,8 @@ describe("a node's self-check that it can receive and answer signing requests", 
 
   it("reports faults in a form that readers accept even if the fault code is new to them", () => {
     const fault = { code: "node-fault", stops: "signing", text: "a b" };
-    expect(parseFault("of-a-later-release signing a b")).to.deep.equal(fault);
+    expect(faultsIn({ findings: [{ ...fault, code: "of-a-later-release" }] })).to.deep.equal([
+      fault,
+    ]);
   });
 });

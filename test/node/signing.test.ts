@@ -15,6 +15,7 @@ import {
   type SignedMessage,
   type StoredMessage,
 } from "../../src/streams/wire/envelope.js";
+import { unlessRefused } from "../../src/errors.js";
 import { Heartbeat } from "../../src/streams/wire/beats.js";
 import {
   readAuditEvent,
@@ -382,7 +383,9 @@ describe("a running node", function () {
     connection.subscribe("thsm.v1.beat.n2", {
       callback: (_, { subject, data, headers }) => {
         const message = assembleMessage("", subject, data, signatureOf(headers));
-        const body = readHeartbeat(message);
+        // The messages for release 0.6.0 share the subject.
+        const body = unlessRefused(() => readHeartbeat(message));
+        if (body === undefined) return;
         verifySender(harness.cluster, message, body, "node");
         if (body instanceof Heartbeat) beats.push(body);
       },

@@ -108,7 +108,7 @@ export class SimulatedNode {
   /** The dealings whose shares `thsm status` counts on: the node is a holder, and does not report the share missing. */
   get countedOn(): string[] {
     if (this.#serving === undefined) return [];
-    const { missing } = this.#serving.gaps.gaps;
+    const missing = this.#serving.gaps.gaps.unusable.map(({ key }) => key);
     return [...this.#serving.directory.held].flatMap(([key, { hash }]) =>
       missing.includes(key) ? [] : hash,
     );

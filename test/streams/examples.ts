@@ -452,11 +452,7 @@ export const examples: Readonly<Record<string, Example>> = {
       ciphertext: "AAAA",
     },
   },
-  skills: {
-    subject: "thsm.v1.beat.n1",
-    body: { version: 1, node: "n1", boot: id, skills: ["seats"], time },
-  },
-  "share-gaps": {
+  "node-report": {
     subject: "thsm.v1.beat.n1",
     body: {
       version: 1,
@@ -466,10 +462,9 @@ export const examples: Readonly<Record<string, Example>> = {
       grants: ["0123abcd"],
       lifetimeMs: 120_000,
       lag: 0,
-      missing: [key],
-      causes: ["damaged"],
+      unusable: [{ key, cause: "damaged" }],
       unrecorded: [],
-      faults: ["consumer-missing nothing its consumer on THSM_DEAL does not exist"],
+      findings: [{ code: "stream-full", stops: "signing", stream: "THSM_REQ", text: "it is full" }],
       time,
     },
   },

@@ -7,13 +7,12 @@ import { randomId } from "../support/ids.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 
 const { cluster, keys } = memoryCluster();
-const report = { cluster: "0".repeat(32), missing: [], causes: [], unrecorded: [], faults: [] };
+const report = { cluster: "0".repeat(32), unusable: [], unrecorded: [], findings: [] };
 
 describe("a member that receives the same signed report in each of a node's heartbeats", () => {
   const clock = new VirtualClock();
   let connection: never;
   let [sender, forger]: HeartbeatSender[] = [];
-  let heard: string[];
 
   beforeEach(() => {
     clock.install();
@@ -23,25 +22,20 @@ describe("a member that receives the same signed report in each of a node's hear
       publish: (subject: string, data: Uint8Array, { headers }: { headers: MsgHdrs }) =>
         receive(null, { subject, data, headers }),
     } as never;
-    heard = [];
-    listenForHeartbeats(
-      cluster,
-      connection,
-      () => undefined,
-      ({ skills }) => heard.push(skills.join()),
-    );
+    listenForHeartbeats(cluster, connection, () => undefined);
     const own = { node: "n1", boot: randomId(), connection, now: () => Date.now() };
     [sender, forger] = [keys.n1, keys.n2].map((key) => new HeartbeatSender({ ...own, key }));
   });
 
   it("verifies only one in five repetitions, and still treats the report as current", async () => {
+    const heard = new Set<unknown>();
     for (let second = 0; second < 20; second++) {
-      sender?.sendCapabilities(["seats"]);
       sender?.report({ ...report, lifetimeMs: 1000 });
       await clock.advance(1000);
       expect(reportsOf(connection).has("n1")).to.equal(true);
+      heard.add(reportsOf(connection).get("n1"));
     }
-    expect(heard).to.have.length(4);
+    expect(heard.size).to.equal(4);
   });
 
   it("accepts a changed report at once, even after a forged copy of that report", () => {

@@ -107,7 +107,7 @@ const hostile: readonly unknown[] = [
 const free = new Set(["label", "reason", "application", "text", "note"]);
 const attributes = ["subject", "issuer", "serialNumber", "application", "objectId"];
 const absent: Readonly<Record<string, readonly string[]>> = {
-  "share-gaps": ["grants", "lag"],
+  "node-report": ["grants", "lag"],
   "proposed-limits": ["limits"],
   "request-preimages": ["preimages"],
   beat: ["software", "signed"],
@@ -173,7 +173,7 @@ describe("the cluster's protocol messages", () => {
             if (value === "" && empty[name]?.includes(field) === true) continue;
             const mayBeEmpty =
               ["members", "unrecorded", "holds"].includes(field) ||
-              (name === "share-gaps" && ["missing", "causes", "grants", "faults"].includes(field));
+              (name === "node-report" && ["unusable", "grants", "findings"].includes(field));
             if (
               field === "subsetKeys" &&
               Array.isArray(value) &&
@@ -186,6 +186,10 @@ describe("the cluster's protocol messages", () => {
         }
         // In such a record, an added field becomes an unmet requirement (test/node/requirements.test.ts).
         if (name === "proposed-limits") return;
+        if (name === "node-report")
+          return void expect(readBody(example, { ...example.body, later: 1 })).to.deep.equal(
+            readBody(example, example.body),
+          );
         for (const field of ["extra", "hasOwnProperty", "constructor"]) {
           await refused({ ...example.body, [field]: 1 });
         }

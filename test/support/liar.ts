@@ -52,8 +52,6 @@ export type Lie = (liar: Liar, request: SignRequest, honest: AnswerBody) => void
 
 export class Liar {
   lie: Lie = (liar, _, honest) => liar.say(honest);
-  /** Whether it tells clients that it reads requests at seats. Some come there anyway, until they have heard of it. */
-  showsSeats = false;
   /** Requests that were answered with the lie. */
   answered = 0;
   /** Its first honest answer. */
@@ -155,7 +153,6 @@ export class Liar {
     const pulse = new HeartbeatSender({ node: name, boot, key, connection, now: Date.now });
     const beat = (): void => {
       pulse.beat({ queued: 0, activeKeys: 1 });
-      if (this.showsSeats) pulse.sendCapabilities(["seats"]);
     };
     const timer = setInterval(beat, 500);
     this.#stop.signal.addEventListener("abort", () => clearInterval(timer));

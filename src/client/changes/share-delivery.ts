@@ -10,7 +10,6 @@ import type { BackupWish } from "../api.js";
 import type { Bus } from "../bus.js";
 import type { DealingProcess } from "../dealer/dealing-process.js";
 import { publishSigned } from "../keys/decisions.js";
-import { parseFault } from "../../streams/wire/fault-line.js";
 import { shareSubject } from "../../streams/wire/share-message.js";
 import { silentParties, type ShareSource } from "./driver.js";
 
@@ -85,7 +84,7 @@ function causeOfSilence(node: string, { cluster, connection }: Bus): string | un
   if (report.cluster !== clusterDigest(cluster)) {
     return `${node} uses a different cluster.toml than this client: copy the current file to the host that lacks it, and restart its node or daemon`;
   }
-  const [fault] = report.faults.map(parseFault);
+  const [fault] = report.findings;
   if (fault !== undefined) return `${node} reports: ${oneLine(fault.text)}`;
   return `${node} is running: see its log, and run thsm status`;
 }

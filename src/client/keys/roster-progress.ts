@@ -47,7 +47,6 @@ export class RosterWatch {
     const { cluster, connection } = this.#member;
     await this.#keys.catchUp().catch(() => undefined);
     const reports = reportsOf(connection);
-    const newest = `${cluster.roster?.version} ${cluster.roster?.hash}`;
     const moving = this.#keys.table.outlines(needsRecord).filter((record) => {
       const { state, owner, dealing, others } = record;
       if (
@@ -70,7 +69,7 @@ export class RosterWatch {
       approved: [...(open?.approvals.keys() ?? [])],
       endedBy: inForce && open && isRejected(inForce, open) ? [...open.rejections] : [],
       behind: cluster.parties.flatMap(({ name }) =>
-        reports.get(name)?.roster === newest ? [] : name,
+        reports.get(name)?.rosterHash === (cluster.roster?.hash ?? "") ? [] : name,
       ),
       moving: moving.length,
     };

@@ -1,7 +1,6 @@
 /** @module Listens to the nodes' heartbeats for `thsm status`. */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Heartbeat } from "../../streams/wire/beats.js";
-import { secretMarks } from "../../streams/wire/capabilities.js";
 import { listenForHeartbeats } from "../../streams/channels/heartbeats.js";
 import { statusProbeSubject } from "../../streams/wire/subjects.js";
 import type { NodeStatus } from "./types.js";
@@ -30,8 +29,6 @@ export interface Heard {
   readonly isTwice: boolean;
   /** Sent in an extra heartbeat, in addition to the regular ones or instead of them. */
   readonly lacks: Heartbeat["lacks"];
-  /** Undefined until the node has announced it. */
-  readonly isSealed?: boolean | undefined;
 }
 
 interface Beats {
@@ -58,23 +55,10 @@ export function listen(
       await delay(Math.max(0, restMs), undefined, { ref: false });
       if (cluster.parties.every(isSettled)) resolve();
     };
-    const sealed = new Map<string, boolean>();
-    listenForHeartbeats(
-      cluster,
-      connection,
-      (body) => {
-        const { node, boot } = body;
-        heard.set(node, {
-          ...hear(body, heard.get(node)),
-          isSealed: sealed.get(`${node} ${boot}`),
-        });
-        if (cluster.parties.every(isSettled)) void end();
-      },
-      ({ node, boot, skills }) => {
-        const isSealed = skills.includes(secretMarks.sealed);
-        if (isSealed || skills.includes(secretMarks.plain)) sealed.set(`${node} ${boot}`, isSealed);
-      },
-    );
+    listenForHeartbeats(cluster, connection, (body) => {
+      heard.set(body.node, hear(body, heard.get(body.node)));
+      if (cluster.parties.every(isSettled)) void end();
+    });
   });
   if (isCalling) connection.publish(statusProbeSubject);
   return { heard, settled: atMost(listenMs, [all]) };
@@ -107,7 +91,6 @@ export function statusFromHeartbeats({
   clockMs,
   isTwice,
   lacks,
-  isSealed,
 }: Heard): Partial<NodeStatus> {
   const { boot, beat, queued, activeKeys, software, signed, halted } = body;
   const rate = sharesPerSecond(first, body);
@@ -123,7 +106,6 @@ export function statusFromHeartbeats({
     ...(rate === undefined ? {} : { sharesPerSecond: rate }),
     ...(halted === undefined ? {} : { halted }),
     ...(lacks === undefined ? {} : { lacks }),
-    ...(isSealed === undefined ? {} : { isSealed }),
   };
 }
 

@@ -124,7 +124,7 @@ function warningOf({ name, role }: Reported, found: ReportedFinding, verb: strin
   const code =
     warningCodes.find((one) => one === found.code && faults[one].onHost) ?? "machine-fault";
   const text = `${role} ${name} ${verb}: ${found.text}. Run thsm doctor on its host`;
-  return { code, machine: name, cause: found.cause, text };
+  return { code, machine: name, ...(found.cause && { cause: found.cause }), text };
 }
 
 /** What a report lacks is unknown. An update must be able to pass a machine that it has not reached yet. */

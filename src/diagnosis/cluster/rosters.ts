@@ -31,14 +31,13 @@ export function rosterFindings(
 }
 
 function difference({ roster, rosters }: Cluster, report: NodeHealthReport): string | undefined {
-  if (roster === undefined || report.roster === undefined)
-    return `has no roster: run ${join} there`;
-  const [version, hash] = report.roster.split(" ");
+  const { rosterVersion: version, rosterHash: hash } = report;
+  if (roster === undefined || version === undefined) return `has no roster: run ${join} there`;
   if (hash === roster.hash) return undefined;
   if (rosters.some((one) => one.hash === hash)) {
     return `is still at roster ${version}, not ${roster.version}: if this lasts, run ${join} there`;
   }
-  return Number(version) > roster.version
+  return version > roster.version
     ? `reports roster ${version}, but this host has roster ${roster.version}: if this lasts, run ${join} here`
     : `has a roster ${version} that contradicts this host's: see docs/repair/incidents.md, “Two rosters”`;
 }

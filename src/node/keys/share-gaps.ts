@@ -59,8 +59,7 @@ export class ShareGapFinder {
       .slice(0, maxListedKeys);
     const unrecorded = this.#parts.custody.disputed.filter(({ cause }) => cause === "unrecorded");
     return {
-      missing: unusable.map(([key]) => key),
-      causes: unusable.map(([, cause]) => cause),
+      unusable: unusable.map(([key, cause]) => ({ key, cause })),
       unrecorded: [...new Set(unrecorded.map(({ key }) => key))].slice(0, maxListedKeys),
     };
   }

@@ -1,21 +1,11 @@
 /** @module This node's report on itself: the shares that it can use, its faults, and a digest of its cluster.toml. */
 import type { Cluster } from "../../identity/cluster.js";
 import type { Logger } from "../../log.js";
-import {
-  mostGrants,
-  type NodeHealthReport,
-  type ShareCause,
-  type NodeReport,
-} from "../../streams/wire/beats.js";
+import { mostGrants, type NodeHealthReport, type ShareCause } from "../../streams/wire/beats.js";
 import { clusterDigest, grantsOf } from "../../streams/wire/cluster-digest.js";
 import { overdueCertificate } from "../../streams/connection/renewals.js";
 import { streamNames } from "../../streams/wire/subjects.js";
-import {
-  formatFault,
-  isClusterFault,
-  mostFaults,
-  type Fault,
-} from "../../streams/wire/fault-line.js";
+import { isClusterFault, withinLimits, type Fault } from "../../streams/wire/finding.js";
 import { usesReference, usualModulusBytes } from "../vault/index.js";
 import type { Inventory } from "../keys/inventory.js";
 import type { KeyDirectory } from "../keys/key-directory.js";
@@ -31,7 +21,6 @@ import { confirmCommand } from "../../approvals/requests.js";
 import type { Denials } from "./denials.js";
 import type { PathWatch } from "./path-watch.js";
 import type { SealWatch } from "./seal-watch.js";
-import type { Fields } from "../../streams/wire/written.js";
 
 /** How often the node checks itself. */
 export const checkMs = 5000;
@@ -73,16 +62,15 @@ export class Health {
 
   get report(): NodeHealthReport {
     const { path, cluster } = this.#parts;
-    const { lag } = path;
     // Only a roster changes the members of a running node.
     if (this.#members === undefined || this.#members.of !== cluster.roster)
       this.#members = { of: cluster.roster, report: membersReport(cluster) };
     return {
       ...this.#members.report,
       lifetimeMs: this.#parts.maxRequestLifetimeMs,
-      ...(lag === undefined ? {} : ({ lag } satisfies Fields<NodeReport>)),
+      lag: path.lag,
       ...this.#gaps.gaps,
-      faults: this.faults.slice(0, mostFaults).map(formatFault),
+      findings: withinLimits(this.faults),
     };
   }
 
@@ -193,16 +181,15 @@ export class Health {
   }
 }
 
-type MembersReport = Pick<NodeHealthReport, "cluster" | "roster" | "grants">;
+type MembersReport = Pick<NodeHealthReport, "cluster" | "rosterVersion" | "rosterHash" | "grants">;
 
 function membersReport(cluster: Cluster): MembersReport {
-  const [grants, { roster }] = [grantsOf(cluster), cluster];
+  const grants = grantsOf(cluster);
   return {
     cluster: clusterDigest(cluster),
-    ...(roster === undefined
-      ? {}
-      : ({ roster: `${roster.version} ${roster.hash}` } satisfies Fields<NodeReport>)),
-    ...(grants.length > mostGrants ? {} : ({ grants } satisfies Fields<NodeReport>)),
+    rosterVersion: cluster.roster?.version,
+    rosterHash: cluster.roster?.hash,
+    grants: grants.length > mostGrants ? undefined : grants,
   };
 }
 
@@ -215,7 +202,7 @@ function faultsOfLane({ stream, error, cause, isBlocked }: LaneFailure): Fault[]
   };
   if (cause !== "stream-full" && cause !== "stream-refuses") return [own];
   const code = cause === "stream-full" ? cause : "stream-misconfigured";
-  return [own, { code, stops: "signing", text: error }];
+  return [own, { code, stops: "signing", stream, text: error }];
 }
 
 function isVariableTime(algorithm: string): boolean {

@@ -3,13 +3,9 @@
  */
 import type { NatsConnection } from "nats";
 import type { IdentityKey } from "../../identity/identity-key.js";
-import type {
-  Heartbeat,
-  NodeReport,
-  CapabilityAnnouncement,
-  NodeHealthReport,
-} from "../../streams/wire/beats.js";
-import { signAs, type SignedMessage } from "../../streams/wire/envelope.js";
+import type { Heartbeat, NodeHealthReport } from "../../streams/wire/beats.js";
+import { capabilities } from "../../streams/wire/capabilities.js";
+import { signMessage, type SignedMessage } from "../../streams/wire/envelope.js";
 import { formatVersion } from "../../streams/wire/fields.js";
 import { formatSubject } from "../../streams/wire/subjects.js";
 import { messageHeaders } from "../../streams/connection/headers.js";
@@ -50,12 +46,9 @@ export class HeartbeatSender {
     connection.publish(message.subject, message.payload, { headers: messageHeaders(message) });
   }
 
-  sendCapabilities(skills: readonly string[]): void {
-    this.#signAndSend({ ...this.#head(), skills: [...skills] });
-  }
-
   report(report: NodeHealthReport): void {
-    this.#signAndSend({ ...this.#head(), ...report });
+    for (const body of [report, ...forOlderReaders(report)])
+      this.#signAndSend({ ...this.#head(), ...body });
   }
 
   #head(): Pick<Heartbeat, "version" | "node" | "boot" | "time"> {
@@ -63,10 +56,35 @@ export class HeartbeatSender {
     return { version: formatVersion, node, boot, time: new Date(now()).toISOString() };
   }
 
-  #signAndSend(body: Heartbeat | CapabilityAnnouncement | NodeReport): SignedMessage {
+  #signAndSend(body: object): SignedMessage {
     const { node, key } = this.#options;
-    const message = signAs<typeof body>(key, "", formatSubject({ kind: "beat", node }), body);
+    const message = signMessage(key, "", formatSubject({ kind: "beat", node }), body);
     this.send(message);
     return message;
   }
+}
+
+/**
+ * What release 0.6.0 reads instead of a report. Its clients wait for the capabilities before they make a key. Without its
+ * report, the status that guards a rolling upgrade would count shares that this node has lost.
+ */
+function forOlderReaders(report: NodeHealthReport): object[] {
+  const { cluster, rosterVersion, rosterHash, grants, lifetimeMs, lag, unusable, unrecorded } =
+    report;
+  return [
+    { skills: [...capabilities, report.isSealed === true ? "sealed-secret" : "plain-secret"] },
+    {
+      cluster,
+      roster: rosterHash && `${rosterVersion} ${rosterHash}`,
+      grants,
+      lifetimeMs,
+      lag,
+      missing: unusable.map(({ key }) => key),
+      causes: unusable.map(({ cause }) => cause),
+      unrecorded,
+      faults: report.findings.map(({ code, stops, text }) =>
+        `${code} ${stops} ${text}`.slice(0, 500),
+      ),
+    },
+  ];
 }

@@ -11,7 +11,7 @@ import {
 import { isConnected } from "../../streams/connection/connection.js";
 import { lastsMs, streamMetrics } from "../../streams/layout/stream-usage.js";
 import { shareCauses } from "../../streams/wire/beats.js";
-import { faultCodes } from "../../streams/wire/fault-line.js";
+import { faultCodes } from "../../streams/wire/finding.js";
 import type { Custody } from "../keys/custody.js";
 import type { KeyDirectory } from "../keys/key-directory.js";
 import type { RequestHandler } from "../signing/request-handler.js";

@@ -4,7 +4,7 @@
  */
 import { describeError } from "../../errors.js";
 import type { Logger } from "../../log.js";
-import type { Fault } from "../../streams/wire/fault-line.js";
+import type { Fault } from "../../streams/wire/finding.js";
 import { hourMs } from "../../util/durations.js";
 import type { Vault } from "../vault/index.js";
 

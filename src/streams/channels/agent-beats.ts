@@ -1,20 +1,22 @@
 /** @module The agents' heartbeats. An agent has no identity key, so they are unsigned, and any NATS server can forge them. */
 import type { NatsConnection, Subscription } from "nats";
 import { unlessRefused } from "../../errors.js";
+import type { Cluster } from "../../identity/cluster.js";
 import { memberName } from "../../identity/names.js";
 import { parseJson, validatedKnown } from "../../validation/validate.js";
-import {
-  ArrayMaxSize,
-  IsArray,
-  IsIn,
-  IsInt,
-  IsString,
-  Matches,
-  MaxLength,
-} from "../../validation/validators.js";
+import { IsIn, IsInt, IsString, Matches, MaxLength } from "../../validation/validators.js";
 import { softwareForm } from "../wire/beats.js";
 import { retentionForm, whenFullModes, type WhenFull } from "../layout/eviction.js";
-import { formatVersion, IsList, IsName, IsText, IsVersion, MayBeAbsent } from "../wire/fields.js";
+import {
+  formatVersion,
+  IsList,
+  IsListOf,
+  IsName,
+  IsText,
+  IsVersion,
+  MayBeAbsent,
+} from "../wire/fields.js";
+import { mostFindings, ReportedFinding } from "../wire/finding.js";
 import { streamNames } from "../wire/subjects.js";
 
 export const agentBeatMs = 500;
@@ -29,12 +31,17 @@ export function agentBeatSubject(server: string): string {
   return `thsm.v1.agent.${server}`;
 }
 
+/** Readers only compare it. */
+export function rosterMark({ roster }: Pick<Cluster, "roster">): string {
+  return `${roster?.version} ${roster?.hash}`;
+}
+
 export class AgentBeat {
   @IsVersion() readonly version: number = formatVersion;
   @IsName() readonly server!: string;
   /** The position of the server among all servers. */
   @IsInt() readonly index!: number;
-  /** `version hash` of the roster that the server has loaded. Empty until the agent has checked that. */
+  /** The `rosterMark` of what the server has loaded. Empty until the agent has checked that. */
   @Matches(/^(\d+ [0-9a-f]{64})?$/) readonly roster!: string;
   /** The storage that the server allows, in bytes. */
   @IsInt() readonly storage!: number;
@@ -49,11 +56,10 @@ export class AgentBeat {
   @MayBeAbsent() @Matches(retentionForm) readonly retention?: string | undefined;
   /** The time since the server or its agent started, or a roster was loaded. */
   @IsInt() readonly unchangedMs!: number;
-  @IsArray()
-  @ArrayMaxSize(16)
-  @IsString({ each: true })
-  @MaxLength(1000, { each: true })
-  readonly warnings!: readonly string[];
+  /** Absent in release 0.6.0. */
+  @MayBeAbsent()
+  @IsListOf(ReportedFinding, mostFindings)
+  readonly findings?: readonly ReportedFinding[];
   /** `last sum` of the server's copy of THSM_KEY. Absent while that is unchecked, corrupt or has a gap. */
   @MayBeAbsent() @Matches(/^\d{1,16} [0-9a-f]{1,16}$/) readonly copy?: string | undefined;
   /** Of any stream. */

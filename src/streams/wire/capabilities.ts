@@ -30,9 +30,6 @@ export const capabilities = [
   "guarded-resizing",
 ] as const;
 
-/** Announced with the capabilities, because a heartbeat may have no further field. No dealing requires one. */
-export const secretMarks = { sealed: "sealed-secret", plain: "plain-secret" } as const;
-
 /** Why this release must not take, use or erase a share of a dealing with these requirements. Undefined if it may. */
 export function unmetRequirement(requires: readonly string[]): string | undefined {
   const unknown = requires.find((one) => !capabilities.some((known) => known === one));

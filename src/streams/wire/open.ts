@@ -3,9 +3,9 @@
  */
 import { HsmError } from "../../errors.js";
 import type { Cluster, Member, Role } from "../../identity/cluster.js";
-import { parseJson, validated } from "../../validation/validate.js";
+import { parseJson, validated, validatedKnown } from "../../validation/validate.js";
 import { auditEvents, isCheckpoint, type AuditEvent } from "./audit-events.js";
-import { Heartbeat, NodeReport, CapabilityAnnouncement } from "./beats.js";
+import { Heartbeat, NodeReport } from "./beats.js";
 import { verifyMessage, type SignedMessage } from "./envelope.js";
 import { maxInputBytes, maxInputs } from "./fields.js";
 import {
@@ -190,13 +190,11 @@ export function readAuditEvent(message: SignedMessage): AuditEvent | undefined {
 }
 
 /** @see readRequests */
-export function readHeartbeat(
-  message: SignedMessage,
-): Heartbeat | CapabilityAnnouncement | NodeReport {
+export function readHeartbeat(message: SignedMessage): Heartbeat | NodeReport {
   const plain = parseJson(message.payload);
-  const has = (field: string): boolean => Object.hasOwn(Object(plain), field);
-  const type = has("skills") ? CapabilityAnnouncement : has("missing") ? NodeReport : Heartbeat;
-  const body = validated<Heartbeat | CapabilityAnnouncement | NodeReport>(type, plain, code);
+  const body = Object.hasOwn(Object(plain), "findings")
+    ? validatedKnown(NodeReport, plain, code)
+    : validated(Heartbeat, plain, code);
   const { node } = subjectOf(message, "beat");
   requireAgreement(message, { node }, body);
   return body;

@@ -118,7 +118,7 @@ describe("the agent of a single NATS server", function () {
     suspended: ["alice"],
     whenFull: "evict",
     unchangedMs: 0,
-    warnings: [],
+    findings: [],
   } satisfies AgentBeat;
 
   step("sends heartbeats that a member cannot forge by redirecting a NATS reply", async () => {

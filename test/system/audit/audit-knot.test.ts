@@ -48,7 +48,6 @@ describe("the audit of a zone that Knot signed", function () {
     if (key === undefined) throw new Error("no key");
     const liar = await Liar.start(cluster, key);
     try {
-      liar.showsSeats = true;
       let isExplained = false;
       liar.lie = (self, { kind, rid }, honest) => {
         self.say({ ...honest, shares: (honest.shares ?? []).map(() => wrong) });

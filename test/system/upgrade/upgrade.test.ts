@@ -86,6 +86,18 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
       .to.include("nodes: 5 of 5 work")
       .and.to.include(`version ${now}`)
       .and.not.to.include("the agent of");
+    const unread = (await status()).findings.flatMap(({ code, node, server }) =>
+      code === "restart-needed" ? (node ?? server ?? []) : [],
+    );
+    expect(unread).to.have.members([
+      "n3",
+      "n4",
+      "n5",
+      ...agents.slice(1).map(({ server }) => server),
+    ]);
+    // Release 0.6.0 still gets the figures that only a node's report has.
+    const older = JSON.parse(await old("--json", "status", ...asOperator())) as ClusterStatus;
+    expect(older.nodes[0]).to.include({ isSealed: true, clusterDigest: older.clusterDigest });
   });
 
   step(
