@@ -6,6 +6,7 @@
  */
 import type { AuditSummary, KskReport } from "../audit/index.js";
 import { isStopped } from "../audit/accounting/ksk-report.js";
+import { weakestOf } from "../client/keys/margins.js";
 import { describeError, HsmError } from "../errors.js";
 import { writeFileDurably } from "../identity/secret-file.js";
 import { gauge, metricsText, type Metric, type Sample } from "../metrics/open-metrics.js";
@@ -19,6 +20,8 @@ import {
   type StatusFinding,
   type StreamStatus,
 } from "../diagnosis/index.js";
+import { groupKeys } from "../util/key-groups.js";
+import { zoneStates } from "./status/zones.js";
 
 /**
  * Replaces the file atomically.
@@ -41,8 +44,6 @@ function pages(finding: Pick<StatusFinding, "code" | "cause">): boolean {
   return faultOf(finding).urgency === "page";
 }
 
-const zoneStates = ["valid", "expiring", "failing", "unknown", "pending"] as const;
-
 /** Each zone adds three series. Alertmanager makes one notification of the alerts of all zones. */
 function zoneMetrics({
   zones = [],
@@ -53,7 +54,7 @@ function zoneMetrics({
       "thsm_cluster_zones",
       "Number of the name server's zones in each state: valid, expiring, failing, unknown or pending.",
       [...new Set(zones.map(({ machine }) => machine))].flatMap((machine) =>
-        zoneStates.map((state) => ({
+        Object.keys(zoneStates).map((state) => ({
           labels: { machine, state },
           value: zones.filter((one) => one.machine === machine && one.state === state).length,
         })),
@@ -100,7 +101,6 @@ export function statusMetrics(
     nodes.map((one) => ({ labels: { node: one.node }, value: value(one) }));
   const byStream = (value: (stream: StreamStatus) => number | undefined): Metric["samples"] =>
     streams.map((one) => ({ labels: { stream: one.stream }, value: value(one) }));
-  const weakest = margins.toSorted((a, b) => a.spare - b.spare);
   return [
     gauge(
       "thsm_cluster_signing",
@@ -122,7 +122,7 @@ export function statusMetrics(
     gauge(
       "thsm_cluster_key_spare_nodes",
       "How many more nodes may fail before the key cannot sign, for the 100 weakest keys. Only nodes with a usable share count.",
-      weakest.slice(0, 100).map(({ keyId: key, label, token, spare: value }) => ({
+      weakestOf(margins).map(({ keyId: key, label, token, spare: value }) => ({
         labels: { key, label, token },
         value,
       })),
@@ -234,16 +234,14 @@ export function kskMetrics({
 }: Pick<KskReport, "checked" | "findings">): Metric[] {
   // The timestamp shows a check that has stopped, so that an outage pages only once.
   const open = findings.filter((one) => !isStopped(one));
-  const counts = new Map<string, number>();
-  for (const { code, client = "" } of open)
-    counts.set(`${code} ${client}`, (counts.get(`${code} ${client}`) ?? 0) + 1);
+  const groups = groupKeys(open, ({ code, client }) => `${code} ${client}`);
   return [
     gauge(
       "thsm_ksk_findings",
       "Unacknowledged findings of the accounting for KSKs, by code and by the client that made the request.",
-      [...counts].map(([name, value]) => {
-        const [code = "", client = ""] = name.split(" ");
-        return { labels: { code, client }, value };
+      groups.map(([, same]) => {
+        const { code = "", client = "" } = same[0] ?? {};
+        return { labels: { code, client }, value: same.length };
       }),
     ),
     gauge(

@@ -43,8 +43,9 @@ const head = [
 ];
 
 describe("the layout of thsm status", () => {
-  it("groups keys with the same number of spare nodes on one line, fewest spare nodes first", () => {
-    const margins = [["n1", "n2"], ["n1"], ["n1", "n2"]].map((usable, i) => ({
+  it("groups many keys by their state, fewest spare nodes first", () => {
+    const holders = Array.from({ length: 11 }, (_, i) => (i === 1 ? ["n1"] : ["n1", "n2"]));
+    const margins = holders.map((usable, i) => ({
       keyId: String(i).repeat(32),
       label: `k${i}`,
       token: "dns",
@@ -57,9 +58,14 @@ describe("the layout of thsm status", () => {
       needsRestore: false,
       hasBackup: false,
     }));
-    expect(formatStatus({ ...status, margins }, false).match(/^margin .*/gm)).to.deep.equal([
-      "margin of key k1 (11111111): 1 missing (2 needed, usable: n1)",
-      "margin of keys k0 (00000000), k2 (22222222): none may fail (2 needed, usable: n1 n2)",
+    expect(
+      formatStatus({ ...status, margins }, false)
+        .split("\n")
+        .slice(3, 6),
+    ).to.deep.equal([
+      "KEY            NODES   NEEDED  MAY BE DOWN  MAY BE LOST  LAST BACKUP",
+      "k1 (11111111)  n1      2       cannot sign  1            none",
+      "10 keys        n1, n2  2       none         1            none",
     ]);
   });
 
@@ -67,19 +73,19 @@ describe("the layout of thsm status", () => {
     expect(formatStatus(status, true).split("\n")).to.deep.equal([
       ...head,
       "",
-      "keys: 0 proposed, 2 active, 0 abandoned, 0 destroyed",
-      "",
       "cluster:",
       String.raw`  warning a\u{a}warning`,
       "",
-      "NODE      UPTIME  BOOT    VERSION  KEYS  QUEUED  SHARES/S  CLOCK   LAG",
-      "n1        3 d     abcdef  0.2.0    2     120     75        -12 ms  0",
-      "site-b-0  7 s     abcdef  0.2.0    2     0       -         3 ms    0",
-      "n3        no heartbeat",
+      "NODE      UPTIME        BOOT    VERSION  KEYS  QUEUED  SHARES/S  CLOCK   LAG",
+      "n1        3 days        abcdef  0.2.0    2     120     75        -12 ms  0",
+      "site-b-0  7 s           abcdef  0.2.0    2     0       -         3 ms    0",
+      "n3        no heartbeat  -       -        -     -       -         -       -",
       "",
-      "STREAM      MESSAGES  USED    FULL IN",
-      "THSM_REQ    123456    25.0 %  30 days",
-      "THSM_AUDIT  7         0.1 %   -",
+      "STREAM      MESSAGES  USED   FULL IN",
+      "THSM_REQ    123456    25 %   30 days",
+      "THSM_AUDIT  7         0.1 %  -",
+      "",
+      "keys: 0 proposed, 2 active, 0 abandoned, 0 destroyed",
     ]);
   });
 
@@ -87,24 +93,13 @@ describe("the layout of thsm status", () => {
     const unarchived = { messages: 4, fraction: 0.125 };
     const streams = [{ stream: "THSM_REQ", messages: 8, bytes: 1, maxBytes: 4, unarchived }];
     expect(formatStatus({ ...status, streams }, true)).to.include(
-      "FULL IN  NOT ARCHIVED\nTHSM_REQ  8         25.0 %  -        4 (12.5 %)",
-    );
-    expect(formatStatus({ ...status, streams }, false)).to.include(
-      "THSM_REQ   8 messages, 25.0 % full, not archived: 4 (12.5 %)",
+      "USED  NOT ARCHIVED\nTHSM_REQ  8         25 %  4 (12.5 %)",
     );
   });
 
-  it("keeps one labelled line for each node and stream for scripts", () => {
-    expect(formatStatus(status, false).split("\n")).to.deep.equal([
-      ...head,
-      "keys: 0 proposed, 2 active, 0 abandoned, 0 destroyed",
-      "cluster:",
-      String.raw`WARNING a\u{a}warning`,
-      "n1  up 300000 s, boot abcdef, version 0.2.0, 2 keys, 120 queued, 75 shares/s, clock -12 ms, lag 0",
-      "site-b-0  up 7 s, boot abcdef, version 0.2.0, 2 keys, 0 queued, clock 3 ms, lag 0",
-      "n3  no heartbeat",
-      "THSM_REQ   123456 messages, 25.0 % full, full in 30 days",
-      "THSM_AUDIT 7 messages, 0.1 % full",
-    ]);
+  it("differs for scripts only in the label of a warning", () => {
+    expect(formatStatus(status, false)).to.equal(
+      formatStatus(status, true).replace("  warning ", "WARNING "),
+    );
   });
 });

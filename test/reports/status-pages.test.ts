@@ -1,11 +1,10 @@
 /** @module How `thsm status` and the dashboard read during a fault. */
 import { expect } from "chai";
 import { formatStatus } from "../../src/cli/status/text.js";
-import type { ClusterStatus, StatusFinding } from "../../src/diagnosis/index.js";
+import type { ClusterStatus, StatusFinding, ZoneStatus } from "../../src/diagnosis/index.js";
 import { renderDashboard } from "../../src/reports/dashboard/page.js";
 import { hostsOf } from "../../src/diagnosis/cluster/hosts.js";
 import { placeOf, problemsOf } from "../../src/diagnosis/cluster/problems.js";
-import { zoneRows } from "../../src/reports/status/zones.js";
 import { nowMs, pairedZones, statusWith, zone } from "./status-fixture.js";
 
 const h2 = ["n2", "nats-2"];
@@ -47,9 +46,13 @@ describe("the warnings of thsm status and the dashboard", () => {
     expect(rowsOf(status))
       .to.have.length(6)
       .and.include.members([
-        "h1.example.net up node n1 sealed, 12 shares/s, answered in 31 ms NATS server nats-1 20 s ago 0.5.0",
-        "h2.example.net down node n2 is down NATS server nats-2 is down 9 min ago 0.5.0",
+        "h1.example.net up 20 s ago 0.5.0 ✓ node n1 ✓ NATS server nats-1",
+        "h2.example.net down 9 min ago 0.5.0 ✕ node n2 down ✕ NATS server nats-2 down",
       ]);
+    expect(rowsOf(status, "nodes").slice(0, 2)).to.deep.equal([
+      "n1 2 hours abcdef 2 0 12 2 ms 31 ms 0 yes",
+      "n2 no heartbeat",
+    ]);
   });
 
   for (const [code, cause, effect] of [
@@ -95,7 +98,7 @@ describe("the warnings of thsm status and the dashboard", () => {
     const status = statusWith({ overdue: ["n3", "nats-3"] });
     expect(causesOf(status)).to.deep.equal(["h3.example.net report-missing"]);
     expect(rowsOf(status)[3]).to.match(
-      /^h3\S+ 1 warning node n3 report overdue.*nats-3 report overdue/,
+      /^h3\S+ 1 warning .*node n3 report overdue.*nats-3 report overdue/,
     );
   });
 
@@ -164,16 +167,20 @@ describe("the warnings of thsm status and the dashboard", () => {
 });
 
 describe("the DNS zones in thsm status and on the dashboard", () => {
-  const many = (length: number, state: "valid" | "failing" = "valid") =>
-    Array.from({ length }, (_, i) => zone(`${state}${i}`, { state }));
-  const shown = (...zones: ReturnType<typeof zone>[]): string[] =>
-    zoneRows(zones).map(({ title, state, machines }) => `${title} ${state} ${machines.join(" ")}`);
+  const many = (length: number, more: Partial<ZoneStatus> = {}): ZoneStatus[] =>
+    Array.from({ length }, (_, i) => zone(`${more.state ?? "valid"}${i}`, more));
+  const failing = { state: "failing", cause: "bogus" } as const;
+  /** The terminal's rows, with a bar between the cells. */
+  function shown(...zones: ZoneStatus[]): string[] {
+    const [, table = ""] = formatStatus(statusWith({ zones }), false).split("\n\n");
+    return table.replaceAll(/ {2,}/g, "|").split("\n").slice(1);
+  }
 
   it("are shown above the warnings", () => {
     const status = statusWith({ down: ["n4"] });
-    expect(formatStatus(status, false).split("\n")[2]).to.equal(
-      "zone example.org on ns: valid, first RRSIG expiry 2026-03-13T12:00:00.000Z, KSK 19695, ZSK 22508",
-    );
+    expect(shown(zone("example.org"))).to.deep.equal([
+      "example.org|valid|ns|not watched|not watched|in 12 days",
+    ]);
     expect(
       pageOf(status)
         .match(/(?<=<section id=")\w+/g)
@@ -191,23 +198,28 @@ describe("the DNS zones in thsm status and on the dashboard", () => {
     expect(rowsOf(dead, "zones")).to.have.length(6);
     for (const row of rowsOf(dead, "zones"))
       expect(row).to.include(
-        "not checked ns active, no report ns2 standby 198.51.100.1 198.51.100.2 203.0.113.1",
+        "not checked no-report ✕ ns active, no report ✓ ns2 standby ✓ 198.51.100.1 ✓ 198.51.100.2 ✓ 203.0.113.1",
       );
   });
 
   it("are summarised if there are many, and only the first faulty zones are listed", () => {
-    expect(shown(...many(20))).to.deep.equal(["20 zones valid ns"]);
-    expect(shown(...many(1993), ...many(7, "failing")).slice(4)).to.deep.equal([
-      "failing4 failing ns",
-      "2 other zones failing ns",
-      "1,993 other zones valid ns",
-    ]);
+    expect(shown(...many(20)).slice(10)).to.deep.equal(["10 further zones: 10 valid"]);
+    const rows = shown(...many(1993), ...many(12, failing));
+    expect(rows.filter((row) => row.includes("|failing (bogus)|"))).to.have.lengthOf(10);
+    expect(rows.slice(10)).to.deep.equal(["1,995 further zones: 2 failing, 1,993 valid"]);
   });
 
-  it("have one shared row for name servers that report the same state", () => {
+  it("have one row for all name servers, which names the one with the fault", () => {
     const second = { machine: "ns2" };
-    expect(
-      shown(zone("a"), zone("a", second), zone("b"), zone("b", { ...second, state: "failing" })),
-    ).to.deep.equal(["b failing ns2", "b valid ns", "a valid ns ns2"]);
+    const rows = shown(
+      zone("a"),
+      zone("a", second),
+      zone("b"),
+      zone("b", { ...second, ...failing }),
+    );
+    expect(rows.map((row) => row.split("|", 3).join("|"))).to.deep.equal([
+      "b|failing (bogus)|ns, ns2 (failing)",
+      "a|valid|ns, ns2",
+    ]);
   });
 });

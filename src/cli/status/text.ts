@@ -1,204 +1,97 @@
-/** @module The output of `thsm status`: zones, nodes and streams are tables on a terminal, and one labelled line each for scripts. */
-import type { KeyMargin } from "../../client/index.js";
-import { groupKeys, keysText, listText, titleOf } from "../../util/key-groups.js";
-import { alignColumns } from "../../util/columns.js";
-import { dayMs, roundedSpan } from "../../util/durations.js";
-import {
-  type ClusterStatus,
-  type NodeStatus,
-  type StreamStatus,
-  signersOf,
-} from "../../diagnosis/index.js";
+/** @module The output of `thsm status`. Its tables and warnings are those of the dashboard. */
+import type { ClusterStatus } from "../../diagnosis/index.js";
 import { firstLine } from "../../diagnosis/cluster/next-step.js";
+import { placeOf, problemsOf, type ProblemGroup } from "../../diagnosis/cluster/problems.js";
+import { keyTable } from "../../reports/status/keys.js";
+import { machineTable, nodeTable, streamTable } from "../../reports/status/machines.js";
+import type { Cell, Table } from "../../reports/status/table.js";
+import { zoneTable } from "../../reports/status/zones.js";
+import { alignColumns } from "../../util/columns.js";
+import { groupKeys, keysText, listText, titleOf } from "../../util/key-groups.js";
 import { oneLine } from "../../util/one-line.js";
-import { warningLines, zoneLines } from "./overview.js";
 
 export function formatStatus(status: ClusterStatus, isTerminal: boolean): string {
-  const { standing, nodes, blames, keys, backups, server, seenBy, role, time } = status;
-  const { agents = [], streams = [], notes, roster, dealers, cluster } = status;
-  const counts = Object.entries(keys).map(([state, number]) => `${number} ${state}`);
-  const titles = new Map(status.margins.map((one) => [one.label, titleOf(one)]));
+  const { standing, findings, blames, server, seenBy, role, time, notes, cluster } = status;
+  const groups = problemsOf(findings, status);
   const ofCluster = cluster === undefined ? "" : ` of cluster ${cluster}`;
   const sections = [
     [
       firstLine(standing),
       `${time}, queried as ${role} ${seenBy}${ofCluster}; nats-server ${server}`,
     ],
-    zoneLines(status, isTerminal),
-    [`keys: ${counts.join(", ")}`, ...marginLines(status.margins)],
-    warningLines(status, isTerminal),
-    isTerminal ? nodeTable(nodes) : nodes.map(nodeLine),
-    agents.map((agent) => `agent of ${agent.server}: version ${agent.software}`),
-    machineLines(status),
+    ...[zoneTable(status), keyTable(status)].map(tableLines),
+    groups.flatMap((group) => warningLines(group, isTerminal)),
     blames.flatMap(({ node, verdict, code, time: since, by, text, evidence, seq }) => [
       `${verdict.toUpperCase()} ${node}, ${code}, since ${since}, reported by client ${by}`,
       `    ${text}`,
       `    evidence ${evidence.join(" ") || "none"}, entry ${seq} of THSM_AUDIT`,
     ]),
-    [
-      ...(roster === undefined
-        ? []
-        : [`roster ${roster.version}, fingerprint ${roster.fingerprint}`]),
-      ...(dealers === undefined ? [] : [`dealers: ${dealers.join(", ") || "none"}`]),
-      ...guardLines(status),
-      ...backups.map(
-        (one) =>
-          `backup: any ${one.opening} of ${one.custodians.join(", ")} can restore ${one.keys.length === 1 ? "key" : "keys"} ${listText(one.keys.map((label) => titles.get(label) ?? label))}, even after a refresh`,
-      ),
-      ...copyLines(status.margins),
-    ],
-    isTerminal ? streamTable(streams) : streams.map(streamLine),
+    ...[machineTable(status, groups), nodeTable(status), streamTable(status)].map(tableLines),
+    factLines(status),
     notes.map((text) => `note: ${text}`),
   ];
   return sections
     .filter((lines) => lines.length > 0)
     .map((lines) => lines.map(oneLine).join("\n"))
-    .join(isTerminal ? "\n\n" : "\n");
+    .join("\n\n");
 }
 
-function machineLines({ machines = [] }: ClusterStatus): string[] {
-  const groups = groupKeys(machines, ({ state }) => (state === "unknown" ? undefined : state));
-  // A report's state lags behind that of its machine.
-  const titles: Record<string, string> = {
-    reporting: "recent",
-    missing: "overdue",
-    awaited: "expected within a minute",
-    offline: "optional",
-  };
-  const parts = groups.map(
-    ([state, same]) => `${titles[state]}: ${same.map(({ name }) => name).join(" ")}`,
-  );
-  return parts.length === 0 ? [] : [`machine reports ${parts.join("; ")}`];
+function tableLines({ titles, rows, further }: Table): string[] {
+  if (rows.length === 0) return [];
+  const shown = rows.slice(0, further?.from).map((cells) => cells.map(cellText));
+  const lines = alignColumns([titles.map((one) => one.replace("#", "").toUpperCase()), ...shown]);
+  if (further && shown.length < rows.length) lines.push(further.summary);
+  return lines;
 }
 
-/** One line for all keys that have the same threshold and the same usable nodes, the smallest margin first. */
-function marginLines(margins: readonly KeyMargin[]): string[] {
-  const groups = groupKeys(
-    margins.toSorted((a, b) => a.spare - b.spare),
-    ({ threshold, usable, lacking, spare }) => {
-      const after = signersOf({ usable, lacking }).length >= threshold ? " after a restart" : "";
-      const reserve = spare < 0 ? `${-spare} missing${after}` : `${spare || "none"} may fail`;
-      return `${reserve} (${threshold} needed, usable: ${usable.join(" ") || "none"})`;
-    },
-  );
-  return groups.map(([text, keys]) => `margin of ${keysText(keys)}: ${text}`);
+function cellText(cell: Cell): string {
+  if (typeof cell !== "object") return String(cell ?? "-");
+  if (Array.isArray(cell)) return cell.map(cellText).join(", ");
+  return cell.remark ? `${cell.text} (${cell.remark})` : cell.text;
 }
 
-/** One line for all keys whose backups are on the same machines. */
-function copyLines(margins: readonly KeyMargin[]): string[] {
-  const groups = groupKeys(margins, ({ backupCopies: copies = [] }) => {
-    if (copies.length === 0) return undefined;
-    const dates = copies.flatMap(({ machine, lastRead }) =>
-      lastRead === undefined ? [] : `; last read on ${machine} at ${lastRead}`,
-    );
-    return `${copies.length} ${copies.length === 1 ? "copy" : "copies"}, on ${copies.map(({ machine }) => machine).join(", ")}${dates.join("")}`;
-  });
-  return groups.map(([text, keys]) => `backup of ${keysText(keys)}: ${text}`);
+/** Scripts find every problem by `WARNING ` at the start of a line. */
+function warningLines(group: ProblemGroup, isTerminal: boolean): string[] {
+  const place = `${group.host?.name === undefined ? "" : "host "}${placeOf(group)}`;
+  return [
+    `${place}${group.isUrgent && !isTerminal ? ", urgent" : ""}:`,
+    ...group.problems.flatMap(({ text, isUrgent, effects }) => [
+      `${isTerminal ? (isUrgent ? "  URGENT " : "  warning") : "WARNING"} ${text}`,
+      ...effects.map((effect) => `${isTerminal ? "  " : ""}        - ${effect}`),
+    ]),
+  ];
 }
 
-function guardLines({ guardedKeys = [], approvals = [] }: ClusterStatus): string[] {
-  const groups = groupKeys(
+/** Who may do what with the keys. Every user of a host can open the dashboard, which therefore omits this. */
+function factLines(status: ClusterStatus): string[] {
+  const { keys, margins, roster, dealers, backups } = status;
+  const { agents = [], guardedKeys = [], approvals = [] } = status;
+  const counts = Object.entries(keys).map(([state, number]) => `${number} ${state}`);
+  const lines = [`keys: ${counts.join(", ")}`];
+  for (const { server, software } of agents) lines.push(`agent of ${server}: version ${software}`);
+  if (roster) lines.push(`roster ${roster.version}, fingerprint ${roster.fingerprint}`);
+  if (dealers) lines.push(`dealers: ${dealers.join(", ") || "none"}`);
+  const guards = groupKeys(
     guardedKeys,
     ({ guard, state }) => guard && `${guard.quorum} of ${guard.approvers.join(", ")}; ${state}`,
   );
-  return [
-    ...groups.map(([text, keys]) => `guard of ${keysText(keys)}: ${text}`),
-    ...approvals.map(
-      ({ zone, approvedUntil, renewBefore }) =>
-        `zone ${zone} has ${approvedUntil === undefined ? "no signed key set" : `signed key sets until ${approvedUntil}, and needs its next SKR before ${renewBefore}`}`,
-    ),
-  ];
-}
-
-function nodeLine({ node, alive, boot, beat, queued, activeKeys, ...rest }: NodeStatus): string {
-  const { clockMs, lag, latencyMs, software, sharesPerSecond, isSealed } = rest;
-  if (!alive) return `${node}  no heartbeat`;
-  const parts = [
-    `up ${beat} s`,
-    `boot ${boot?.slice(0, 6)}`,
-    ...(software === undefined ? [] : [`version ${software}`]),
-    `${activeKeys} keys`,
-    `${queued} queued`,
-    ...(sharesPerSecond === undefined ? [] : [`${sharesPerSecond} shares/s`]),
-    `clock ${clockMs} ms`,
-    ...(latencyMs === undefined ? [] : [`last answer ${latencyMs} ms`]),
-    ...(lag === undefined ? [] : [`lag ${lag}`]),
-    ...(isSealed === true ? ["sealed"] : []),
-  ];
-  return `${node}  ${parts.join(", ")}`;
-}
-
-type NodeColumn = readonly [title: string, cell: (node: NodeStatus) => string | number | undefined];
-
-const nodeColumns: readonly NodeColumn[] = [
-  ["UPTIME", ({ beat }) => (beat === undefined ? undefined : uptime(beat))],
-  ["BOOT", ({ boot }) => boot?.slice(0, 6)],
-  ["VERSION", ({ software }) => software],
-  ["KEYS", ({ activeKeys }) => activeKeys],
-  ["QUEUED", ({ queued }) => queued],
-  ["SHARES/S", ({ sharesPerSecond }) => sharesPerSecond],
-  ["CLOCK", ({ clockMs }) => milliseconds(clockMs)],
-  ["LATENCY", ({ latencyMs }) => milliseconds(latencyMs)],
-  ["LAG", ({ lag }) => lag],
-  ["SEALED", ({ isSealed }) => (isSealed === undefined ? undefined : isSealed ? "yes" : "no")],
-];
-
-/** Omits the columns that no node has a value for, such as those that the member's role cannot see. */
-function nodeTable(nodes: readonly NodeStatus[]): string[] {
-  const columns = nodeColumns.filter(([, cell]) =>
-    nodes.some((one) => one.alive && cell(one) !== undefined),
-  );
-  const cellsOf = (one: NodeStatus): string[] =>
-    one.alive ? columns.map(([, cell]) => String(cell(one) ?? "-")) : ["no heartbeat"];
-  return alignColumns([
-    ["NODE", ...columns.map(([title]) => title)],
-    ...nodes.map((one) => [one.node].concat(cellsOf(one))),
-  ]);
-}
-
-function milliseconds(ms: number | undefined): string | undefined {
-  return ms === undefined ? undefined : `${ms} ms`;
-}
-
-function uptime(seconds: number): string {
-  return roundedSpan(seconds, { day: "d", hour: "h", minute: "min", second: "s" });
-}
-
-function streamLine(one: StreamStatus): string {
-  const days = daysLeft(one);
-  const forecast = days === undefined ? "" : `, full in ${days} days`;
-  const rest = one.unarchived === undefined ? "" : `, not archived: ${unarchivedText(one)}`;
-  return `${one.stream.padEnd(10)} ${one.messages} messages, ${percentUsed(one)} % full${one.evicts === true ? ", evicts when full" : forecast}${rest}`;
-}
-
-function streamTable(streams: readonly StreamStatus[]): string[] {
-  if (streams.length === 0) return [];
-  const rows = streams.map((one) => {
-    const days = daysLeft(one);
-    const used = one.maxBytes > 0 ? `${percentUsed(one)} %` : "-";
-    const forecast = days === undefined ? "-" : `${days} days`;
-    return [
-      one.stream,
-      String(one.messages),
-      used,
-      one.evicts === true ? "evicts" : forecast,
-      unarchivedText(one),
-    ];
+  for (const [text, same] of guards) lines.push(`guard of ${keysText(same)}: ${text}`);
+  for (const { zone, approvedUntil, renewBefore } of approvals)
+    lines.push(
+      `zone ${zone} has ${approvedUntil === undefined ? "no signed key set" : `signed key sets until ${approvedUntil}, and needs its next SKR before ${renewBefore}`}`,
+    );
+  const titles = new Map(margins.map((one) => [one.label, titleOf(one)]));
+  for (const { opening, custodians, keys: labels } of backups)
+    lines.push(
+      `backup: any ${opening} of ${custodians.join(", ")} can restore ${labels.length === 1 ? "key" : "keys"} ${listText(labels.map((label) => titles.get(label) ?? label))}, even after a refresh`,
+    );
+  const copies = groupKeys(margins, ({ backupCopies: all = [] }) => {
+    if (all.length === 0) return undefined;
+    const dates = all.flatMap(({ machine, lastRead }) =>
+      lastRead === undefined ? [] : `; last read on ${machine} at ${lastRead}`,
+    );
+    return `${all.length} ${all.length === 1 ? "copy" : "copies"}, on ${all.map(({ machine }) => machine).join(", ")}${dates.join("")}`;
   });
-  const last = streams.some(({ unarchived }) => unarchived) ? "NOT ARCHIVED" : "";
-  return alignColumns([["STREAM", "MESSAGES", "USED", "FULL IN", last], ...rows]);
-}
-
-function unarchivedText({ unarchived: rest }: StreamStatus): string {
-  return rest === undefined ? "" : `${rest.messages} (${(100 * rest.fraction).toFixed(1)} %)`;
-}
-
-function percentUsed({ bytes, maxBytes }: StreamStatus): string {
-  return ((100 * bytes) / maxBytes).toFixed(1);
-}
-
-/** Undefined if there is no estimate, or if it is more than ten years. */
-function daysLeft({ lastsMs = Infinity }: StreamStatus): number | undefined {
-  const days = Math.floor(lastsMs / dayMs);
-  return days > 3650 ? undefined : days;
+  for (const [text, same] of copies) lines.push(`backup of ${keysText(same)}: ${text}`);
+  return lines;
 }

@@ -1,13 +1,11 @@
 /** @module Arranges the members and NATS servers by host, and decides which of them are down. Pure. */
-import type { ClusterStatus, MachineStatus, NodeStatus } from "./types.js";
+import type { ClusterStatus, MachineStatus } from "./types.js";
 import { groupKeys } from "../../util/key-groups.js";
 
 /** A member or a NATS server. */
 export interface Resident extends MachineStatus {
   /** By a direct sign, such as a heartbeat. Undefined if only its reports tell. */
   readonly isUp: boolean | undefined;
-  /** Absent while the node is down, because its last figures would look live. */
-  readonly figures: NodeStatus | undefined;
 }
 
 export interface Host {
@@ -56,7 +54,7 @@ function residentOf(machine: MachineStatus, status: ClusterStatus): Resident {
     (one) => one.code === "daemon-away" && one.machine === name,
   );
   const isUp = role === "server" ? isServerUp(name, status) : isSilent ? false : node?.alive;
-  return { ...machine, isUp, figures: node?.alive === true ? node : undefined };
+  return { ...machine, isUp };
 }
 
 function isServerUp(name: string, status: ClusterStatus): boolean | undefined {

@@ -5,21 +5,20 @@ import {
   type Reserve,
   type Standing,
   type StatusFinding,
-  type ZoneStatus,
 } from "../../diagnosis/index.js";
 import { sparkline } from "../html/charts.js";
 import { count, counted, duration } from "../format.js";
 import { Html, markup, untrusted, type Content } from "../html/markup.js";
-import { tile, verdictBox } from "../html/parts.js";
-import { problemsOf } from "../../diagnosis/cluster/problems.js";
-import { zoneStates, zoneSummaries } from "../status/zones.js";
-import { machinesSection } from "./machines.js";
+import { items, section, tile, verdictBox } from "../html/parts.js";
+import { problemsOf, type ProblemGroup } from "../../diagnosis/cluster/problems.js";
+import { keyTable } from "../status/keys.js";
+import { machineTable, nodeTable, streamTable } from "../status/machines.js";
+import { deadlineTable, eventTable } from "../status/times.js";
+import { countStates, mergeZones, zoneStates, zoneTable } from "../status/zones.js";
 import { problemsSection } from "./problems.js";
-import { style } from "./style.js";
-import { zonesSection, zoneTones } from "./zones.js";
-import { keysSection } from "./keys.js";
 import { script } from "./script.js";
-import { approvalsSection, deadlinesSection, eventsSection } from "./sections.js";
+import { style } from "./style.js";
+import { tableSection } from "./tables.js";
 import { pageHead, policyFor } from "../html/head.js";
 
 interface Sample {
@@ -42,6 +41,7 @@ export interface Snapshot {
 }
 
 const mostSamples = 100;
+const approvalCodes = new Set(["guard-pending", "redeal-unfinished", "restore-in-progress"]);
 export const contentPolicy: string = policyFor(style, script);
 
 export function withSample(next: Snapshot, { samples }: Snapshot): Snapshot {
@@ -81,14 +81,34 @@ export function renderDashboard(snapshot: Snapshot): string {
 <p>Its last check was <span class="age"></span>, so it does not show whether signing works now. Run <code>thsm status</code>.</p></div></section>
 ${verdictBox(isDown ? "bad" : isWell ? "good" : "warn", title, standing.next && markup`<b>Next:</b> ${untrusted(standing.next)}`, untrusted(details.join("; ")))}
 ${status && tiles(status, snapshot.samples)}
-<div class="${status && causes > 0 ? "columns" : ""}">${status && zonesSection(status, timeMs)}
+<div class="${status && causes > 0 ? "columns" : ""}">${status && tableSection(zoneTable(status), "No name server reports a zone.")}
 ${problemsSection(groups)}
-${status && markup`<div>${[keysSection(status.margins), machinesSection(status, groups, timeMs), deadlinesSection(status, timeMs), approvalsSection(status), eventsSection(status)]}</div>`}</div>
+${status && markup`<div>${sectionsOf(status, groups)}</div>`}</div>
 </main>
 <script>${Html.constant(script)}</script>
 </body>
 </html>
 `);
+}
+
+function sectionsOf(status: ClusterStatus, groups: readonly ProblemGroup[]): Html[] {
+  const pending = [
+    ...(status.proposals ?? []),
+    ...status.findings.flatMap(({ code, text }) => (approvalCodes.has(code) ? text : [])),
+  ];
+  return [
+    tableSection(keyTable(status), "There are no active keys."),
+    tableSection(machineTable(status, groups)),
+    tableSection(nodeTable(status)),
+    tableSection(deadlineTable(status), "None is known."),
+    section(
+      "approvals",
+      "Pending approvals",
+      pending.length > 0 ? items(pending.map(untrusted)) : "",
+    ),
+    tableSection(streamTable(status), "This member may not see them."),
+    tableSection(eventTable(status)),
+  ];
 }
 
 /** An administrator must get a guard's id from an approver. The page omits even the digits that `thsm status` shows. */
@@ -106,30 +126,18 @@ function reserveTile(name: string, { present, total, spare }: Reserve): Html {
   return tile(name, value, `${spare || "none"} may fail`, tone);
 }
 
-function zonesTile(zones: readonly ZoneStatus[], canSign: boolean): Content {
-  const states = zoneSummaries(zones).map(({ overall }) => overall.state);
-  const [worst] = states;
-  if (worst === undefined) return "";
-  const valid = states.filter((state) => state === "valid").length;
-  const faults = Object.entries(zoneStates).flatMap(([state, words]) => {
-    const many = states.filter((one) => one === state).length;
-    return many === 0 || state === "valid" ? [] : `${count(many)} ${words}`;
-  });
-  const value = `${count(valid)} of ${count(states.length)}`;
-  if (worst === "pending" && valid === 0)
-    return tile("Zones", count(states.length), "not served yet");
-  if (worst === "valid")
-    return tile("Healthy zones", value, canSign ? "valid and renewed" : "valid for now");
-  return tile(
-    "Healthy zones",
-    value,
-    faults.join(", "),
-    worst === "pending" ? undefined : zoneTones[worst],
-  );
+function zonesTile(status: ClusterStatus): Content {
+  const zones = mergeZones(status);
+  if (zones.length === 0) return "";
+  const faulty = zones.filter(({ state }) => state !== "valid");
+  const value = `${count(zones.length - faulty.length)} of ${count(zones.length)}`;
+  const fine = status.standing.signing === "works" ? "valid and renewed" : "valid for now";
+  const tone = faulty[0] && zoneStates[faulty[0].state].tone;
+  return tile("Healthy zones", value, countStates(faulty) || fine, tone);
 }
 
 function tiles(status: ClusterStatus, samples: readonly Sample[]): Html {
-  const { standing, margins, zones = [] } = status;
+  const { standing, margins } = status;
   const { rate, latencyMs } = sampleOf(status);
   const failing = margins.filter(({ spare }) => spare < 0).length;
   // The other roles may not read the requests and their answers.
@@ -137,7 +145,7 @@ function tiles(status: ClusterStatus, samples: readonly Sample[]): Html {
     ? "no recent answer is stored"
     : `${status.role}s see it only in clients' machine reports`;
   return markup`<dl class="tiles">${[
-    zonesTile(zones, standing.signing === "works"),
+    zonesTile(status),
     failing === 0
       ? tile(
           "Keys",

@@ -10,10 +10,8 @@ header p { margin: 0; max-width: none; font-size: .88rem; } h1 .quiet { font-siz
 .verdict { margin: .7rem 0; padding-block: .7rem; } .verdict p { max-width: none; } .tiles .spark { width: 100%; height: 1.2rem; }
 td .tag { display: inline-block; margin-bottom: .15rem; } :is(#zones, #machines) th bdi { overflow-wrap: break-word; }
 th details ul { max-height: 18rem; overflow-y: auto; margin: .3rem 0; font-weight: 400; font-size: .88rem; } th summary { color: inherit; white-space: nowrap; }
-#zones :is(th, td) > small { display: block; font-weight: 400; } #zones li bdi { white-space: nowrap; } #zones li small { display: inline-block; } #zones .down small { color: inherit; }
-.roles { list-style: none; margin: 0; padding: 0; } .roles span { font-size: .88rem; margin-left: .4rem; } .roles .down { color: var(--bad); }
-.roles li { padding-left: 1.1rem; } .roles li::before { content: "·"; float: left; width: .8rem; margin-left: -1.1rem; text-align: center; color: var(--quiet); }
-.roles .up::before { content: "✓"; color: var(--good); } .roles .down::before { content: "✕"; color: inherit; }
+th > small, td > small { display: block; font-weight: 400; } .marks small, tbody th small { color: var(--quiet); }
+.marks { list-style: none; margin: 0; padding: 0; } .marks b { background: none; } .marks small { display: inline-block; } #nodes bdi { white-space: nowrap; } #keys .marks li { display: inline-block; margin-right: .4rem; }
 #warnings { font-size: .92rem; overflow-wrap: anywhere; } #warnings code { white-space: normal; display: inline-block; }
 article { margin: .5rem 0; padding: .5rem .8rem; border-left: .25rem solid; border-radius: .3rem; } article.warn { background: var(--panel); }
 article h3 { margin: 0; font-size: 1rem; color: var(--text); } article h3 .quiet { font-weight: 400; } article .tag { font-weight: 400; margin-left: .2rem; }
@@ -21,7 +19,7 @@ article ul { list-style: none; margin: 0; padding: 0; color: var(--text); } arti
 article li + li { margin-top: .4rem; padding-top: .4rem; border-top: 1px solid var(--line); }
 article.bad > ul > :not(.urgent), article li li { color: var(--quiet); } article li ul { padding-left: 1rem; } article summary { font-size: .85rem; }
 @media screen and (min-width: 75rem) { .columns { display: grid; grid-template: auto 1fr / minmax(0, 1fr) 21rem; gap: 0 2rem; }
-  .columns #keys code { display: block; font-weight: 400; } .columns #keys thead .n { white-space: normal; width: 4.6rem; } thead th { vertical-align: bottom; } .columns > #warnings { grid-area: 1 / 2 / 3; } }
+  .columns #keys thead .n { white-space: normal; width: 4.6rem; } thead th { vertical-align: bottom; } .columns > #warnings { grid-area: 1 / 2 / 3; } }
 @media screen and (max-width: 40rem) { .tiles { grid-template-columns: repeat(3, 1fr); gap: .4rem; } .tiles div { padding: .4rem .5rem; }
   .tiles dd { font-size: 1.05rem; } .tiles dt, .tiles small { font-size: .75rem; } }
 `;

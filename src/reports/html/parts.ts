@@ -9,9 +9,9 @@ export function section(id: string, title: string, contents: Content, otherwise 
 ${isEmpty ? markup`<p class="quiet">${otherwise}</p>` : contents}</section>`;
 }
 
-const signs = { good: "✓", warn: "!", bad: "✕" };
+export const signs = { good: "✓", warn: "!", bad: "✕", quiet: "·" } as const;
 
-export function verdictBox(tone: keyof typeof signs, title: string, ...lines: Content[]): Html {
+export function verdictBox(tone: Tone, title: string, ...lines: Content[]): Html {
   return markup`<section id="verdict" class="verdict ${tone}" role="status" aria-label="Verdict"><span class="sign" aria-hidden="true">${signs[tone]}</span>
 <div><strong>${title}</strong>${lines.map((line) => line && markup`<p>${line}</p>`)}</div></section>`;
 }

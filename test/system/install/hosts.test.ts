@@ -228,7 +228,7 @@ needs(...machine).describe("the Debian packages, on simulated hosts with systemd
     };
     expect(await statusAfter(`echo 'broken NS' >>${file}`)).to.include("example.com has old data");
     expect(await statusAfter(`sed -i '$d; s/hostmaster 1 /hostmaster 100 /' ${file}`)).to.match(
-      /^zone example.com on ns: valid/m,
+      /^example.com +valid +ns /m,
     );
   });
 

@@ -1,6 +1,7 @@
 /** @module A 2-of-3 cluster without backups loses a share, and then a machine, and is repaired as docs/operate/members.md describes. */
 import { readdir, rm, truncate } from "node:fs/promises";
 import { expect } from "chai";
+import type { ClusterStatus } from "../../../src/diagnosis/index.js";
 import type { KeyInfo } from "../../../src/client/index.js";
 import { packageFolder } from "../../../src/package.js";
 import { previous, previousBuild } from "../../released/releases.js";
@@ -107,8 +108,9 @@ needs(slow, releasedBuild(previous.commit)).describe(
       await machines.start("n1");
       await machines.replace("n2", "n4", ["n1", "n3"], "--wait", "0");
       const hasMoved = async (): Promise<boolean> => {
-        const { text: status } = await machines.thsm("status");
-        return /^margin of keys .*, .*usable: n1 n4 n3/m.test(status);
+        const { stdout } = await machines.thsm("--json", "status");
+        const { margins = [] } = JSON.parse(String(stdout)) as Partial<ClusterStatus>;
+        return margins.filter(({ usable }) => usable.join() === "n1,n4,n3").length >= 2;
       };
       await eventually("the new shares", hasMoved, 120_000);
       await knot.beginSigning();

@@ -133,8 +133,8 @@ describe("thsm dashboard", function () {
 
   inBrowser("updates the page when a node dies", async () => {
     await cluster.kill("n2");
-    await sees("#keys", "✕ n2");
-    expect(await browser.text("#machines")).to.include("node n2 is down");
+    await sees("#keys", "! n2 unavailable");
+    expect(await browser.text("#machines")).to.include("✕ node n2 down");
     expect(await browser.text("#verdict"))
       .to.include("Signing works")
       .and.include("none may fail");

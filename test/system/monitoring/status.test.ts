@@ -322,8 +322,8 @@ describe("thsm status", function () {
     const { code, text } = await cluster.thsm("status");
     await repair();
     expect(code, text).to.equal(3);
-    expect(text).to.match(/n1 {2}up \d+ s.*version \d.*shares\/s/);
-    expect(text).to.match(/^WARNING node n3 is down or unreachable[^]*^n3 {2}no heartbeat/m);
+    expect(text).to.match(/VERSION .* SHARES\/S.*\nn1 +\d+ (s|min) +\S{6} +\d/);
+    expect(text).to.match(/^WARNING node n3 is down or unreachable[^]*^n3 +no heartbeat/m);
   });
 
   it("exits with 2 when NATS or the configuration is not there; --watch outlives an outage", async () => {
