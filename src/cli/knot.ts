@@ -185,7 +185,7 @@ async function showStatus(options: GlobalOptions, flags: KnotPaths): Promise<voi
   becomeKnot(flags);
   const report = await readReport((await new Signer(flags).setup()).directory);
   if (report === undefined || report.stamp !== stampOf(flags.socket)) {
-    const text = `the service has no current result: try again in ten seconds, or run systemctl status ${watchUnit}`;
+    const text = `the service is not running, or has no current result: try again in ten seconds, or run systemctl status ${watchUnit}`;
     throw new HsmError("ERR_NAME_SERVER", text);
   }
   const { timeMs, zones, problems } = report;

@@ -1,7 +1,8 @@
 /** @module The result of the service's last round, which `thsm knot status` and the doctor read. */
-import { readFile } from "node:fs/promises";
+import { readFile, type FileHandle } from "node:fs/promises";
 import { join } from "node:path";
-import { rename, writeFile } from "../process/files.js";
+import { tryLock } from "../native/kernel.js";
+import { open, rename, writeFile } from "../process/files.js";
 import { parseJson, validated } from "../validation/validate.js";
 import { IsArray, IsIn, IsInt, IsOptional, IsString } from "../validation/validators.js";
 import { pairCauses, type PairCause } from "./problems.js";
@@ -55,8 +56,38 @@ export async function overwriteReport(directory: string, report: Report): Promis
   await writeFile(join(directory, "status.json"), JSON.stringify(report));
 }
 
-/** Undefined unless the service has recently finished a round. */
+/**
+ * The service keeps this lock, which ends with its process. The file is empty, so a full disk has room for it.
+ * Undefined if the lock is taken.
+ */
+export async function lockWatchFile(
+  directory: string,
+  kind: "exclusive" | "shared",
+): Promise<FileHandle | undefined> {
+  const file = await open(join(directory, "watch.lock"), kind === "shared" ? "r" : "a");
+  let isLocked = false;
+  try {
+    isLocked = await tryLock(file.fd, kind);
+  } finally {
+    if (!isLocked) await file.close();
+  }
+  return isLocked ? file : undefined;
+}
+
+/** Undefined unless the service runs, and has recently finished a round. */
 export async function readReport(directory: string): Promise<Report | undefined> {
+  try {
+    const abandoned = await lockWatchFile(directory, "shared");
+    if (abandoned === undefined) return await readLastReport(directory);
+    await abandoned.close();
+  } catch {
+    // The service has never run.
+  }
+  return undefined;
+}
+
+/** Also that of a service that has ended. Undefined unless it is recent. */
+export async function readLastReport(directory: string): Promise<Report | undefined> {
   try {
     const plain = parseJson(await readFile(join(directory, "status.json")));
     const report = validated(Report, plain, "ERR_INVALID_MESSAGE");

@@ -1,9 +1,17 @@
 /** @module The service beside Knot. It repeats failed signing, and on one of two signers it also maintains the role and the keys. */
+import type { FileHandle } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Logger } from "../log.js";
 import type { RunningSettings, ZoneStatus } from "./control.js";
 import { failureOf, problemOf, type Problem } from "./problems.js";
-import { overwriteReport, readReport, writeReport, type Report, type Trouble } from "./report.js";
+import {
+  lockWatchFile,
+  overwriteReport,
+  readLastReport,
+  writeReport,
+  type Report,
+  type Trouble,
+} from "./report.js";
 import { Retries } from "./retries.js";
 import { Roles } from "./roles.js";
 import { keyZones, startFaults } from "./setup.js";
@@ -29,6 +37,7 @@ export class Watch {
   /** When the problem of each subject began. Only a finished round ends one. */
   #since = new Map<string, number>();
   #isResumed = false;
+  #lock: FileHandle | undefined;
   #logged = new Set<string>();
   #file = { checkedMs: -Infinity, faults: [] as string[] };
 
@@ -44,6 +53,12 @@ export class Watch {
       const pause = await this.round();
       await sleep(1000 * (seconds ?? pause), undefined, { signal }).catch(() => undefined);
     }
+    await this.close();
+  }
+
+  /** From then on, nobody trusts its last report. */
+  async close(): Promise<void> {
+    await this.#lock?.close();
   }
 
   /** Returns the usual pause before the next one. */
@@ -106,12 +121,21 @@ export class Watch {
     }
     report.problems = [...report.problems, ...faults];
     report.troubles = this.#aged(problems);
+    await this.#showPresence(survey.setup.directory);
     await writeReport(survey.setup.directory, report);
+  }
+
+  /** In every round, because the file may have been removed, or a reader may have had the lock. */
+  async #showPresence(directory: string): Promise<void> {
+    const lock = await lockWatchFile(directory, "exclusive");
+    if (lock === undefined) return;
+    await this.close();
+    this.#lock = lock;
   }
 
   async #lastReport(): Promise<Report | undefined> {
     const { directory } = this.#signer;
-    return directory === undefined ? undefined : await readReport(directory);
+    return directory === undefined ? undefined : await readLastReport(directory);
   }
 
   /** The last report must not look good while the rounds fail. It keeps its time, and so expires. */

@@ -1,5 +1,5 @@
 /** @module What the doctor makes of the report of thsm-knot-watch.service. */
-import { mkdir, mkdtemp, rm } from "node:fs/promises";
+import { mkdir, mkdtemp, rm, type FileHandle } from "node:fs/promises";
 import { hostname, tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
@@ -8,18 +8,19 @@ import type { Knot } from "../../src/diagnosis/host/token/applications.js";
 import { publicText } from "../../src/diagnosis/host/public-text.js";
 import { checkPair } from "../../src/diagnosis/host/zones/knot-pair.js";
 import { pairCauses, type PairCause } from "../../src/knot/problems.js";
-import { writeReport, type Trouble } from "../../src/knot/report.js";
+import { lockWatchFile, writeReport, type Trouble } from "../../src/knot/report.js";
 import { directoryIn } from "../../src/knot/setup.js";
 import { currentUser } from "../../src/process/users.js";
 import { hourMs } from "../../src/util/durations.js";
 
 describe("the findings that other machines get from one of two signers", () => {
-  let storage: string;
+  let storage: string, lock: FileHandle | undefined;
   before(async () => {
     storage = await mkdtemp(join(tmpdir(), "thsm-pair-"));
     await mkdir(directoryIn(storage));
+    lock = await lockWatchFile(directoryIn(storage), "exclusive");
   });
-  after(() => rm(storage, { recursive: true }));
+  after(() => Promise.all([lock?.close(), rm(storage, { recursive: true })]));
 
   async function warningsAfter(hours: number, troubles: Trouble[] = []): Promise<string[]> {
     const [timeMs, run] = [Date.now(), new DoctorRun()];

@@ -18,6 +18,8 @@ describe("the rounds of thsm knot watch", () => {
   /** The text of the zone's problem in the next round, or that round's error. */
   let next: string | Error | undefined;
 
+  const started: Watch[] = [];
+
   beforeEach(() => {
     [directory, nowMs, logged] = [mkdtempSync(join(tmpdir(), "thsm-watch-")), 0, []];
     replace.value(Date, "now", () => nowMs);
@@ -30,7 +32,8 @@ describe("the rounds of thsm knot watch", () => {
       } as never);
     });
   });
-  afterEach(() => {
+  afterEach(async () => {
+    await Promise.all(started.splice(0).map((one) => one.close()));
     replace.restore();
     rmSync(directory, { recursive: true });
   });
@@ -42,7 +45,9 @@ describe("the rounds of thsm knot watch", () => {
       exclusively: (action: () => unknown) => action(),
     };
     const warn = (fields: object): void => void logged.push(Reflect.get(fields, "reason"));
-    return new Watch(signer as unknown as Signer, { ...silentLogger, warn });
+    const watch = new Watch(signer as unknown as Signer, { ...silentLogger, warn });
+    started.push(watch);
+    return watch;
   }
 
   /** Runs a round every 30 s. Returns since when the last report has the zone's problem, in seconds. */
@@ -62,6 +67,23 @@ describe("the rounds of thsm knot watch", () => {
     expect(logged).to.include("a. serial 3");
     expect(await rounds(start(), "serial 4")).to.equal(30);
     expect(await rounds(start(), undefined, "serial 5")).to.equal(210);
+  });
+
+  it("leave no report to trust once the service has ended", async () => {
+    const [watch, stop] = [start(), new AbortController()];
+    await rounds(watch, undefined);
+    expect(await readReport(directory)).to.not.equal(undefined);
+    stop.abort();
+    await watch.run(stop.signal);
+    expect(await readReport(directory)).to.equal(undefined);
+  });
+
+  it("are trusted again after their directory was emptied", async () => {
+    const watch = start();
+    await rounds(watch, undefined);
+    rmSync(directory, { recursive: true });
+    mkdirSync(directory);
+    expect(await rounds(watch, "stuck")).to.equal(60);
   });
 
   it("log and report that they cannot store their result", async () => {

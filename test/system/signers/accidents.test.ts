@@ -168,6 +168,7 @@ needs(newerKnot).describe("an active and a standby Knot signer", function () {
       await server.shell("echo '  - domain: other.com' >>/etc/knot/knot.conf; knotc reload");
     await dns.inStep();
     await dns.standby.stopWatch();
+    expect((await dns.standby.attempt("thsm knot status")).text).to.include("is not running");
     await dns.standby.shell(
       "knotc -b zone-begin example.com; printf 'zone-abort example.com.' >/var/lib/knot/thsm/transaction",
     );

@@ -28,7 +28,7 @@ export async function checkPair(
   const signer = hostForm.test(hostname()) ? `signer ${hostname()}` : "the reporting signer";
   run.facts.checked.add(signer).add(watchUnit);
   if (report === undefined) {
-    const text = publicly`${watchUnit} on ${signer} has not finished a round for ten minutes, or has never run. Without it, the standby gets no keys, and a reload of Knot ends the transfers to the secondaries`;
+    const text = publicly`${watchUnit} on ${signer} is not running, or has not finished a round for ten minutes. Without it, the standby gets no keys, and a reload of Knot ends the transfers to the secondaries`;
     run.reportRisk("KNOT_ZONE", text, `systemctl status ${watchUnit}`);
   }
   const lasting = report?.troubles?.filter(({ sinceMs }) => Date.now() - sinceMs >= patienceMs);
