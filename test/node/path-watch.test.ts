@@ -139,8 +139,8 @@ describe("a node's self-check that it can receive and answer signing requests", 
 
   it("reports faults in a form that readers accept even if the fault code is new to them", () => {
     const fault = { code: "node-fault", stops: "signing", text: "a b" };
-    expect(faultsIn({ findings: [{ ...fault, code: "of-a-later-release" }] })).to.deep.equal([
-      fault,
-    ]);
+    expect(
+      faultsIn({ findings: [{ ...fault, code: "of-a-later-release", cause: "new" }] }),
+    ).to.deep.equal([fault]);
   });
 });

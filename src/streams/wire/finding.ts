@@ -57,14 +57,15 @@ export interface Fault extends ReportedFinding {
   readonly stops: "nothing" | "rounds" | "signing";
 }
 
-/** The findings of a node, in the codes that this release knows. */
+/** The findings of a node, with only the codes and fields that this release knows. */
 export function faultsIn(report?: { readonly findings: readonly ReportedFinding[] }): Fault[] {
-  return (report?.findings ?? []).map(({ code, stops, ...rest }) =>
-    Object.assign(rest, {
-      code: faultCodes.find((one) => one === code) ?? "node-fault",
-      stops: stops === "rounds" || stops === "signing" ? stops : "nothing",
-    } as const),
-  );
+  return (report?.findings ?? []).map(({ code, stops, text, stream, server }) => ({
+    code: faultCodes.find((one) => one === code) ?? "node-fault",
+    stops: stops === "rounds" || stops === "signing" ? stops : "nothing",
+    text,
+    ...(stream !== undefined && { stream }),
+    ...(server !== undefined && { server }),
+  }));
 }
 
 /** Whether the fault lies in NATS, where every node sees it, rather than in the reporting node. */
