@@ -6,12 +6,6 @@
  */
 
 export const faultTable = {
-  "no-signing": {
-    meaning: "No key can sign, and no other warning has the cause.",
-    urgency: "page",
-    remedy: "onServers",
-    blocksRestart: true,
-  },
   "server-away": {
     meaning: "A NATS server is down or unreachable.",
     urgency: "servers",
@@ -64,11 +58,13 @@ export const faultTable = {
     urgency: "page",
     doctor: "STREAM_MISSING",
     remedy: "findStore",
+    isOutage: true,
     replaces: ["cannot-publish"],
   },
   "stream-leaderless": {
     meaning: "A stream has no leader.",
     urgency: "page",
+    isOutage: true,
     doctor: "JETSTREAM_OFF",
     remedy: "onServers",
   },
@@ -77,7 +73,11 @@ export const faultTable = {
     urgency: "page",
     doctor: "STREAM_FILLS",
     remedy: "growStream",
+    command: "thsm agent set --storage SIZE",
+    isOutage: true,
   },
+  "stream-full keys": { command: "thsm agent set --key-storage SIZE" },
+  "stream-full archived": { command: "thsm audit archive --now" },
   "stream-filling": {
     meaning: "A stream will soon be full.",
     urgency: "ticket",
@@ -90,6 +90,7 @@ export const faultTable = {
     urgency: "ticket",
     doctor: "STREAM_ALTERED",
     remedy: "editStream",
+    explains: ["no-signing"],
   },
   "archiving-ended": {
     meaning: "The cluster no longer has an archiving auditor.",
@@ -105,6 +106,7 @@ export const faultTable = {
     meaning: "NATS denies a member a subject that it needs.",
     urgency: "ticket",
     doctor: "PERMISSION_MISSING",
+    explains: ["no-signing"],
     remedy: "onServers",
   },
   "cannot-publish": { meaning: "A node cannot publish to a stream.", urgency: "ticket" },
@@ -170,6 +172,7 @@ export const faultTable = {
     urgency: "urgent",
     doctor: "TOKEN_WRONG",
     remedy: "addClient",
+    explains: ["no-signing"],
   },
   "share-unusable": {
     meaning: "A node cannot use its share of a key.",
@@ -182,6 +185,7 @@ export const faultTable = {
     urgency: "ticket",
     doctor: "KEY_SHARES",
     remedy: "auditFirst",
+    explains: ["no-signing"],
   },
   "older-shares": {
     meaning: "A node still has a share of an earlier epoch.",
@@ -194,6 +198,7 @@ export const faultTable = {
     urgency: "page",
     doctor: "KEY_SHARES",
     remedy: "restoreKey",
+    isOutage: true,
     blocksRestart: true,
   },
   "key-at-risk": {
@@ -208,6 +213,7 @@ export const faultTable = {
     urgency: "page",
     doctor: "KEY_SHARES",
     remedy: "onThoseNodes",
+    isOutage: true,
     blocksRestart: true,
   },
   "key-without-client": {
@@ -215,6 +221,14 @@ export const faultTable = {
     urgency: "urgent",
     doctor: "TOKEN_WRONG",
     remedy: "allowClient",
+    explains: ["no-signing"],
+  },
+  "no-signing": {
+    meaning:
+      "Keys cannot sign, or status cannot confirm that they can. No other page has the cause.",
+    urgency: "page",
+    remedy: "onServers",
+    blocksRestart: true,
   },
   "key-not-moved": {
     meaning: "A retired node still has a share of a key.",
@@ -288,6 +302,7 @@ export const faultTable = {
   "ksk-finding": {
     meaning: "The accounting for KSKs has an open finding.",
     urgency: "page",
+    command: "thsm audit ksk",
     onHost: "endangers",
   },
   "knot-setup": {
@@ -302,6 +317,7 @@ export const faultTable = {
     urgency: "urgent",
     doctor: "KEY_SHARES",
     remedy: "keepKey",
+    explains: ["no-signing"],
   },
   "key-unconfirmed": {
     meaning: "A node has not confirmed its share of a generated key.",
@@ -344,7 +360,7 @@ export const faultTable = {
     urgency: "ticket",
   },
   "report-missing": {
-    meaning: "A machine has not reported for two minutes, so status has dropped its findings.",
+    meaning: "A machine has not reported for two minutes.",
     urgency: "ticket",
     isSilence: true,
   },
@@ -438,17 +454,21 @@ export const faultTable = {
     meaning: "An archiving auditor has no recent receipt.",
     urgency: "page",
     remedy: "enableArchiving",
+    command: "thsm audit archive",
   },
   "archive-behind": {
     meaning: "Unarchived entries take half of a stream.",
+    command: "thsm audit archive --now",
     urgency: "page",
     remedy: "growStream",
   },
   "entries-lost": {
     meaning: "A stream has evicted entries that no archive has.",
+    command: "thsm audit archive --now",
     urgency: "page",
     remedy: "growStream",
   },
+  "entries-lost no-auditor": { command: "thsm agent set --storage SIZE" },
   "ksk-unchecked": {
     meaning: "The accounting for KSKs has checked no request for five minutes.",
     urgency: "page",

@@ -30,6 +30,10 @@ export interface StatusFault extends Fault {
   readonly remedy?: RemedyName;
   /** What it does to signing on a host that reports it. A machine may report no warning that lacks this. */
   readonly onHost?: "stops" | "may-stop" | "endangers" | "other";
+  /** The first step, if that is not `thsm doctor` on the host. */
+  readonly command?: string;
+  /** It is the page for keys that cannot sign. Without such a warning, `no-signing` is. */
+  readonly isOutage?: boolean;
   /** The death of its host explains it. */
   readonly isSilence?: boolean;
 }

@@ -1,5 +1,4 @@
 /** @module The warnings of `thsm status` with their codes, for programs. */
-import { groupKeys, keysText, type NamedKey } from "../util/key-groups.js";
 import type { WarningCode } from "./faults.js";
 
 export type { WarningCode };
@@ -23,22 +22,11 @@ export interface StatusFinding {
   readonly machine?: string;
   /** A finer code, such as `ca` for `certificate-ends`. For a finding in a machine's report, it is the code of `thsm doctor`. */
   readonly cause?: string;
+  /** For a fault of no single machine: the members or NATS servers on whose hosts its repair begins. */
+  readonly runOn?: readonly string[];
 }
 
 /** A check of the cluster that could not run or finish. `what` is its subject, and `why` is no guess. */
 export function unchecked(what: string, why: string = "NATS did not answer"): StatusFinding {
   return { code: "unchecked", text: `could not check ${what}: ${why}` };
-}
-
-/** `textOf` returns what follows the names of the keys, or undefined for a key that is not affected. */
-export function findingsByKeys<T extends NamedKey>(
-  code: WarningCode,
-  keys: readonly T[],
-  textOf: (key: T) => string | undefined,
-): StatusFinding[] {
-  return groupKeys(keys, textOf).map(([text, group]) => ({
-    code,
-    text: `${keysText(group)}${text}`,
-    keys: group.map(({ keyId }) => keyId),
-  }));
 }

@@ -9,13 +9,16 @@ export type {
   NodeStatus,
   OlderShares,
   StreamStatus,
+  ZoneApproval,
+  GuardedKeyStatus,
+  KeyGuard,
+  NodeReserve,
+  Reserve,
+  ServerReserve,
+  Standing,
 } from "./cluster/types.js";
 export { warningCodes, type WarningCode } from "./faults.js";
 export type { StatusFinding } from "./findings.js";
 export type { ZoneStatus } from "./cluster/zone-status.js";
-export type { ZoneApproval } from "./cluster/approvals.js";
-export type { GuardedKeyStatus } from "./cluster/guards.js";
-export type { KeyGuard } from "./cluster/backups.js";
-export type { NodeReserve, Reserve, ServerReserve, Standing } from "./cluster/health.js";
 
 export { isBackedUp, isLoss, signersOf } from "../client/keys/margins.js";

@@ -39,8 +39,8 @@ export function listText(names: readonly string[], most: number = 20): string {
 export function groupKeys<T>(
   keys: readonly T[],
   textOf: (key: T) => string | undefined,
-): [text: string, keys: T[]][] {
-  const groups = new Map<string, T[]>();
+): [text: string, keys: [T, ...T[]]][] {
+  const groups = new Map<string, [T, ...T[]]>();
   for (const key of keys) {
     const text = textOf(key);
     if (text === undefined) continue;

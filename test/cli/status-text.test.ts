@@ -1,8 +1,9 @@
 /** @module The layout of `thsm status`, on a terminal and for scripts. */
 import { expect } from "chai";
 import { formatStatus } from "../../src/cli/status/text.js";
-import { healthOf } from "../../src/diagnosis/cluster/health.js";
 import type { ClusterStatus } from "../../src/diagnosis/index.js";
+import { judge } from "../../src/diagnosis/cluster/judge.js";
+import { viewOf } from "../diagnosis/view-fixture.js";
 
 const alive = { alive: true, boot: "abcdefgh", software: "0.2.0", activeKeys: 2, lag: 0 };
 const nodes = [
@@ -12,12 +13,11 @@ const nodes = [
 ];
 const status: ClusterStatus = {
   version: 1,
-  standing: healthOf({
-    nodes: nodes.map((one) => ({ node: one.node, alive: one.alive, refuses: false })),
-    greetings: [{ server: "nats://host:4222", name: "s1" }],
-    isConnected: true,
-    keys: [{ threshold: 2, holders: nodes.map(({ node }) => node) }],
-  }),
+  standing: {
+    ...judge(viewOf()).standing,
+    summary:
+      "SIGNING WORKS; nodes: 2 of 3 work, none may fail, away: n3; NATS servers: 1 of 1 work, none may fail",
+  },
   time: "2026-03-01T12:00:00.000Z",
   seenBy: "op",
   role: "operator",

@@ -9,7 +9,6 @@ import { waitForEach } from "../../src/client/changes/waiting.js";
 import { Replacements } from "../../src/client/redeal/replacements.js";
 import { PublicKeys } from "../../src/client/restore/public-keys.js";
 import { keysLastMs } from "../../src/diagnosis/cluster/key-forecast.js";
-import { findingsOfStreams } from "../../src/diagnosis/cluster/streams.js";
 import { HsmError } from "../../src/errors.js";
 import { proposedNumbers } from "../../src/keys/group-key.js";
 import { newRecord } from "../../src/keys/key-life.js";
@@ -22,6 +21,8 @@ import { replacements } from "../support/replace.js";
 import { reportWarnings } from "../../src/diagnosis/host/cluster-view.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { isFinished } from "../../src/procedures/key/redeal.js";
+import { judge as judgeView } from "../../src/diagnosis/cluster/judge.js";
+import { viewOf } from "../diagnosis/view-fixture.js";
 
 /** Consecutive ids are in consecutive lanes. */
 const idsOf = (length: number): string[] =>
@@ -249,14 +250,13 @@ describe("the capacity planning for THSM_KEY", () => {
       },
     });
     const info = { config: { max_bytes: 1000 * capacity }, state } as StreamInfo;
-    const view = { stream: "THSM_KEY", isLed: true, isMissing: false };
     const ms = await keysLastMs(serverWith(true) as never, info, now);
     expect(await keysLastMs(serverWith(false) as never, info, now)).to.equal(ms);
-    const warnings = findingsOfStreams({ views: [{ ...view, lastsMs: ms }], denied: [] }, [], true);
+    const { warnings } = judgeView(viewOf({ stream: { THSM_KEY: { lastsMs: ms ?? 0 } } }));
     return {
       days: ms && Math.round(ms / dayMs),
       reads,
-      warnings: warnings.map(({ text }) => text),
+      warnings,
     };
   }
 

@@ -1,111 +1,243 @@
 /** @module The step that the first line of `thsm status` names. */
+import { DiscardPolicy } from "@nats-io/jetstream";
 import { expect } from "chai";
-import { firstLine, nextStep } from "../../src/diagnosis/cluster/next-step.js";
-import { withDeadSigners } from "../../src/diagnosis/cluster/zone-signers.js";
-import { findingsOfZones } from "../../src/diagnosis/cluster/zones.js";
+import { judge } from "../../src/diagnosis/cluster/judge.js";
+import { firstLine } from "../../src/diagnosis/cluster/next-step.js";
 import { faults, warningCodes } from "../../src/diagnosis/faults.js";
-import type { StatusFinding } from "../../src/diagnosis/index.js";
-import { pairedZones, statusWith, type Faults } from "../reports/status-fixture.js";
+import { clusterOf, keyOf, viewOf, zoneOf, type Planted } from "./view-fixture.js";
 
-const finding = (code: string, more: Partial<StatusFinding> = {}): StatusFinding =>
-  ({ code, text: code, ...more }) as StatusFinding;
-const silent = finding("daemon-away", { machine: "ns", cause: "silent" });
-const bogus = finding("zone-failing", { machine: "ns", cause: "bogus", zones: ["a.example"] });
+/** The fixture's host names end with this. */
+const domain = ".example.net";
 
-const unreported = pairedZones({ state: "unknown", cause: "no-report" });
-const orphans = withDeadSigners(unreported, () => false);
-const deadSigner: Faults = {
-  overdue: ["ns"],
-  zones: orphans,
-  findings: [silent, ...findingsOfZones(orphans).findings],
+const said = (name: string, code: string, cause: string): Planted => ({
+  report: { [name]: { findings: [{ code, cause, text: "" }] } },
+});
+const zone = (cause: string): Planted => ({
+  report: { ns: { zones: [zoneOf("a.example", { cause })] } },
+});
+const signer = (role: string) => ({ zones: [zoneOf("a.example", { role })] });
+const silent = (...names: string[]): Planted => ({
+  silences: new Map(names.map((name) => [name, 9000])),
+});
+const pair = { ns: signer("active"), ns2: signer("standby") };
+const deadSigner = { overdue: ["ns"], report: pair, ...silent("ns") };
+const takeover = "no signer is active, so updates have stopped: run thsm knot takeover on ns2";
+const ksk = said("aud", "ksk-finding", "KSK_FINDING");
+const unarchived = { archives: [{ auditor: "aud", sinceMs: 0 }] };
+const full = (stream: string): Planted => ({ stream: { [stream]: { figures: { bytes: 1e6 } } } });
+const noArchive = { cluster: clusterOf({ roster: { quorum: 3, archiving: [] } }), archives: [] };
+const evicted = {
+  stream: {
+    THSM_REQ: { figures: { bytes: 1e6, first_seq: 5 }, config: { discard: DiscardPolicy.Old } },
+  },
+};
+const lacking = (cause: string): Planted => {
+  const report = { unusable: [{ key: keyOf().keyId, cause }] };
+  return { nodeReport: { n1: report, n2: report } };
 };
 
-const cases: [string, Faults, string | undefined][] = [
-  ["nothing without a warning", {}, undefined],
+/** The first of each row is the warning that pages, if there is one. */
+const cases: [code: string, what: string, planted: Planted, step: string | undefined][] = [
+  ["", "nothing without a warning", {}, undefined],
   [
+    "zone-expiring",
     "the takeover, and not the dead host, when the active signer has died",
     deadSigner,
-    "no signer is active, so updates have stopped: run thsm knot takeover on the host of ns2",
+    takeover,
   ],
   [
+    "",
     "the takeover before a finding that has been open for days",
-    {
-      ...deadSigner,
-      findings: [...deadSigner.findings!, finding("ksk-finding", { machine: "aud" })],
-    },
-    "no signer is active, so updates have stopped: run thsm knot takeover on the host of ns2",
+    { ...deadSigner, report: { ...pair, ...ksk.report } },
+    takeover,
   ],
   [
+    "",
+    "the takeover although a client of another token calls itself active",
+    { ...deadSigner, report: { ...pair, web: signer("active") } },
+    takeover,
+  ],
+  [
+    "",
     "no takeover on a standby that is silent too",
-    {
-      ...deadSigner,
-      overdue: [],
-      findings: [...deadSigner.findings!, { ...silent, machine: "ns2" }],
-    },
-    "a name server's daemon does not answer (ns, ns2): start ns1.example.net, the host of ns2 if they are down, or else run thsm doctor there",
+    { ...deadSigner, ...silent("ns", "ns2") },
+    "a name server's daemon does not answer (ns, ns2): start ns1, ns2 if they are down, or else run thsm doctor there",
   ],
   [
+    "zone-unchecked",
+    "no takeover while the active signer's daemon is heard",
+    { ...deadSigner, silences: new Map([["ns", 0]]) },
+    "a zone has no recent check (a.example): start ns1 if it is down, or else run thsm doctor there",
+  ],
+  [
+    "daemon-away",
+    "no takeover while the active signer's report is current",
+    { ...deadSigner, overdue: [] },
+    "a name server's daemon does not answer (ns): start ns1 if it is down, or else run thsm doctor there",
+  ],
+  [
+    "pin-locked",
     "no takeover on a machine's own word",
-    { findings: [finding("pin-locked", { machine: "n2", cause: "no-active" })] },
-    "a name server's PIN is locked (n2): run thsm doctor on h2.example.net",
+    said("n2", "pin-locked", "no-active"),
+    "a name server's PIN is locked (n2): run thsm doctor on h2",
   ],
   [
+    "key-without-quorum",
     "the nodes first, because no takeover works without them",
     { ...deadSigner, down: ["n3", "n4"] },
-    "a node is down or unreachable (n3, n4): start h3.example.net, h4.example.net if they are down, or else run thsm doctor there",
+    "a node is down or unreachable (n3, n4): start h3, h4 if they are down, or else run thsm doctor there",
   ],
   [
+    "",
     "no command for a host that is known to be dead",
     { down: ["n2", "nats-2"], overdue: ["n2", "nats-2"] },
-    "a machine is down or unreachable (node n2, NATS server nats-2): start h2.example.net, or restore the network there",
+    "a machine is down or unreachable (node n2, NATS server nats-2): start h2, or restore the network there",
   ],
   [
-    "a silent daemon's host as possibly down",
-    { findings: [silent] },
-    "a name server's daemon does not answer (ns): start ns1.example.net if it is down, or else run thsm doctor there",
-  ],
-  [
+    "",
     "the cause that a living host has reported",
-    {
-      down: ["n4"],
-      findings: [finding("unit-fault", { machine: "n4", cause: "SETTING_WRONG" })],
-    },
-    "a systemd unit has failed, is disabled or cannot start, or a timer no longer runs its job (n4): run thsm doctor on h4.example.net",
+    { down: ["n4"], ...said("n4", "unit-fault", "SETTING_WRONG") },
+    "a systemd unit has failed, is disabled or cannot start, or a timer no longer runs its job (n4): run thsm doctor on h4",
   ],
   [
+    "zone-failing",
     "a failing zone before a spare node that is down, and before the archive",
-    { down: ["n4"], findings: [finding("archive-overdue"), bogus] },
-    "a zone does not validate (a.example): run thsm doctor on ns1.example.net",
+    { down: ["n4"], ...unarchived, ...zone("bogus") },
+    "a zone does not validate (a.example): run thsm doctor on ns1",
   ],
   [
-    "a fault of the cluster before that of a zone",
-    { findings: [bogus, finding("stream-full", { streams: ["THSM_REQ"] })] },
-    "a stream is full (THSM_REQ): run thsm audit archive --now (on each archiving auditor; or on each NATS server: thsm agent set --storage SIZE)",
-  ],
-  [
+    "",
     "a machine that is away before other tickets",
-    { overdue: ["n1"], findings: [finding("no-backup")] },
-    "a machine has not reported for two minutes, so status has dropped its findings (n1): start h1.example.net if it is down, or else run thsm doctor there",
+    { overdue: ["n1"], blames: undefined },
+    "a machine has not reported for two minutes (n1): start h1 if it is down, or else run thsm doctor there",
   ],
   [
+    "",
     "the doctor's own words for another finding of a host",
-    { findings: [finding("machine-fault", { machine: "aud", cause: "FILE_MISSING" })] },
-    "a file that a configuration names does not exist (aud): run thsm doctor on admin.example.net",
+    said("aud", "machine-fault", "FILE_MISSING"),
+    "a file that a configuration names does not exist (aud): run thsm doctor on audit",
+  ],
+  [
+    "stream-full",
+    "a fault of the cluster before that of a zone",
+    { ...zone("bogus"), ...full("THSM_REQ") },
+    "a stream is full (THSM_REQ): run thsm audit archive --now on audit",
+  ],
+  [
+    "stream-full",
+    "more storage for THSM_KEY, which no archive trims",
+    full("THSM_KEY"),
+    "a stream is full (THSM_KEY): run thsm agent set --key-storage SIZE on h1, h2, h3",
+  ],
+  [
+    "stream-full",
+    "more storage if nobody archives",
+    { ...full("THSM_REQ"), ...noArchive },
+    "a stream is full (THSM_REQ): run thsm agent set --storage SIZE on h1, h2, h3",
+  ],
+  [
+    "stream-missing",
+    "only the servers that answer",
+    { down: ["nats-2"], stream: { THSM_REQ: { state: "missing" } } },
+    "a stream does not exist (THSM_REQ): run thsm doctor on h1, h3",
+  ],
+  [
+    "stream-leaderless",
+    "the servers for a stream without a leader",
+    { stream: { THSM_REQ: { state: "leaderless" } } },
+    "a stream has no leader (THSM_REQ): run thsm doctor on h1, h2, h3",
+  ],
+  [
+    "no-signing",
+    "the ticket that stops signing, before a failing zone",
+    { ...zone("bogus"), isLimited: true },
+    "NATS denies a member a subject that it needs: run thsm doctor on h1, h2, h3",
+  ],
+  [
+    "no-signing",
+    "the servers if the outage has no known cause",
+    { tracker: undefined, records: [] },
+    "keys cannot sign, or status cannot confirm that they can: run thsm doctor on h1, h2, h3",
+  ],
+  [
+    "key-needs-restore",
+    "the nodes that lack their shares",
+    lacking("damaged"),
+    "a node cannot use its share of a key (n1, n2): run thsm doctor on h1, h2",
+  ],
+  [
+    "login-impossible",
+    "the name server on which nobody can log in",
+    said("ns", "login-impossible", "DAEMON"),
+    "the daemon cannot count PIN attempts, so nobody can log in (ns): run thsm doctor on ns1",
+  ],
+  [
+    "ksk-finding",
+    "the accounting's own command",
+    ksk,
+    "the accounting for KSKs has an open finding (aud): run thsm audit ksk on audit",
+  ],
+  [
+    "ksk-finding",
+    "the finding of a dead auditor, whose host must start first",
+    { ...ksk, overdue: ["aud"] },
+    "the accounting for KSKs has an open finding (aud): start audit if it is down, and run thsm audit ksk there",
+  ],
+  [
+    "ksk-unchecked",
+    "the auditor whose accounting has stopped",
+    said("aud", "ksk-unchecked", "KSK_FINDING"),
+    "the accounting for KSKs has checked no request for five minutes (aud): run thsm doctor on audit",
+  ],
+  [
+    "zone-check-fails",
+    "the servers if no agent passes reports on",
+    { isAnswered: false, hadZones: true },
+    "a name server could check no zone, or no agent passes its report on: run thsm doctor on h1, h2, h3",
+  ],
+  [
+    "archive-overdue",
+    "the auditor that does not archive",
+    unarchived,
+    "an archiving auditor has no recent receipt: run thsm audit archive on audit",
+  ],
+  [
+    "archive-overdue",
+    "the start of such an auditor if it is silent",
+    { ...unarchived, overdue: ["aud"] },
+    "an archiving auditor has no recent receipt: start audit if it is down, and run thsm audit archive there",
+  ],
+  [
+    "archive-behind",
+    "the auditor that is behind",
+    { stream: { THSM_REQ: { figures: { bytes: 6e5 } } } },
+    "unarchived entries take half of a stream (THSM_REQ): run thsm audit archive --now on audit",
+  ],
+  [
+    "entries-lost",
+    "the auditor after an eviction",
+    evicted,
+    "a stream has evicted entries that no archive has (THSM_REQ): run thsm audit archive --now on audit",
+  ],
+  [
+    "entries-lost",
+    "the servers after an eviction without an auditor",
+    { ...evicted, ...noArchive },
+    "a stream has evicted entries that no archive has (THSM_REQ): run thsm agent set --storage SIZE on h1, h2, h3",
   ],
 ];
 
 describe("the first line of thsm status", () => {
-  for (const [what, planted, expected] of cases)
-    it(`names ${what}`, () => expect(nextStep(statusWith(planted))).to.equal(expected));
+  for (const [code, what, planted, step] of cases)
+    it(`names ${what}`, () => {
+      const { standing, findings } = judge(viewOf(planted));
+      expect(standing.next?.replaceAll(domain, "")).to.equal(step);
+      if (code) expect(findings.map((one) => one.code)).to.include(code);
+    });
 
-  it("has a command and a host for every warning that pages", () => {
-    for (const code of warningCodes.filter((one) => faults[one].urgency === "page")) {
-      const isOfHost = faults[code].onHost !== undefined || code.startsWith("zone-");
-      const findings = [finding(code, isOfHost ? { machine: "ns" } : {})];
-      expect(nextStep(statusWith({ findings })), code).to.match(
-        /run (thsm|systemctl) .*(on|there)/,
-      );
-    }
+  it("is tested above for every warning that pages", () => {
+    const paging = warningCodes.filter((one) => faults[one].urgency === "page");
+    expect(cases.map(([code]) => code)).to.include.members(paging);
   });
 
   it("keeps its documented start, and puts the step before the figures in an outage", () => {
@@ -113,25 +245,5 @@ describe("the first line of thsm status", () => {
       firstLine({ signing, summary: "VERDICT; nodes; servers", next: "step" });
     expect(line("works")).to.equal("VERDICT; nodes; servers; NEXT: step");
     expect(line("fails")).to.equal("VERDICT; NEXT: step; nodes; servers");
-  });
-
-  it("advises no takeover while the active signer's daemon is heard, or its report is current", () => {
-    const causes = (zones: typeof orphans): unknown[] => zones.map(({ cause }) => cause);
-    expect(causes(orphans)).to.include("no-active");
-    expect(causes(withDeadSigners(unreported, () => true))).to.not.include("no-active");
-    expect(causes(withDeadSigners(pairedZones(), () => false))).to.not.include("no-active");
-  });
-
-  it("advises the takeover although a client of another token calls itself active", () => {
-    const all = [
-      ...unreported,
-      ...pairedZones({ machine: "web" }).filter(({ role }) => role === "active"),
-    ];
-    const zones = withDeadSigners(
-      all,
-      () => false,
-      (one) => one !== "web",
-    );
-    expect(zones[0]).to.include({ machine: "ns2", cause: "no-active" });
   });
 });

@@ -2,8 +2,6 @@
 import { hash } from "node:crypto";
 import { gzipSync } from "node:zlib";
 import { expect } from "chai";
-import { findingsOfMachines } from "../../src/diagnosis/cluster/machines.js";
-import { zonesOf } from "../../src/diagnosis/cluster/zones.js";
 import { HostFacts } from "../../src/diagnosis/host/facts.js";
 import type { CheckedZone } from "../../src/diagnosis/host/zones/zone-types.js";
 import type { SignerRole } from "../../src/diagnosis/zone-causes.js";
@@ -19,6 +17,10 @@ import {
 } from "../../src/streams/channels/signed-report.js";
 import { dayMs } from "../../src/util/durations.js";
 import { reportedZone } from "./reported-zone.js";
+import { machineRules } from "../../src/diagnosis/cluster/rules/machines.js";
+import { applyRules } from "../../src/diagnosis/cluster/rules/rule.js";
+import { listZones } from "../../src/diagnosis/cluster/zones.js";
+import { viewOf } from "./view-fixture.js";
 
 const nowMs = Date.now();
 const noise = (seed: string): string => hash("sha256", seed);
@@ -75,12 +77,11 @@ function madeBy(name: string, zones: CheckedZone[], current = 0, obsolete = 0): 
 const standbys = (length: number) => Array.from({ length }, (_, i) => zoneAt(i, "standby"));
 const read = (payload: string): MachineReport => decodeReport(envelopeOf(payload));
 const sent = (report: MachineReport): MachineReport => read(encodeReport(report));
+const seeing = (reports: MachineReport[]) =>
+  viewOf({ reports, nowMs: Date.now(), expectsReports: false, tracker: undefined });
 const warningsOn = (...all: MachineReport[]): string[] =>
-  findingsOfMachines({ all, own: [], nowMs: Date.now() }, []).map(
-    ({ code, cause }) => `${code} ${cause}`,
-  );
-const causesOn = (...all: MachineReport[]) =>
-  zonesOf({ all, own: [], nowMs: Date.now() }, []).map(({ cause }) => cause);
+  applyRules(machineRules, seeing(all)).findings.map(({ code, cause }) => `${code} ${cause}`);
+const causesOn = (...all: MachineReport[]) => listZones(seeing(all)).map(({ cause }) => cause);
 
 describe("a machine's report, after its way through NATS,", function () {
   this.timeout(120_000);

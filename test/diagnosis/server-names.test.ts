@@ -1,7 +1,6 @@
 import type { ClusterInfo } from "@nats-io/jetstream";
 import { expect } from "chai";
 import { nameReplicas } from "../../src/diagnosis/cluster/server-names.js";
-import { findingsOfStreams } from "../../src/diagnosis/cluster/streams.js";
 
 const unknown = "Server name unknown at this time (peerID: cnrtt3eg)";
 
@@ -29,12 +28,5 @@ describe("thsm status, for a NATS server whose name the other servers have forgo
 
   it("does not guess which of two unreachable addresses is the server's", () => {
     expect(named([unknown], ["s1", undefined, undefined])).to.deep.equal([unknown]);
-  });
-
-  it("does not print the placeholder name that the nodes report for the server", () => {
-    const text = `NATS server ${unknown} does not replicate`;
-    const faults = [{ code: "server-away", stops: "nothing", text }] as const;
-    const [found] = findingsOfStreams({ views: [], denied: [] }, faults, true);
-    expect(found?.text).to.equal("one NATS server does not replicate");
   });
 });

@@ -1,218 +1,233 @@
+/** @module The verdict and the figures in the first line of `thsm status`. */
 import { expect } from "chai";
-import { healthOf, type Facts, type StreamCopies } from "../../src/diagnosis/cluster/health.js";
-import { copiesOf } from "../../src/diagnosis/cluster/streams.js";
+import { judgeUnseen } from "../../src/diagnosis/cluster/health.js";
+import { judge } from "../../src/diagnosis/cluster/judge.js";
+import { View } from "../../src/diagnosis/cluster/view.js";
+import type { ReportedZone } from "../../src/streams/channels/machine-report.js";
+import { keyOf, servers, viewOf, zoneOf, type Planted } from "./view-fixture.js";
 
-const node = (name: string, changes: object = {}): Facts["nodes"][number] =>
-  Object.assign({ node: name, alive: true, refuses: false }, changes);
-const nodes = ["n1", "n2", "n3"].map((name) => node(name));
-const greet = (index: number, absence?: string): Facts["greetings"][number] => ({
-  server: `nats://host${index}:4222`,
-  ...(absence === undefined ? { name: `s${index}`, version: "2.15.3" } : { absence }),
-});
-const greetings = [1, 2, 3].map((index) => greet(index));
-const replica = (name: string, changes: object = {}): StreamCopies["replicas"][number] =>
-  Object.assign({ name, current: true, offline: false, silentMs: 10 }, changes);
-const copies = (changes: object = {}): StreamCopies =>
-  Object.assign(
-    {
-      stream: "THSM_REQ",
-      isMissing: false,
-      isLed: true,
-      leader: "s1",
-      replicas: [replica("s2"), replica("s3")],
-      isFull: false,
-    },
-    changes,
-  );
-const key = { threshold: 2, holders: ["n1", "n2", "n3"] };
-const well: Facts = { nodes, greetings, isConnected: true, keys: [key], streams: [copies()] };
-
-const threeNodes = "nodes: 3 of 3 work, 1 may fail";
+const fourNodes = "nodes: 4 of 4 work, 1 may fail";
+const threeNodes = "nodes: 3 of 4 work, none may fail";
 const threeServers = "NATS servers: 3 of 3 work, 1 may fail";
 const twoServers = "NATS servers: 2 of 3 work, none may fail";
-const unled = { isLed: false, leader: undefined, replicas: [] };
+const well = `${fourNodes}; ${threeServers}`;
+const stored = "storing nothing, as after a full disk";
+const unsure = "CANNOT SEE WHETHER SIGNING WORKS";
 
-describe("the one-line summary of a cluster's health", () => {
-  const cases: [what: string, facts: Partial<Facts>, summary: string][] = [
-    ["healthy", {}, `SIGNING WORKS; ${threeNodes}; ${threeServers}`],
-    [
-      "says that signing works to a client that cannot inspect the streams",
-      { streams: undefined },
-      `SIGNING WORKS; ${threeNodes}; ${threeServers}`,
-    ],
-    [
-      "is correct if one node is down and exactly k remain",
-      { nodes: [...nodes.slice(1), node("n1", { alive: false })] },
-      `SIGNING WORKS; nodes: 2 of 3 work, none may fail, away: n1; ${threeServers}`,
-    ],
-    [
-      "is correct with too few nodes, as one refuses",
-      { nodes: [node("n1", { alive: false }), node("n2", { refuses: true }), node("n3")] },
-      `NO SIGNING; nodes: 1 of 3 work, 2 needed, away: n1, refusing: n2; ${threeServers}`,
-    ],
-    [
-      "is correct with a node whose disk is full",
-      { nodes: [...nodes.slice(1), node("n1", { isFull: true })] },
-      `SIGNING WORKS; nodes: 2 of 3 work, none may fail, disk full: n1; ${threeServers}`,
-    ],
-    [
-      "is correct with nodes that are hours behind, merely busy, or down for hours",
-      {
-        nodes: [
-          node("n1", { lag: 2_500_000 }),
-          node("n2", { lag: 5000 }),
-          node("n3", { lag: 2_500_000, alive: false }),
-        ],
-      },
-      `NO SIGNING; nodes: 1 of 3 work, 2 needed, away: n3, behind: n1; ${threeServers}`,
-    ],
-    [
-      "is correct if a key has too few nodes because one node has no share",
-      {
-        nodes: [...nodes.slice(1), node("n1", { alive: false })],
-        keys: [key, { threshold: 2, holders: ["n1", "n2"] }],
-      },
-      `SIGNING WORKS WITH 1 OF 2 KEYS; nodes: 2 of 3 work, 2 needed, away: n1; ${threeServers}`,
-    ],
-    [
-      "is correct with no key yet",
-      { keys: [] },
-      `SIGNING WORKS; nodes: 3 of 3 work; ${threeServers}`,
-    ],
-    [
-      "is correct with one server dead",
-      { greetings: [...greetings.slice(0, 2), greet(3, "refused")] },
-      `SIGNING WORKS; ${threeNodes}; ${twoServers}, away: s3`,
-    ],
-    [
-      "is correct if the last NATS server has no leader and lists itself as silent",
-      {
-        greetings: [greet(1), greet(2, "refused"), greet(3, "refused")],
-        streams: [
-          copies({
-            leader: undefined,
-            replicas: ["s1", "s2", "s3"].map((name) =>
-              replica(name, { current: false, silentMs: 60_000 }),
-            ),
-          }),
-        ],
-      },
-      `NO SIGNING; ${threeNodes}; NATS servers: 1 of 3 work, 2 needed, away: s2 s3`,
-    ],
-    [
-      "is correct with a server that only catches up",
-      { streams: [copies({ replicas: [replica("s2"), replica("s3", { current: false })] })] },
-      `SIGNING WORKS; ${threeNodes}; ${twoServers}, behind: s3`,
-    ],
-    [
-      "is correct with a server whose disk is full",
-      {
-        streams: [
-          copies({ replicas: [replica("s2"), replica("s3", { current: false, silentMs: 9000 })] }),
-        ],
-      },
-      `SIGNING WORKS; ${threeNodes}; ${twoServers}, storing nothing, as after a full disk: s3`,
-    ],
-    [
-      "is correct with a server that has disabled JetStream, before a leader misses it",
-      { greetings: [greet(1), greet(2), { ...greet(3), hasJetStream: false }] },
-      `SIGNING WORKS; ${threeNodes}; ${twoServers}, storing nothing, as after a full disk: s3`,
-    ],
-    [
-      "is correct if the only NATS server's disk is full",
-      { greetings: [greet(1)], streams: [copies({ replicas: [] })], isUnheard: true },
-      `NO SIGNING; ${threeNodes}; NATS servers: 0 of 1 work, 1 needed, storing nothing, as after a full disk: s1`,
-    ],
-    [
-      "is correct for a client if the only NATS server's disk is full",
-      { greetings: [greet(1)], streams: undefined, isUnheard: true },
-      `NO SIGNING; ${threeNodes}; NATS servers: 0 of 1 work, 1 needed, storing nothing, as after a full disk: host1:4222`,
-    ],
-    [
-      "is correct with two servers dead",
-      { greetings: [greet(1), greet(2, "refused"), greet(3, "refused")], streams: [copies(unled)] },
-      `NO SIGNING; ${threeNodes}; NATS servers: 1 of 3 work, 2 needed, away: host2:4222 host3:4222, without a leader: THSM_REQ`,
-    ],
-    [
-      "is correct if two servers are dead and the leader has not noticed yet",
-      { greetings: [greet(1), greet(2, "refused"), greet(3, "refused")] },
-      `NO SIGNING; ${threeNodes}; NATS servers: 1 of 3 work, 2 needed, away: s2 s3`,
-    ],
-    [
-      "never provisioned",
-      { streams: [copies({ ...unled, isMissing: true })], keys: undefined },
-      `NO SIGNING; nodes: 3 of 3 work; ${threeServers}, without the streams: THSM_REQ`,
-    ],
-    [
-      "is correct with a full stream",
-      { streams: [copies({ isFull: true })] },
-      `NO SIGNING; ${threeNodes}; ${threeServers}, full: THSM_REQ`,
-    ],
-    [
-      "is correct with a full THSM_AUDIT, in which results are recorded",
-      { streams: [copies({ stream: "THSM_AUDIT", isFull: true })] },
-      `NO SIGNING; ${threeNodes}; ${threeServers}, full: THSM_AUDIT`,
-    ],
-    [
-      "is correct if THSM_SHARE is missing, and a node would not report its backlog",
-      { streams: [copies({ ...unled, stream: "THSM_SHARE", isMissing: true })] },
-      `NO SIGNING; ${threeNodes}; ${threeServers}, without the streams: THSM_SHARE`,
-    ],
-    [
-      "is correct if THSM_SHARE is missing, and the nodes still answer",
-      {
-        streams: [copies({ ...unled, stream: "THSM_SHARE", isMissing: true })],
-        areBacklogsKnown: true,
-      },
-      `SIGNING WORKS; ${threeNodes}; ${threeServers}, without the streams: THSM_SHARE`,
-    ],
-    [
-      "is correct with all servers dead",
-      {
-        greetings: greetings.map((_, index) => greet(index, "refused")),
-        isConnected: false,
-        streams: undefined,
-      },
-      "NO SIGNING; nodes: state of all 3 unknown; NATS servers: 0 of 3 work, 2 needed, away: host0:4222 host1:4222 host2:4222",
-    ],
-    [
-      "is correct with keys that could not be read, although every stream answers",
-      { keys: undefined },
-      `CANNOT SEE WHETHER SIGNING WORKS; nodes: 3 of 3 work; ${threeServers}`,
-    ],
-    [
-      "is correct with a server without JetStream that no stream lists",
-      { greetings: [{ ...greet(1), hasJetStream: false }], streams: [copies(unled)] },
-      `NO SIGNING; ${threeNodes}; NATS servers: 0 of 1 work, 1 needed, storing nothing, as after a full disk: host1:4222, without a leader: THSM_REQ`,
-    ],
-    [
-      "is correct for a member whose NATS login is refused",
-      { isConnected: false, keys: undefined, streams: undefined },
-      `CANNOT SEE WHETHER SIGNING WORKS; nodes: state of all 3 unknown; ${threeServers}`,
-    ],
-  ];
-  for (const [what, facts, summary] of cases) {
-    it(what, () => expect(healthOf({ ...well, ...facts }).summary).to.equal(summary));
-  }
+const asClient = { name: "ns", role: "client" } as const;
+const { greetings } = viewOf();
+const alone = { ...asClient, greetings: greetings.slice(0, 1) };
+const unheard = { node: { n1: { lacks: "streams" } } } as const;
+const silent = { current: false, active: 60e9 };
+const full = { figures: { bytes: 1e6 } };
+const only = (stream: string, planted: Planted): Planted => ({
+  ...planted,
+  streams: viewOf(planted).streams.filter((one) => one.stream === stream),
 });
+const zones = (...causes: (string | undefined)[]): { zones: ReportedZone[] } => ({
+  zones: causes.map((cause, i) => zoneOf(`z${i}`, { cause })),
+});
+const finding = (code: string) => ({ findings: [{ code, text: "" }] });
+const oneKeyShort = { down: ["n1"], records: [keyOf("a"), keyOf("b", [1, 2, 3])] };
+const short = `nodes: 3 of 4 work, 3 needed, away: n1; ${threeServers}`;
 
-describe("a stream replica that NATS reports as not up to date", () => {
-  function isCurrent(changes: object, stream = "THSM_REQ"): boolean | undefined {
-    const peer = { name: "s2", current: false, offline: false, active: 5e6, lag: 2, ...changes };
-    const info = { cluster: { leader: "s1", replicas: [peer] } };
-    return copiesOf({ stream, isLed: true, info } as never, []).replicas[0]?.current;
-  }
+const cases: [what: string, planted: Planted, summary: string][] = [
+  ["a healthy cluster", {}, `SIGNING WORKS; ${well}`],
+  ["a client, which cannot inspect the streams", asClient, `SIGNING WORKS; ${well}`],
+  ["exactly k nodes", { down: ["n1"] }, `SIGNING WORKS; ${threeNodes}, away: n1; ${threeServers}`],
+  [
+    "too few nodes, as one refuses",
+    { down: ["n1"], node: { n2: { halted: "" } } },
+    `NO SIGNING; nodes: 2 of 4 work, 3 needed, away: n1, refusing: n2; ${threeServers}`,
+  ],
+  [
+    "a node whose disk is full",
+    { node: { n1: { lacks: "room" } } },
+    `SIGNING WORKS; ${threeNodes}, disk full: n1; ${threeServers}`,
+  ],
+  [
+    "nodes that are hours behind, merely busy, or down for hours",
+    { down: ["n3"], node: { n1: { lag: 2_500_000 }, n2: { lag: 5000 }, n3: { lag: 2_500_000 } } },
+    `NO SIGNING; nodes: 2 of 4 work, 3 needed, away: n3, behind: n1; ${threeServers}`,
+  ],
+  ["a key that has too few nodes", oneKeyShort, `SIGNING WORKS WITH 1 OF 2 KEYS; ${short}`],
+  ["no key yet", { records: [] }, `SIGNING WORKS; nodes: 4 of 4 work; ${threeServers}`],
+  [
+    "one dead server",
+    { down: ["nats-3"] },
+    `SIGNING WORKS; ${fourNodes}; ${twoServers}, away: nats-3`,
+  ],
+  [
+    "a last server that has no leader and lists itself as silent",
+    only("THSM_REQ", {
+      down: ["nats-2", "nats-3"],
+      stream: { THSM_REQ: { leader: "", replicas: { "nats-1": silent } } },
+    }),
+    `NO SIGNING; ${fourNodes}; NATS servers: 1 of 3 work, 2 needed, away: nats-2 nats-3`,
+  ],
+  [
+    "a server that only catches up",
+    { stream: { THSM_REQ: { replicas: { "nats-3": { current: false, lag: 5000 } } } } },
+    `SIGNING WORKS; ${fourNodes}; ${twoServers}, behind: nats-3`,
+  ],
+  [
+    "a server whose disk is full",
+    { stream: { THSM_REQ: { replicas: { "nats-3": silent } } } },
+    `SIGNING WORKS; ${fourNodes}; ${twoServers}, ${stored}: nats-3`,
+  ],
+  [
+    "a server that has disabled JetStream, before a leader misses it",
+    { greetings: greetings.with(2, { ...greetings[2]!, hasJetStream: false }) },
+    `SIGNING WORKS; ${fourNodes}; ${twoServers}, ${stored}: nats-3`,
+  ],
+  [
+    "a single server whose disk is full",
+    { ...alone, ...unheard },
+    `NO SIGNING; ${fourNodes}; NATS servers: 0 of 1 work, 1 needed, ${stored}: h1.example.net:4222`,
+  ],
+  [
+    "two dead servers",
+    only("THSM_REQ", { down: ["nats-2", "nats-3"], stream: { THSM_REQ: { state: "leaderless" } } }),
+    `NO SIGNING; ${fourNodes}; NATS servers: 1 of 3 work, 2 needed, away: h2.example.net:4222 h3.example.net:4222, without a leader: THSM_REQ`,
+  ],
+  [
+    "two dead servers that the leader has not missed yet",
+    { greetings: viewOf({ down: ["nats-2", "nats-3"] }).greetings },
+    `NO SIGNING; ${fourNodes}; NATS servers: 1 of 3 work, 2 needed, away: nats-2 nats-3`,
+  ],
+  [
+    "a cluster that was never provisioned",
+    { stream: { THSM_REQ: { state: "missing" } }, tracker: undefined, records: [] },
+    `NO SIGNING; nodes: 4 of 4 work; ${threeServers}, without the streams: THSM_REQ`,
+  ],
+  ["a full stream", { stream: { THSM_REQ: full } }, `NO SIGNING; ${well}, full: THSM_REQ`],
+  [
+    "a full THSM_AUDIT, in which results are recorded",
+    { stream: { THSM_AUDIT: full } },
+    `NO SIGNING; ${well}, full: THSM_AUDIT`,
+  ],
+  [
+    "no THSM_SHARE, if a node would not report its backlog",
+    { stream: { THSM_SHARE: { state: "missing" } }, nodeReports: new Map() },
+    `NO SIGNING; ${well}, without the streams: THSM_SHARE`,
+  ],
+  [
+    "no THSM_SHARE, while the nodes still answer",
+    { stream: { THSM_SHARE: { state: "missing" } } },
+    `SIGNING WORKS; ${well}, without the streams: THSM_SHARE`,
+  ],
+  [
+    "keys that could not be read",
+    { tracker: undefined, records: [] },
+    `${unsure}; nodes: 4 of 4 work; ${threeServers}`,
+  ],
+  [
+    "a server without JetStream that no stream lists",
+    {
+      greetings: [{ ...greetings[0]!, hasJetStream: false }],
+      streams: [{ stream: "THSM_REQ", state: "leaderless" }],
+    },
+    `NO SIGNING; ${fourNodes}; NATS servers: 0 of 1 work, 1 needed, ${stored}: h1.example.net:4222, without a leader: THSM_REQ`,
+  ],
 
-  it("counts as healthy if it lacks only entries that are in transit", () => {
-    expect(isCurrent({})).to.equal(true);
+  [
+    "a risk on this host",
+    { own: ["ns"], report: { ns: finding("knot-setup") } },
+    `SIGNING WORKS; ${well}`,
+  ],
+  [
+    "this host's dead daemon",
+    { own: ["ns"], report: { ns: finding("daemon-away") } },
+    `NO SIGNING; ${well}; this host: daemon-away`,
+  ],
+  [
+    "a wrong PIN on this host",
+    { own: ["ns"], report: { ns: finding("pin-wrong") } },
+    `${unsure}; ${well}; this host: pin-wrong`,
+  ],
+  [
+    "a fault of one of two name servers",
+    { report: { ns: finding("knot-fault") } },
+    `SIGNING WORKS; ${well}`,
+  ],
+  [
+    "a fault of a token's only name server",
+    { report: { web: finding("pin-locked") } },
+    `${unsure}; ${well}; web: pin-locked`,
+  ],
+
+  [
+    "a zone that is loading",
+    { report: { ns: zones(undefined, "loading") } },
+    `SIGNING WORKS; ${well}`,
+  ],
+  [
+    "a failing zone",
+    { report: { ns: zones("late", undefined, "bogus") } },
+    `ZONE z2 FAILS; ${well}`,
+  ],
+  [
+    "late zones",
+    { report: { ns: zones("late", "late", undefined) } },
+    `2 OF 3 ZONES ARE NOT BEING RENEWED; ${well}`,
+  ],
+  [
+    "a zone without a current report",
+    { overdue: ["ns"], report: { ns: zones(undefined) } },
+    `${unsure}; ${well}; zones not checked: z0`,
+  ],
+  [
+    "zones whose reports no agent passes on",
+    { isAnswered: false, hadZones: true },
+    `${unsure}; ${well}; zones not checked: no agent answers`,
+  ],
+  ...(["active", "standby"] as const).map((role): [string, Planted, string] => [
+    `a zone that only its ${role} signer reports`,
+    { overdue: ["ns"], report: { ns: zones(undefined), ns2: { zones: [zoneOf("z0", { role })] } } },
+    role === "active" ? `SIGNING WORKS; ${well}` : `${unsure}; ${well}; zones not checked: z0`,
+  ]),
+
+  [
+    "keys that cannot sign, beside a failing zone",
+    { ...oneKeyShort, report: { ns: zones("bogus") } },
+    `SIGNING WORKS WITH 1 OF 2 KEYS; ${short}; ZONE z0 FAILS`,
+  ],
+  [
+    "keys that cannot sign, beside a name server's fault",
+    { ...oneKeyShort, report: { web: finding("pin-wrong") } },
+    `SIGNING WORKS WITH 1 OF 2 KEYS; ${short}; web: pin-wrong`,
+  ],
+  [
+    "keys that cannot sign, beside this host's dead daemon",
+    { ...oneKeyShort, own: ["ns"], report: { ns: finding("daemon-away") } },
+    `NO SIGNING; ${short}; cluster: SIGNING WORKS WITH 1 OF 2 KEYS; this host: daemon-away`,
+  ],
+  [
+    "a doubt about the cluster, beside a failing zone",
+    { isLimited: true, report: { ns: zones("bogus") } },
+    `ZONE z0 FAILS; ${well}; cluster: ${unsure}`,
+  ],
+];
+
+describe("the summary of thsm status", () => {
+  for (const [what, planted, summary] of cases)
+    it(`is correct for ${what}`, () =>
+      expect(judge(viewOf(planted)).standing.summary).to.equal(summary));
+
+  it("counts failing zones as a partial outage, unless no zone is valid", () => {
+    const signing = (...causes: (string | undefined)[]) =>
+      judge(viewOf({ report: { ns: zones(...causes) } })).standing.signing;
+    expect([signing("bogus", undefined), signing("late")]).to.deep.equal(["partly", "fails"]);
   });
 
-  it("counts as unhealthy if it lacks any key event", () => {
-    expect(isCurrent({}, "THSM_KEY")).to.equal(false);
-  });
-
-  it("counts as unhealthy if it is catching up, is silent, or has never answered", () => {
-    for (const changes of [{ lag: 5000 }, { active: 4e9 }, { active: 0 }, { offline: true }])
-      expect(isCurrent(changes), JSON.stringify(changes)).to.equal(false);
+  it("is correct without a connection, whether the servers are dead or refuse the login", () => {
+    const summary = (down: string[]): string => {
+      const { cluster, greetings: seen } = viewOf({ down });
+      return judgeUnseen(new View(cluster, { greetings: seen }), "").summary;
+    };
+    expect(summary([])).to.equal(`${unsure}; nodes: state of all 4 unknown; ${threeServers}`);
+    expect(summary(servers)).to.match(
+      /^NO SIGNING; nodes: state of all 4 unknown; NATS servers: 0 of 3 work, 2 needed, away: h1/,
+    );
   });
 });

@@ -1,13 +1,12 @@
 /** @module What `thsm status` reports on locked and guarded keys. */
 import { expect } from "chai";
 import { parseStatement, statementId } from "../../src/ceremony/statement-text.js";
-import { approvalsOf } from "../../src/diagnosis/cluster/approvals.js";
-import {
-  findingsOfGuards,
-  guardedKeysOf,
-  withMoveAdvice,
-} from "../../src/diagnosis/cluster/guards.js";
 import { day, GuardedHistory } from "../audit/guarded-history.js";
+import { listGuardedZones } from "../../src/diagnosis/cluster/approvals.js";
+import { guardRules, listGuardedKeys } from "../../src/diagnosis/cluster/rules/guards.js";
+import { adviseOnGuard } from "../../src/diagnosis/cluster/rules/shares.js";
+import { View } from "../../src/diagnosis/cluster/view.js";
+import { findInKeys } from "./view-fixture.js";
 
 describe("thsm status on guarded keys", () => {
   let history: GuardedHistory;
@@ -16,9 +15,13 @@ describe("thsm status on guarded keys", () => {
   });
 
   function expectWarnings(state: string | undefined, ...codes: string[]): string {
-    const findings = findingsOfGuards(history.cluster, [history.record]);
+    const findings = findInKeys(guardRules, history.cluster, [history.record]).findings.filter(
+      ({ code }) => code !== "approvals-end",
+    );
     expect(findings.map(({ code }) => code)).to.deep.equal(codes);
-    expect(guardedKeysOf(history.cluster, [history.record])[0]?.state).to.equal(state);
+    expect(
+      listGuardedKeys(new View(history.cluster, { records: [history.record] }))[0]?.state,
+    ).to.equal(state);
     return findings.map(({ text }) => text).join("\n");
   }
 
@@ -26,10 +29,16 @@ describe("thsm status on guarded keys", () => {
     today: number,
     records = [history.record],
   ): { end: number | undefined; warns: boolean; notes: string } {
-    const { zones, findings, notes } = approvalsOf(records, 1000 * (history.start + today * day));
-    const until = zones[0]?.approvedUntil;
+    const nowMs = 1000 * (history.start + today * day);
+    const { findings, notes } = findInKeys(guardRules, history.cluster, records, { nowMs });
+    const until = listGuardedZones(new View(history.cluster, { records, nowMs }))[0]?.approval
+      .approvedUntil;
     const end = until === undefined ? undefined : (Date.parse(until) / 1000 - history.start) / day;
-    return { end, warns: findings.length > 0, notes: notes.join() };
+    return {
+      end,
+      warns: findings.some(({ code }) => code === "approvals-end"),
+      notes: notes.join(),
+    };
   }
 
   function report(text: string, untilDay: number): void {
@@ -60,16 +69,11 @@ describe("thsm status on guarded keys", () => {
 
   it("shows guard warnings and guard-specific advice for a key only once the key has a guard", () => {
     history = new GuardedHistory("open");
-    const finding = {
-      code: "key-not-moved",
-      text: "run thsm key redeal",
-      keys: [history.key],
-    } as const;
     expectWarnings(undefined);
-    expect(withMoveAdvice(finding, [history.record])).to.equal(finding);
+    expect(adviseOnGuard(history.record)).to.equal("");
     history.guard();
     expect(expectWarnings("incomplete", "guard-incomplete")).to.include("refresh");
-    expect(withMoveAdvice(finding, [history.record]).text).to.include("--dir");
+    expect(adviseOnGuard(history.record)).to.include("--dir");
   });
 
   it("warns from 21 days before the signed key sets run out or have a gap", () => {

@@ -7,7 +7,6 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { HsmError } from "../../src/errors.js";
-import { healthOf } from "../../src/diagnosis/cluster/health.js";
 import { knotOf, openDnssecOf } from "../../src/diagnosis/host/token/applications.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { userWith } from "../../src/process/users.js";
@@ -15,10 +14,9 @@ import { commonOffsetMs } from "../../src/client/clocks.js";
 import { createWholeCluster } from "../support/cluster-files.js";
 import { root as asRoot, skipWithout } from "../support/needs.js";
 import { checkOwnHost } from "../../src/diagnosis/host-status.js";
-import { findingsIn, withHostFaults } from "../../src/diagnosis/cluster/machines.js";
+import { findingsIn } from "../../src/diagnosis/cluster/machines.js";
 import { faultOf } from "../../src/diagnosis/faults.js";
 import { examine } from "../../src/diagnosis/host/examine.js";
-import type { WarningCode } from "../../src/diagnosis/findings.js";
 
 const welcome = Buffer.concat([
   Buffer.from([0, 0, 0, 15]),
@@ -211,32 +209,5 @@ describe("the clock of the host that runs thsm status", () => {
     const cases = [[600_000, 600_100], [600_000], [600_000, 0], [600_000, -600_000], [10, 20]];
     const offsets = cases.map((all) => commonOffsetMs(all.map((clockMs) => ({ clockMs }))));
     expect(offsets).to.deep.equal([600_000, undefined, undefined, undefined, undefined]);
-  });
-});
-
-describe("the first line of thsm status on a name server", () => {
-  it("does not say that signing works while the host has a fault", () => {
-    const healthy = healthOf({
-      nodes: ["n1", "n2", "n3"].map((node) => ({ node, alive: true, refuses: false })),
-      greetings: [{ server: "nats://host:4222", name: "s1" }],
-      isConnected: true,
-      keys: [{ threshold: 2, holders: ["n1", "n2", "n3"] }],
-    });
-    const withFaults = (...codes: WarningCode[]) =>
-      withHostFaults(
-        healthy,
-        { tokens: [] },
-        { all: [], own: ["ns1"] },
-        codes.map((code) => ({ code, machine: "ns1", text: "" })),
-      );
-    expect(withFaults().summary).to.match(/^SIGNING WORKS; nodes/);
-    expect(withFaults("knot-setup", "machine-fault")).to.deep.equal(healthy);
-    expect(withFaults("knot-fault").signing).to.equal("unknown");
-    const down = withFaults("daemon-away");
-    expect(down.signing).to.equal("fails");
-    expect(down.summary).to.match(/^NO SIGNING; nodes: 3 of 3 .*; this host: daemon-away$/);
-    const doubtful = withFaults("pin-wrong");
-    expect(doubtful.signing).to.equal("unknown");
-    expect(doubtful.summary).to.match(/^CANNOT SEE WHETHER SIGNING WORKS; nodes/);
   });
 });

@@ -1,13 +1,8 @@
 import { expect } from "chai";
 import { isOutOfOrder, type MarginView } from "../../src/client/keys/margins.js";
-import { healthOf } from "../../src/diagnosis/cluster/health.js";
-import { deletionNotesOf } from "../../src/diagnosis/cluster/deletions.js";
 import { exclusionOf, findingsOfMembers } from "../../src/diagnosis/cluster/members.js";
-import { overdueRefreshes, sharesOf, unfinishedWork } from "../../src/diagnosis/cluster/shares.js";
-import { findingsOf } from "../../src/diagnosis/cluster/warnings.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
-import { findingsOfJointKeys } from "../../src/diagnosis/cluster/joint-keys.js";
 import { idsNeedingRestore } from "../../src/procedures/key/select.js";
 import { resharedBytes, resharingsLeft, resharingStep } from "../../src/scheme/rsa/reshared.js";
 import { toBase64url } from "../../src/util/encoding.js";
@@ -23,7 +18,14 @@ import type { StoredMessage } from "../../src/streams/wire/envelope.js";
 import { cluster, clusterWith, say, withoutEve } from "../keys/members.js";
 import { examples } from "../streams/examples.js";
 import { clusterFaultsOf } from "../../src/streams/layout/faults.js";
-import { findingsOfTags } from "../../src/diagnosis/cluster/round-tags.js";
+import { judgeCluster } from "../../src/diagnosis/cluster/health.js";
+import { countSpares, listMargins } from "../../src/diagnosis/cluster/reserves.js";
+import { deletionRules } from "../../src/diagnosis/cluster/rules/deletions.js";
+import { describeOlder, keyRules } from "../../src/diagnosis/cluster/rules/keys.js";
+import { applyRules } from "../../src/diagnosis/cluster/rules/rule.js";
+import { shareRules } from "../../src/diagnosis/cluster/rules/shares.js";
+import { View } from "../../src/diagnosis/cluster/view.js";
+import { findInKeys } from "./view-fixture.js";
 
 const keyId = String(examples["proposed"]?.body["key"]);
 const proposed = say("alice", {
@@ -33,6 +35,7 @@ const proposed = say("alice", {
 const event = (type: string, who: string, more: object): StoredMessage =>
   say(who, { ...examples[type]?.body, proposal: proposed.hash, ...more });
 const parties = [1, 2, 3];
+const production = Object.defineProperty(clusterWith([]), "isProduction", { value: true });
 
 function recordsAfter(...messages: StoredMessage[]): KeyRecord[] {
   const lives = new KeyTracker(cluster);
@@ -62,17 +65,34 @@ function memberViewOf(nodes: string[], changes: Partial<NodeHealthReport>): Marg
   return { ...viewOf(nodes, { ...same, ...changes }), cluster: own };
 }
 
+/** What the rules on shares and destroyed keys find. */
+function sharesOf(records: KeyRecord[], { cluster: own, reports, isWorking, client }: MarginView) {
+  const view = new View(own, {
+    records,
+    tracker: new KeyTracker(own),
+    greetings: [{ server: "nats://host:4222", name: "s1" }],
+    nodes: parties.map((party) => ({ node: `n${party}`, alive: isWorking(`n${party}`) })),
+    nodeReports: reports,
+    ...(client && { name: client, role: "client" }),
+  });
+  const { findings } = applyRules([...shareRules, ...deletionRules], view);
+  return { view, findings, margins: listMargins(view) };
+}
+
+function findingsOnKeys(records: KeyRecord[], nowMs = 0, own = cluster) {
+  return findInKeys(keyRules, own, records, { nowMs }).findings;
+}
+
+/** The warnings on one key's older shares. */
+function textsOn(older: Parameters<typeof describeOlder>[0], nodes: View["nodes"] = []): string[] {
+  return [...describeOlder(older, new View(cluster, { nodes }))];
+}
+
 describe("thsm status, when it evaluates the nodes' reports on their shares,", () => {
   function look(records: KeyRecord[], nodes: string[], gaps: Partial<ShareGaps>): [string, string] {
-    const { needs, findings } = sharesOf(records, viewOf(nodes, gaps));
+    const { view, findings } = sharesOf(records, viewOf(nodes, gaps));
     const warnings = findings.map(({ text }) => text);
-    const { summary } = healthOf({
-      nodes: parties.map((party) => ({ node: `n${party}`, alive: true, refuses: false })),
-      greetings: [{ server: "nats://host:4222", name: "s1" }],
-      isConnected: true,
-      keys: needs,
-    });
-    return [summary.split(";")[0] ?? "", warnings.join("\n")];
+    return [judgeCluster(view, findings).words, warnings.join("\n")];
   }
   const other = "f".repeat(32);
 
@@ -147,11 +167,9 @@ describe("thsm status, when it evaluates the nodes' reports on their shares,", (
       unconfirmed: [],
       keeping: ["n2"],
     };
-    const [absent, keeping] = findingsOf({ nodes: [], blames: [], olderShares: [older] }).map(
-      ({ text }) => text,
-    );
+    const [absent, keeping] = textsOn(older);
     expect(absent)
-      .to.include("but n1 still has a share of epoch 0: start that node")
+      .to.include("n1 still has a share of epoch 0: start that node")
       .and.not.include("erase");
     expect(keeping)
       .to.include("n2 deliberately keeps a share")
@@ -162,20 +180,16 @@ describe("thsm status, when it evaluates the nodes' reports on their shares,", (
   it("advises starting a node that was down while the new shares were proved", () => {
     const older = { keyId, label: "", epoch: 0, nodes: ["n2"], keeping: ["n2"], unconfirmed: [] };
     const nodes = [{ node: "n2", alive: false }];
-    const found = findingsOf({ nodes, blames: [], olderShares: [older] });
-    const { text } = found.find(({ code }) => code === "older-shares")!;
+    const [text] = textsOn(older, nodes);
     expect(text).to.include("start that node").and.not.include("erase");
   });
 
   it("does not advise erasing an old share while the new shares are not proven valid", () => {
     const older = { keyId, label: "ksk", epoch: 0, nodes: ["n2"], keeping: ["n2"] };
     for (const cause of [{ unconfirmed: [], isUnproven: true }, { unconfirmed: ["n3"] }]) {
-      const [finding] = findingsOf({
-        nodes: [],
-        blames: [],
-        olderShares: [{ ...older, ...cause }],
-      });
-      expect(finding?.text).to.include("Do not erase").and.not.include("thsm node erase");
+      expect(textsOn({ ...older, ...cause }).join())
+        .to.include("Do not erase")
+        .and.not.include("thsm node erase");
     }
   });
 });
@@ -229,9 +243,9 @@ describe("the check of each key's redundancy in thsm status", () => {
       event("erasure-scheduled", node, { node, id: destroyed.hash, seconds: 86_400, time }),
     );
     expect(judge(viewOf([]), recordsAfter(destroyed))[1]).to.deep.equal([]);
-    const { findings, needs } = sharesOf(recordsAfter(destroyed, ...delayed), viewOf([]));
+    const { findings, view } = sharesOf(recordsAfter(destroyed, ...delayed), viewOf([]));
     expect(findings.map(({ code }) => code)).to.deep.equal(["key-destroyed"]);
-    expect(needs, "a destroyed key does not count in the verdict").to.deep.equal([]);
+    expect(countSpares(view), "a destroyed key does not count in the verdict").to.deep.equal([]);
   });
 
   it("names keys that a retired node holds", () => {
@@ -257,7 +271,9 @@ describe("the check of each key's redundancy in thsm status", () => {
       const record = records[0]!;
       const textWith = (state: "retired" | "proposed", erased: number[]) => {
         const earlier = { ...record.dealing, state, requires: [], erased: new Set(erased) };
-        return findingsOfTags([{ ...record, others: [earlier] }])[0]?.text;
+        return findingsOnKeys([{ ...record, others: [earlier] }]).find(
+          ({ code }) => code === "key-lacks-tags",
+        )?.text;
       };
       expect(textWith("retired", [1, 3])).to.include("remain on n2,");
       expect(textWith("proposed", [1, 3])).to.include("remain on n2,");
@@ -381,18 +397,19 @@ describe("the warnings of thsm status on members and unfinished work", () => {
       }),
     );
     const codes = (ms: number): string[] =>
-      unfinishedWork(records, Date.parse(expires) + ms).map(({ code }) => code);
+      findingsOnKeys(records, Date.parse(expires) + ms).map(({ code }) => code);
     expect([codes(-1), codes(1)]).to.deep.equal([["redeal-unfinished"], ["refresh-unfinished"]]);
   });
 
   it("name a key that a daemon should have refreshed long ago", () => {
     const [record] = recordsAfter();
     const dealtMs = Date.parse(record!.dealing.proposal.time);
+    const backups = [{ dealing: record!.dealing.hash, opening: 1, custodians: [] }] as never;
     const codes = (days: number, hasBackup = true, changes = {}): string[] =>
-      overdueRefreshes(
-        [{ ...record!, ...changes }],
-        [{ keyId, hasBackup }],
+      findingsOnKeys(
+        [{ ...record!, ...(hasBackup && { backups }), ...changes }],
         dealtMs + days * 86_400_000,
+        production,
       ).map(({ code }) => code);
     expect(codes(181)).to.deep.equal(["refresh-unfinished"]);
     const imported = {
@@ -412,7 +429,7 @@ describe("the warnings of thsm status on members and unfinished work", () => {
     const expires = "2026-01-01T00:10:00.000Z";
     const open = { end: undefined, request: { proposal: proposed.hash, client: "alice", expires } };
     const codes = (ms: number, ...changes: object[]): string[] =>
-      unfinishedWork(
+      findingsOnKeys(
         recordsAfter().map((one) => Object.assign({}, one, { changes })),
         Date.parse(expires) + ms,
       ).map(({ code }) => code);
@@ -440,8 +457,8 @@ describe("the warnings of thsm status on members and unfinished work", () => {
       group = { ...group, reshared: next };
       const fields = { threshold, parties: names, public: toBase64url(resharedBytes(next)) };
       const proposal = Object.assign({}, record.proposal, numbersOf(dealt), fields);
-      const [finding] = findingsOfJointKeys([{ ...record, dealing, proposal }]);
-      const [guarded] = findingsOfJointKeys([{ ...record, dealing, proposal, wasGuarded: true }]);
+      const [finding] = findingsOnKeys([{ ...record, dealing, proposal }]);
+      const [guarded] = findingsOnKeys([{ ...record, dealing, proposal, wasGuarded: true }]);
       expect(guarded?.text).to.equal(finding?.text.split(", or shorten")[0]);
       if (finding?.code === "resharing-limit") warned.push(resharingsLeft(group));
     }
@@ -460,14 +477,22 @@ describe("the warnings of thsm status on members and unfinished work", () => {
 });
 
 describe("the notes of thsm status on deletions", () => {
+  function notesIn(own: View["cluster"], records: KeyRecord[], days: number[]): string {
+    const settingsOf = (node: string) => ({
+      destroyDelaySeconds: (days[Number(node.slice(1)) - 1] ?? 0) * 86_400,
+    });
+    return findInKeys(deletionRules, own, records, { tracker: { settingsOf } as never }).notes.join(
+      "\n",
+    );
+  }
   const notes = (records: KeyRecord[], ...days: number[]): string =>
-    deletionNotesOf(records, (node) => (days[Number(node.slice(1)) - 1] ?? 0) * 86_400).join("\n");
+    notesIn(cluster, records, days);
 
   it("state how long a destroyed key can be revived, which is as long as k holders keep their shares", () => {
     expect(notes(recordsAfter())).to.equal("");
     expect(notes(recordsAfter(), 30, 7, 1)).to.include("can be revived for 7 days");
     expect(notes(recordsAfter(), 30)).to.include("cannot be revived");
-    expect(deletionNotesOf(recordsAfter(), () => 0, true).join()).to.include("cannot be revived");
+    expect(notesIn(production, recordsAfter(), [])).to.include("cannot be revived");
   });
 
   it("name a destroyed key while it can be revived", () => {

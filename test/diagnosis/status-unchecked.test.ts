@@ -1,15 +1,12 @@
 /** @module What `thsm status` could not find out is neither healthy nor a diagnosis. */
 import { expect } from "chai";
 import { observe } from "../../src/diagnosis/cluster/observe.js";
-import {
-  findingsOfStreams,
-  lookAtConsumer,
-  lookAtStreams,
-  type Asker,
-} from "../../src/diagnosis/cluster/streams.js";
 import { readMachine } from "../../src/diagnosis/cluster/viewer.js";
 import { startCluster, type TestCluster } from "../support/cluster.js";
 import { gate, needs } from "../support/needs.js";
+import { judge } from "../../src/diagnosis/cluster/judge.js";
+import { lookAtStreams, type Asker } from "../../src/diagnosis/cluster/streams.js";
+import { streamFindings } from "../../src/diagnosis/cluster/streams-only.js";
 
 describe("thsm status, when NATS does not answer some queries,", function () {
   this.timeout(120_000);
@@ -28,19 +25,19 @@ describe("thsm status, when NATS does not answer some queries,", function () {
   }
 
   it("tells a client that the streams of a single server are missing, not leaderless", async () => {
-    const { views } = await lookAtStreams(await start("client", true), true);
-    expect(views.map(({ isMissing }) => isMissing)).to.deep.equal([true, true, true, true]);
+    const { streams = [] } = await lookAtStreams(await start("client", true), true);
+    expect(streams.map(({ state }) => state === "missing")).to.deep.equal([true, true, true, true]);
   });
 
   it("reports the streams and consumers as unchecked if its login lacks the permission to query them", async () => {
     const asker = await start("operator");
-    const seen = await lookAtStreams(asker, true);
-    expect(seen.views.map(({ stream }) => stream)).to.deep.equal(["THSM_KEY"]);
-    const [first] = findingsOfStreams(seen, [], true);
-    expect(first?.code).to.equal("unchecked");
-    expect(first?.text).to.include("THSM_REQ").and.include("does not permit");
-    const findings = await lookAtConsumer(asker, "n1");
-    expect(findings.map(({ code }) => code)).to.deep.equal(["unchecked"]);
+    const { findings, streams } = await streamFindings(asker, 5000);
+    expect(streams.map(({ stream }) => stream)).to.deep.equal(["THSM_KEY"]);
+    const [first, ...others] = findings.flatMap(({ code, text }) =>
+      code === "unchecked" ? text : [],
+    );
+    expect(first).to.include("THSM_REQ").and.include("does not permit");
+    expect(others.join()).to.include("the consumer of node n1");
   });
 
   needs(gate).it(
@@ -50,16 +47,11 @@ describe("thsm status, when NATS does not answer some queries,", function () {
       const publish = connection.publish.bind(connection);
       connection.publish = (subject, ...rest) =>
         subject.includes(".audit.blame.") ? undefined : publish(subject, ...rest);
-      const viewer = { ...(await readMachine(await cluster!.clientConfig("alice"))), connection };
-      const relayed = Promise.resolve({
-        isAnswered: false,
-        silences: new Map(),
-        reports: [],
-      } as const);
-      const { unread } = await observe(viewer, [], relayed, {
-        isQuick: true,
-        stateDirectory: cluster?.dir,
-      });
+      const file = await cluster!.clientConfig("alice");
+      const viewer = { ...(await readMachine(file)), connection };
+      const view = await observe(viewer, file, [], { isQuick: true });
+      const { findings } = judge(Object.assign(view, { isAnswered: false }));
+      const unread = findings.filter(({ code }) => code === "unchecked");
       expect(unread.map(({ code, text }) => `${code} ${text.split(":")[0]}`)).to.deep.equal([
         "unchecked could not check whether a node has misbehaved",
         "unchecked could not check the machines' reports",

@@ -1,14 +1,7 @@
 /** @module The verdict on a zone, on its name server and in status. test/system/monitoring/zones.test.ts has the real signers. */
 import { createHash, generateKeyPairSync, sign } from "node:crypto";
 import { expect } from "chai";
-import type { Standing } from "../../src/diagnosis/index.js";
 import { withOwn } from "../../src/diagnosis/cluster/machines.js";
-import {
-  findingsOfZones,
-  notesOnZones,
-  withZoneFaults,
-  zonesOf,
-} from "../../src/diagnosis/cluster/zones.js";
 import { bindZonesIn } from "../../src/diagnosis/host/zones/bind-zones.js";
 import { KnotSettings } from "../../src/diagnosis/host/token/knot-settings.js";
 import { zoneFieldsOf } from "../../src/diagnosis/host/zones/zone-lines.js";
@@ -27,6 +20,8 @@ import type { Reply, WireRecord } from "../../src/dns/query.js";
 import type { MachineReport } from "../../src/streams/channels/machine-report.js";
 import { dayMs } from "../../src/util/durations.js";
 import { reportedZone } from "./reported-zone.js";
+import { listZones } from "../../src/diagnosis/cluster/zones.js";
+import { viewOf as clusterView } from "./view-fixture.js";
 
 const [zone, startMs] = ["a.test.", Date.parse("2027-01-01")];
 const day = (days: number): number => startMs + days * dayMs;
@@ -614,41 +609,14 @@ const reportOf = (
   );
 
 describe("the zone check results in thsm status", () => {
-  const standing = {
-    signing: "works",
-    summary: "SIGNING WORKS; x",
-    nodes: { total: 0, away: [], refusing: [], full: [], behind: [] },
-    servers: { total: 0, away: [], behind: [], stopped: [], leaderless: [], missing: [], full: [] },
-  } as Standing;
-  const zonesAt = (nowMs: number, ...all: MachineReport[]) => zonesOf({ all, own: [], nowMs }, []);
-  const verdict = (...all: MachineReport[]): string => {
-    const { signing, summary } = withZoneFaults(standing, zonesAt(day(1), ...all));
-    return `${signing} ${summary.split(";")[0]}`;
-  };
+  const zonesAt = (nowMs: number, ...reports: MachineReport[]) =>
+    listZones(clusterView({ reports, nowMs }));
   const old = { time: new Date(day(0)).toISOString() };
 
-  it("determine the command's overall result", () => {
-    expect(verdict(reportOf("ns", ["ok", "loading"]))).to.equal("works SIGNING WORKS");
-    expect(verdict(reportOf("ns", ["late", "ok", "bogus"]))).to.equal("partly ZONE z2 FAILS");
-    expect(verdict(reportOf("ns", ["late", "late", "ok"]))).to.equal(
-      "partly 2 OF 3 ZONES ARE NOT BEING RENEWED",
-    );
-    expect(verdict(reportOf("ns", ["of-a-later-release"]))).to.match(/^unknown /);
-    expect(withZoneFaults(standing, [], true).signing).to.equal("unknown");
-  });
-
-  it("are unknown without a current health report, unless the active signer reports the zones or the host may be offline", () => {
+  it("are unknown without a current health report, unless the host may be offline", () => {
     expect(zonesAt(day(1), reportOf("ns", ["ok"], old))[0])
       .to.include({ state: "unknown" })
       .and.not.have.property("expires");
-    expect(verdict(reportOf("ns", ["ok"], old))).to.match(/^unknown /);
-    const beside = (role: ZoneView["role"]): string =>
-      verdict(
-        reportOf("ns", ["ok"], old),
-        reportOf("ns2", ["ok"], withView(viewOf("13.1", { role }))),
-      );
-    expect(beside("active")).to.match(/^works /);
-    expect(beside("standby")).to.match(/^unknown /);
     expect(zonesAt(day(1), reportOf("ns", ["ok"], { ...old, mayBeOffline: true }))).to.deep.equal(
       [],
     );
@@ -679,23 +647,11 @@ describe("the zone check results in thsm status", () => {
   it("show signatures as late or expired by this host's clock, although the name server reported the zone as healthy", () => {
     const causes = [9, 15].map(
       (days) =>
-        zonesOf({ all: [reportOf("ns", ["ok"])], own: ["ns"], nowMs: day(days) }, [])[0]?.cause,
+        listZones(
+          clusterView({ reports: [reportOf("ns", ["ok"])], own: ["ns"], nowMs: day(days) }),
+        )[0]?.cause,
     );
     expect(causes).to.deep.equal(["late", "expired"]);
-  });
-
-  it("give one warning for each cause", () => {
-    const { findings, notes } = findingsOfZones(
-      zonesAt(day(1), reportOf("ns", ["late", "no-skr", "late", "ok"])),
-    );
-    expect(findings.map(({ code, zones }) => [code, zones])).to.deep.equal([
-      ["zone-expiring", ["z0", "z2"]],
-    ]);
-    expect(notes).to.have.lengthOf(1);
-    const reports = [reportOf("ns", []), reportOf("other", ["ok"])];
-    expect([true, false].map((hasKeys) => notesOnZones(reports, hasKeys).length)).to.deep.equal([
-      1, 0,
-    ]);
   });
 
   it("come from the host's published health report if this user could not check the zones", () => {

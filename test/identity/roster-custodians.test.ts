@@ -4,7 +4,6 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { defaultBackup } from "../../src/client/default-backup.js";
 import { clusterFileOf } from "../../src/deployment/roster-toml.js";
-import { findingsOfCustodians } from "../../src/diagnosis/cluster/custodians.js";
 import { Cluster } from "../../src/identity/cluster.js";
 import { custodianFingerprint, type Custodian } from "../../src/identity/custodian.js";
 import { proposalFor } from "../../src/identity/roster-change.js";
@@ -13,6 +12,8 @@ import { otherCustodiansText } from "../../src/keys/other-custodians.js";
 import { refusalOf } from "../../src/node/keys/roster-review.js";
 import { failure } from "../support/errors.js";
 import { adding, advance, rosterCluster, stepOf, type Change } from "../support/rosters.js";
+import { backupRules } from "../../src/diagnosis/cluster/rules/backups.js";
+import { findInKeys } from "../diagnosis/view-fixture.js";
 
 const custodian = (name: string): Custodian => ({
   name,
@@ -68,7 +69,7 @@ describe("the custodians in a roster", () => {
 
   it("cause a warning while a reinstated node has not approved them", () => {
     const cluster = clusterWith(terms("ab"));
-    const warnings = () => findingsOfCustodians(cluster, [], new Map(), []).map(({ text }) => text);
+    const warnings = () => findInKeys(backupRules, cluster, []).findings.map(({ text }) => text);
     const four = nodes.slice(0, 4);
     adopt(cluster, { ...terms("cd"), retire: ["n5"] }, four);
     expect(warnings()).to.deep.equal([]);

@@ -1,12 +1,7 @@
 import { hash } from "node:crypto";
 import { expect } from "chai";
 import { resultOf } from "../../src/client/keys/destroy.js";
-import { approvalsOf } from "../../src/diagnosis/cluster/approvals.js";
-import { custodyOf } from "../../src/diagnosis/cluster/backups.js";
-import { deletionNotesOf } from "../../src/diagnosis/cluster/deletions.js";
-import { findingsOfGuards } from "../../src/diagnosis/cluster/guards.js";
-import { withNewestProofs } from "../../src/diagnosis/cluster/joint-keys.js";
-import { sharesOf } from "../../src/diagnosis/cluster/shares.js";
+import { KeyNames } from "../../src/diagnosis/key-names.js";
 import { unlessRefused } from "../../src/errors.js";
 import type { Cluster } from "../../src/identity/cluster.js";
 import { exposuresOf } from "../../src/keys/exposure.js";
@@ -18,16 +13,16 @@ import { summaryOf } from "./key-summary.js";
 import { cluster as members } from "./members.js";
 import { recordedStreams } from "./recorded-streams.js";
 import { event, keyId, refreshedKey } from "./refreshed-key.js";
+import { judge } from "../../src/diagnosis/cluster/judge.js";
+import { unpackKeys } from "../../src/diagnosis/cluster/key-state.js";
+import { View } from "../../src/diagnosis/cluster/view.js";
 
 function reportOn(cluster: Cluster, records: readonly KeyRecord[]): unknown {
-  const view = { cluster, reports: new Map(), isWorking: (node: string) => node !== "n2" };
-  return [
-    sharesOf(records, view),
-    custodyOf(records, 0),
-    deletionNotesOf(records, () => 60),
-    findingsOfGuards(cluster, records),
-    approvalsOf(records, 0),
-  ];
+  const nodes = cluster.parties.map(({ name: node }) => ({ node, alive: node !== "n2" }));
+  const tracker = Object.assign(new KeyTracker(cluster), {
+    settingsOf: () => ({ destroyDelaySeconds: 60 }),
+  });
+  return judge(new View(cluster, { records, nodes, tracker, nowMs: 0 }));
 }
 
 describe("a member's in-memory table of key records", () => {
@@ -48,7 +43,11 @@ describe("a member's in-memory table of key records", () => {
         tracker.judge(one.event, one.hash);
         const stored = tracker.table.get(key);
         if (stored === undefined || needsRecord(stored.summary)) continue;
-        const outlines = withNewestProofs(tracker.table.outlines(), (id) => tracker.get(id));
+        const { records: outlines = [] } = unpackKeys(
+          { tracker, history: tracker.times },
+          new KeyNames(),
+          cluster,
+        );
         expect(reportOn(cluster, outlines), name).to.deep.equal(reportOn(cluster, [stored.record]));
         compared++;
       }

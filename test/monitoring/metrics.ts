@@ -1,12 +1,13 @@
 /** @module Every metric that our programs have, with an example of each label. */
 import { auditMetrics, kskMetrics, statusMetrics } from "../../src/reports/metrics-file.js";
 import type { KeyMargin } from "../../src/client/index.js";
-import { healthOf } from "../../src/diagnosis/cluster/health.js";
 import { Histogram } from "../../src/metrics/measures.js";
 import { nodeMetrics } from "../../src/node/monitoring/metrics.js";
 import type { Metric } from "../../src/metrics/open-metrics.js";
 import { daemonMetrics } from "../../src/pkcs11-bridge/metrics.js";
 import type { StreamStatus } from "../../src/diagnosis/index.js";
+import { judge } from "../../src/diagnosis/cluster/judge.js";
+import { viewOf } from "../diagnosis/view-fixture.js";
 
 const histogram = new Histogram();
 const ends = { own: 0, ca: 0 };
@@ -92,7 +93,7 @@ export const programs: Readonly<Record<string, readonly Metric[]>> = {
     },
   ),
   "thsm status": statusMetrics({
-    standing: healthOf({ nodes: [], greetings: [], isConnected: true }),
+    standing: judge(viewOf()).standing,
     nodes: [{ node: "n1", alive: true, lag: 0 }],
     streams: [stream],
     margins,

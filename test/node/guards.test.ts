@@ -13,8 +13,9 @@ import { JointRig, keyId, nodes } from "./joint-rig.js";
 import { memoryCluster } from "./memory-cluster.js";
 import { progressOf } from "../../src/client/guard/progress.js";
 import { draftMove } from "../../src/client/guard/draft.js";
-import { findingsOfGuards } from "../../src/diagnosis/cluster/guards.js";
 import { deliverVeto, requireNotEnded } from "../../src/client/guard/deliver.js";
+import { guardRules } from "../../src/diagnosis/cluster/rules/guards.js";
+import { findInKeys } from "../diagnosis/view-fixture.js";
 
 const [a1, a2, a3] = approvers;
 const { cluster } = memoryCluster();
@@ -164,7 +165,9 @@ describe("nodes that enforce KSK guards", function () {
       const counts = (): unknown[] =>
         nodes.map((node) => rig.running.get(node)!.custody.pendingGuards.get("administrators"));
       const warnings = (): string[] =>
-        findingsOfGuards(cluster, [rig.record]).map(({ code }) => code);
+        findInKeys(guardRules, cluster, [rig.record])
+          .findings.filter(({ code }) => code !== "approvals-end")
+          .map(({ code }) => code);
       const say = (node: string, type: string): Promise<string> =>
         rig.publish(node, {
           type,

@@ -1,13 +1,12 @@
 /** @module The status of a small registry's cluster, healthy and with faults, made by the real checks where they are pure. */
-import { healthOf } from "../../src/diagnosis/cluster/health.js";
-import { findingsOf } from "../../src/diagnosis/cluster/warnings.js";
-import { withZoneFaults } from "../../src/diagnosis/cluster/zones.js";
 import type {
   ClusterStatus,
   MachineStatus,
   StatusFinding,
   ZoneStatus,
 } from "../../src/diagnosis/index.js";
+import { judge } from "../../src/diagnosis/cluster/judge.js";
+import { parties, servers as serverNames, viewOf, zoneOf } from "../diagnosis/view-fixture.js";
 
 export const nowMs: number = Date.parse("2026-03-01T12:00:00Z");
 const at = (seconds: number): string => new Date(nowMs + 1000 * seconds).toISOString();
@@ -45,10 +44,6 @@ export interface Faults {
 /** Four nodes, of which three share their hosts with the NATS servers. */
 export function statusWith(faults: Faults = {}): ClusterStatus {
   const { down = [], overdue = [], zones = [zone("example.org")] } = faults;
-  const [parties, servers] = [
-    ["n1", "n2", "n3", "n4"],
-    ["nats-1", "nats-2", "nats-3"],
-  ];
   const isUp = (name: string): boolean => !down.includes(name);
   const figures = {
     boot: "abcdef",
@@ -64,24 +59,20 @@ export function statusWith(faults: Faults = {}): ClusterStatus {
     ...(isUp(node) ? { ...figures, sharesPerSecond: 12, lag: 0 } : { lag: 77 }),
     latencyMs: 31 + i,
   }));
-  const greetings = servers.map((name, i) => ({
-    server: `tls://h${i + 1}.example.net:4222`,
-    ...(isUp(name) ? { name } : { absence: "no response" }),
-  }));
-  const replicas = servers.map((name) => ({
-    name,
-    current: isUp(name),
-    offline: !isUp(name),
-    silentMs: 0,
-  }));
-  const stream = { stream: "THSM_REQ", isMissing: false, isLed: true, isFull: false };
-  const standing = healthOf({
-    nodes: nodes.map(({ node, alive }) => ({ node, alive, refuses: false })),
-    greetings,
-    isConnected: true,
-    keys: [{ threshold: 3, holders: parties }],
-    streams: [{ ...stream, leader: "nats-1", replicas: replicas.slice(1) }],
+  const causes = {
+    valid: undefined,
+    failing: "bogus",
+    expiring: "late",
+    unknown: "unchecked",
+    pending: "loading",
+  };
+  const reportOf = (name: string) => ({
+    zones: zones.flatMap((one) =>
+      one.machine === name ? zoneOf(one.zone, { cause: causes[one.state], role: one.role }) : [],
+    ),
   });
+  const judged = judge(viewOf({ down, report: { ns: reportOf("ns"), ns2: reportOf("ns2") } }));
+  const { next: _, ...standing } = judged.standing;
   const machine = (name: string, role: MachineStatus["role"], host: string): MachineStatus => ({
     name,
     role,
@@ -92,7 +83,7 @@ export function statusWith(faults: Faults = {}): ClusterStatus {
       : { state: "reporting", time: at(-20) }),
   });
   const machines = [
-    ...servers.map((name, i) => machine(name, "server", `h${i + 1}`)),
+    ...serverNames.map((name, i) => machine(name, "server", `h${i + 1}`)),
     ...parties.map((name, i) => machine(name, "node", `h${i + 1}`)),
     machine("ns", "client", "ns1"),
     machine("aud", "auditor", "admin"),
@@ -102,7 +93,7 @@ export function statusWith(faults: Faults = {}): ClusterStatus {
     { stream: "THSM_REQ", messages: 8, bytes: 1, maxBytes: 9, away: standing.servers.away },
   ];
   const findings = [
-    ...findingsOf({ nodes, blames: [], streams, standing, greetings }),
+    ...judged.findings.filter(({ code }) => code === "server-away" || code === "node-away"),
     ...overdue.map((name): StatusFinding => ({
       code: "report-missing",
       machine: name,
@@ -127,7 +118,7 @@ export function statusWith(faults: Faults = {}): ClusterStatus {
   }));
   return {
     version: 1,
-    standing: withZoneFaults(standing, zones),
+    standing,
     cluster: "registry",
     zones,
     time: at(0),

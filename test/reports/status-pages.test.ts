@@ -117,7 +117,7 @@ describe("the warnings of thsm status and the dashboard", () => {
   it("list urgent faults first, and omit a Knot fault that only repeats why a zone is failing", () => {
     const findings = [
       { code: "of-a-later-release", machine: "n1", text: "new" },
-      { code: "knot-fault", machine: "ns", cause: "KNOT_ZONE", text: "twice: it has expired" },
+      { code: "knot-fault", machine: "ns", cause: "KNOT_ZONE", zones: ["a"], text: "twice" },
       { code: "knot-fault", machine: "ns", cause: "KNOT_ZONE", text: "the key database is gone" },
       { code: "zone-failing", machine: "ns", text: "zone fails" },
     ] as StatusFinding[];
@@ -130,7 +130,6 @@ describe("the warnings of thsm status and the dashboard", () => {
         "host ns1.example.net:\n  URGENT  the key database is gone\n  URGENT  zone fails\nhost h1.example.net:\n  warning new\n",
       )
       .and.not.include("twice");
-    expect(formatStatus(statusWith({ findings: findings.slice(0, 2) }), true)).to.include("twice");
     expect(causesOf(statusWith({ down: ["n4"] }))).to.deep.equal(["h4.example.net node-away"]);
     expect(causesOf(statusWith({ down: ["n3", "n4"] }))).to.include("h4.example.net! node-away");
   });

@@ -7,7 +7,6 @@ import { parseStatement } from "../../src/ceremony/statement-text.js";
 import { draftMove } from "../../src/client/guard/draft.js";
 import { progressOf } from "../../src/client/guard/progress.js";
 import { planRedeal } from "../../src/client/redeal/plan.js";
-import { findingsOfGuards } from "../../src/diagnosis/cluster/guards.js";
 import { HsmError } from "../../src/errors.js";
 import type { Cluster } from "../../src/identity/cluster.js";
 import { holderNames } from "../../src/keys/dealing.js";
@@ -19,6 +18,8 @@ import { approvers, type Ceremonies } from "./guard-actions.js";
 import type { SimulatedNode } from "./node.js";
 import { wait } from "./operations.js";
 import { seconds } from "./roster-actions.js";
+import { guardRules } from "../../src/diagnosis/cluster/rules/guards.js";
+import { findInKeys } from "../diagnosis/view-fixture.js";
 
 /** The honest administrators reject every pending guard. */
 export async function checkRejections(key: Ceremonies): Promise<void> {
@@ -47,7 +48,10 @@ export async function checkCompletion(key: Ceremonies): Promise<void> {
   const nodes = parties.map(({ name }) => name);
   // The operator has retired the dead nodes. Status needs only the remaining ones.
   const cluster = { parties, find: world.cluster.find.bind(world.cluster) } as unknown as Cluster;
-  const warnings = (): string[] => findingsOfGuards(cluster, [key.record]).map(({ text }) => text);
+  const warnings = (): string[] =>
+    findInKeys(guardRules, cluster, [key.record])
+      .findings.filter(({ code }) => code !== "approvals-end")
+      .map(({ text }) => text);
   // The first move may fail to name them, as if they had died during it.
   if (gone.length > 0 && world.entropy.oneIn(2)) await redealGuarded(key, nodes, []);
   for (let round = 0; round < 3 && warnings().length > 0; round++) {

@@ -1,326 +1,189 @@
-/**
- * @module Computes the first line of `thsm status`: whether signing works, and how many more failures it
- * tolerates. Pure.
- */
-import { addressOf, type Greeting } from "../../streams/connection/greetings.js";
-import type { DealingRecord } from "../../keys/dealing.js";
+/** @module The verdict of `thsm status`: whether signing works in the cluster, on the name servers, and for the zones. Pure. */
+import { signersOf } from "../../client/keys/margins.js";
 import { streamNames } from "../../streams/wire/subjects.js";
+import { groupKeys, listText } from "../../util/key-groups.js";
 import { majorityOf } from "../../util/threshold.js";
-import { isBehind, isUsable, type NodeFacts } from "../../client/keys/margins.js";
+import { faults, hostWarnings } from "../faults.js";
+import type { StatusFinding, WarningCode } from "../findings.js";
+import {
+  countNodes,
+  countServers,
+  countSpares,
+  listMargins,
+  listWorkingNodes,
+} from "./reserves.js";
+import type { NodeReserve, Reserve, ServerReserve, Standing } from "./types.js";
+import type { View } from "./view.js";
+import { overallOf } from "./zone-signers.js";
+import { isBlind, listZones } from "./zones.js";
 
-/** How many nodes or servers exist, how many work, and how many of those are spare. */
-export interface Reserve {
-  readonly total: number;
-  /** How many work. Absent if unknown, like `needed` and `spare`. */
-  readonly present?: number;
-  readonly needed?: number;
-  /** How many more may fail before signing stops. A negative value is the number that are missing. */
-  readonly spare?: number;
-  readonly away: readonly string[];
+interface Verdict {
+  readonly signing: Standing["signing"];
+  /** The start of the first line. */
+  readonly words: string;
+  /** Follows the figures. */
+  readonly detail?: string;
 }
 
-export interface NodeReserve extends Reserve {
-  /** Nodes that are running but do not sign, because they refuse or are culprits. */
-  readonly refusing: readonly string[];
-  /** Nodes whose disk is full. */
-  readonly full: readonly string[];
-  /** Nodes that must read a backlog of old requests before they answer new ones. */
-  readonly behind: readonly string[];
-}
+const works: Verdict = { signing: "works", words: "SIGNING WORKS" };
+const fails: Verdict = { signing: "fails", words: "NO SIGNING" };
+const unknown: Verdict = { signing: "unknown", words: "CANNOT SEE WHETHER SIGNING WORKS" };
 
-export interface ServerReserve extends Reserve {
-  /** Servers that are still catching up with a stream. */
-  readonly behind: readonly string[];
-  /** Servers that run but store nothing, because JetStream shuts down when the disk is full. */
-  readonly stopped: readonly string[];
-  /** Servers whose copy of a stream is damaged. Absent if there are none. */
-  readonly damaged?: readonly string[];
-  /** Streams that have no leader, and so accept no messages. */
-  readonly leaderless: readonly string[];
-  /** Streams that were never created, or were deleted. */
-  readonly missing: readonly string[];
-  /** Streams that have reached their limit. */
-  readonly full: readonly string[];
-  /** Streams whose settings make them refuse messages. Absent if there are none. */
-  readonly misconfigured?: readonly string[];
-}
-
-export interface Standing {
-  /** `partly`: only some keys can sign. `unknown`: NATS did not admit the asking member, or a fault may stop signing. */
-  readonly signing: "works" | "partly" | "fails" | "unknown";
-  /** A one-line summary for the person on call. */
-  readonly summary: string;
-  /** The first step to take, with its fault and its host. Absent if there is no warning. The wording may change. */
-  readonly next?: string;
-  readonly nodes: NodeReserve;
-  readonly servers: ServerReserve;
-}
-
-type Sharing = Pick<DealingRecord, "threshold" | "parties" | "holders">;
-
-/** What an active key needs. */
-export interface KeyNeeds {
-  readonly threshold: number;
-  readonly holders: readonly string[];
-}
-
-/** A replica of a stream, as its leader sees it. */
-export interface Replica {
-  readonly name: string;
-  readonly current: boolean;
-  readonly offline: boolean;
-  /** The time since the leader last heard from it. */
-  readonly silentMs: number;
-}
-
-export interface StreamCopies {
-  readonly stream: string;
-  /** There is no such stream. */
-  readonly isMissing: boolean;
-  /** Whether the stream has a leader, or is on a standalone server that answers. */
-  readonly isLed: boolean;
-  /** Absent on a standalone server, and while there is no leader. */
-  readonly leader?: string | undefined;
-  readonly replicas: readonly Replica[];
-  readonly isFull: boolean;
-  /** Its settings make it refuse messages. */
-  readonly isMisconfigured?: boolean;
-}
-
-export interface Facts {
-  readonly nodes: readonly NodeFacts[];
-  /** Replaced nodes that still sign. */
-  readonly leaving?: readonly string[];
-  readonly greetings: readonly Greeting[];
-  /** Whether NATS admitted the asking member. If not, `nodes`, `keys` and `streams` are meaningless. */
-  readonly isConnected: boolean;
-  /** Undefined when the key directory cannot be read. */
-  readonly keys?: readonly KeyNeeds[] | undefined;
-  /** Undefined if the asking member may not inspect the streams. */
-  readonly streams?: readonly StreamCopies[] | undefined;
-  readonly damaged?: readonly string[] | undefined;
-  /** A node reports that a stream does not accept its messages. */
-  readonly isUnheard?: boolean;
-  /**
-   * Every working node would report it if too many of its answers were waiting for THSM_SHARE. Until then, clients
-   * receive answers directly, even if that stream stores none.
-   */
-  readonly areBacklogsKnown?: boolean;
-  /** The asking client has no token, has lost all its keys, or lacks a NATS permission that signing needs. */
-  readonly isExcluded?: boolean;
-  /** A limit of NATS may keep nodes from signing without their noticing it. */
-  readonly isDoubtful?: boolean;
-}
-
-/** A leader hears from each replica every second. */
-const silenceMs = 5000;
-/** A client returns a signature only after it has stored the request and the result. */
-const vital: readonly string[] = [streamNames.requests, streamNames.audit];
-
-export function healthOf(facts: Facts): Standing {
-  const nodes = nodesOf(facts);
-  const servers = serversOf(facts);
-  const signing = signingOf(facts, servers);
-  const verdict =
-    signing === "partly"
-      ? `SIGNING WORKS WITH ${usableKeys(facts)} OF ${facts.keys?.length} KEYS`
-      : verdicts[signing];
-  return { signing, summary: `${verdict}; ${reservesText({ nodes, servers })}`, nodes, servers };
-}
-
-const verdicts = {
-  works: "SIGNING WORKS",
-  fails: "NO SIGNING",
-  unknown: "CANNOT SEE WHETHER SIGNING WORKS",
-};
-
-export function withVerdict(
-  standing: Standing,
-  signing: "fails" | "unknown",
-  reason: string,
-): Standing {
+/** Without a connection, only the greetings are known. */
+export function judgeUnseen(view: View, next: string): Standing {
+  const { signing, words } = view.greetings.every(({ absence }) => absence) ? fails : unknown;
+  const total = view.cluster.parties.length;
+  const nodes = { total, away: [], refusing: [], full: [], behind: [] };
+  const servers = countServers(view);
   return {
-    ...standing,
     signing,
-    summary: `${verdicts[signing]}; ${reservesText(standing)}; ${reason}`,
+    summary: `${words}; ${describeReserves(nodes, servers)}`,
+    next,
+    nodes,
+    servers,
   };
 }
 
-function reservesText({ nodes, servers }: Pick<Standing, "nodes" | "servers">): string {
-  return `nodes: ${nodesText(nodes)}; NATS servers: ${serversText(servers)}`;
-}
-
-function signingOf(facts: Facts, servers: ServerReserve): Standing["signing"] {
-  const { greetings, isConnected, keys, nodes } = facts;
-  const greeting = greetings.filter(({ absence }) => absence === undefined).length;
-  if (greeting === 0) return "fails";
-  if (!isConnected) return "unknown";
-  const { leaderless, missing, full, misconfigured = [] } = servers;
-  const refusing = new Set([...missing, ...full, ...misconfigured]);
-  const isBlocked =
-    facts.isExcluded === true ||
-    leaderless.includes(streamNames.shares) ||
-    (keys === undefined && [...missing, ...leaderless].includes(streamNames.keys)) ||
-    vital.some((one) => refusing.has(one) || leaderless.includes(one)) ||
-    (refusing.has(streamNames.shares) && facts.areBacklogsKnown !== true);
-  // A lagging server still votes. A leader may not have noticed yet that it has lost its majority.
-  const { total, away, stopped } = servers;
-  const isMinority = total - away.length - stopped.length < majorityOf(total);
-  if (isBlocked || isMinority) return "fails";
-  if (keys === undefined || facts.isDoubtful === true) return "unknown";
-  if (keys.length === 0) return nodes.some(isUsable) ? "works" : "fails";
-  const usable = usableKeys(facts);
-  if (usable === keys.length) return "works";
-  return usable === 0 ? "fails" : "partly";
-}
-
-export function needsOf({ threshold, parties, holders }: Sharing): KeyNeeds {
-  return { threshold, holders: holders.flatMap((party) => parties[party - 1] ?? []) };
-}
-
-/** For each key, the number of usable holders beyond its threshold. */
-function margins({
-  keys = [],
-  nodes,
-  leaving = [],
-}: Pick<Facts, "keys" | "nodes" | "leaving">): { needed: number; spare: number }[] {
-  const usable = new Set([...nodes.filter(isUsable).map(({ node }) => node), ...leaving]);
-  return keys.map(({ threshold, holders }) => ({
-    needed: threshold,
-    spare: holders.filter((node) => usable.has(node)).length - threshold,
-  }));
-}
-
-function usableKeys(facts: Facts): number {
-  return margins(facts).filter(({ spare }) => spare >= 0).length;
-}
-
-function nodesOf(facts: Facts): NodeReserve {
-  const { nodes, isConnected } = facts;
-  const total = nodes.length;
-  if (!isConnected) return { total, away: [], refusing: [], full: [], behind: [] };
-  const [worst] = margins(facts).toSorted((a, b) => a.spare - b.spare);
-  return {
-    total,
-    present: nodes.filter(isUsable).length,
-    ...worst,
-    away: nodes.filter(({ alive }) => !alive).map(({ node }) => node),
-    refusing: nodes.filter(({ alive, refuses }) => alive && refuses).map(({ node }) => node),
-    full: nodes.filter(({ isFull }) => isFull === true).map(({ node }) => node),
-    behind: nodes.filter(isBehind).map(({ node }) => node),
-  };
-}
-
-function serversOf({
-  greetings,
-  streams = [],
-  isUnheard = false,
-  damaged = [],
-}: Facts): ServerReserve {
-  const absent = greetings.filter(({ absence }) => absence !== undefined);
-  const copies = streams.flatMap(({ replicas }) => replicas);
-  const names = [
-    ...streams.flatMap(({ leader }) => leader ?? []),
-    ...copies.map(({ name }) => name),
+/** The gravest verdict leads, and the others follow the figures. No zone outranks keys that cannot sign. */
+export function judgeStanding(view: View, findings: readonly StatusFinding[]): Standing {
+  const cluster = judgeCluster(view, findings);
+  const [hosts, zones] =
+    cluster === fails ? [works, works] : [judgeHosts(view, findings), judgeZones(view)];
+  const first =
+    [hosts, cluster, zones].find(({ signing }) => signing === "fails" || signing === "partly") ??
+    [hosts, cluster, zones].find((one) => one !== works) ??
+    works;
+  const [nodes, servers] = [countNodes(view), countServers(view)];
+  const parts = [
+    first.words,
+    describeReserves(nodes, servers),
+    cluster !== works && cluster.words !== first.words && `cluster: ${cluster.words}`,
+    zones.detail ?? (zones !== works && zones !== first && zones.words),
+    hosts.detail,
   ];
-  // Only a leader hears from the copies. A server without one reports all of them as silent, including its own.
-  const watched = streams.flatMap(({ leader, replicas }) => (leader ? replicas : []));
-  const away: string[] = [];
-  const behind: string[] = [];
-  const stopped: string[] = [];
-  for (const name of [...new Set(names)].toSorted()) {
-    if (damaged.includes(name)) continue;
-    const own = watched.filter((one) => one.name === name);
-    const isOffline = copies.some((one) => one.name === name && one.offline);
-    const isSilent = own.some(({ current, silentMs }) => !current && silentMs > silenceMs);
-    const greeting = greetings.find((one) => one.name === name);
-    // cluster.toml need not list every server. An unlisted one counts as up unless there is a sign that it is
-    // down.
-    if (greeting === undefined) {
-      if (absent.length > 0 || isSilent || isOffline) away.push(name);
-    } else if (isSilent || greeting.hasJetStream === false) {
-      stopped.push(name);
-    } else if (own.some(({ current }) => !current)) {
-      behind.push(name);
-    }
-  }
-  // Without a leader the server names are unknown, so use their addresses.
-  for (const { server, absence, hasJetStream } of names.length === 0 ? greetings : []) {
-    if (absence !== undefined) away.push(addressOf(server));
-    else if (hasJetStream === false) stopped.push(addressOf(server));
-  }
-  const all =
-    names.length === 0 ? greetings.map(({ server }) => addressOf(server)) : [...new Set(names)];
-  const full = streams.filter(({ isFull }) => isFull).map(({ stream }) => stream);
-  const missing = streams.filter(({ isMissing }) => isMissing).map(({ stream }) => stream);
-  const misconfigured = streams.filter((one) => one.isMisconfigured).map(({ stream }) => stream);
-  const isExplained =
-    away.length + stopped.length + full.length + missing.length + misconfigured.length > 0;
-  // A standalone server has no leader to notice that it stores nothing, and still serves what it stored before.
-  if (isUnheard && all.length === 1 && !isExplained) stopped.push(...all);
-  const total = all.length;
-  const unfit = [...away, ...behind, ...stopped];
-  const present = Math.max(
-    0,
-    total - unfit.length - damaged.filter((name) => !unfit.includes(name)).length,
-  );
-  const needed = majorityOf(total);
-  return {
+  return { signing: first.signing, summary: parts.filter(Boolean).join("; "), nodes, servers };
+}
+
+/** Leaves the name servers and their zones aside. */
+export function judgeCluster(view: View, findings: readonly StatusFinding[]): Verdict {
+  const { cluster, name, role, tracker, streams, nodeReports } = view;
+  const {
     total,
-    present,
-    needed,
-    spare: present - needed,
     away,
-    behind,
     stopped,
-    ...(damaged.length === 0 ? {} : { damaged }),
-    leaderless: streams
-      .filter(({ isLed, isMissing }) => !isLed && !isMissing)
-      .map(({ stream }) => stream),
+    leaderless,
     missing,
     full,
-    ...(misconfigured.length === 0 ? {} : { misconfigured }),
+    misconfigured = [],
+  } = countServers(view);
+  const { keys, requests, shares, audit } = streamNames;
+  const [margins, working] = [listMargins(view), listWorkingNodes(view)];
+  const has = (code: WarningCode): boolean => findings.some((one) => one.code === code);
+  const refusing = [...missing, ...full, ...misconfigured];
+  const obstacles = [
+    // A lagging server still votes. A leader may not have noticed yet that it has lost its majority.
+    total - away.length - stopped.length < majorityOf(total),
+    // A client returns a signature only after it has stored the request and the result.
+    [requests, audit].some((one) => refusing.includes(one) || leaderless.includes(one)),
+    leaderless.includes(shares),
+    // Clients get answers directly until too many are unstored, which only a node's report shows.
+    refusing.includes(shares) && !working.every((node) => nodeReports.has(node)),
+    tracker === undefined && [...missing, ...leaderless].includes(keys),
+    view.denied.length > 0,
+    has("client-without-token"),
+    role === "client" &&
+      has("key-destroyed") &&
+      !margins.some(({ token }) => cluster.mayUse(name, token)),
+  ];
+  if (obstacles.includes(true)) return fails;
+  const doubts = [
+    tracker === undefined,
+    view.isLimited,
+    streams.some(({ state }) => state === "hidden"),
+    // A node that has a share only in memory does not report whether anything else keeps it from signing.
+    margins.some((one) => one.spare < 0 && signersOf(one).length >= one.threshold),
+  ];
+  if (doubts.includes(true)) return unknown;
+  const spares = countSpares(view);
+  const usable = spares.filter(({ spare }) => spare >= 0).length;
+  if (usable === spares.length && working.length > 0) return works;
+  if (usable === 0) return fails;
+  return { signing: "partly", words: `${works.words} WITH ${usable} OF ${spares.length} KEYS` };
+}
+
+/** The faults of this host, or of all name servers of a token. Another host's report may be outdated, so it only casts doubt. */
+function judgeHosts({ cluster, reports, own }: View, findings: readonly StatusFinding[]): Verdict {
+  const grave = new Set<WarningCode>([...hostWarnings("stops", "may-stop"), "report-missing"]);
+  const listFaults = (...names: string[]): WarningCode[] => {
+    const found = findings.filter(({ machine = "" }) => names.includes(machine));
+    return [...new Set(found.map(({ code }) => code))].filter((code) => grave.has(code));
   };
+  const local = listFaults(...own);
+  if (local.length > 0) {
+    const isStopped = local.some((code) => faults[code].onHost === "stops");
+    return { ...(isStopped ? fails : unknown), detail: `this host: ${local.join(" ")}` };
+  }
+  const stopped = cluster.tokens.flatMap(({ clients }) => {
+    const servers = clients.filter(
+      (name) => !reports.find((one) => one.name === name)?.mayBeOffline,
+    );
+    return servers.every((name) => listFaults(name).length > 0) ? servers : [];
+  });
+  const parts = [...new Set(stopped)].map((name) => `${name}: ${listFaults(name).join(" ")}`);
+  return parts.length === 0 ? works : { ...unknown, detail: parts.join("; ") };
 }
 
-function nodesText({ refusing, full, behind, ...reserve }: NodeReserve): string {
-  return [
-    reserveText(reserve),
-    ...list("refusing", refusing),
-    ...list("disk full", full),
-    ...list("behind", behind),
-  ].join(", ");
+function judgeZones(view: View): Verdict {
+  const checks = listZones(view);
+  const zones = groupKeys(checks, ({ zone }) => zone);
+  for (const [state, one, many] of [
+    ["failing", "FAILS", "FAIL"],
+    ["expiring", "IS NOT BEING RENEWED", "ARE NOT BEING RENEWED"],
+  ]) {
+    const names = zones.flatMap(([zone, same]) =>
+      same.some((check) => check.state === state) ? zone : [],
+    );
+    if (names.length === 0) continue;
+    return {
+      signing: checks.some((check) => check.state === "valid") ? "partly" : "fails",
+      words:
+        names.length === 1
+          ? `ZONE ${names[0]} ${one}`
+          : `${names.length} OF ${zones.length} ZONES ${many}`,
+    };
+  }
+  const names = zones.flatMap(([zone, same]) => (overallOf(same)?.state === "unknown" ? zone : []));
+  if (names.length === 0 && !isBlind(view)) return works;
+  return { ...unknown, detail: `zones not checked: ${listText(names, 3) || "no agent answers"}` };
 }
 
-function serversText({
-  behind,
-  stopped,
-  damaged = [],
-  leaderless,
-  missing,
-  full,
-  misconfigured = [],
-  ...reserve
-}: ServerReserve): string {
-  return [
-    reserveText(reserve),
-    ...list("behind", behind),
-    ...list("storing nothing, as after a full disk", stopped),
-    ...list("damaged", damaged),
-    ...list("without a leader", leaderless),
-    ...list("without the streams", missing),
-    ...list("full", full),
-    ...list("misconfigured", misconfigured),
-  ].join(", ");
+function describeReserves(nodes: NodeReserve, servers: ServerReserve): string {
+  const ofNodes = describeReserve(nodes, {
+    refusing: nodes.refusing,
+    "disk full": nodes.full,
+    behind: nodes.behind,
+  });
+  const ofServers = describeReserve(servers, {
+    behind: servers.behind,
+    "storing nothing, as after a full disk": servers.stopped,
+    damaged: servers.damaged,
+    "without a leader": servers.leaderless,
+    "without the streams": servers.missing,
+    full: servers.full,
+    misconfigured: servers.misconfigured,
+  });
+  return `nodes: ${ofNodes}; NATS servers: ${ofServers}`;
 }
 
-function reserveText({ total, present, needed = 0, spare, away }: Reserve): string {
+function describeReserve(
+  { total, present, needed, spare, away }: Reserve,
+  lists: Record<string, readonly string[] | undefined>,
+): string {
   if (present === undefined) return `state of all ${total} unknown`;
-  const reserve =
-    spare === undefined ? [] : [spare < 0 ? `${needed} needed` : `${spare || "none"} may fail`];
-  return [`${present} of ${total} work`, ...reserve, ...list("away", away)].join(", ");
-}
-
-function list(what: string, names: readonly string[]): string[] {
-  return names.length === 0 ? [] : [`${what}: ${names.join(" ")}`];
+  const parts = [`${present} of ${total} work`];
+  if (spare !== undefined)
+    parts.push(spare < 0 ? `${needed} needed` : `${spare || "none"} may fail`);
+  for (const [label, names] of Object.entries({ away, ...lists }))
+    if (names?.length) parts.push(`${label}: ${names.join(" ")}`);
+  return parts.join(", ");
 }

@@ -3,10 +3,9 @@ import { listText } from "../../util/key-groups.js";
 import { doctorCodes, faultOf, faults, warningCodes } from "../faults.js";
 import type { StatusFinding } from "../findings.js";
 import { remedy } from "../remedies.js";
-import type { Standing } from "./health.js";
-import { residentText, type Host } from "./hosts.js";
-import { problemsOf } from "./problems.js";
-import type { ClusterStatus } from "./types.js";
+import { hostsOf, residentText, type Host } from "./hosts.js";
+import { memberOf, problemsOf } from "./problems.js";
+import type { ClusterStatus, Standing } from "./types.js";
 
 interface Candidate {
   readonly finding: StatusFinding;
@@ -16,6 +15,12 @@ interface Candidate {
   readonly rank: number;
 }
 
+/** A member or NATS server. Only a report tells the name of its host. */
+interface Place {
+  readonly name: string;
+  readonly host?: Host | undefined;
+}
+
 const mostNamed = 4;
 
 /** The fault, its machines, and what to do on which host. It has no times, so it changes only with the fault. */
@@ -23,31 +28,35 @@ export function nextStep(status: ClusterStatus): string | undefined {
   const candidates = rankFindings(status);
   const [first] = candidates;
   if (first === undefined) return undefined;
-  const { finding, cause, host } = first;
+  const { finding, cause } = first;
   if (needsTakeover(finding))
-    return `no signer is active, so updates have stopped: run thsm knot takeover on ${nameHosts([first])}`;
+    return `no signer is active, so updates have stopped: run thsm knot takeover on ${nameHosts(locate(first, status))}`;
   const alike = candidates.filter(
     (one) => one.finding.code === finding.code && one.cause.code === cause.code,
   );
-  if (host?.isDown === true) {
-    const dead = alike.filter((one) => one.host?.isDown === true);
-    const residents = dead.flatMap((one) => one.host?.residents.map(residentText) ?? []);
-    return `a machine is down or unreachable (${list(residents)}): start ${nameHosts(dead)}, or restore the network there`;
+  const places = alike.flatMap((one) => locate(one, status));
+  const { command } = faultOf(cause);
+  const { isSilence } = faultOf(finding);
+  if (isSilence && places.length > 0 && places.every(({ host }) => host?.isDown)) {
+    const residents = places.flatMap(({ host }) => host?.residents.map(residentText) ?? []);
+    return `a machine is down or unreachable (${list(residents)}): start ${nameHosts(places)}, or restore the network there`;
   }
   const subjects = alike.flatMap(
-    (one) => one.cause.zones ?? one.cause.streams ?? nameMember(one.cause),
+    ({ cause: one }) => one.zones ?? one.streams ?? memberOf(one) ?? [],
   );
   const fault = describeFault(cause) + (subjects.length === 0 ? "" : ` (${list(subjects)})`);
-  const places = nameHosts(alike);
-  if (places === "") return `${fault}: ${describeRemedy(cause, status.seenBy)}`;
-  // A host's own report shows that it lives.
-  const mayBeDown =
-    faultOf(cause).isSilence === true && !doctorCodes.some((one) => one === cause.cause);
-  return `${fault}: ${mayBeDown ? startOrExamine(places) : `run thsm doctor on ${places}`}`;
+  if (places.length === 0) return `${fault}: ${describeRemedy(cause, status.seenBy)}`;
+  // A host that has reported a silent service itself still lives.
+  const isReported = doctorCodes.some((one) => one === cause.cause);
+  const living = places.filter((one) => (isSilence ? isReported : !mayBeDown(one, status)));
+  if (living.length === 0) return `${fault}: ${startOrRun(places, command)}`;
+  return `${fault}: run ${command ?? "thsm doctor"} on ${nameHosts(living)}`;
 }
 
-export function startOrExamine(places: string): string {
-  return `start ${places} if ${places.includes(",") ? "they are" : "it is"} down, or else run thsm doctor there`;
+/** For hosts that give no sign of life. */
+export function startOrRun(places: readonly Place[], command?: string): string {
+  const count = new Set(places.map(({ name, host }) => host?.name ?? name)).size;
+  return `start ${nameHosts(places)} if ${count > 1 ? "they are" : "it is"} down, ${command ? `and run ${command}` : "or else run thsm doctor"} there`;
 }
 
 /** The first line of `thsm status`. A step that cannot wait follows the verdict directly. */
@@ -69,16 +78,17 @@ function rankFindings(status: ClusterStatus): Candidate[] {
   const candidates: Candidate[] = [];
   for (const { host, problems } of problemsOf(status.findings, status)) {
     for (const { findings } of problems) {
-      const [cause] = findings;
       for (const finding of findings) {
-        const tier = finding.isUrgent ? 0 : faultOf(finding).isSilence === true ? 1 : 2;
+        const tier = finding.isUrgent ? 0 : faultOf(finding).isSilence ? 1 : 2;
         // The takeover is quicker than the repair of the signer that has died.
         const row =
           needsTakeover(finding) && canSign(finding.machine)
             ? warningCodes.indexOf("daemon-away") - 0.5
             : warningCodes.indexOf(finding.code);
-        const rank = tier * warningCodes.length + row;
-        candidates.push({ finding, cause: cause ?? finding, host, rank });
+        // The warnings of a dead host do not explain each other.
+        const [first = finding] = findings;
+        const cause = host?.isDown && faultOf(first).isSilence ? finding : first;
+        candidates.push({ finding, cause, host, rank: tier * warningCodes.length + row });
       }
     }
   }
@@ -88,6 +98,24 @@ function rankFindings(status: ClusterStatus): Candidate[] {
 /** A machine chooses the causes of the findings that it reports, but cannot report this code. */
 function needsTakeover({ code, cause }: StatusFinding): boolean {
   return code === "zone-expiring" && cause === "no-active";
+}
+
+function locate({ cause, host }: Candidate, status: ClusterStatus): Place[] {
+  const member = memberOf(cause);
+  if (member !== undefined) return [{ name: member, host }];
+  const hosts = hostsOf(status);
+  return (cause.runOn ?? []).map((name) => ({
+    name,
+    host: hosts.find(({ residents }) => residents.some((one) => one.name === name)),
+  }));
+}
+
+function mayBeDown({ host }: Place, { seenBy }: ClusterStatus): boolean {
+  const residents = host?.residents ?? [];
+  if (residents.some(({ name, isUp }) => isUp === true || name === seenBy)) return false;
+  return residents.some(
+    ({ isUp, state }) => isUp === false || !["reporting", "unknown"].includes(state),
+  );
 }
 
 function describeFault(finding: StatusFinding): string {
@@ -107,19 +135,11 @@ function describeRemedy(finding: StatusFinding, viewer: string): string {
   return `run ${command} (${note})`;
 }
 
-function nameMember({ machine, node, server }: StatusFinding): string[] {
-  const name = machine ?? node ?? server;
-  return name === undefined ? [] : [name];
-}
-
-/** Only a report tells the name of a host. */
-function nameHosts(candidates: readonly Candidate[]): string {
-  const hosts = candidates.flatMap(({ host }) => host?.name ?? []);
-  const members = candidates.flatMap(({ host, cause }) => (host?.name ? [] : nameMember(cause)));
+function nameHosts(places: readonly Place[]): string {
+  const hosts = places.flatMap(({ host }) => host?.name ?? []);
+  const members = places.flatMap(({ name, host }) => (host?.name ? [] : name));
   const others =
-    members.length === 0
-      ? ""
-      : `the host${new Set(members).size > 1 ? "s" : ""} of ${list(members)}`;
+    members.length > 0 && `the host${new Set(members).size > 1 ? "s" : ""} of ${list(members)}`;
   return [list(hosts), others].filter(Boolean).join(", ");
 }
 

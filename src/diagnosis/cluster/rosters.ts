@@ -1,10 +1,5 @@
-/** @module What `thsm status` reports on the roster: nodes that have another one, pending changes, and keys that must move. Pure. */
+/** @module Compares a node's roster and `[keys]` with this host's. Pure. */
 import type { Cluster } from "../../identity/cluster.js";
-import { mayLogIn } from "../../identity/membership.js";
-import { holderNames } from "../../keys/dealing.js";
-import type { KeyRecord } from "../../keys/key-record.js";
-import { successionOf, whyNotAutomatic } from "../../keys/replacement.js";
-import { type RosterTracker, hasExpired, isRejected } from "../../keys/roster-tracker.js";
 import type { NodeHealthReport } from "../../streams/wire/beats.js";
 import { clusterDigest } from "../../streams/wire/cluster-digest.js";
 import type { StatusFinding } from "../findings.js";
@@ -40,41 +35,4 @@ function difference({ roster, rosters }: Cluster, report: NodeHealthReport): str
   return version > roster.version
     ? `reports roster ${version}, but this host has roster ${roster.version}: if this lasts, run ${join} here`
     : `has a roster ${version} that contradicts this host's: see docs/repair/incidents.md, “Two rosters”`;
-}
-
-export function notesOnProposals({ inForce, proposals }: RosterTracker): string[] {
-  if (inForce === undefined) return [];
-  const open = [...proposals.values()].filter(
-    (one) => !isRejected(inForce, one) && !hasExpired(one, Date.now()),
-  );
-  return open.map(({ operator, proposal, approvals }) => {
-    const needed = inForce.neededFor(inForce.preview(proposal));
-    return `operator ${operator} proposes roster ${inForce.version + 1}, which has ${approvals.size} of ${needed} approvals: thsm node approve shows it on each node`;
-  });
-}
-
-/** What follows the key's name in a warning. Undefined unless the roster has replaced one of its holders. */
-export function replacementText(cluster: Cluster, record: KeyRecord): string | undefined {
-  const replaced = holderNames(record.dealing)
-    .flatMap((name) => cluster.find("node", name) ?? [])
-    .filter(({ replacedBy }) => replacedBy !== undefined);
-  if (replaced.length === 0) return undefined;
-  const moves = replaced.map(
-    ({ name, replacedBy, loginUntil }) =>
-      `from ${name} to ${replacedBy}${loginUntil === undefined ? "" : ` before ${loginUntil}`}`,
-  );
-  const nodes = successionOf(cluster, record)?.nodes;
-  const reason =
-    nodes === undefined ? "its other nodes have changed too" : whyNotAutomatic(cluster, record);
-  const command = `thsm key redeal KEY${nodes === undefined ? "" : ` --nodes ${nodes.join()}`}`;
-  const lost = replaced.filter((one) => !mayLogIn(one, Date.now()));
-  const approvals = Math.min(
-    record.dealing.threshold,
-    holderNames(record.dealing).length - lost.length,
-  );
-  const advice =
-    reason === undefined
-      ? `A daemon does this once all new holders are up, ${approvals} holders have run thsm node approve, and every daemon of the token is unlocked (stayUnlocked in pkcs11d.toml). Otherwise run ${command} on a name server`
-      : `No daemon does this, because ${reason}. Run ${command}`;
-  return `: a share must still move ${moves.join(", and ")}. ${advice}`;
 }

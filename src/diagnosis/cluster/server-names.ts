@@ -2,7 +2,7 @@
 import type { ClusterInfo } from "@nats-io/jetstream";
 import { addressOf, type Greeting } from "../../streams/connection/greetings.js";
 
-const placeholder = /Server name unknown at this time \(peerID: \w+\)/;
+export const placeholder: RegExp = /Server name unknown at this time \(peerID: \w+\)/;
 
 /** Gives such a replica the name that another stream knows, or else the address of the only server that it can be. */
 export function nameReplicas(streams: readonly ClusterInfo[], greeted: readonly Greeting[]): void {
@@ -16,11 +16,6 @@ export function nameReplicas(streams: readonly ClusterInfo[], greeted: readonly 
     const replica = stream.replicas?.find(({ name }) => placeholder.test(name));
     if (replica !== undefined && only !== undefined && others.length === 0) replica.name = only;
   }
-}
-
-/** For a node's report of such a replica. */
-export function withoutPlaceholder(text: string): string {
-  return text.replace(new RegExp(`NATS server ${placeholder.source}`), "one NATS server");
 }
 
 function namesIn({ leader, replicas = [] }: ClusterInfo): string[] {

@@ -1,73 +1,64 @@
 /** @module Compares what several name servers report of one zone. Pure. */
 import { conflict, type CachedSet } from "../../dns/caches.js";
-import { groupKeys } from "../../util/key-groups.js";
-import { urgencyOf, wordsOf, worstOf, type ZoneCause } from "../zone-causes.js";
+import type { ReportedZone } from "../../streams/channels/machine-report.js";
+import { urgencyOf, worstOf, type ZoneCause } from "../zone-causes.js";
 import type { ZoneView } from "../zone-views.js";
+import { silentMs } from "./machines.js";
+import type { View } from "./view.js";
 import type { ZoneStatus } from "./zone-status.js";
 
-/** Whether two clients share a token, without which one cannot take over from the other. */
-export type Peers = (one: string, other: string) => boolean;
-
-interface Check {
-  readonly timeMs: number;
-  /** Absent if the report is overdue, or has no room for it. */
-  readonly view: ZoneView | undefined;
+/** A zone in the report of one name server. */
+export interface Check extends ZoneView {
+  readonly reported: ReportedZone;
+  readonly machine: string;
+  readonly checked: string;
+  readonly cause: ZoneCause | undefined;
 }
 
-/** `all` includes `own`. */
-export function compareSigners(own: Check, all: readonly Check[]): ZoneCause | undefined {
-  const { view: mine } = own;
-  if (mine === undefined || mine.role === "shadow" || mine.published.length === 0) return undefined;
+/** `all` includes `own`. `hiding` are the name servers whose reports may lack the zone. */
+export function compareSigners(
+  own: Check,
+  all: readonly Check[],
+  hiding: readonly string[],
+  { cluster, silences }: View,
+): ZoneCause | undefined {
+  if (own.cause === "no-report" || own.role === "shadow") return undefined;
+  // Without a common token, one signer cannot take over from another.
+  const isPeer = (name: string): boolean =>
+    cluster.tokensOf(name).some(({ clients }) => clients.includes(own.machine));
   // A rollover or a takeover can lie between two reports, so only views that held at the same time are compared.
-  const others = all.flatMap(({ view, timeMs }) =>
-    view &&
-    view !== mine &&
-    view.published.length > 0 &&
-    view.sinceMs <= own.timeMs &&
-    mine.sinceMs <= timeMs
-      ? view
-      : [],
+  const others = all.filter(
+    (one) =>
+      one !== own &&
+      one.cause !== "no-report" &&
+      one.published.length > 0 &&
+      one.sinceMs <= Date.parse(own.checked) &&
+      own.sinceMs <= Date.parse(one.checked),
   );
-  const peers = others.filter(({ role }) => role !== "shadow");
-  const differing = peers.filter((one) => conflict("", setsOf(mine), setsOf(one)));
-  const isAlone = others.length === all.length - 1 && peers.every(({ role }) => role !== "active");
-  return worstOf(
-    differing.some((one) => !follows(mine, one) && !follows(one, mine)) && "keys-differ",
-    mine.role === "standby" && isAlone && "no-active",
-    differing.some((one) => follows(mine, one)) && "standby-stale",
-    mine.rolls && peers.some(({ rolls }) => rolls) && "two-active",
-  );
-}
-
-/**
- * An active signer that has died leaves only its last report. One whose daemon is still heard has merely stopped reporting.
- */
-export function withDeadSigners(
-  zones: readonly ZoneStatus[],
-  isHeard: (machine: string) => boolean,
-  arePeers: Peers = () => true,
-): ZoneStatus[] {
-  const active = new Map(
-    groupKeys(zones, ({ zone, role }) => (role === "active" ? zone : undefined)),
-  );
-  const isOrphan = ({ zone, machine }: ZoneStatus): boolean => {
-    const peers = (active.get(zone) ?? []).filter((one) => arePeers(one.machine, machine));
-    return (
-      peers.length > 0 && peers.every((one) => one.cause === "no-report" && !isHeard(one.machine))
+  const active = all.filter(({ role, machine }) => role === "active" && isPeer(machine));
+  // A dead signer leaves only its last report. One whose daemon is still heard has merely stopped reporting.
+  const isOrphan =
+    own.role === "standby" &&
+    active.length > 0 &&
+    active.every(
+      ({ cause, machine }) =>
+        cause === "no-report" && (silences.get(machine) ?? Infinity) > silentMs,
     );
-  };
-  const cause = "no-active";
-  return zones
-    .map((one) => {
-      const isReady =
-        one.role === "standby" &&
-        one.cause !== "no-report" &&
-        urgencyOf(cause) < urgencyOf(one.cause);
-      return isReady && isOrphan(one)
-        ? Object.assign({}, one, { state: "expiring", cause, text: wordsOf(cause) } as const)
-        : one;
-    })
-    .toSorted((a, b) => urgencyOf(a.cause) - urgencyOf(b.cause));
+  if (own.published.length === 0) return isOrphan ? "no-active" : undefined;
+  // A signer whose report cannot show the zone may be its active one.
+  const isAlone =
+    own.role === "standby" &&
+    others.length === all.length - 1 &&
+    others.every(({ role }) => role !== "active") &&
+    hiding.filter(isPeer).every((name) => all.some(({ machine }) => machine === name));
+  const signers = others.filter(({ role }) => role !== "shadow");
+  const differing = signers.filter((one) => conflict("", setsOf(own), setsOf(one)));
+  return worstOf(
+    differing.some((one) => !follows(own, one) && !follows(one, own)) && "keys-differ",
+    (isOrphan || isAlone) && "no-active",
+    differing.some((one) => follows(own, one)) && "standby-stale",
+    own.rolls && signers.some(({ rolls }) => rolls) && "two-active",
+  );
 }
 
 function follows(one: ZoneView, other: ZoneView): boolean {

@@ -33,6 +33,8 @@ export interface HostWarning extends Wording {
   readonly part?: PartName;
   /** The NATS server that the host could not use. */
   readonly address?: string;
+  /** It repeats the state of the zones that have this cause. */
+  readonly zoneCause?: string;
 }
 
 /** A member or NATS server that is configured on this host. */
@@ -100,10 +102,16 @@ export class HostFacts {
     const { name, role, isJoined } = resident;
     const checked = new Set([...this.checked, ...this.residents.map((one) => one.name)]);
     const findingOf = (one: HostWarning): ReportedFinding => {
-      const { warning: code, code: cause, address = "" } = one;
+      const { warning: code, code: cause, address = "", zoneCause } = one;
       const full = oneLine(staysHere ? one.text : publicText(one, checked));
       const text = full.length > longestFinding ? `${full.slice(0, longestFinding - 1)}…` : full;
-      return { code, cause, text, ...(address !== "" && checked.has(address) && { address }) };
+      return {
+        code,
+        cause,
+        text,
+        ...(zoneCause && { zoneCause }),
+        ...(address !== "" && checked.has(address) && { address }),
+      };
     };
     const findings = new Map(warnings.map(findingOf).map((one) => [JSON.stringify(one), one]));
     // One odd finding must not make the whole report invalid.

@@ -1,6 +1,6 @@
 /** @module The checks that talk to NATS, or decode a node's files. Their arguments and results are plain data, so that they can run in another process. */
 import { statusWith, UnseenStatusError, type LocalStatusOptions } from "../cluster/status.js";
-import type { Standing } from "../cluster/health.js";
+import type { Standing } from "../cluster/types.js";
 import { asHsmError, describeError, isDenial, type HsmError } from "../../errors.js";
 import { tryLogins } from "./logins.js";
 import { listNodeShares } from "./node-shares.js";

@@ -22,6 +22,8 @@ export class ReportedFinding {
   @MayBeAbsent() @IsCode() readonly stream?: string;
   /** For `server-away` from a node: the name. */
   @MayBeAbsent() @IsText(260) readonly server?: string;
+  /** Hosts only: the finding repeats the state of the zones that have this cause. */
+  @MayBeAbsent() @IsCode() readonly zoneCause?: string | undefined;
   /** The NATS server that a host could not use. */
   @MayBeAbsent() @Matches(/^[!-~]{1,260}$/) readonly address?: string;
 }

@@ -14,9 +14,10 @@ import { needs, slow } from "../../support/needs.js";
 import { reportOnN1 } from "../../support/reports.js";
 import { isSlow } from "../../support/slow.js";
 import { procedure } from "../../support/steps.js";
-import { observeAgents } from "../../../src/diagnosis/cluster/agents.js";
+import { checkAgents, observeAgents } from "../../../src/diagnosis/cluster/agents.js";
 import type { ClusterStatus } from "../../../src/diagnosis/index.js";
 import { messageHeaders } from "../../../src/streams/connection/headers.js";
+import { View } from "../../../src/diagnosis/cluster/view.js";
 
 const nodes = ["n1", "n2", "n3"];
 const storage = 32 << 20;
@@ -30,12 +31,11 @@ for (const binary of all) {
     const site = new AgentCluster({ servers: 3, binary, storage: storage / 4 });
     const step = procedure();
     const findings = async (): Promise<string[]> => {
-      const found = await observeAgents(
-        site.cluster,
-        await site.connect("op"),
-        await greetings(site.cluster.servers, 30_000),
+      const greeted = await greetings(site.cluster.servers, 30_000);
+      const agents = await observeAgents(site.cluster, await site.connect("op"), greeted);
+      return checkAgents(new View(site.cluster, { greetings: greeted, agents })).map(
+        ({ code, text }) => `${code} ${/server (s\d)/.exec(text)?.[1]}`,
       );
-      return found.findings.map(({ code, text }) => `${code} ${/server (s\d)/.exec(text)?.[1]}`);
     };
     after(() => site.close());
 

@@ -16,7 +16,6 @@ import {
   type ArchiveRun,
   type AuditReport,
 } from "../../../src/audit/index.js";
-import { findingsOfArchives } from "../../../src/diagnosis/cluster/archives.js";
 import { lockDirectory } from "../../../src/identity/process-lock.js";
 import { signClusterEvent } from "../../../src/streams/wire/cluster-events.js";
 import type { SignedMessage } from "../../../src/streams/wire/envelope.js";
@@ -35,6 +34,9 @@ import { messageHeaders } from "../../../src/streams/connection/headers.js";
 import { startRig, type Rig } from "./rig.js";
 import { waitForSlowNodes } from "../../support/patient-clients.js";
 import { replacements } from "../../support/replace.js";
+import { readArchives } from "../../../src/diagnosis/cluster/observe.js";
+import { archiveRules } from "../../../src/diagnosis/cluster/rules/archives.js";
+import { findInKeys } from "../../diagnosis/view-fixture.js";
 
 const textOf = (report: AuditReport | undefined): string =>
   (report?.findings ?? []).map(({ code, text }) => `${code} ${text}`).join("\n");
@@ -49,10 +51,14 @@ describe("thsm audit archive", function () {
     runArchive({ configFile: rig.auditorFile, ...options });
   const now = (): Promise<ArchiveRun> => archive({ isForced: true });
   const receipts = (): Promise<Receipts> => new Receipts(rig.cluster, rig.reader).update();
-  const warnings = async (days: number): Promise<string> =>
-    (await findingsOfArchives(rig.cluster, rig.reader, Date.now() + days * dayMs))
-      .map(({ text }) => text)
-      .join();
+  async function warnings(days: number): Promise<string> {
+    const archives = await readArchives({ cluster: rig.cluster, name: "aud" }, rig.reader, rig.dir);
+    const { findings } = findInKeys(archiveRules, rig.cluster, [], {
+      archives,
+      nowMs: Date.now() + days * dayMs,
+    });
+    return findings.map(({ text }) => text).join();
+  }
 
   async function admit(message: SignedMessage): Promise<SignedMessage | undefined> {
     const handed = { data: message.payload, headers: messageHeaders(message) } as Msg;

@@ -3,7 +3,6 @@ import { readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
 import type { KeyInfo } from "../../../src/client/index.js";
-import { findingsOfJointKeys } from "../../../src/diagnosis/cluster/joint-keys.js";
 import { readKeys } from "../../../src/diagnosis/cluster/key-state.js";
 import { exposuresOf } from "../../../src/keys/exposure.js";
 import type { KeyRecord } from "../../../src/keys/key-record.js";
@@ -15,6 +14,8 @@ import { run } from "../../support/run.js";
 import { until } from "../../support/until.js";
 import { configOf, shownAt, startServing } from "../../support/new-nodes.js";
 import { clusterStatus } from "../../../src/diagnosis/index.js";
+import { keyRules } from "../../../src/diagnosis/cluster/rules/keys.js";
+import { clusterOf, findInKeys } from "../../diagnosis/view-fixture.js";
 
 describe("the thsm commands for keys that the nodes generate and reshare", function () {
   this.timeout(300_000);
@@ -183,7 +184,7 @@ describe("the thsm commands for keys that the nodes generate and reshare", funct
       dealing: { ...record.dealing, ...fields },
     });
     const { proofs } = record.dealing;
-    const findings = findingsOfJointKeys([
+    const { findings } = findInKeys(keyRules, clusterOf(), [
       changed("silent", { confirmed: new Set([1, 3]) }),
       ...Array.from({ length: 1000 }, () => changed(keyId, { proofs: new Map(proofs) })),
       changed("false", { proofs: new Map(proofs).set(2, proofs.get(1) ?? "") }),

@@ -4,10 +4,11 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "no
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { expect } from "chai";
-import { healthOf, withVerdict } from "../../../src/diagnosis/cluster/health.js";
 import { faults, warningCodes } from "../../../src/diagnosis/faults.js";
 import { statusMetrics } from "../../../src/reports/metrics-file.js";
 import { queried } from "../../monitoring/metrics.js";
+import { judge } from "../../../src/diagnosis/cluster/judge.js";
+import { viewOf } from "../../diagnosis/view-fixture.js";
 
 const file = resolve("packaging/monitoring/alerts.yml");
 
@@ -434,11 +435,11 @@ describe("the alerts for Prometheus", function () {
     ]);
   });
 
-  const health = healthOf({ nodes: [], greetings: [], isConnected: true });
+  const health = judge(viewOf()).standing;
   for (const [what, standing, pages] of [
     [
       "page if the name server reports a fault",
-      withVerdict(health, "unknown", "ns1: knot-fault"),
+      { ...health, signing: "unknown" },
       ["ThsmStatusFails"],
     ],
     ["page if the status file is missing", undefined, ["ThsmStatusStale"]],

@@ -242,7 +242,7 @@ describe("thsm status", function () {
     ]) {
       await withServerConf(
         (conf) => conf.replace(subject, '"none"'),
-        () => comesTo("fails permission-denied", [client]),
+        () => comesTo("fails permission-denied no-signing", [client]),
       );
     }
     expect(await counts()).to.deep.equal(before);
@@ -252,13 +252,13 @@ describe("thsm status", function () {
     await asAdministrator(async ({ streams, consumers }) => {
       const { max_msg_size } = (await streams.info("THSM_REQ")).config;
       await streams.update("THSM_REQ", { max_msg_size: 500 });
-      await andThen(comesTo("fails stream-misconfigured"), () =>
+      await andThen(comesTo("fails stream-misconfigured no-signing"), () =>
         streams.update("THSM_REQ", { max_msg_size }),
       );
       const { config, state } = await streams.info("THSM_AUDIT");
       await streams.update("THSM_AUDIT", { max_bytes: state.bytes + 1000 });
       const full = comesTo("fails stream-full", [client]).then(() =>
-        comesTo("fails stream-filling stream-full", [operator]),
+        comesTo("fails stream-full stream-filling", [operator]),
       );
       await andThen(full, () => streams.update("THSM_AUDIT", { max_bytes: config.max_bytes }));
       await consumers.delete("THSM_DEAL", "node-n3");

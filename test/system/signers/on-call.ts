@@ -2,7 +2,6 @@
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { readMachine } from "../../../src/diagnosis/cluster/viewer.js";
-import { zonesOf } from "../../../src/diagnosis/cluster/zones.js";
 import { HostFacts } from "../../../src/diagnosis/host/facts.js";
 import type { ZoneStatus } from "../../../src/diagnosis/index.js";
 import { publishOwnReport } from "../../../src/diagnosis/jobs/publish.js";
@@ -11,6 +10,8 @@ import type { MachineReport } from "../../../src/streams/channels/machine-report
 import type { TestCluster } from "../../support/dev-cluster.js";
 import { Pager } from "../../support/pager.js";
 import type { Reference } from "./reference.js";
+import { View } from "../../../src/diagnosis/cluster/view.js";
+import { listZones } from "../../../src/diagnosis/cluster/zones.js";
 
 const program = fileURLToPath(new URL("zone-check.js", import.meta.url));
 
@@ -55,7 +56,8 @@ export class OnCall {
     }
     const nowMs = 1000 * clock.now;
     for (const report of all) Object.assign(report, { time: new Date(nowMs).toISOString() });
-    return zonesOf({ all, own: [], nowMs }, []);
+    const { cluster } = await readMachine(`${this.#cluster.dir}/client/client.toml`);
+    return listZones(new View(cluster, { reports: all, nowMs }));
   }
 
   /** The test passes days in seconds, so no alert could outwait its delay. No state that pages may occur at all. */

@@ -264,7 +264,8 @@ function reportFaults(run: DoctorRun, entries: readonly Entry[]): void {
     const code = state === "unknown" ? "UNCHECKED" : watched.isKnot ? "KNOT_ZONE" : "ZONE";
     const fix = fixOf(cause, first);
     // A report has the zones' states too, so it needs only the urgent findings.
-    if (state === "failing" || state === "expiring") run.report(code, text, fix);
+    if (state === "failing" || state === "expiring")
+      run.add({ code, ...text, fix, zoneCause: cause });
     else if (!run.isLight) run.reportRisk(code, text, fix);
   }
 }
