@@ -34,7 +34,7 @@ const layers = {
   client: member,
   audit: member,
   "pkcs11-bridge": `${base} dns ceremony client/index.js`,
-  diagnosis: tools,
+  diagnosis: `${tools} node/config.js pkcs11-bridge/config.js pkcs11-bridge/check.js pkcs11-bridge/ckr.js pkcs11-bridge/rpc`,
   reports: tools,
   procedures: `${tools} reports node/index.js`,
   cli: `${formats} streams approvals custodians deployment knot diagnosis reports procedures client/index.js audit/index.js`,
@@ -98,6 +98,13 @@ const restrictions = {
     { regex: "^\\.\\./[^.]", message: "the vault imports nothing else of the node" },
   ],
   node: noShares,
+  diagnosis: [
+    {
+      group: ["**/process/{users,service-user}.js"],
+      importNames: ["asOwner", "asUserFor"],
+      message: "a check runs in a process of its user: use jobs/run-job.ts",
+    },
+  ],
   identity: [noNats],
   approvals: [noNats],
   ceremony: [noNats],

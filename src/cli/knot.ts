@@ -150,9 +150,10 @@ async function takeOver(options: GlobalOptions, flags: TakeoverFlags): Promise<v
 
 /** Another process becomes the client's user, because this one must still become Knot's. */
 async function tokenKeys(options: GlobalOptions): Promise<TokenKey[]> {
+  const { readTokenKeys } = await import("../diagnosis/jobs/jobs.js");
   const { runJob } = await import("../diagnosis/jobs/run-job.js");
   const configFile = chosenConfig(options);
-  return await runJob(actingUser(configFile), "tokenKeys", { configFile });
+  return await runJob(actingUser(configFile), readTokenKeys, configFile);
 }
 
 function linesOf({ outcome, zones, adopted, obstacles }: TakeoverResult): string[] {

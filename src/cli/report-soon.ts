@@ -3,7 +3,7 @@ import { uptime } from "node:os";
 import { reportTimer } from "../deployment/layouts.js";
 import type { WarningCode } from "../diagnosis/findings.js";
 import type { Publication } from "../diagnosis/host-report.js";
-import { runProgram } from "../diagnosis/host/services/programs.js";
+import { runProgram } from "../process/run-program.js";
 import { findProgram } from "../process/find-program.js";
 
 /** These do not affect signing yet, and may last for weeks. */

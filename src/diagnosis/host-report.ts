@@ -1,6 +1,7 @@
 /** @module Checks this host, and publishes a report for each member and server on it. */
 import type { MachineReport } from "../streams/channels/machine-report.js";
 import { examine } from "./host/examine.js";
+import { publishOwnReport } from "./jobs/publish.js";
 import { runJob } from "./jobs/run-job.js";
 
 export interface Publication {
@@ -21,7 +22,12 @@ export async function reportHost(
     const found = run.facts.reportOf(resident, isCarrier && !mayBeOffline ? run.warnings : []);
     const report = Object.assign(found, mayBeOffline && { mayBeOffline, hasOnlyKeys: true });
     try {
-      await runJob(resident.owner, "publish", { configFile: resident.configFile, report });
+      await runJob(
+        resident.owner,
+        publishOwnReport,
+        { configFile: resident.configFile, report },
+        run,
+      );
       publications.push({ report });
     } catch (error) {
       publications.push({ report, error });

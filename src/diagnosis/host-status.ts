@@ -11,6 +11,7 @@ import type { ClusterStatus } from "./cluster/types.js";
 import { hostWarnings } from "./faults.js";
 import { examine } from "./host/examine.js";
 import { HostFacts } from "./host/facts.js";
+import { readStatus } from "./jobs/jobs.js";
 import { runJob } from "./jobs/run-job.js";
 import { ownOperator } from "../deployment/find-workstation.js";
 
@@ -84,5 +85,5 @@ export async function statusOnHost(
   isQuick: boolean,
 ): Promise<ClusterStatus> {
   const isOwnPartial = process.geteuid?.() !== 0 || installedRoleOf(configFile) === undefined;
-  return await runJob(userFor(configFile), "status", { configFile, own, isOwnPartial, isQuick });
+  return await runJob(userFor(configFile), readStatus, { configFile, own, isOwnPartial, isQuick });
 }

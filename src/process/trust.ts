@@ -7,7 +7,7 @@
  */
 import { lstatSync, readlinkSync, type Stats } from "node:fs";
 import { dirname, isAbsolute, join } from "node:path";
-import { isServiceUser, membersOf, userWith, type Owner } from "./users.js";
+import { isImpersonating, isServiceUser, membersOf, userWith, type Owner } from "./users.js";
 
 /** Stands for every user, in a list of uids. */
 export const anybody = -1;
@@ -24,8 +24,14 @@ export interface ResolvedPath {
   readonly linkControllers: readonly number[];
 }
 
+/** Whether this is root, or the user who has started the command. A user as whom root acts is not. */
 export function isTrusted(uid: number): boolean {
-  return uid === 0 || uid === process.getuid?.();
+  return uid === 0 || (uid === process.getuid?.() && !isImpersonating());
+}
+
+/** Leaves out the user whose rights this process has, who gains nothing by directing it. */
+export function othersAmong(uids: readonly number[]): number[] {
+  return uids.filter((uid) => uid !== process.geteuid?.());
 }
 
 /** Whether one of these users may be a service. */

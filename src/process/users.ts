@@ -1,4 +1,4 @@
-/** @module The Unix user that a program runs as. Root makes each check as that user, with that user's groups. */
+/** @module The Unix user that a program runs as. Root can act as that user, with that user's groups. */
 import { existsSync, readFileSync } from "node:fs";
 import { concealAgain } from "./conceal.js";
 
@@ -13,11 +13,6 @@ export interface Owner {
   readonly name: string;
   /** True for an untrusted user who can modify the configuration, and therefore controls the paths in it. */
   readonly isAuthor?: boolean;
-}
-
-/** Returns the user that a package created, if the configuration is where that package expects it. */
-export function packagedUser(name: string, configFile: string, folder: string): Owner | undefined {
-  return configFile.startsWith(`${folder}/`) ? userNamed(name) : undefined;
 }
 
 export function userWith(uid: number, gid: number): Owner {
@@ -45,7 +40,7 @@ export function currentUser(): Owner {
   return userWith(process.geteuid?.() ?? 0, process.getegid?.() ?? 0);
 }
 
-/** Whether `asOwner` can act with this user's rights. */
+/** Whether this process can act with this user's rights. */
 export function canBecome({ uid }: Owner): boolean {
   return process.getuid?.() === 0 || process.geteuid?.() === uid;
 }
@@ -124,7 +119,7 @@ export function becomeUser({ uid, gid, groups }: Owner): void {
 
 /** The part of root's environment that a process of another user may see. */
 export function harmlessEnvironment(): NodeJS.ProcessEnv {
-  const harmless = /^(PATH|LANG|LC_\w+|TZ|THSM_(ARITHMETIC|PKCS11_\w+))$/;
+  const harmless = /^(PATH|LANG|LC_\w+|TZ|THSM_(ARITHMETIC|NATS_SERVER|PKCS11_\w+))$/;
   return Object.fromEntries(Object.entries(process.env).filter(([name]) => harmless.test(name)));
 }
 

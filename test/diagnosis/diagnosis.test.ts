@@ -67,8 +67,8 @@ describe("the diagnostic output of the thsm commands", () => {
     const lines = [line(3_600_000, "old (ERR_EXPIRED)"), line(2, policy), "{", line(1, policy)];
     const round = new DoctorRun();
     noteProblems(round, "thsm-pkcs11d", eventsOf(lines, 0));
-    expect(round.logged).to.have.length(1);
-    expect(round.logged[0]).to.include(policy).and.include("thsm key show");
+    expect(round.facts.logged).to.have.length(1);
+    expect(round.facts.logged[0]).to.include(policy).and.include("thsm key show");
   });
 
   it("does not mention a failed signing round, because the client retries the round", () => {
@@ -76,7 +76,7 @@ describe("the diagnostic output of the thsm commands", () => {
       const doctor = new DoctorRun();
       const line = JSON.stringify({ level: 40, time: new Date(), event: "node-refused", code });
       noteProblems(doctor, "thsm-pkcs11d", eventsOf([line], 0));
-      return doctor.logged;
+      return doctor.facts.logged;
     };
     expect(noted("ERR_ROUND_FAILED")).to.deep.equal([]);
     expect(noted("ERR_EXPIRED")).to.have.length(1);
@@ -88,7 +88,7 @@ describe("the diagnostic output of the thsm commands", () => {
     const counts = [[failed], [failed, passed], [failed, passed, failed]].map((lines) => {
       const doctor = new DoctorRun();
       noteProblems(doctor, "thsm-node", eventsOf(lines, 0));
-      return doctor.logged.length;
+      return doctor.facts.logged.length;
     });
     expect(counts).to.deep.equal([1, 0, 1]);
   });

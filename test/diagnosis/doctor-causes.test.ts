@@ -5,61 +5,43 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { privateKeysOf } from "../../src/diagnosis/host/zones/knot-zones.js";
 import { checkStore } from "../../src/diagnosis/host/nats/nats-store.js";
-import {
-  explainPath,
-  hostsEntries,
-  type PathFacts,
-} from "../../src/diagnosis/host/nats/network.js";
-import { currentUser } from "../../src/process/users.js";
+import { explainAbsence, reportRefusal } from "../../src/diagnosis/host/nats/servers.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
+import { explainFailure } from "../../src/streams/connection/connect-failure.js";
 import { keptStreams } from "../../src/streams/wire/subjects.js";
-import { reportHalted, reportWarnings } from "../../src/diagnosis/host/cluster-view.js";
+import { reportWarnings } from "../../src/diagnosis/host/cluster-view.js";
 
 describe("thsm doctor's explanation of an unreachable NATS server", () => {
-  function explain(facts: Partial<PathFacts>): string {
-    const { text, command } = explainPath(
-      {
-        server: "tls://nats.example.net:4222",
-        stage: "silent",
-        addresses: ["192.0.2.7"],
-        inHosts: ["192.0.2.7"],
-        inDns: [],
-        connected: [],
-        route: { text: "192.0.2.7 dev eth0 src 192.0.2.1", exists: true },
-        ...facts,
-      },
-      "unreachable",
-      { code: "SERVER_AWAY", text: "refused", command: "start it" },
-    );
-    return `${text} → ${command}`;
+  async function explain(host: string, error: string): Promise<string> {
+    const { kind: failure, cause: absence } = explainFailure(new Error(error));
+    const { text, fix } = await explainAbsence({ server: `tls://${host}:4222`, absence, failure });
+    return `${text} → ${fix}`;
   }
 
-  it("reads a host name's addresses from /etc/hosts, ignoring comments and longer host names", () => {
-    const hosts =
-      "192.0.2.7\tother NATS.example.net # old\n#192.0.2.8 nats.example.net\n192.0.2.9 nats.example.net.au\n::1 nats.example.net";
-    expect(hostsEntries(hosts, "nats.example.net")).to.deep.equal(["192.0.2.7", "::1"]);
+  it("shows the address that the name has here, and warns of a restart while that may be wrong", async () => {
+    expect(await explain("localhost", "timeout"))
+      .to.match(/resolves to (127\.0\.0\.1|::1) here/)
+      .and.include("before you restart");
+    expect(await explain("192.0.2.7", "timeout")).to.not.include("resolves");
   });
 
-  it("blames /etc/hosts if the running service or DNS knows another address", () => {
-    const cure = /→ \$\{EDITOR:-vi\} \/etc\/hosts +# give nats.example.net the address 192.0.2.9$/;
-    expect(explain({ connected: ["192.0.2.9"] }))
-      .to.match(cure)
-      .and.include("resolves to 192.0.2.7 (/etc/hosts)")
-      .and.include("do not restart");
-    expect(explain({ inDns: ["192.0.2.9"] })).to.match(cure);
-    expect(explain({ inDns: ["192.0.2.7"], connected: ["192.0.2.7"] })).to.not.include("EDITOR");
+  it("starts with commands for this machine if the server's host may be down, or has no route", async () => {
+    for (const error of ["timeout", "connect ENETUNREACH"])
+      expect(await explain("192.0.2.7", error)).to.include("→ ip route get 192.0.2.7; ping");
+    expect(await explain("192.0.2.7", "ECONNREFUSED")).to.match(
+      /→ systemctl start .*# on 192.0.2.7$/,
+    );
   });
 
-  it("reports that there is no network route to the server", () => {
-    const route = { text: "Network is unreachable", exists: false };
-    expect(explain({ route })).to.include("no route to 192.0.2.7");
-  });
-
-  it("suspects the MTU only if the connection stalls after the greeting", () => {
-    expect(explain({ stage: "stalled" })).to.include("ip link set eth0 mtu");
-    for (const stage of ["silent", "mute", "refused"] as const)
-      expect(explain({ stage })).to.not.match(/mtu/i);
-    expect(explain({ stage: "refused" })).to.match(/^refused; .* → start it$/);
+  it("suspects the MTU only if the connection stalls after the greeting", async () => {
+    const commandAfter = (error: string): string => {
+      const run = new DoctorRun();
+      reportRefusal(run, "n1", "tls://192.0.2.7:4222", explainFailure(new Error(error)));
+      return run.findings[0]!.command;
+    };
+    expect(commandAfter("timeout")).to.include("MTU");
+    expect(commandAfter("Authorization Violation")).to.not.include("MTU");
+    expect(await explain("192.0.2.7", "timeout")).to.not.include("MTU");
   });
 });
 
@@ -85,7 +67,7 @@ describe("thsm doctor's check of a NATS server's storage directory", () => {
       for (const folder of folders)
         await mkdir(join(store, "jetstream/THSM/streams", folder), { recursive: true });
       const round = new DoctorRun();
-      await checkStore(round, currentUser(), store, text, "restart");
+      await checkStore(round, store, text);
       return round.findings.map((one) => `${one.code} ${one.text} → ${one.command}`);
     } finally {
       await rm(store, { recursive: true });
@@ -94,7 +76,7 @@ describe("thsm doctor's check of a NATS server's storage directory", () => {
 
   it("distinguishes the cluster's store from an empty, an incomplete and a foreign one", async () => {
     expect(await look([...keptStreams, "THSM_DEAL/obs/node-n1"])).to.deep.equal([]);
-    expect((await look([])).join()).to.match(/^STREAM_MISSING .* has none of .* → findmnt /);
+    expect((await look([])).join()).to.match(/^STREAM_MISSING .* lacks the streams .* → findmnt /);
     const others = keptStreams.filter((name) => name !== "THSM_KEY");
     expect((await look(others)).join()).to.include("lacks the streams THSM_KEY.");
     expect((await look([...keptStreams, "THSM_DEAL/obs/node-x"])).join()).to.include(
@@ -109,12 +91,20 @@ describe("thsm doctor's check of a NATS server's storage directory", () => {
   it("advises bringing back the old store, not creating new streams, if a node has seen the streams before", () => {
     for (const missing of [["THSM_REQ"], keptStreams]) {
       const round = new DoctorRun();
-      reportWarnings(round, { findings: [{ code: "stream-missing", text: "", streams: missing }] });
-      reportHalted(round, "n1", "THSM_REQ no longer exists");
-      const [finding, ...more] = round.findings;
-      expect(more).to.deep.equal([]);
-      expect(finding?.text).to.match(/^streams are missing.*mount or put back the original store/);
-      expect(finding?.command).to.not.include("provision");
+      reportWarnings(round, {
+        findings: [
+          { code: "stream-missing", text: "", streams: missing },
+          { code: "node-halted", node: "n1", text: "THSM_REQ no longer exists" },
+        ],
+      });
+      expect(round.findings.map(({ code }) => code)).to.deep.equal([
+        "STREAM_MISSING",
+        "NODE_REFUSES",
+      ]);
+      for (const { text, command } of round.findings) {
+        expect(text).to.match(/mount or put back the original store/i);
+        expect(command).to.not.include("provision");
+      }
     }
   });
 });

@@ -1,16 +1,15 @@
 /** @module The doctor runs as root, and must not lend root's rights to the users whose files and processes it reads. */
-import { spawn, type ChildProcess, type SpawnOptions } from "node:child_process";
+import { execFileSync, spawn, type ChildProcess, type SpawnOptions } from "node:child_process";
 import { once } from "node:events";
 import * as fs from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect } from "chai";
-import { knotOf } from "../../src/diagnosis/host/token/applications.js";
-import { edit, commandOf } from "../../src/diagnosis/host/fix-commands.js";
+import { examineKnot } from "../../src/diagnosis/host/signers.js";
 import { examine, type DoctorOptions } from "../../src/diagnosis/host/examine.js";
 import { asOwner, userNamed, userWith } from "../../src/process/users.js";
-import { runProgram } from "../../src/diagnosis/host/services/programs.js";
+import { runProgram } from "../../src/process/run-program.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { readLog } from "../../src/diagnosis/host/services/service-log.js";
 import { need, root as asRoot, skipWithout } from "../support/needs.js";
@@ -28,11 +27,14 @@ describe("thsm doctor's advice", () => {
     expect(remedy(name)).to.include("thsm node reject").and.not.include("approve");
   });
 
-  it("never copies a command from an error message, but builds the command itself with the path quoted", () => {
+  it("never copies a command from an error message, but builds the command itself with the path quoted", async () => {
     const round = new DoctorRun();
-    round.reportError("DAEMON", "the server says no; run: echo chosen", "thsm status");
-    round.reportError("DAEMON", "the server says so; run: chmod 600 /absent/file", "thsm status");
-    round.reportError("DAEMON", wrongMode("/absent/a;b", "has mode 644", "600"), "thsm status");
+    for (const error of [
+      new Error("the server says no; run: echo chosen"),
+      new Error("the server says so; run: chmod 600 /absent/file"),
+      wrongMode("/absent/a;b", "has mode 644", "600"),
+    ])
+      await round.attempt("DAEMON", "thsm status", () => Promise.reject(error));
     expect(round.findings.map(({ command }) => command)).to.deep.equal([
       "thsm status",
       "thsm status",
@@ -108,12 +110,12 @@ describe("thsm doctor, run on a host with untrusted users,", function () {
     expect(out).to.include("PATH=").and.not.include("ROOT_SECRET");
   });
 
-  it("loads no library that another user names or can replace", async () => {
+  it("loads no library that another user can replace", async () => {
     const [ours, theirs] = [put("thsm.so", "text"), put("theirs/thsm.so", "text", nobody)];
     const module = putModuleConfig(".", 0);
-    const xml = `<Repository name="a"><Module>${ours}</Module></Repository> libthsm-pkcs11`;
+    const xml = `<Repository name="a"><Module>${put("theirs/libthsm-pkcs11.so", "", nobody)}</Module></Repository>`;
     const files = [
-      put("theirs/knot.conf", knotText("pin-value=1", ours), nobody),
+      put("theirs/knot.conf", knotText("pin-value=1", theirs), nobody),
       put("theirs/conf.xml", xml, nobody),
       put("knot.conf", knotText("pin-value=1", theirs)),
     ];
@@ -135,13 +137,41 @@ describe("thsm doctor, run on a host with untrusted users,", function () {
     const { uid, gid } = knot!;
     const conf = put("knot.conf", `include: ${put("part", "server:\n  user: root\n", uid)}\n`);
     await start(["--config", conf], { argv0: "knotd", uid, gid });
-    expect((await knotOf(new DoctorRun(), conf, undefined))?.user.uid).to.equal(uid);
+    const found = await examineKnot(
+      new DoctorRun(),
+      [conf],
+      { saved: new Map(), settings: {} },
+      {},
+    );
+    expect(found?.user.uid).to.equal(uid);
   });
 
-  it("suggests editing a user's file as that user", () => {
-    expect(commandOf(edit(put("theirs/a.toml", "", nobody)))).to.equal(
-      `runuser --pty -u nobody -- \${EDITOR:-vi} ${at("theirs/a.toml")}`,
+  it("suggests editing a user's file as that user", async () => {
+    expect(await report([put("theirs/operator.toml", "", nobody)])).to.include(
+      `→ runuser --pty -u nobody -- \${EDITOR:-vi} ${at("theirs/operator.toml")}`,
     );
+  });
+
+  it("checks the other services if a user kills the process that checks its own", async () => {
+    const pipe = at("theirs/operator.toml");
+    execFileSync("mkfifo", ["-m", "666", pipe]);
+    fs.chmodSync(pipe, 0o644);
+    const looking = report([pipe, putNode("node", 0)]);
+    // The open returns once the check reads the pipe.
+    await using writer = await fs.promises.open(pipe, "w");
+    const ours = fs
+      .readFileSync(`/proc/self/task/${process.pid}/children`, "utf8")
+      .trim()
+      .split(" ");
+    const statusOf = (pid: string): string => fs.readFileSync(`/proc/${pid}/status`, "utf8");
+    const readers = ours.filter((pid) => /^Uid:(\t65534){4}$/m.test(statusOf(pid)));
+    expect(readers, `with descriptor ${writer.fd} open`).to.have.length(1);
+    // Only root has access to the memory of a process that cannot dump core.
+    expect(fs.statSync(`/proc/${readers[0]}/mem`).uid).to.equal(0);
+    process.kill(Number(readers[0]), "SIGKILL");
+    expect(await looking)
+      .to.match(/^UNCHECKED could not check \S+operator\.toml/m)
+      .and.include("node n1 is not running");
   });
 
   it("never runs thsm status as root on a configuration that another user can modify", async () => {
@@ -169,15 +199,15 @@ describe("thsm doctor, run on a host with untrusted users,", function () {
     const secret = put("secret", "12345678", 0, 0o600);
     const conf = put("theirs/knot.conf", knotText(`pin-source=${secret}`), nobody);
     const text = await report([conf, putModuleConfig(".", 0)]);
-    expect(text).to.match(/nobody cannot read \S+secret, .* → namei -l /);
+    expect(text).to.match(/nobody lacks access to \S+secret, .* → namei -l /);
   });
 
   it("does not read root's file through a user's link", async () => {
-    put("closed", 'jetstream {\nstore_dir: "confidential"\n}\n', 0, 0o600);
-    fs.symlinkSync(at("closed"), at("theirs/server.conf"));
+    put("closed", "confidential = 1\n", 0, 0o600);
+    fs.symlinkSync(at("closed"), at("theirs/agent.toml"));
     const text = await report([at("theirs")]);
     expect(text)
-      .to.match(/nobody cannot read .* → namei -l /)
+      .to.match(/nobody lacks access to .* → namei -l /)
       .and.not.include("confidential");
   });
 
@@ -204,7 +234,7 @@ describe("thsm doctor, run on a host with untrusted users,", function () {
     const conf = putNode("node", 0);
     const pid = await start(["--config", conf], { argv0: "thsm-node", uid: nobody, gid: nobody });
     const text = await report([conf]);
-    expect(text).to.include(`ignored process ${pid}`).and.not.include("chown");
+    expect(text).to.not.include(`process ${pid}`).and.not.include("chown");
     expect(text).to.include("node n1 is not running");
   });
 
@@ -214,7 +244,7 @@ describe("thsm doctor, run on a host with untrusted users,", function () {
     put("theirs/data/journal", "");
     fs.chownSync(at("theirs/data"), nobody, nobody);
     const text = await report([conf]);
-    expect(text).to.include(`→ chown -R nobody ${at("theirs/data")}`);
+    expect(text).to.include(`→ chown -hR nobody ${at("theirs/data")}`);
     expect(text).not.to.match(/chown root|is not running/);
   });
 
@@ -233,9 +263,10 @@ describe("thsm doctor, run on a host with untrusted users,", function () {
       const text = await report([putNode("theirs", nobody, login, data)]);
       const changes = text
         .split("\n")
-        .filter((line) => /→ .*\b(chown|chmod|chgrp|install|cp) /.test(line));
-      expect(changes.filter((line) => !line.includes("cluster.toml"))).to.deep.equal([]);
-      expect(text).to.include("nobody can choose this path");
+        .filter((line) => /→ .*\b(chown|chmod|chgrp|install|cp|sh) /.test(line))
+        .filter((line) => !line.includes("→ runuser -u nobody -- "));
+      expect(changes).to.deep.equal([]);
+      expect(text).to.include("check who can choose this path");
     }
   });
 

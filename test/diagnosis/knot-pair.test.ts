@@ -10,7 +10,6 @@ import { checkPair } from "../../src/diagnosis/host/zones/knot-pair.js";
 import { pairCauses, type PairCause } from "../../src/knot/problems.js";
 import { lockWatchFile, writeReport, type Trouble } from "../../src/knot/report.js";
 import { directoryIn } from "../../src/knot/setup.js";
-import { currentUser } from "../../src/process/users.js";
 import { hourMs } from "../../src/util/durations.js";
 
 describe("the findings that other machines get from one of two signers", () => {
@@ -31,7 +30,7 @@ describe("the findings that other machines get from one of two signers", () => {
     ];
     await writeReport(directoryIn(storage), { timeMs, stamp: "", zones, problems: [], troubles });
     const settings = { section: () => ({ has: () => true }), get: () => storage };
-    const knot = { settings, user: currentUser(), running: {} } as unknown as Knot;
+    const knot = { settings, isRunning: true } as unknown as Knot;
     await checkPair(run.of("signer"), knot);
     return run.warnings.map((one) => `${one.warning} ${publicText(one, run.facts.checked)}`);
   }

@@ -3,7 +3,7 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { knotOf } from "../../src/diagnosis/host/token/applications.js";
+import { checkOwnKnot } from "./own-knot.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { isExecutable, tools } from "../../src/process/find-program.js";
 import { need, needs } from "../support/needs.js";
@@ -35,7 +35,7 @@ needs(fromPath).describe("a Knot policy that deletes keys without a trash-delay"
       await writeFile(join(dir, "knotc"), '#!/bin/sh\ncat "$2"\n', { mode: 0o755 });
       await writeFile(join(dir, "knot.conf"), exported, { mode: 0o600 });
       process.env["PATH"] = `${dir}:${path}`;
-      await knotOf(run.of("signer"), join(dir, "knot.conf"), undefined);
+      await checkOwnKnot(run.of("signer"), join(dir, "knot.conf"));
     } finally {
       process.env["PATH"] = path;
       await rm(dir, { recursive: true });

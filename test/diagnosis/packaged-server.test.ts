@@ -1,7 +1,6 @@
 import { expect } from "chai";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
-import { ServerConfig } from "../../src/diagnosis/host/nats/nats-settings.js";
-import { checkSyncing } from "../../src/diagnosis/host/nats/nats-store.js";
+import { checkSyncing } from "../../src/diagnosis/host/roles/server.js";
 import { requireUpgradePath } from "../../src/procedures/join/packaged-server.js";
 
 describe("the switch to the nats-server from our packages", () => {
@@ -22,26 +21,26 @@ describe("the switch to the nats-server from our packages", () => {
 });
 
 describe("thsm doctor's check that NATS syncs every write to disk", () => {
-  for (const [what, text, version, codes] of [
-    [
-      "reports a server that does not sync",
-      "# sync_interval: always",
-      "2.10.0",
-      ["SERVER_UNSYNCED"],
-    ],
+  for (const [what, settings, version, codes] of [
+    ["reports a server that does not sync", {}, "2.10.0", ["SERVER_UNSYNCED"]],
     [
       "reports a server that does not sync if it uses TLS, even on loopback",
-      'listen: "127.0.0.1:1"\ncert_file: "a"',
+      { host: "127.0.0.1", tls: true },
       "2.15.3",
       ["SERVER_UNSYNCED"],
     ],
-    ["accepts a server that syncs", "sync_interval: always", "2.15.3", []],
-    ["accepts a development cluster", 'listen: "127.0.0.1:1"', "2.15.3", []],
-    ["suggests no setting that would keep 2.9 from starting", "", "2.9.10", []],
+    ["accepts a server that syncs", { syncAlways: true }, "2.15.3", []],
+    ["accepts a development cluster", { host: "127.0.0.1" }, "2.15.3", []],
+    ["suggests no setting that would keep 2.9 from starting", {}, "2.9.10", []],
   ] as const) {
     it(what, () => {
       const run = new DoctorRun();
-      checkSyncing(run, new ServerConfig("/nonexistent/server.conf", text), version, "restart");
+      checkSyncing(
+        run,
+        "/absent/agent.toml",
+        { syncAlways: false, tls: false, host: "192.0.2.1", ...settings },
+        version,
+      );
       expect(run.findings.map(({ code }) => code)).to.deep.equal(codes);
     });
   }

@@ -1,4 +1,5 @@
 /** @module Processes that run replaced code, nodes that could not unseal again, and checks that give no verdict. */
+import { hash } from "node:crypto";
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { copyFileSync, mkdirSync, mkdtempSync, rmSync, utimesSync, writeFileSync } from "node:fs";
@@ -8,15 +9,14 @@ import { expect } from "chai";
 import { sealCredential, sealDropIn } from "../../src/deployment/layouts.js";
 import { reportWarnings } from "../../src/diagnosis/host/cluster-view.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
-import { loadModule, runNatsServerCheck } from "../../src/diagnosis/host/services/programs.js";
+import { loadModule } from "../../src/diagnosis/host/services/programs.js";
 import { checkReplaced } from "../../src/diagnosis/host/services/replaced-files.js";
-import {
-  applyCommand,
-  reportDown,
-  type Service,
-} from "../../src/diagnosis/host/services/service.js";
+import { restartUnits } from "../../src/diagnosis/host/fix-commands.js";
+import { checkServerConf } from "../../src/diagnosis/host/roles/server.js";
+import { checkService } from "../../src/diagnosis/host/services/supervision.js";
+import { restartOf, type Service } from "../../src/diagnosis/host/services/service.js";
 import { currentUser } from "../../src/process/users.js";
-import { checkSeal } from "../../src/diagnosis/host/roles/seal-check.js";
+import { checkSeal } from "../../src/diagnosis/host/services/seal-check.js";
 import { checkServices, parseUnits } from "../../src/diagnosis/host/services/units.js";
 
 const warningsOf = (run: DoctorRun): string[] =>
@@ -98,19 +98,19 @@ describe("thsm doctor's check of running services", () => {
     const pid = await start(file);
     rmSync(file);
     const run = new DoctorRun("report");
-    await loadModule(run, file);
+    await loadModule(run.of("module"), file);
     await checkServices(run, parseUnits(`Id=knot.service\nActiveState=active\nMainPID=${pid}`), 0);
     expect(warningsOf(run)).to.deep.equal(["module-config MODULE"]);
     expect(run.findings[0]?.text).to.include("do not restart");
   });
 
   it("withdraws its advice to restart Knot if the PIN is locked, but not if a setting is merely risky", () => {
-    const [run, restart] = [new DoctorRun(), "systemctl restart knot"];
+    const [run, restart] = [new DoctorRun(), restartUnits(["knot.service"])];
     run.reportAs("restart-needed", "RESTART_NEEDED", "replaced", restart);
     run.report("KNOT_ZONE", "late", restart);
     run.reportRisk("SETTING_WRONG", "risky", "edit");
     const commands = (): string[] => run.findings.map(({ command }) => command.split("    #")[0]!);
-    expect(commands()).to.deep.equal([restart, restart, "edit"]);
+    expect(commands()).to.deep.equal([restart.command, restart.command, "edit"]);
     run.report("PIN_LOCKED", "locked", "unlock");
     expect(commands()).to.deep.equal(["thsm doctor", "thsm doctor", "edit", "unlock"]);
     expect(warningsOf(run).join()).not.to.include("restart-needed");
@@ -119,14 +119,20 @@ describe("thsm doctor's check of running services", () => {
   it("names the units that need a restart in a field, unless another fault makes that unsafe", () => {
     const run = new DoctorRun();
     const needsRestart = (program: Service["program"], unit?: string): void => {
-      const service = { program, configFile: put("service.toml"), unit, running: [{ pid: 1 }] };
-      const fix = applyCommand(service as unknown as Service, currentUser())!;
+      const service = {
+        program,
+        configFile: put("service.toml"),
+        unit,
+        user: currentUser(),
+        running: [{ pid: 1 }],
+      };
+      const fix = restartOf(service as unknown as Service);
       run.report("RESTART_NEEDED", `${program} ${unit}`, fix);
     };
     needsRestart("thsm-node", "thsm-node@node");
     needsRestart("thsm-pkcs11d", "thsm-pkcs11d");
     needsRestart("thsm-node");
-    run.report("RESTART_NEEDED", "knot", "systemctl restart knot.service");
+    run.report("RESTART_NEEDED", "knot", restartUnits(["knot.service"]));
     expect(run.findings.map(({ units }) => units)).to.deep.equal([
       ["thsm-node@node.service"],
       ["thsm-pkcs11d.socket", "thsm-pkcs11d.service"],
@@ -139,8 +145,8 @@ describe("thsm doctor's check of running services", () => {
 
   it("advises restarting a node, but not a DNSSEC signer, while too few nodes can sign", () => {
     const run = new DoctorRun();
-    run.of("signer").report("KNOT_ZONE", "late", "systemctl restart knot");
-    run.of("nodeProcess").report("NODE_AWAY", "down", "systemctl restart thsm-node@node");
+    run.of("signer").report("KNOT_ZONE", "late", restartUnits(["knot.service"]));
+    run.of("nodeProcess").report("NODE_AWAY", "down", restartUnits(["thsm-node@node.service"]));
     reportWarnings(run, { findings: [{ code: "key-without-quorum", text: "too few" }] });
     expect(run.findings[0]?.command).to.match(/^thsm doctor /);
     expect(run.findings[1]?.command).to.match(/^systemctl /);
@@ -152,8 +158,14 @@ describe("thsm doctor's check of running services", () => {
   ] as const) {
     it(`blames ${cause} for a node's crashes, and advises no useless restart`, async () => {
       const [run, unit] = [new DoctorRun(), "thsm-node@node.service"];
-      const service: Service = { program: "thsm-node", configFile: "", unit, running: [] };
-      reportDown(run, service, currentUser(), "down", undefined, false);
+      const service: Service = {
+        program: "thsm-node",
+        configFile: "",
+        unit: "thsm-node@node",
+        user: currentUser(),
+        running: [],
+      };
+      await checkService(run, service, { text: "down", lastError: "" });
       await checkServices(run, parseUnits(`Id=${unit}\nActiveState=failed\n${settings}`), 0);
       expect(run.findings[0]?.command).to.match(/^thsm doctor /);
       expect(run.findings[1]?.text).to.include(cause);
@@ -162,8 +174,13 @@ describe("thsm doctor's check of running services", () => {
 
   it("names the path of a nats-server that is not on the PATH", () => {
     const program = (process.env["THSM_NATS_SERVER"] = put("nats-server"));
-    const service = { program: "nats-server", configFile: put("server.conf"), running: [{}] };
-    expect(applyCommand(service as unknown as Service, currentUser())).to.include(`${program} -t`);
+    const service = {
+      program: "nats-server",
+      configFile: put("server.conf"),
+      user: currentUser(),
+      running: [{}],
+    };
+    expect(restartOf(service as unknown as Service).command).to.include(`${program} -t`);
   });
 
   it("does not quote a job's success message as the reason for its failure", async () => {
@@ -205,7 +222,13 @@ describe("thsm doctor's check of running services", () => {
     const after = async (signal: string): Promise<string[]> => {
       process.env["THSM_NATS_SERVER"] = put(signal, `#!/bin/sh\nulimit -c 0\nkill -${signal} $$`);
       const run = new DoctorRun();
-      await run.passes("it", () => runNatsServerCheck(run, join(root, "server.conf"), "edit"));
+      await run.passes("it", () =>
+        checkServerConf(
+          run,
+          join(root, "server.conf"),
+          `# Checksum of the lines above: ${hash("sha256", "")}\n`,
+        ),
+      );
       return warningsOf(run);
     };
     expect(await after("SEGV")).to.deep.equal(["machine-fault PROGRAM_UNREADABLE"]);

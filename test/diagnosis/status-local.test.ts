@@ -7,7 +7,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { HsmError } from "../../src/errors.js";
-import { knotOf, openDnssecOf } from "../../src/diagnosis/host/token/applications.js";
+import { checkOwnKnot } from "./own-knot.js";
+import { readOpenDnssec } from "../../src/diagnosis/host/token/applications.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { userWith } from "../../src/process/users.js";
 import { commonOffsetMs } from "../../src/client/clocks.js";
@@ -35,7 +36,7 @@ describe("thsm status on a name server", function () {
     writeFile(at(path), text, { mode: 0o600 });
 
   function setSocketMode(mode: string): Promise<void> {
-    const text = `client = "client.toml"\nsocket = "${at("socket")}"\nsocketMode = "${mode}"\n`;
+    const text = `version = 1\nclient = "client.toml"\nsocket = "${at("socket")}"\nsocketMode = "${mode}"\n`;
     return put("client/pkcs11d.toml", text);
   }
 
@@ -152,14 +153,14 @@ describe("thsm status on a name server", function () {
           `  - id: s${id}\n    backend: pkcs11\n    config: "pkcs11:token=dns;pin-source=/etc/thsm/pin ${module}"\n`,
       );
       await put("two-knot.conf", `keystore:\n${stores.join("")}`);
-      const knot = await knotOf(run, at("two-knot.conf"), undefined);
-      return [...knot!.keystores.values()].map((one) => one?.module);
+      const { applications } = await checkOwnKnot(run, at("two-knot.conf"));
+      return applications.map((one) => one.module);
     }
     expect(await modulesOf(soft)).to.deep.equal([]);
     expect(await modulesOf(soft, ours)).to.deep.equal([ours]);
     expect(run.findings[0]?.command).to.match(/ conf-check && systemctl restart knot$/);
     await put("conf.xml", `<Repository name="a"><Module>${soft}</Module></Repository>`);
-    expect(await openDnssecOf(run, at("conf.xml"))).to.deep.equal([]);
+    expect((await readOpenDnssec(at("conf.xml"))).applications).to.deep.equal([]);
   });
 
   it("warns of a pkcs11.conf that is wrong, or closed to the socket's users", async () => {

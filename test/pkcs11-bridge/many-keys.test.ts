@@ -67,7 +67,7 @@ describe(`the PKCS#11 module and the daemon, on a token with ${keyCount} keys,`,
       expect(code, stderr).to.equal(0);
     }
     const probe = await DaemonProbe.connect(bench.socket);
-    expect(await probe.listKeys("dns").finally(() => probe.close())).to.equal(0);
+    expect(await probe.listKeys("dns").finally(() => probe[Symbol.dispose]())).to.equal(0);
     await eventually("the last logout", () => !client.unlocked);
     // The index takes one summary of each key.
     expect(client.reads).to.be.within(keyCount, keyCount + 10);

@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { expect } from "chai";
-import { findConfigFiles } from "../../src/diagnosis/host/files/config-files.js";
+import { findConfigFiles } from "../../src/diagnosis/host/config-files.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { backupFiles } from "../../src/procedures/key/backups.js";
 import { succeed } from "../support/run.js";

@@ -67,10 +67,21 @@ export class HostFacts {
   zones: readonly CheckedZone[] = [];
   /** By member: the backup files that it has read. */
   readonly copies: Map<string, Listing> = new Map<string, Listing>();
+  /** Errors from the services' logs. They become notes only if no finding explains them. */
+  readonly logged: string[] = [];
   /** An application is set up to use the token, unlike on a ceremony host. */
   hasApplication = false;
   /** Words that a published finding may have: states of units, and names that the cluster knows. */
   readonly checked: Set<string> = new Set(["disabled", "masked"]);
+
+  /** Takes what a check as another user has learnt. Only root itself adds residents, units and jobs. */
+  merge({ deadlines, disks, zones, copies, checked }: HostFacts): void {
+    this.deadlines.push(...deadlines);
+    for (const point of disks) this.disks.add(point);
+    if (zones.length > 0) this.zones = zones;
+    for (const [name, listing] of copies) this.copies.set(name, listing);
+    for (const word of checked) this.checked.add(word);
+  }
 
   add(resident: Omit<Resident, "isJoined">): void {
     const { role, configFile } = resident;

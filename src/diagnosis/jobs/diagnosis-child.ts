@@ -1,20 +1,12 @@
 /** @module Runs jobs as another user. It starts as root, because that user may be unable to read this program. */
 import { concealProcess } from "../../process/conceal.js";
-import { becomeUser, type Owner } from "../../process/users.js";
-import { failureOf, jobs, type JobInput, type JobName } from "./jobs.js";
+import { becomeUser } from "../../process/users.js";
+import { serveJob } from "./jobs.js";
+import { Peer, type Message } from "./peer.js";
 
-interface Request<N extends JobName> {
-  readonly owner: Owner;
-  readonly name: N;
-  readonly input: JobInput<N>;
-}
-
+// The user cannot read this process's memory, which may get another user's PIN.
 concealProcess();
+becomeUser(JSON.parse(process.argv[2] ?? ""));
+const root = new Peer((message) => process.send?.(message), serveJob);
+process.on("message", (message: Message) => root.receive(message));
 process.on("disconnect", () => process.exit());
-process.on("message", <N extends JobName>({ owner, name, input }: Request<N>) => {
-  if (process.getuid?.() === 0) becomeUser(owner);
-  jobs[name](input).then(
-    (result) => process.send?.({ result }),
-    (error: unknown) => process.send?.({ failure: failureOf(error) }),
-  );
-});

@@ -1,65 +1,78 @@
-/** @module Runs a job with a user's rights. Root uses a child process, so that it never parses what NATS or that user sends. */
-import { fork, type ChildProcess } from "node:child_process";
+/** @module Runs a job with a user's rights. Root uses a child process, so that it opens none of that user's files. */
+import { fork } from "node:child_process";
 import { join } from "node:path";
 import { HsmError } from "../../errors.js";
 import { packageFolder } from "../../package.js";
 import { harmlessEnvironment, type Owner } from "../../process/users.js";
 import { UnseenStatusError } from "../cluster/status.js";
-import { jobs, type JobFailure, type JobInput, type JobName, type JobResult } from "./jobs.js";
-
-/** The first status of a cluster with tens of thousands of keys takes minutes. */
-const limitsMs: Readonly<Record<JobName, number>> = {
-  logins: 90_000,
-  nodeShares: 1_800_000,
-  publish: 30_000,
-  tokenKeys: 1_800_000,
-  zoneKeys: 40_000,
-  status: 1_800_000,
-};
+import { DoctorRun } from "../host/doctor-run.js";
+import { jobs, type Job, type JobFailure, type JobOutcome } from "./jobs.js";
+import { Peer, type Message } from "./peer.js";
 
 const program = join(packageFolder, "dist/programs/diagnosis-child.js");
-/** A start costs more than a job, so the process that has tried a user's logins also runs their next job. It ends with ours. */
-const idle = new Map<string, ChildProcess>();
+/**
+ * A user can stop its process, or make it wait for a pipe. A host must still publish its report within three minutes. A
+ * job outside the doctor's checks, such as the first status of a cluster with tens of thousands of keys, takes longest.
+ */
+const limitsMs = { light: 110_000, thorough: 300_000, other: 1_800_000 };
+/** A start costs more than most jobs, so a process waits this long for its user's next one. */
+const idleMs = 5000;
 
-/** @throws what the job throws; HsmError `ERR_DEADLINE` if its process gives no answer */
-export async function runJob<N extends JobName>(
-  owner: Owner,
-  name: N,
-  input: JobInput<N>,
-): Promise<JobResult<N>> {
-  if (process.geteuid?.() !== 0 || owner.uid === 0) return await jobs[name](input);
-  const user = JSON.stringify(owner);
-  const spare = idle.get(user);
-  idle.delete(user);
-  const child =
-    spare?.connected === true
-      ? spare
-      : fork(program, {
-          execArgv: [],
-          env: harmlessEnvironment(),
-          stdio: ["ignore", "ignore", "ignore", "ipc"],
-          // The user must not reach root's terminal.
-          detached: true,
-        });
-  const limit = setTimeout(() => child.kill("SIGKILL"), limitsMs[name]);
+interface Worker {
+  readonly peer: Peer;
+  readonly end: () => void;
+}
+
+const workers = new Map<string, Worker>();
+
+/**
+ * `checks` gets the job's findings.
+ * @throws what the job throws; HsmError `ERR_DEADLINE` if its process gives no answer
+ */
+export async function runJob<Input, Result>(
+  user: Owner,
+  job: Job<Input, Result>,
+  input: Input,
+  checks?: DoctorRun,
+): Promise<Result> {
+  const run = checks ?? new DoctorRun();
+  if (process.geteuid?.() !== 0 || user.uid === 0) return await job(input, run);
+  const name = Object.keys(jobs).find((one) => jobs[one] === job);
+  const { uid, gid, groups } = user;
+  const { peer, end } = workers.getOrInsertComputed(JSON.stringify({ uid, gid, groups }), start);
+  const limit = setTimeout(end, limitsMs[run.isLight ? "light" : checks ? "thorough" : "other"]);
   try {
-    return await new Promise((resolve, reject) => {
-      child.once("message", ({ result, failure }: { result: JobResult<N>; failure?: JobFailure }) =>
-        failure === undefined ? resolve(result) : reject(errorOf(failure, owner)),
-      );
-      child.on("error", reject);
-      child.once("exit", (code, signal) => {
-        const text = `the check as ${owner.name} ended without a result (${signal ?? `exit code ${code}`})`;
-        reject(new HsmError("ERR_DEADLINE", text));
-      });
-      child.send({ owner, name, input });
-    });
+    const request = { name, input, purpose: run.purpose, part: run.part };
+    const { result, failure, results } = await peer.call<JobOutcome<Result>>(request);
+    run.merge(results);
+    if (failure !== undefined) throw errorOf(failure, user);
+    return result;
   } finally {
     clearTimeout(limit);
-    for (const handle of [child, child.channel]) handle?.unref();
-    if (name === "logins") idle.set(user, child);
-    else child.kill("SIGKILL");
+    setTimeout(() => peer.isIdle && end(), idleMs).unref();
   }
+}
+
+/** Only the deadline of a job keeps this process alive. The child ends with it. */
+function start(credentials: string): Worker {
+  const child = fork(program, [credentials], {
+    execArgv: [],
+    env: harmlessEnvironment(),
+    serialization: "advanced",
+    stdio: ["ignore", "ignore", "ignore", "ipc"],
+    // The user must not reach root's terminal.
+    detached: true,
+  });
+  const peer = new Peer((message) => child.send(message));
+  const end = (): void => {
+    if (workers.get(credentials)?.peer === peer) workers.delete(credentials);
+    child.kill("SIGKILL");
+    peer.end(new HsmError("ERR_DEADLINE", "its process was killed, or gave no result in time"));
+  };
+  child.on("message", (message: Message) => peer.receive(message));
+  child.on("error", end).on("exit", end).unref();
+  child.channel?.unref();
+  return { peer, end };
 }
 
 function errorOf(

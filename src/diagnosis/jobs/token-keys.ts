@@ -3,11 +3,7 @@ import { connect, dnskeyOf, publicKeyObject } from "../../client/index.js";
 import type { TokenKey } from "../../knot/fit.js";
 import { silentLogger } from "../../log.js";
 
-export async function listTokenKeys({
-  configFile,
-}: {
-  readonly configFile: string;
-}): Promise<TokenKey[]> {
+export async function listTokenKeys(configFile: string): Promise<TokenKey[]> {
   const client = await connect({ configFile, log: silentLogger });
   try {
     const keys = await Promise.all(client.tokens.map((token) => client.keys(token)));

@@ -9,8 +9,8 @@ const imports = 32;
 /** A feature of the module. */
 const errorReasons = 1;
 /** Only the daemon knows this: its listen() makes it the socket's peer, in place of the service manager. */
-const activated = 128;
-const magic: Buffer = Buffer.from("thsm-p11", "ascii");
+export const activated = 128;
+export const magic: Buffer = Buffer.from("thsm-p11", "ascii");
 const maxProgramBytes = 64;
 
 /** The first frame from a module. `application` is secret, because it grants the use of a login. */

@@ -12,7 +12,7 @@ import {
   recommendedServer,
 } from "../../streams/connection/server-versions.js";
 import { oneLine } from "../../util/one-line.js";
-import { runProgram } from "../../diagnosis/host/services/programs.js";
+import { runProgram } from "../../process/run-program.js";
 import type { Host } from "./host.js";
 
 const greetMs = 3000;

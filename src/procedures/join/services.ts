@@ -5,7 +5,7 @@ import { promisify } from "node:util";
 import { HsmError, reasonOf } from "../../errors.js";
 import { printMessage } from "../../process/terminal.js";
 import { ownerOf } from "../../process/trust.js";
-import { runProgram } from "../../diagnosis/host/services/programs.js";
+import { runProgram } from "../../process/run-program.js";
 import { type Host, asHost } from "./host.js";
 import { layouts, reportTimer } from "../../deployment/layouts.js";
 

@@ -6,6 +6,7 @@ import { timingSafeEqual } from "node:crypto";
 import { dirname, join } from "node:path";
 import { statfs } from "node:fs/promises";
 import { isUtf8 } from "node:buffer";
+import { listNodeShares } from "../../diagnosis/jobs/node-shares.js";
 import { runJob } from "../../diagnosis/jobs/run-job.js";
 import { HsmError } from "../../errors.js";
 import { readCluster } from "../../identity/cluster.js";
@@ -198,7 +199,7 @@ export class NodeSealer {
   async #requireOwnSecret(): Promise<void> {
     const { dataDir, name: node, cluster: clusterFile } = this.#config;
     // A process that can return to root must not decode the node's snapshot.
-    const listed = await runJob(this.#user, "nodeShares", { dataDir, node, clusterFile });
+    const listed = await runJob(this.#user, listNodeShares, { dataDir, node, clusterFile });
     const { verified, unverified, unusable, isLocked } = await asOwner(this.#user, async () =>
       checkListedShares(await this.#conversion.inspect(), listed),
     );

@@ -69,8 +69,7 @@ describe("the daemon under systemd", function () {
     const path = join(directory, "probed");
     await activate(path, path);
     for (const connection of ["that starts the daemon", "to the running daemon"]) {
-      const probe = await DaemonProbe.connect(path);
-      probe.close();
+      using probe = await DaemonProbe.connect(path);
       expect(probe.isActivated, connection).to.equal(true);
     }
   });

@@ -26,6 +26,12 @@ import { readConfig } from "../../../src/identity/settings-file.js";
 import type { StreamLimits } from "../../../src/streams/layout/settings.js";
 import type { Processes } from "../../../src/procedures/dev/processes.js";
 import type { DoctorFinding } from "../../../src/diagnosis/host/doctor-run.js";
+import {
+  agentConfigOf,
+  readAgentConfig,
+  writeAgentConfig,
+} from "../../../src/deployment/agent-config.js";
+import { serverConfOf } from "../../../src/deployment/server-conf.js";
 import { Authority, createTlsKey } from "../../../src/deployment/tls.js";
 import { silentLogger } from "../../../src/log.js";
 import { connectNats } from "../../../src/streams/connection/connection.js";
@@ -236,18 +242,14 @@ describe("thsm doctor", function () {
         const folder = await copyOf("client");
         await writeFile(join(folder, "pin"), "00000000\n");
         const file = join(folder, "client.toml");
-        await expectFinding("PIN_WRONG", /^install -m 600 \/dev\/stdin \S+pin /, doctor([file]));
+        await expectFinding("PIN_WRONG", /^\$\{EDITOR:-vi\} \S+pin$/, doctor([file]));
       },
       async () => {
         const folder = await copyOf("client");
         const conf = join(folder, "pkcs11.conf");
         await writeFile(conf, "socket = /run/other.sock\ntoken = dns\n");
         const looking = doctor([join(folder, "pkcs11d.toml")], { env: { THSM_PKCS11_CONF: conf } });
-        await expectFinding(
-          "SOCKET_WRONG",
-          /^sed -i 's\|.*pkcs11d\.sock\|' \S+pkcs11\.conf$/,
-          looking,
-        );
+        await expectFinding("SOCKET_WRONG", /^\$\{EDITOR:-vi\} \S+pkcs11\.conf /, looking);
       },
       async () => {
         const missing = ["--module", "/nowhere/libthsm-pkcs11.so", at("client", "pkcs11.conf")];
@@ -278,7 +280,7 @@ describe("thsm doctor", function () {
       faults.push(async () => {
         const folder = await copyOf("n1");
         await chown(join(folder, "login.nk"), 65_534, 65_534);
-        await expectFinding("FILE_OWNER", /^chown root \S+login\.nk$/, doctor([folder]));
+        await expectFinding("FILE_OWNER", /^chown -hR root \S+login\.nk$/, doctor([folder]));
       });
     }
     // Two cores: a few at a time.
@@ -295,7 +297,7 @@ describe("thsm doctor", function () {
     const found = outcome.findings.filter(({ code }) => code !== "SERVER_OLD");
     expect(found, outcome.text).to.deep.equal([]);
     await chown(join(folder, "identity.json"), 0, 0);
-    await expectFinding("FILE_OWNER", /^chown -h nobody \S+identity\.json$/, doctor([folder]));
+    await expectFinding("FILE_OWNER", /^chown -hR nobody \S+identity\.json$/, doctor([folder]));
   });
 
   it("reports programs that a service's user cannot read", async function () {
@@ -341,16 +343,16 @@ describe("thsm doctor", function () {
       this,
       need(knownVulnerabilities(versionOf(old)) !== undefined, "an old nats-server"),
     );
-    const { at } = await healthy();
+    await healthy();
     const folder = await copyOf("nats");
     const conf = join(folder, "server.conf");
     const port = await reservePort();
-    const text = await readFile(conf, "utf8");
-    const moved = text
-      .replaceAll(at("nats"), folder)
-      .replace("  sync_interval: always\n", "")
-      .replace(/^(listen: .*):\d+"$/m, `$1:${port}"`);
-    await writeFile(conf, moved);
+    const agentFile = join(folder, "agent.toml");
+    const moved = { port, storeDir: join(folder, "store"), syncAlways: false };
+    const config = agentConfigOf(await readAgentConfig(agentFile), moved);
+    await writeAgentConfig(agentFile, config);
+    const cluster = await readCluster(join(folder, "cluster.toml"));
+    await writeFile(conf, (await serverConfOf(folder, config, cluster)).text);
     await mkdir(join(folder, "store"), { mode: 0o700 });
     const server = root.adopt(spawn(old, ["-c", conf], { stdio: "ignore" }));
     await until("it greets", () => greets(port));
@@ -462,8 +464,8 @@ describe("thsm doctor", function () {
     const faults: [plant: (dir: string) => Promise<void>, finding: RegExp][] = [
       [take("login.nk"), /^KEY_WRONG \S+login\.nk .* belongs to node n2/],
       [take("identity.json"), /^KEY_WRONG \S+identity\.json .* belongs to node n2/],
-      [take("cert.pem"), /^CERTIFICATE_WRONG .*CN=n2.* → thsm join /],
-      [take("key.pem"), /^CERTIFICATE_WRONG .* the key was replaced.* → cp -a BACKUP\/key\.pem /],
+      [take("cert.pem"), /^CERTIFICATE_WRONG .*issued to n2.* → thsm join /],
+      [take("key.pem"), /^CERTIFICATE_WRONG .* → sh -c .*key\.pem <BACKUP /],
       [
         async (dir) => {
           const { key, request } = createTlsKey("n1");
@@ -479,7 +481,7 @@ describe("thsm doctor", function () {
       [(dir) => chmod(join(dir, "ca.pem"), 0o666), /^FILE_MODE .* → chmod go-w \S+ca\.pem$/],
       [
         (dir) => chmod(dir, 0o777).then(() => chmod(join(dir, "node.toml"), 0o777)),
-        /^FILE_MODE every user .* → chmod go-w \S+$/,
+        /^FILE_MODE every user .* → namei -l /,
       ],
       [
         async (dir) => {
@@ -494,7 +496,7 @@ describe("thsm doctor", function () {
           await writeFile(`${dir}.pem`, Authority.create("Corp").pem.cert);
           await replaceIn(join(dir, "cluster.toml"), /tlsCa = .*/, `tlsCa = "${dir}.pem"`);
         },
-        /^CERTIFICATE_CA .* \(ca_file or tlsCa\) must name .*cluster\.toml$/,
+        /^CERTIFICATE_CA .* tlsCa in cluster\.toml/,
       ],
       [take("node.toml"), /^SETTING_WRONG .* its keys are those of node n1/],
       [
@@ -531,7 +533,7 @@ describe("thsm doctor", function () {
     });
     expectAll(
       await findingsOf([file]),
-      /^FILE_MISSING .* cannot write to \S+backups \(backupDirectory/,
+      /^FILE_MISSING cannot write to \S+backups \(backupDirectory/,
       /^FILE_MISSING \S+a\.toml does not exist/,
       /^FILE_MISSING \S+b\.toml does not exist/,
       /^SETTING_WRONG .* threshold = 3, but the cluster has only 2 nodes/,
@@ -550,7 +552,7 @@ describe("thsm doctor", function () {
     await mkdir(join(folder, "backups"), { mode: 0o700 });
     await writeFile(join(folder, "backups", "key-0.backup"), '{"version":1,');
     const [first] = await findingsOf([file]);
-    expect(first).to.match(/^BACKUP_DAMAGED \S+key-0\.backup .* → cp -a BACKUP\/key-0\.backup /);
+    expect(first).to.match(/^BACKUP_DAMAGED \S+key-0\.backup .* → sh -c .*key-0\.backup <BACKUP /);
   });
 
   it("tests a login with Knot's PIN file, and reports a wrong token, an extra line in the file, or a folder that Knot cannot enter", async function () {
@@ -582,8 +584,8 @@ describe("thsm doctor", function () {
     const isOurs = (one: string): boolean => !module.startsWith(one.split(" ").at(-1) ?? "");
     expectAll(
       (await findingsOf([...paths, join(folder, "client.toml")])).filter(isOurs),
-      /^PIN_WRONG .* right PIN, but also an extra line.* → install -m 640 -o root -g \S+ /,
-      /^FILE_MODE nobody cannot enter /,
+      /^PIN_WRONG .* right PIN, but also an extra line.* → \$\{EDITOR:-vi\} \S+knot\.pin$/,
+      /^FILE_MODE nobody lacks access to /,
     );
   });
 

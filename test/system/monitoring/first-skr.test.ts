@@ -5,11 +5,11 @@ import { mkdtemp, readFile, rename, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { knotOf } from "../../../src/diagnosis/host/token/applications.js";
+import { checkOwnKnot } from "../../diagnosis/own-knot.js";
 import type { WatchedZone } from "../../../src/diagnosis/host/zones/zone-types.js";
 import { watchZones } from "../../../src/diagnosis/host/zones/zone-watch.js";
 import { DoctorRun } from "../../../src/diagnosis/host/doctor-run.js";
-import { askKnot, isFirstCeremony } from "../../../src/diagnosis/host/zones/knot-zones.js";
+import { readApexes, isFirstCeremony } from "../../../src/diagnosis/host/zones/knot-zones.js";
 import { checkSkrs } from "../../../src/diagnosis/host/zones/knot-supply.js";
 import { processesOf } from "../../../src/diagnosis/host/services/processes.js";
 import { findProgram } from "../../../src/process/find-program.js";
@@ -53,9 +53,9 @@ zone:
 
   async function warnings(): Promise<string[]> {
     const doctor = new DoctorRun("status").of("signer");
-    const knot = await knotOf(doctor, at("doctor.conf"), undefined);
     const [running] = await processesOf("knotd", at("knot.conf"));
-    const signer = await askKnot(doctor, { ...knot!, running }, saved);
+    const asked = await checkOwnKnot(doctor, at("doctor.conf"), running !== undefined, saved);
+    const signer = { ...asked.signer, listeners: [], read: () => readApexes(at("doctor.conf")) };
     const zones = await watchZones(doctor, undefined, {}, [signer], saved);
     saved = new Map(zones.map((one) => [one.zone, one]));
     return doctor.warnings.map(({ warning, code, text }) => `${warning} ${code} ${text}`);
@@ -119,7 +119,7 @@ zone:
     async () => {
       const notes = async (config: string): Promise<string> => {
         const doctor = new DoctorRun();
-        await askKnot(doctor, (await knotOf(doctor, at(config), undefined))!, new Map());
+        await checkOwnKnot(doctor, at(config));
         return doctor.notes.join();
       };
       expect(await notes("doctor.conf")).to.include(`private key files of example.com in ${dir}`);
@@ -152,8 +152,7 @@ zone:
   step("takes the first day of a ZSK that the SKR lacks as the SKR's deadline", async () => {
     const check = async (): Promise<DoctorRun> => {
       const doctor = new DoctorRun();
-      const knot = await knotOf(doctor, at("doctor.conf"), undefined);
-      const { listing } = (await askKnot(doctor, knot!, new Map())).zones.get(zone)!;
+      const { listing } = (await checkOwnKnot(doctor, at("doctor.conf"))).signer.zones.get(zone)!;
       checkSkrs(doctor, [{ zone, listing }]);
       return doctor;
     };

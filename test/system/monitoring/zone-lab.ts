@@ -5,9 +5,8 @@ import { mkdtempSync } from "node:fs";
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { knotOf } from "../../../src/diagnosis/host/token/applications.js";
+import { examineKnot } from "../../../src/diagnosis/host/signers.js";
 import { DoctorRun } from "../../../src/diagnosis/host/doctor-run.js";
-import { askKnot } from "../../../src/diagnosis/host/zones/knot-zones.js";
 import type { ZoneSettings } from "../../../src/diagnosis/host/zones/watched-zones.js";
 import type { WatchedZone } from "../../../src/diagnosis/host/zones/zone-types.js";
 import { watchZones } from "../../../src/diagnosis/host/zones/zone-watch.js";
@@ -31,7 +30,7 @@ export async function checkKnot(
   known: WatchedZone[],
 ): Promise<{ run: DoctorRun; saved: WatchedZone[] }> {
   const [run, saved] = [new DoctorRun("report"), new Map(known.map((one) => [one.zone, one]))];
-  const knot = await askKnot(run, (await knotOf(run, file, false))!, saved);
+  const knot = (await examineKnot(run, [file], { saved, settings }, { allowsSha1: false }))!.signer;
   return { run, saved: await watchZones(run, undefined, settings, [knot], saved) };
 }
 

@@ -5,8 +5,7 @@ import { dirname, join } from "node:path";
 import { expect } from "chai";
 import type { KskAccountant, KskReport, UnexplainedReport } from "../../../src/audit/index.js";
 import { DoctorRun } from "../../../src/diagnosis/host/doctor-run.js";
-import { checkAccounting } from "../../../src/diagnosis/host/roles/accounting.js";
-import { currentUser } from "../../../src/process/users.js";
+import { checkAccounting } from "../../../src/diagnosis/host/roles/auditor.js";
 import { packageFolder } from "../../../src/package.js";
 import { kskAccountantOf } from "../../../src/procedures/auditing/ksk-accounting.js";
 import type { TestCluster } from "../../support/dev-cluster.js";
@@ -196,7 +195,7 @@ for (const algorithm of ["P-256", "RSA"]) {
         await accountant.close();
         await rm(join(dirname(auditor), "accounting"), { recursive: true });
         const run = new DoctorRun();
-        await checkAccounting(run, currentUser(), auditor);
+        await checkAccounting(run, auditor);
         expect(run.warnings.map(({ warning }) => warning)).to.deep.equal(["ksk-unchecked"]);
         expect((await findings()).map(({ code }) => code)).to.deep.equal(["AUDIT_KSK_GAP"]);
         await acknowledge("AUDIT_KSK_GAP");

@@ -1,12 +1,13 @@
 /** @module Packet loss and delay between this machine and a NATS server. */
-import { addressOf, endpointOf } from "../../../streams/connection/greetings.js";
+import { lookup } from "node:dns/promises";
+import { once } from "node:events";
+import { connect } from "node:net";
 import { isLoopback } from "../../../identity/names.js";
-import { shellQuote } from "../fix-commands.js";
+import { addressOf, endpointOf } from "../../../streams/connection/greetings.js";
 import type { DoctorRun } from "../doctor-run.js";
-import { addressesOf, connectTimeMs, routeOf } from "./network.js";
-import { responseTimeoutMs } from "./servers.js";
 
 const probes = 20;
+const limitMs = 3000;
 /** Linux repeats an unanswered SYN after one second. */
 const retransmittedMs = 900;
 const toleratedLosses = 2;
@@ -57,20 +58,33 @@ export async function probeLink(
 /** Returns whether the link is good enough for other checks. */
 export async function checkLink(run: DoctorRun, server: string): Promise<boolean> {
   const { host, port } = endpointOf(server);
-  const [address] = isLoopback(host) ? [] : await addressesOf(host);
+  const address = isLoopback(host) ? undefined : await resolveHost(host);
   if (address === undefined) return true;
-  run.recordCheck(`packet loss and delay on the way to ${addressOf(server)}`);
-  const fault = await probeLink(() => connectTimeMs(address, port, responseTimeoutMs));
+  const way = `the network between this machine and the NATS server ${addressOf(server)}`;
+  run.recordCheck(way);
+  const fault = await probeLink(() => timeHandshake(address, port));
   if (fault === "unchecked")
-    run.report(
-      "UNCHECKED",
-      `could not measure the network to ${addressOf(server)}: this machine is too busy`,
-      "thsm doctor",
-    );
+    run.report("UNCHECKED", `could not measure ${way}: this machine is too busy`, "thsm doctor");
   if (typeof fault !== "object") return true;
-  const device = shellQuote(/\bdev (\S+)/.exec((await routeOf(address))?.text ?? "")?.[1] ?? "DEV");
-  const text = `the network between this machine and the NATS server ${addressOf(server)} ${fault.text}. If other members have no such finding, the fault is on this machine's side`;
-  const command = `ping -c 20 ${address}; ip -s link show ${device}; tc qdisc show dev ${device}; nft list ruleset    # repair the link, or remove what shapes or drops its traffic`;
+  const text = `${way} ${fault.text}. If other members have no such finding, the fault is on this machine's side`;
+  const command = `ping -c 20 ${address}; ip -s link; tc qdisc; nft list ruleset    # repair the link, or remove what shapes or drops its traffic`;
   run.report("SERVER_AWAY", text, command, addressOf(server));
   return !fault.isUnusable;
+}
+
+export async function resolveHost(host: string): Promise<string | undefined> {
+  return (await lookup(host).catch(() => undefined))?.address;
+}
+
+async function timeHandshake(host: string, port: number): Promise<number> {
+  const socket = connect({ host, port }).on("error", () => undefined);
+  const startMs = performance.now();
+  try {
+    await once(socket, "connect", { signal: AbortSignal.timeout(limitMs) });
+    return performance.now() - startMs;
+  } catch {
+    return Infinity;
+  } finally {
+    socket.destroy();
+  }
 }

@@ -1,220 +1,199 @@
 /** @module A client's own files: everything that a login, a new key and its backup need. */
-import { readdir, stat } from "node:fs/promises";
-import { basename, dirname, join } from "node:path";
-import { IdentityLock, readClientConfig, type ClientConfig } from "../../../client/index.js";
-import { readBackupFile } from "../../../custodians/joint-backup.js";
-import { readCustodian } from "../../../custodians/key-file.js";
-import { readSavedFile } from "../../../custodians/saved-file.js";
-import { HsmError, codeOf } from "../../../errors.js";
-import { generationFault } from "../../../identity/key-settings.js";
-import { defaultBackup } from "../../../client/default-backup.js";
-import { custodianSetOf } from "../../../client/changes/backup.js";
-import { custodianSetFault } from "../../../keys/backups.js";
-import type { CustodianSet } from "../../../keys/key-record.js";
-import {
-  chain,
-  copy,
-  edit,
-  restore,
-  runAs,
-  shellQuote,
-  comment,
-  commandOf,
-} from "../fix-commands.js";
-import { servedBackupsOf } from "../../../client/config.js";
-import { noteCopies } from "./backups.js";
-import { checkDirectory } from "../files/directories.js";
-import { checkSecret, checkSettings } from "../files/files.js";
-import type { Member } from "./member.js";
-import { asOwner, currentUser, type Owner } from "../../../process/users.js";
-import { findLockHolder } from "../services/processes.js";
-import type { DoctorRun } from "../doctor-run.js";
-import { sandboxOf, type Service } from "../services/service.js";
-import { authorsOf } from "../../../process/trust.js";
-import { publicly } from "../public-text.js";
 import { existsSync } from "node:fs";
+import { dirname } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
+import { custodianSetOf } from "../../../client/changes/backup.js";
+import {
+  readClientConfig,
+  servedBackupsOf,
+  type ReadyClientConfig,
+} from "../../../client/config.js";
+import { defaultBackup } from "../../../client/default-backup.js";
+import { IdentityLock } from "../../../client/identity-lock.js";
+import { readCustodian } from "../../../custodians/key-file.js";
+import { adviceFor } from "../../../error-advice.js";
+import type { Cluster } from "../../../identity/cluster.js";
+import { generationFault } from "../../../identity/key-settings.js";
+import { custodianSetFault } from "../../../keys/backups.js";
 import { remedy } from "../../remedies.js";
+import type { DoctorRun } from "../doctor-run.js";
+import { checkDirectory } from "../files/directories.js";
+import { checkSecret } from "../files/secrets.js";
+import { edit, restore, shellQuote } from "../fix-commands.js";
+import { publicly } from "../public-text.js";
+import { runOwnProgram } from "../services/programs.js";
+import { checkLocks, type Service } from "../services/service.js";
+import { checkPin, readPin, testPin } from "../token/pin.js";
+import { checkBackups, noteCopies } from "./backups.js";
+import type { Login } from "./member.js";
+
+/** What the checks of the daemon, the applications and the zones need to know of a client. */
+export interface Client {
+  readonly path: string;
+  readonly identityFile: string;
+  readonly stateDirectory: string;
+  /** The daemon reads these only when it starts. */
+  readonly startFiles: readonly string[];
+  /** Its own files have no findings. */
+  readonly isGood: boolean;
+  /** Undefined if a finding keeps it from connecting. */
+  readonly cluster:
+    | {
+        readonly ownTokens: string[];
+        readonly tokens: string[];
+        readonly isProduction: boolean;
+        readonly mayDeal: boolean;
+      }
+    | undefined;
+}
 
 /** An attempt counts as wrong until it has succeeded, so wait this long for a login in progress. */
 const loginMs = 2000;
-const newestBackups = 100;
 
-/** Returns the file that pinSource names, if thsm can use it. */
 export async function checkClient(
   run: DoctorRun,
-  member: Member,
+  path: string,
+  login: Login | undefined,
   daemon: Service | undefined,
-): Promise<string | undefined> {
-  const { path, owner, login } = member;
-  const reader = owner.isAuthor === true ? owner : currentUser();
-  const config = await asOwner(reader, () =>
-    run.attempt("SETTING_WRONG", edit(path), () => readClientConfig(path)),
-  );
+): Promise<Client | undefined> {
+  const config = await run.attempt("SETTING_WRONG", edit(path), () => readClientConfig(path));
   if (config === undefined) return undefined;
-  const { identityFile, pinAttemptsFile = `${identityFile}.attempts`, backupDirectory } = config;
-  const service = daemon && sandboxOf(daemon);
-  const counter = run.of("pinCounter");
-  const checkCounter = async (): Promise<void> => {
-    const directory = { path: dirname(pinAttemptsFile), setting: "for pinAttemptsFile", service };
-    if (!(await counter.passes(path, () => checkDirectory(counter, owner, directory)))) return;
-    await findLockHolder(counter, owner, directory.path);
-    const isPresent = await stat(pinAttemptsFile).then(Boolean, () => false);
-    if (isPresent) await checkSecret(counter, owner, pinAttemptsFile);
-  };
-  // With socket activation, systemd creates the directory when it starts the daemon.
-  const isPending =
-    run.isLight &&
-    daemon?.unit !== undefined &&
-    daemon.running.length === 0 &&
-    !existsSync(dirname(pinAttemptsFile));
-  if (isPending) return undefined;
-  const canCount = await run.passes(pinAttemptsFile, checkCounter);
-  if (config.outboxDirectory !== dirname(pinAttemptsFile)) {
-    const directory = { path: config.outboxDirectory, setting: "outboxDirectory", service };
-    await checkDirectory(run, owner, directory);
+  const { name, identityFile, pinSource, outboxDirectory } = config;
+  const stateDirectory = dirname(config.pinAttemptsFile ?? identityFile);
+  const cluster = login?.cluster;
+  const isGood = await run.passes(path, async () => {
+    // With socket activation, systemd creates the directory when it starts the daemon.
+    const isPending =
+      daemon?.unit !== undefined && daemon.running.length === 0 && !existsSync(stateDirectory);
+    if (run.isLight && isPending) return;
+    const counter = run.of("pinCounter");
+    const canCount = await counter.passes(stateDirectory, async () => {
+      await checkDirectory(counter, {
+        path: stateDirectory,
+        setting: "for pinAttemptsFile",
+        service: daemon,
+      });
+      await checkLocks(counter, stateDirectory);
+    });
+    if (outboxDirectory !== stateDirectory)
+      await checkDirectory(run, {
+        path: outboxDirectory,
+        setting: "outboxDirectory",
+        service: daemon,
+      });
+    await checkNewKeys(run, path, config, cluster, daemon);
+    if (cluster && canCount) await checkAttempts(counter, path, config);
+  });
+  if (cluster && pinSource !== undefined && (await checkSecret(run, pinSource, edit(pinSource)))) {
+    const pin = await readPin(run, pinSource, "thsm");
+    if (pin) await checkPin(run, pin, (text) => testPin({ identityFile, text }));
   }
-  // Without either, the client's administrator keeps any backups elsewhere.
-  if (backupDirectory !== undefined || (login?.cluster.backupKeepers.length ?? 0) > 0)
-    await noteCopies(run, { name: config.name, owner }, servedBackupsOf(config));
+  return {
+    path,
+    identityFile,
+    stateDirectory,
+    startFiles: [path, config.cluster, config.loginFile],
+    isGood,
+    cluster: cluster && {
+      ownTokens: cluster.tokensOf(name).map((token) => token.name),
+      tokens: cluster.tokens.map((token) => token.name),
+      isProduction: cluster.isProduction,
+      mayDeal: cluster.mayDeal(name),
+    },
+  };
+}
+
+async function checkNewKeys(
+  run: DoctorRun,
+  path: string,
+  config: ReadyClientConfig,
+  cluster: Cluster | undefined,
+  daemon: Service | undefined,
+): Promise<void> {
+  const { name, backupDirectory, custodians } = config;
   const report = (text: string): void =>
     run.report("SETTING_WRONG", `${path}: ${text}`, edit(path));
-  let backup: CustodianSet | undefined;
-  const hasCustodians = (config.custodians ?? login?.cluster.keys.custodians ?? []).length > 0;
-  if (backupDirectory !== undefined && hasCustodians) {
+  // Without either, the client's administrator keeps any backups elsewhere.
+  if (backupDirectory !== undefined || cluster?.backupKeepers.length)
+    await noteCopies(run, name, servedBackupsOf(config));
+  let backup;
+  if (backupDirectory !== undefined && (custodians ?? cluster?.keys.custodians)?.length) {
     const setting =
       "backupDirectory, without which no key can be generated, so a rollover stops its zone";
-    await checkDirectory(run.of("backups"), owner, {
+    await checkDirectory(run.of("backups"), {
       path: backupDirectory,
       setting,
       isCreated: true,
-      service,
+      service: daemon,
     });
-    await asOwner(owner, () => checkBackups(run, member, backupDirectory));
-    for (const file of config.custodians ?? []) await checkCustodian(run, owner, file);
-    // `checkCustodian` has reported a file that cannot be read.
-    const automatic = await asOwner(owner, () =>
-      defaultBackup(config, login?.cluster, report),
-    ).catch(() => undefined);
+    await checkBackups(run, name, backupDirectory);
+    for (const file of custodians ?? [])
+      await run.attempt("SETTING_WRONG", restore(file), () => readCustodian(file));
+    // A file that cannot be read has just been reported.
+    const automatic = await defaultBackup(config, cluster, report).catch(() => undefined);
     backup = automatic && custodianSetOf(automatic);
     const fault = backup && custodianSetFault(backup);
     if (fault) report(`${fault}, so no key can be generated`);
   }
-  if (login === undefined) return undefined;
-  const nodes = login.cluster.parties.length;
+  if (cluster === undefined) return;
+  const { keys, parties, tokens } = cluster;
   for (const setting of ["threshold", "minimumAccepted"] as const) {
-    if ((config[setting] ?? 0) <= nodes) continue;
-    const text = `${path} has ${setting} = ${config[setting]}, but the cluster has only ${nodes} nodes, so no key can be generated`;
-    run.report("SETTING_WRONG", text, edit(path));
+    if ((config[setting] ?? 0) > parties.length)
+      report(
+        `${setting} = ${config[setting]}, but the cluster has only ${parties.length} nodes, so no key can be generated`,
+      );
   }
-  const { keys } = login.cluster;
   const fault = generationFault(keys, config.threshold ?? keys.threshold, backup);
   if (fault !== undefined) {
-    const text = `with the settings in ${path}, this machine deals elliptic-curve keys that the nodes could generate, because ${fault}. Change those settings, or the cluster's with thsm cluster change`;
+    const text = `with these settings, this machine deals elliptic-curve keys that the nodes could generate, because ${fault}. Change those settings, or the cluster's with thsm cluster change`;
     // Without [keys], client.toml was the only place for custodians, so this must not block the restarts of an upgrade.
-    if (login.cluster.hasKeysSection) run.report("SETTING_WRONG", text, edit(path));
-    else run.note(text);
+    if (cluster.hasKeysSection) report(text);
+    else run.note(`${path}: ${text}`);
   }
-  if (login.cluster.tokensOf(login.name).length === 0) {
-    const text = `no token in ${login.clusterFile} lists the client ${login.name}, so it cannot use any key; if a newer roster lists it, run thsm join instead`;
-    const [token] = login.cluster.tokens;
-    const clients = [...(token?.clients ?? []), login.name].join(",");
-    const command = remedy("addClient", { TOKEN: `${token?.name}=${clients}` });
-    run.report("TOKEN_WRONG", text, command);
+  if (cluster.tokensOf(name).length === 0) {
+    const text = `no token in ${config.cluster} lists the client ${name}, so it cannot use any key; if a newer roster lists it, run thsm join instead`;
+    const [token] = tokens;
+    const clients = [...(token?.clients ?? []), name].join(",");
+    run.report("TOKEN_WRONG", text, remedy("addClient", { TOKEN: `${token?.name}=${clients}` }));
   }
-  if (canCount) await checkAttempts(run, member, config);
-  return config.pinSource && (await checkPinSource(run, member, config.pinSource));
 }
 
 async function checkAttempts(
   run: DoctorRun,
-  { path, owner }: Member,
-  config: ClientConfig,
+  path: string,
+  config: ReadyClientConfig,
 ): Promise<void> {
   const unlock = `thsm --config ${shellQuote(path)} pin unlock`;
-  const count = async (): ReturnType<IdentityLock["pinState"]> => {
+  const state = await run.attempt("PIN_LOCKED", unlock, async () => {
     const lock = await IdentityLock.of(config);
     for (const endMs = performance.now() + loginMs; ; await delay(50)) {
-      const state = await lock.pinState();
-      if (state.wrong === 0 || performance.now() > endMs) return state;
+      const now = await lock.pinState();
+      if (now.wrong === 0 || performance.now() > endMs) return now;
     }
-  };
-  const state = await asOwner(owner, () =>
-    run.of("pinCounter").attempt("PIN_LOCKED", unlock, count),
-  );
+  });
   if (state?.left === 0) {
     const text = publicly`the PIN is locked after ${state.wrong} wrong attempts; first find the application that tried them: its name is beside ERR_WRONG_PIN in the daemon's log`;
-    run.reportAs("pin-locked", "PIN_LOCKED", text, unlock, "pin");
+    run.of("client").reportAs("pin-locked", "PIN_LOCKED", text, unlock, "pin");
   } else if (state !== undefined && state.wrong > 0) {
     const text = publicly`${state.wrong} wrong PINs were tried since the last login, and ${state.left} more lock the PIN: look for ERR_WRONG_PIN in the daemon's log`;
     run.note(text, { warning: "pin-wrong", code: "PIN_WRONG" });
   }
 }
 
-/** Checks only each file's form. `thsm backup verify` also compares it with the key's record. */
-async function checkBackups(
+/** Signs the configuration file with `thsm sign`. Without `pin`, that command uses pinSource. */
+export async function trySigning(
+  {
+    path,
+    key,
+    pin,
+  }: { readonly path: string; readonly key: string; readonly pin: string | undefined },
   run: DoctorRun,
-  { owner, login }: Member,
-  directory: string,
 ): Promise<void> {
-  run.recordCheck(`the backups in ${directory}`);
-  const entries = await readdir(directory, { withFileTypes: true }).catch((error: unknown) =>
-    codeOf(error) === "ENOENT" ? [] : undefined,
-  );
-  if (entries === undefined) return;
-  const names = entries.flatMap((one) =>
-    one.isFile() && one.name.endsWith(".backup") ? one.name : [],
-  );
-  // `noteCopies` has just sorted the files.
-  const newest = run.facts.copies.get(login?.name ?? "")?.copies.slice(0, newestBackups);
-  for (const name of run.isLight ? (newest ?? []).map((one) => one.name) : names) {
-    const file = join(directory, name);
-    try {
-      readBackupFile(await readSavedFile(file, "backup"));
-    } catch (error) {
-      // Custodians and administrators may have made the files inaccessible on purpose.
-      if (!(error instanceof HsmError)) continue;
-      const text = `${file} cannot restore its key: ${error.message}. Put back a copy, or create a new backup (docs/keys/backup.md)`;
-      run.report("BACKUP_DAMAGED", text, restore(owner, file));
-    }
-  }
-}
-
-async function checkCustodian(run: DoctorRun, owner: Owner, file: string): Promise<void> {
-  const fetch = chain(
-    copy(owner, shellQuote(basename(file)), file),
-    comment("first get this public file from its custodian"),
-  );
-  if (await run.passes(file, () => checkSettings(run, owner, file, fetch)))
-    await asOwner(owner, () => run.attempt("SETTING_WRONG", fetch, () => readCustodian(file)));
-}
-
-/**
- * pinSource must be private. If another application seems to use the file, the finding suggests a second file
- * instead of a chmod or chown.
- */
-async function checkPinSource(
-  run: DoctorRun,
-  { path, owner }: Member,
-  file: string,
-): Promise<string | undefined> {
-  const found = await stat(file).catch(() => undefined);
-  if (
-    found === undefined ||
-    (found.uid === owner.uid && found.gid === owner.gid) ||
-    dirname(file) === dirname(path)
-  ) {
-    return (await run.passes(file, () => checkSecret(run, owner, file))) ? file : undefined;
-  }
-  if (found.uid === owner.uid && (found.mode & 0o077) === 0) return file;
-  const own = join(dirname(path), "pin");
-  const text = `pinSource in ${path} must belong to ${owner.name} and have mode 600, but ${file} is shared with another user, who may need it`;
-  // The PIN must be typed, because a copy command would disclose any file that pinSource names.
-  const write =
-    authorsOf(dirname(path)).length === 0
-      ? `install -m 600 -o ${shellQuote(owner.name)} /dev/stdin`
-      : `${runAs(owner)}sh -c 'umask 077 && cat >"$0"'`;
-  const command = `${write} ${shellQuote(own)} && ${commandOf(edit(path))}    # type the PIN, Enter, Ctrl-D; then set pinSource = "pin"`;
-  run.report("FILE_MODE", text, command);
-  return undefined;
+  const args = ["--config", path, "sign", "--key", key, "-o", "/dev/null", path];
+  const result = await runOwnProgram(run, "thsm", args, { THSM_PIN: pin });
+  if (result === undefined || result.code === 0) return;
+  const message = result.error.trim().replace(/^thsm: /, "");
+  const isPolicy = /ERR_REFUSED_BY_POLICY|ERR_RATE_LIMITED/.test(message);
+  const text = [message, adviceFor(message) ?? []].flat().join(". ");
+  run.report("SIGNING", text, isPolicy ? `thsm key show ${shellQuote(key)}` : "thsm status");
 }

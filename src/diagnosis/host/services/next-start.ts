@@ -6,8 +6,8 @@ import { findProgram } from "../../../process/find-program.js";
 import { authorsOf } from "../../../process/trust.js";
 import { publicly } from "../public-text.js";
 import type { DoctorRun } from "../doctor-run.js";
-import { shellQuote } from "../fix-commands.js";
-import { runToEnd } from "./programs.js";
+import { restartUnits, shellQuote } from "../fix-commands.js";
+import { runToEnd } from "../../../process/run-program.js";
 import { changedSince } from "./service.js";
 
 /** V8 raises SIGTRAP if it is denied memory, and a filter of system calls sends SIGSYS. */
@@ -74,7 +74,7 @@ export async function checkNextStart(
   const changed = await changedSince(overrides, startedMs);
   if (changed.length === 0) return;
   const text = publicly`${changed.join(", ")} changed after ${name} started, so nobody knows whether it can start again: restart it while you watch, and while the status has no other warning`;
-  run.report("UNIT", text, `systemctl daemon-reload && systemctl restart ${quoted}`);
+  run.report("UNIT", text, restartUnits([name], "systemctl daemon-reload"));
 }
 
 /** Includes the files that systemd has not loaded yet. */

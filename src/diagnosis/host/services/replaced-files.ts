@@ -5,6 +5,7 @@ import { basename, dirname, join } from "node:path";
 import { codeOf, reasonOf } from "../../../errors.js";
 import type { DoctorRun } from "../doctor-run.js";
 import type { Fix } from "../fix-commands.js";
+import { startMarginMs } from "./service.js";
 import { readProc } from "./processes.js";
 import { moduleName } from "./programs.js";
 import { publicly } from "../public-text.js";
@@ -19,8 +20,6 @@ export interface Loaded {
   readonly isForeign?: boolean;
 }
 
-/** /proc gives a start time to about a second. */
-export const startMarginMs = 2000;
 /** An executable mapping of a deleted file. Shared memory has such names too. */
 const deletedCode = /^\S+ ..x.(?: +\S+){3} +(\/(?!memfd:|dev\/|SYSV).*) \(deleted\)$/gm;
 
@@ -47,7 +46,6 @@ export async function checkReplaced(run: DoctorRun, loaded: Loaded): Promise<voi
   // dpkg renames a file before it deletes it.
   if (isForeign && files.every((file) => !existsSync(join(dirname(file), moduleName)))) {
     const text = publicly`the PKCS#11 module has been removed, and ${name} can sign only until it stops: do not restart it`;
-    run.withdraw("MODULE", moduleName);
     return run.of("module").report("MODULE", text, remedy("reinstallModule"), moduleName);
   }
   const text = publicly`${name} runs code that has been replaced on the disk (${[...new Set(files)].join(", ")}): see docs/install/upgrade.md, “Routine updates”`;

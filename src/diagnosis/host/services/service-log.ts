@@ -3,7 +3,7 @@ import { constants } from "node:fs";
 import { adviceFor } from "../../../error-advice.js";
 import { open } from "../../../process/files.js";
 import { readProc } from "./processes.js";
-import { runProgram } from "./programs.js";
+import { runProgram } from "../../../process/run-program.js";
 import type { DoctorRun } from "../doctor-run.js";
 import { findProgram } from "../../../process/find-program.js";
 
@@ -148,6 +148,6 @@ export function noteProblems(run: DoctorRun, program: string, events: readonly L
     const advice = adviceFor(text);
     const remedy = advice === undefined ? "" : `. ${advice}`;
     const time = new Date(timeMs).toISOString();
-    run.logged.push(`${program} logged ${event} at ${time}: ${text.slice(0, 1000)}${remedy}`);
+    run.facts.logged.push(`${program} logged ${event} at ${time}: ${text.slice(0, 1000)}${remedy}`);
   }
 }

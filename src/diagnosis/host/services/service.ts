@@ -1,133 +1,72 @@
-/** @module A node, daemon or NATS server as a service of this machine: whether it runs, and why it last exited. */
+/** @module One of our programs as a service of this machine, and what its own user can find out about it. */
 import { readdir, stat } from "node:fs/promises";
+import { basename, join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { adviceFor } from "../../../error-advice.js";
-import { failureFileOf, recoveredMs } from "../../../process/last-failure.js";
+import { failureFileOf, recoveredMs, type ServiceProgram } from "../../../process/last-failure.js";
+import { othersAmong, resolvePath, statOf } from "../../../process/trust.js";
+import type { Owner } from "../../../process/users.js";
 import { readSmallFile } from "../../../util/small-file.js";
-import type { DoctorCode } from "../../faults.js";
-import { chain, lasting, runAs, shellQuote, type Fix } from "../fix-commands.js";
-import { asOwner, type Owner } from "../../../process/users.js";
-import { checkMemory, ownProcesses, processesOf, readProc, type Running } from "./processes.js";
-import { natsServerFor } from "./programs.js";
-import { publicly } from "../public-text.js";
 import type { DoctorRun } from "../doctor-run.js";
-import { checkReplaced, startMarginMs } from "./replaced-files.js";
-import { fatalLineOf, readLog } from "./service-log.js";
-import { resolvePath, statOf } from "../../../process/trust.js";
-import { findProgram } from "../../../process/find-program.js";
+import { restartUnits, runAs, shellQuote, type Restart } from "../fix-commands.js";
+import { describeProcess, readProc, readSystemFile, type Running } from "./processes.js";
+import { findNatsServer } from "./programs.js";
 
 export interface Service {
-  readonly program: "thsm-node" | "thsm-pkcs11d" | "nats-server";
+  readonly program: ServiceProgram | "nats-server" | "thsm-agent";
   readonly configFile: string;
   /** Undefined unless systemctl is installed and the configuration is where the unit expects it. */
   readonly unit: string | undefined;
+  readonly user: Owner;
+  /** The processes of that user and of root. */
   readonly running: readonly Running[];
 }
 
-const daemonConfig = "/etc/thsm/pkcs11d.toml";
-const codes: Record<Service["program"], DoctorCode> = {
-  "thsm-node": "NODE_AWAY",
-  "thsm-pkcs11d": "DAEMON",
-  "nats-server": "SERVER_AWAY",
+/** A service does not work. Root reports that, because only root can read the journal. */
+export interface Outage {
+  readonly text: string;
+  readonly lastError?: string | undefined;
+}
+
+/** /proc gives a start time to about a second. */
+export const startMarginMs = 2000;
+
+/** A running service first checks its files. A node may have a share only in memory. */
+const checkFlags: Partial<Record<Service["program"], string>> = {
+  "thsm-node": "--check-files ",
+  "nats-server": "-t ",
 };
-const minFileBytes = 2 ** 30;
 
-export async function findService(
-  program: Service["program"],
-  configFile: string,
-): Promise<Service> {
-  const [, instance] = /^\/etc\/thsm\/([\w.-]+)\.toml$/.exec(configFile) ?? [];
-  const units = {
-    "thsm-node": instance && `thsm-node@${instance}`,
-    "thsm-pkcs11d": configFile === daemonConfig ? program : undefined,
-    "nats-server": configFile.startsWith("/etc/nats/") ? "thsm-nats" : undefined,
-  };
-  const unit = findProgram("systemctl") === undefined ? undefined : units[program];
-  const byDefault = program === "thsm-pkcs11d" ? daemonConfig : undefined;
-  return { program, configFile, unit, running: await processesOf(program, configFile, byDefault) };
-}
-
-/** The service without other users' processes, and the user as whom it is checked: see `ownProcesses`. */
-export function ownService(
-  run: DoctorRun,
-  found: Service,
-  reader: Owner,
-  packaged: Owner | undefined,
-  filesOwner: Owner | undefined,
-): { service: Service; owner: Owner } {
-  const { program, configFile, unit } = found;
-  const { running, user } = ownProcesses(run, program, found.running, reader, [
-    packaged,
-    filesOwner,
-  ]);
-  if (unit !== undefined && packaged && packaged.uid !== user.uid && running.length === 0) {
-    run.note(
-      `checked ${configFile} as ${user.name}, who can modify it; if ${unit} runs as ${packaged.name}, that user must own it (docs/reference/hosts.md, “Units”)`,
-    );
-  }
-  return { service: { ...found, running }, owner: user };
-}
-
-export function sandboxOf({
-  running: [first],
-  unit,
-}: Service): { pid: number; unit: string | undefined } | undefined {
-  return first && { pid: first.pid, unit };
-}
-
-function executable(program: Service["program"]): string {
-  return shellQuote((program === "nats-server" && natsServerFor()) || program);
-}
-
-export function startCommand(
-  { program, configFile, unit, running }: Service,
-  owner: Owner,
-): string {
+export function restartOf({ program, configFile, unit, user, running: [first] }: Service): Restart {
+  const path = (program === "nats-server" && findNatsServer()) || program;
+  const command = (flag: string): string =>
+    `${runAs(user)}${shellQuote(path)} ${flag}--config ${shellQuote(configFile)}`;
+  const flag = checkFlags[program];
+  const check = first && flag && command(flag);
   if (unit !== undefined) {
-    return `systemctl restart ${program === "thsm-pkcs11d" ? `${unit}.socket ` : ""}${unit}`;
+    const socket = program === "thsm-pkcs11d" ? [`${unit}.socket`] : [];
+    return restartUnits([...socket, `${unit}.service`], check);
   }
-  const start = `${runAs(owner)}${executable(program)} --config ${shellQuote(configFile)}`;
-  const [first] = running;
-  return first === undefined ? start : `kill ${first.pid}    # and when it has exited: ${start}`;
-}
-
-/**
- * The command that makes a running service read its files again. A node first checks its files, because it may have
- * a share only in memory.
- */
-export function applyCommand(service: Service, owner: Owner): Fix | undefined {
-  const { program, configFile, running } = service;
-  if (running.length === 0) return undefined;
-  const flags = program === "nats-server" ? "-t -c" : "--check-files --config";
-  const check = `${runAs(owner)}${executable(program)} ${flags} ${shellQuote(configFile)}`;
-  return chain(program === "thsm-pkcs11d" ? "" : check, startCommand(service, owner));
+  if (first === undefined) return { command: command(""), units: [] };
+  const stop = `${check ? `${check} && ` : ""}kill ${first.pid}`;
+  return { command: `${stop}    # and when it has exited: ${command("")}`, units: [] };
 }
 
 /**
  * The error with which the service last exited, unless it has recovered. A service that has only just been restarted is
  * watched until it recovers or fails again.
  */
-export async function lastFailureOf(service: Service, owner: Owner): Promise<string | undefined> {
-  const { program, configFile, unit, running } = service;
-  const file =
-    program === "nats-server"
-      ? undefined
-      : await asOwner(owner, () => Promise.resolve(failureFileOf(program, configFile)));
+export async function readLastError(
+  program: ServiceProgram,
+  { configFile, running: [first] }: Service,
+): Promise<string | undefined> {
+  const file = failureFileOf(program, configFile);
   const read = async (): Promise<string | undefined> => {
-    if (file === undefined) return undefined;
-    // The service writes a regular file, never a link or a pipe.
-    if (
-      statOf(file)?.isFile() !== true ||
-      resolvePath(file).linkControllers.some((uid) => uid !== owner.uid)
-    )
+    if (file === undefined || othersAmong(resolvePath(file).linkControllers).length > 0)
       return undefined;
-    const bytes = await asOwner(owner, () => readSmallFile(file, 1 << 16)).catch(() => undefined);
-    return bytes?.toString("utf8").trim();
+    return (await readSmallFile(file, 1 << 16).catch(() => undefined))?.toString().trim();
   };
   const saved = await read();
-  const [first] = running;
-  if (first === undefined) return saved ?? fatalLineOf(await readLog(unit, undefined));
-  if (saved === undefined || first.isFrozen) return undefined;
+  if (first === undefined || saved === undefined) return saved;
   for (const endMs = performance.now() + recoveredMs; performance.now() < endMs; await delay(200)) {
     const now = await read();
     if (now !== saved) return now;
@@ -135,101 +74,13 @@ export async function lastFailureOf(service: Service, owner: Owner): Promise<str
   return undefined;
 }
 
-/** `state` describes the failure. `isExplained` means that an earlier finding may be the cause. */
-export function reportDown(
-  run: DoctorRun,
-  service: Service,
-  owner: Owner,
-  state: string,
-  failure: string | undefined,
-  isExplained: boolean,
-  subject: string = service.configFile,
-): void {
-  const advice = adviceFor(failure ?? "");
-  const text = [
-    state,
-    ...(failure === undefined ? [] : [`its last error was: ${failure}`]),
-    ...(isExplained ? ["correct the findings above before you start it"] : []),
-    ...(advice === undefined || isExplained ? [] : [advice]),
-  ].join("; ");
-  run.report(codes[service.program], text, startCommand(service, owner), subject);
-}
-
-/** Returns whether a process is frozen. */
-export function findFrozen(run: DoctorRun, { program, configFile, running }: Service): boolean {
-  const frozen = running.find(({ isFrozen }) => isFrozen);
-  if (frozen === undefined) return false;
-  const text = publicly`${program} (process ${frozen.pid}) was stopped by a signal, and does nothing`;
-  run.report(codes[program], text, `kill -CONT ${frozen.pid}`, configFile);
-  return true;
-}
-
-/**
- * `files` are those that the service reads only when it starts. A restart is suggested only if `isUsable`, which means
- * that the doctor could log in with their present contents.
- */
-export async function checkChangedFiles(
-  run: DoctorRun,
-  service: Service,
-  owner: Owner,
-  files: readonly string[],
-  isUsable: boolean,
-): Promise<void> {
-  const [first] = service.running;
-  if (first === undefined) return;
-  const changed = await changedSince(files, first.startedMs + startMarginMs);
-  if (changed.length === 0) return;
-  const text = `${changed.join(", ")} changed after ${service.program} (process ${first.pid}) started, so it still uses the earlier contents`;
-  if (isUsable) {
-    const care = service.program === "thsm-node" ? ", one node at a time" : "";
-    const remedy = `if the new contents are the right ones, restart it${care}`;
-    run.report("RESTART_NEEDED", `${text}; ${remedy}`, startCommand(service, owner));
-  } else {
-    run.note(
-      `${text}. That change may be the cause of the findings: do not restart it before they are gone`,
-    );
-  }
-}
-
-/** Checks that a running service can keep running, and will start again after a reboot. */
-export async function checkRunningService(
-  run: DoctorRun,
-  service: Service,
-  owner: Owner,
-): Promise<void> {
-  const {
-    program,
-    unit,
-    running: [first],
-  } = service;
-  if (first === undefined) return;
-  const { pid } = first;
-  await checkReplaced(run, {
-    ...first,
-    name: program,
-    restart: applyCommand(service, owner) ?? "",
+/** Ignores times in the future: they come from another machine's clock, and a restart would not clear them. */
+export async function changedSince(files: readonly string[], timeMs: number): Promise<string[]> {
+  const stats = await Promise.all(files.map((file) => stat(file).catch(() => undefined)));
+  return files.filter((_, i) => {
+    const changedMs = stats[i]?.mtimeMs ?? 0;
+    return changedMs > timeMs && changedMs <= Date.now();
   });
-  if (program !== "nats-server") await checkMemory(run, program, pid, unit);
-  const limits = await readProc(pid, "limits");
-  const limitOf = (name: string): number =>
-    Number(new RegExp(`^Max ${name}\\s+(\\d+)`, "m").exec(limits)?.[1] ?? Infinity);
-  const open = (await readdir(`/proc/${pid}/fd`).catch(() => [])).length;
-  if (open >= 0.9 * limitOf("open files")) {
-    const text = publicly`${program} (process ${pid}) has ${open} files open, and its limit is ${limitOf("open files")}`;
-    const raise = `prlimit --pid ${pid} --nofile=16384`;
-    run.report(codes[program], text, lasting(raise, unit, "LimitNOFILE=16384"));
-  }
-  if (limitOf("file size") < minFileBytes) {
-    const text = publicly`${program} (process ${pid}) may not write files larger than ${limitOf("file size")} bytes`;
-    const raise = `prlimit --pid ${pid} --fsize=unlimited`;
-    const restart = unit === undefined ? "" : `systemctl restart ${unit}`;
-    run.report(codes[program], text, chain(lasting(raise, unit, "LimitFSIZE=infinity"), restart));
-  }
-  if (unit !== undefined)
-    run.facts.units.set(
-      `${unit}.${program === "thsm-pkcs11d" ? "socket" : "service"}`,
-      codes[program],
-    );
 }
 
 /** A light run leaves out a service's own check of its files, which is slow, while it runs with these very files. */
@@ -238,16 +89,45 @@ export async function needsCheck(
   { running: [first] }: Service,
   files: readonly string[],
 ): Promise<boolean> {
-  return (
-    !run.isLight || first === undefined || (await changedSince(files, first.startedMs)).length > 0
-  );
+  return !run.isLight || !first || (await changedSince(files, first.startedMs)).length > 0;
 }
 
-export async function changedSince(files: readonly string[], timeMs: number): Promise<string[]> {
-  const stats = await Promise.all(files.map((file) => stat(file).catch(() => undefined)));
-  // Ignore times in the future: they come from another machine's clock, and a restart would not clear them.
-  return files.filter((_, i) => {
-    const changedMs = stats[i]?.mtimeMs ?? 0;
-    return changedMs > timeMs && changedMs <= Date.now();
-  });
+/** The service reads `files` only when it starts. `isUsable`: the doctor could log in with their present contents. */
+export async function checkChangedFiles(
+  run: DoctorRun,
+  service: Service,
+  files: readonly string[],
+  isUsable: boolean,
+): Promise<void> {
+  const changed = await changedSince(
+    files,
+    (service.running[0]?.startedMs ?? Infinity) + startMarginMs,
+  );
+  if (changed.length === 0) return;
+  const text = `${changed.join(", ")} changed after ${service.program} started, so it still uses the earlier contents`;
+  const advice = "if the new contents are the right ones, restart it, one machine at a time";
+  if (isUsable) run.report("RESTART_NEEDED", `${text}; ${advice}`, restartOf(service));
+  else
+    run.note(
+      `${text}. That change may be the cause of the findings: do not restart it before they are gone`,
+    );
+}
+
+/** Reports a foreign or frozen process that holds one of our locks in the directory. */
+export async function checkLocks(run: DoctorRun, directory: string): Promise<void> {
+  const locks = await readSystemFile("/proc/locks");
+  for (const name of await readdir(directory).catch(() => [])) {
+    const found = /lock\.\d+$/.test(name) ? statOf(join(directory, name)) : undefined;
+    if (found === undefined) continue;
+    const minor = (found.dev & 0xff).toString(16).padStart(2, "0");
+    const pid = Number(
+      new RegExp(`FLOCK +\\S+ +WRITE +(\\d+) \\S*${minor}:${found.ino} `).exec(locks)?.[1],
+    );
+    const holder = await describeProcess(pid);
+    const argv = (await readProc(pid, "cmdline")).split("\0");
+    const isOurs = argv.some((one) => /^thsm(-node|-pkcs11d)?(\.js)?$|^node$/.test(basename(one)));
+    if (holder === undefined || (isOurs && !holder.isFrozen)) continue;
+    const text = `process ${pid} (${argv[0]}) ${holder.isFrozen ? "is frozen, and " : ""}holds the lock ${join(directory, name)}, so no other process can work there; do not delete the file`;
+    run.report("LOCK_HELD", text, `${runAs()}kill ${holder.isFrozen ? "-CONT " : ""}${pid}`);
+  }
 }

@@ -5,10 +5,10 @@ import { renewalTimers, reportTimer, layouts } from "../../../deployment/layouts
 import { findProgram } from "../../../process/find-program.js";
 import { dayMs } from "../../../util/durations.js";
 import type { DoctorRun } from "../doctor-run.js";
-import { shellQuote } from "../fix-commands.js";
+import { restartUnits, shellQuote } from "../fix-commands.js";
 import { checkReplaced } from "./replaced-files.js";
-import { checkSeal } from "../roles/seal-check.js";
-import { runToEnd } from "./programs.js";
+import { checkSeal } from "./seal-check.js";
+import { runToEnd } from "../../../process/run-program.js";
 import { checkNextStart } from "./next-start.js";
 import { publicly, type Wording } from "../public-text.js";
 import { statfs } from "node:fs/promises";
@@ -74,7 +74,8 @@ export async function checkServices(
         await run.passes(name, () => checkNextStart(run, name, unit, startedMs));
       continue;
     }
-    const [isForeign, restart] = [signers.includes(name), `systemctl restart ${shellQuote(name)}`];
+    const isForeign = signers.includes(name);
+    const restart = restartUnits([name]);
     if (state === "active" && pid > 0)
       await checkReplaced(run, { name, pid, startedMs, restart, isForeign });
     if (state !== "failed" || isForeign || name.startsWith("thsm-seal-check@")) continue;
@@ -86,7 +87,7 @@ export async function checkServices(
     run.report(
       "UNIT",
       text,
-      `journalctl -e -u ${shellQuote(name)}    # correct the cause, then: ${restart}`,
+      `journalctl -e -u ${shellQuote(name)}    # correct the cause, then: ${restart.command}`,
       name,
     );
   }

@@ -1,14 +1,15 @@
 /** @module Asks Knot's own tools for its configuration, so that included files, catalogs and its database count as they do for Knot. */
 import { findProgram } from "../../../process/find-program.js";
+import { runProgram, type ProgramResult } from "../../../process/run-program.js";
 import { statOf } from "../../../process/trust.js";
-import { asOwner, userNamed, type Owner } from "../../../process/users.js";
-import { configsOf } from "../services/processes.js";
-import { runProgram, type ProgramResult } from "../services/programs.js";
+import { userNamed } from "../../../process/users.js";
+import type { DoctorRun } from "../doctor-run.js";
+import { edit, runAs, shellQuote } from "../fix-commands.js";
+import { publicly } from "../public-text.js";
+import { findProcesses } from "../services/processes.js";
 
 /** An entry of a section. Knot has normalised the values, and omits the defaults. A list has a line for each value. */
 export type KnotEntry = ReadonlyMap<string, string>;
-
-export const knotRestart = "systemctl restart knot";
 
 /** Without an argument, knotd prefers its configuration database to the file. */
 export function usualKnotConfig(): string {
@@ -19,7 +20,10 @@ export function usualKnotConfig(): string {
 
 /** What the packaged Knot runs with, or would start with. */
 export async function installedKnotConfig(): Promise<string> {
-  return (await configsOf("knotd", userNamed("knot")))[0] ?? usualKnotConfig();
+  const all = await findProcesses("knotd");
+  return (
+    all.find(({ user }) => user.uid === userNamed("knot")?.uid)?.configFile ?? usualKnotConfig()
+  );
 }
 
 export function configFlag(path: string): string {
@@ -27,18 +31,29 @@ export function configFlag(path: string): string {
 }
 
 /** Knot's tools load the modules that their configuration names, so they must run as Knot's user. */
-export async function runKnotTool(
-  user: Owner,
-  tool: string,
-  args: readonly string[],
-): Promise<ProgramResult> {
-  const program = findProgram(tool);
-  if (program === undefined) return { code: null, out: "", error: `${tool} is not on the PATH` };
-  return await asOwner(user, () => runProgram(program, args));
+export function runKnotTool(tool: string, ...args: string[]): Promise<ProgramResult> {
+  return runProgram(findProgram(tool) ?? tool, args);
 }
 
-export function knotc(user: Owner, path: string, ...command: string[]): Promise<ProgramResult> {
-  return runKnotTool(user, "knotc", [configFlag(path), path, "-t", "5", ...command]);
+export function knotc(path: string, ...command: string[]): Promise<ProgramResult> {
+  return runKnotTool("knotc", configFlag(path), path, "-t", "5", ...command);
+}
+
+/** Undefined if Knot could not be asked. */
+export async function exportSettings(path: string, run: DoctorRun): Promise<string | undefined> {
+  const { code, out, error } = await knotc(path, "conf-export");
+  if (code === 0) return out;
+  // The first line names the included file, but quotes a value, which may be a PIN or a TSIG key.
+  const [why = ""] = error.replace(/, value '.*'/, "").split("\n");
+  const check = `${runAs()}knotc ${configFlag(path)} ${shellQuote(path)} conf-check`;
+  if (why.startsWith("error: config"))
+    run.report(
+      "SETTING_WRONG",
+      publicly`Knot rejects ${path}: ${why}`,
+      `${edit(path)} && ${check}`,
+    );
+  else run.report("UNCHECKED", publicly`could not ask Knot for ${path}: ${why}`, check);
+  return undefined;
 }
 
 /** The output of `knotc conf-export`, which works while Knot is stopped. */

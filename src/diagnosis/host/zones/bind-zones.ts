@@ -2,46 +2,43 @@
 import { unescape } from "node:querystring";
 import { absolute } from "../../../dns/names.js";
 import { findProgram } from "../../../process/find-program.js";
-import { asOwner, packagedUser, userNamed, type Owner } from "../../../process/users.js";
-import { readerFor } from "../files/authors.js";
+import { runProgram } from "../../../process/run-program.js";
 import type { DoctorRun } from "../doctor-run.js";
 import { runAs, shellQuote } from "../fix-commands.js";
-import { listenersOf } from "./listeners.js";
-import { processesOf } from "../services/processes.js";
-import { runProgram } from "../services/programs.js";
-import { readSignerLog } from "./signer-log.js";
-import type { SignedZone, Signer } from "./zone-types.js";
+import { publicly } from "../public-text.js";
+import type { AskedSigner, SignedZone } from "./zone-types.js";
 
 const dateUnits = { Y: 365 * 86_400, M: 31 * 86_400, W: 7 * 86_400, D: 86_400 };
 const timeUnits = { H: 3600, M: 60, S: 1 };
 
-/** `tokens` are the cluster's. `namer` is the user who has named the file. */
-export async function bindOf(
+/** `tokens` are the cluster's. `matters`: this BIND has had one of our zones. */
+export async function askBind(
+  {
+    file,
+    tokens,
+    matters,
+  }: { readonly file: string; readonly tokens: readonly string[]; readonly matters: boolean },
   run: DoctorRun,
-  file: string,
-  tokens: readonly string[],
-  namer?: Owner,
-): Promise<Signer[]> {
-  const [reader, program] = [readerFor(run, file, namer), findProgram("named-checkconf")];
-  if (reader === undefined || program === undefined) return [];
-  const user = (reader.isAuthor ? undefined : packagedUser("bind", file, "/etc/bind")) ?? reader;
+): Promise<AskedSigner | undefined> {
+  const program = findProgram("named-checkconf");
+  if (program === undefined) return undefined;
   run.recordCheck(`the zones in ${file}`);
   // With -c, it loads no plugin.
-  const { code, out } = await asOwner(user, () => runProgram(program, ["-cpx", file]));
-  const fix = `${runAs(user)}named-checkconf -c ${shellQuote(file)}    # then read named's log`;
-  // Any user can forge a command line.
-  const running = (await processesOf("named", file, "/etc/bind/named.conf")).find((one) =>
-    [0, user.uid, userNamed("bind")?.uid].includes(one.user.uid),
-  );
-  const zones = bindZonesIn(code === 0 ? out : "", tokens);
+  const { code, out } = await runProgram(program, ["-cpx", file]);
+  const fix = `${runAs()}named-checkconf -c ${shellQuote(file)}    # then read named's log`;
+  const text = publicly`could not ask BIND for its zones: named-checkconf fails on ${file}`;
+  if (code !== 0 && matters) run.report("UNCHECKED", text, fix);
+  else if (code !== 0) run.note(text);
   const [[, logging] = []] = blocks(out, "logging");
-  const files = logging?.match(/(?<=\tfile ")\/[^"]*/g) ?? [];
-  const readLog: Signer["readLog"] =
-    running && ((sinceMs) => readSignerLog(running, files, sinceMs));
-  const listeners = await listenersOf(running);
-  // BIND does not log that a zone is up to date.
-  const logsEndOf = logging === undefined ? (["rejected"] as const) : [];
-  return [{ source: file, isComplete: code === 0, fix, zones, listeners, readLog, logsEndOf }];
+  return {
+    source: file,
+    isComplete: code === 0,
+    fix,
+    zones: bindZonesIn(code === 0 ? out : "", tokens),
+    logFiles: logging?.match(/(?<=\tfile ")\/[^"]*/g) ?? [],
+    // BIND does not log that a zone is up to date.
+    logsEndOf: logging === undefined ? ["rejected"] : [],
+  };
 }
 
 function blocks(printed: string, name: string): [name: string, body: string][] {

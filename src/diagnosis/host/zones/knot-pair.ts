@@ -4,7 +4,6 @@ import { absolute } from "../../../dns/names.js";
 import { pairCauses } from "../../../knot/problems.js";
 import { patienceMs, readReport, watchUnit, type ZoneReport } from "../../../knot/report.js";
 import { directoryIn, keyZones, secondariesGroup } from "../../../knot/setup.js";
-import { asOwner } from "../../../process/users.js";
 import { hostForm } from "../../../streams/channels/machine-report.js";
 import { dayMs } from "../../../util/durations.js";
 import { groupKeys } from "../../../util/key-groups.js";
@@ -17,13 +16,13 @@ import type { Remote, SignedZone, WatchedZone } from "./zone-types.js";
 /** Returns the service's report on each zone. Undefined unless Knot is one of two signers. */
 export async function checkPair(
   run: DoctorRun,
-  { settings, user, running }: Knot,
+  { settings, isRunning }: Knot,
 ): Promise<Map<string, ZoneReport> | undefined> {
   if (!keyZones.some((zone) => settings.section("zone").has(zone))) return undefined;
-  if (running === undefined) return new Map();
+  if (!isRunning) return new Map();
   run.recordCheck("this signer's role");
   const directory = directoryIn(settings.get("database", "storage"));
-  const report = await asOwner(user, () => readReport(directory));
+  const report = await readReport(directory);
   // On the other signer, "this signer" would send a takeover to the wrong host.
   const signer = hostForm.test(hostname()) ? `signer ${hostname()}` : "the reporting signer";
   run.facts.checked.add(signer).add(watchUnit);

@@ -3,9 +3,9 @@ import { dayMs } from "../../../util/durations.js";
 import { groupKeys, listText } from "../../../util/key-groups.js";
 import { secondsIn } from "../../../util/time.js";
 import { zoneKeyName } from "../../key-names.js";
+import { remedy } from "../../remedies.js";
 import type { DoctorRun } from "../doctor-run.js";
 import { publicly } from "../public-text.js";
-import { chain, comment } from "../fix-commands.js";
 import type { WatchedZone } from "./zone-types.js";
 import type { KnotEntry } from "../token/knot-settings.js";
 
@@ -109,7 +109,7 @@ export function checkSkrs(run: DoctorRun, zones: readonly Listed[]): void {
   const due = endsOf(run, zones, "skr").filter(({ timeMs }) => timeMs - Date.now() < skrNoticeMs);
   if (due.length === 0) return;
   const text = publicly`Knot needs a new SKR for ${datesOf(run, due)}, when it signs with a ZSK that the present one lacks`;
-  run.reportAs("approvals-end", "KNOT_KEYS", text, comment("see docs/keys/ceremony.md"));
+  run.reportAs("approvals-end", "KNOT_KEYS", text, remedy("planCeremony"));
 }
 
 function datesOf(run: DoctorRun, ends: ReturnType<typeof endsOf>): string {
@@ -138,7 +138,7 @@ export function checkSupply(
   for (const [effect, same] of due) {
     run.facts.checked.add(effect);
     const text = publicly`Knot has no RSA key for the rollover of ${datesOf(run, same)}. ${effect}. Deal more keys with thsm key pregenerate (docs/keys/rsa-in-advance.md)`;
-    const fix = chain("thsm key pregenerate --help", comment("on the ceremony host"));
+    const fix = "thsm key pregenerate --help    # on the ceremony host";
     run.reportAs("keys-run-out", "KNOT_KEYS", text, fix);
   }
 }

@@ -7,20 +7,19 @@ import { codeOf } from "../../../errors.js";
 import { statusIn, type ZoneStatus } from "../../../knot/control.js";
 import { open } from "../../../process/files.js";
 import { statOf } from "../../../process/trust.js";
-import { asOwner, type Owner } from "../../../process/users.js";
 import { idDigits, mostZoneKeys } from "../../../streams/channels/machine-report.js";
 import { dayMs } from "../../../util/durations.js";
 import type { ZoneKey } from "../../key-names.js";
-import type { Knot } from "../token/applications.js";
+import { readKnot, type Application, type FoundKnot, type Knot } from "../token/applications.js";
 import type { DoctorRun } from "../doctor-run.js";
 import { publicly } from "../public-text.js";
-import { chain, chown, comment, restore, runAs, shellQuote } from "../fix-commands.js";
+import { chown, inspect, runAs } from "../fix-commands.js";
 import { checkPair, pairedZone } from "./knot-pair.js";
 import { knotc, runKnotTool, type KnotEntry } from "../token/knot-settings.js";
 import { skrEndOf, supplyEndOf } from "./knot-supply.js";
-import { listenersOf } from "./listeners.js";
-import { readSignerLog } from "./signer-log.js";
-import type { Listing, SignedZone, Signer, WatchedZone } from "./zone-types.js";
+import { zoneSet } from "./watched-zones.js";
+import type { Watch } from "./zones.js";
+import type { AskedSigner, Listing, SignedZone, WatchedZone } from "./zone-types.js";
 
 /** keymgr needs a process for each zone, so a run lists only those that were listed longest ago. */
 const mostListed = 20;
@@ -40,13 +39,22 @@ interface KnotZone {
   readonly isOnToken: boolean;
 }
 
-export async function askKnot(
+export async function checkKnot(
+  { found, saved, settings }: Pick<Watch, "saved" | "settings"> & { readonly found: FoundKnot },
+  run: DoctorRun,
+): Promise<{ signer: AskedSigner; applications: Application[] }> {
+  const knot = readKnot(run, found);
+  const signer = await askKnot(run, knot, saved, zoneSet(settings.insecure));
+  return { signer, applications: [...knot.keystores.values()].filter((one) => one !== undefined) };
+}
+
+async function askKnot(
   run: DoctorRun,
   knot: Knot,
   saved: ReadonlyMap<string, WatchedZone>,
-  insecure: ReadonlySet<string> = new Set(),
-): Promise<Signer> {
-  const { configFile, user, running, restart, settings, isInstalled } = knot;
+  insecure: ReadonlySet<string>,
+): Promise<AskedSigner> {
+  const { configFile, isRunning, restart, settings, isInstalled } = knot;
   const [database = "", journal = ""] = Object.entries({ kasp: "keys", journal: "journal" }).map(
     ([kind, usual]) =>
       resolve(
@@ -54,34 +62,31 @@ export async function askKnot(
         settings.get("database", `${kind}-db`) ?? usual,
       ),
   );
-  const status = running && (await knotc(user, configFile, "zone-status"));
+  const status = isRunning ? await knotc(configFile, "zone-status") : undefined;
   const zones = zonesOf(knot, status?.out ?? "");
   const ours = zones.filter(({ keystores }) => keystores.length > 0);
   const signed = ours.filter(({ isSigned }) => isSigned);
   // keymgr would create the database.
   const hasKeys = statOf(join(database, "data.mdb")) !== undefined;
   const keymgr = async (...args: string[]): Promise<string | undefined> => {
-    const result = hasKeys
-      ? await runKnotTool(user, "keymgr", ["-D", database, ...args])
-      : undefined;
+    const result = hasKeys ? await runKnotTool("keymgr", "-D", database, ...args) : undefined;
     if (result === undefined || result.code === 0) return result?.out;
     const text = publicly`could not read Knot's keys with keymgr: ${result.unfinished ?? result.error}`;
-    run.report("UNCHECKED", text, `${runAs(user)}keymgr -l`, database);
+    run.report("UNCHECKED", text, `${runAs()}keymgr -l`, database);
     return undefined;
   };
   if (signed.length > 0) {
     // keymgr leaves files that Knot cannot open if it is run as root.
-    for (const path of [database, journal]) await checkDatabase(run, user, path, restart);
-    if (isInstalled && running !== undefined) run.facts.units.set("knot.service", "UNIT");
-    if (isInstalled && running === undefined) {
-      const text = publicly`Knot is not running; to start it, run: ${restart}`;
+    for (const path of [database, journal]) await checkDatabase(run, path);
+    if (isInstalled && !isRunning) {
+      const text = publicly`Knot is not running; to start it, run: ${restart.command}`;
       run.note(text, { warning: "knot-fault", code: "KNOT_ZONE" });
     }
     if (status !== undefined && status.code !== 0)
       run.report("UNCHECKED", publicly`could not ask Knot for its zones: ${status.error}`, restart);
     if (!hasKeys && signed.some(isLoaded)) {
       const text = publicly`Knot's key database in ${database} is gone. Do not restart Knot, which would generate keys that match no DS record: put the directory back`;
-      run.add({ code: "KNOT_ZONE", ...text, fix: restore(user, database), blocksRestart: true });
+      run.add({ code: "KNOT_ZONE", ...text, fix: inspect(database), blocksRestart: true });
     }
   }
   const pair = await checkPair(run, knot);
@@ -129,7 +134,7 @@ export async function askKnot(
     const listing = keystores.length > 0 ? listings.get(name) : undefined;
     if (!isSigned) return [name, { listing, isRelayed: true }];
     const keys = isOnToken ? "token" : keystores.length === 0 ? "elsewhere" : undefined;
-    const hint = waiting.has(name) ? "no-skr" : running === undefined ? "stopped" : hintOf(zone);
+    const hint = waiting.has(name) ? "no-skr" : isRunning ? hintOf(zone) : "stopped";
     const isOffline = policy.get("offline-ksk") === "on";
     const refreshMs = 1000 * Number(policy.get("rrsig-refresh") ?? 0) || undefined;
     const part = {
@@ -153,12 +158,9 @@ export async function askKnot(
     source: configFile,
     isKnot: true,
     isComplete: status?.code === 0,
-    listeners: await listenersOf(running),
-    readLog:
-      running && ((sinceMs) => readSignerLog(running, file === undefined ? [] : [file], sinceMs)),
+    logFiles: file === undefined ? [] : [file],
     logsEndOf: logsSuccess ? ["rejected", "untransferred"] : [],
     zones: new Map(told),
-    read: () => readApexes(knot),
     knotc: knot.knotc,
     fix: `${knot.knotc} zone-keys-load    # after correcting any other findings; Knot's log says why it fails`,
   };
@@ -226,11 +228,8 @@ function listingOf(knot: Knot, zone: KnotZone, list: string): Omit<Listing, "lis
 }
 
 /** The command fails if a zone is not loaded, but prints the others. */
-async function readApexes({
-  user,
-  configFile,
-}: Knot): Promise<WireRecord[] | "silent" | undefined> {
-  const { code, out, error, unfinished } = await knotc(user, configFile, "zone-read", "--", "@");
+export async function readApexes(configFile: string): Promise<WireRecord[] | "silent" | undefined> {
+  const { code, out, error, unfinished } = await knotc(configFile, "zone-read", "--", "@");
   if (unfinished !== undefined) return undefined;
   if (code !== 0 && !/^error: [[(]/m.test(out + error)) return "silent";
   return await apexRecordsIn(out.match(/(?<=^\[\S+\] )\S+ \d+ (SOA|DNSKEY|RRSIG) .*/gm) ?? []);
@@ -248,7 +247,7 @@ function reportWaiting(
         : "";
     run.facts.checked.add(caveat);
     const text = publicly`Knot cannot load ${run.facts.named(zones)} until you import an SKR for the offline KSK (docs/keys/ceremony.md)${caveat}`;
-    run.reportRisk(code, text, comment("keymgr ZONE import-skr FILE, as Knot's user"));
+    run.reportRisk(code, text, `${runAs()}keymgr ZONE import-skr FILE`);
   }
 }
 
@@ -265,26 +264,16 @@ export function isFirstCeremony(list: string, nowMs: number = Date.now()): boole
   return isRecent && privateKeysOf(list, 0).every(({ role }) => role === "ZSK");
 }
 
-async function checkDatabase(
-  run: DoctorRun,
-  user: Owner,
-  path: string,
-  restart: string,
-): Promise<void> {
+async function checkDatabase(run: DoctorRun, path: string): Promise<void> {
   for (const file of [join(path, "data.mdb"), join(path, "lock.mdb")]) {
     if (statOf(file)?.isFile() === false) continue;
-    const error: unknown = await asOwner(user, async () => (await open(file, "r+")).close()).catch(
+    const error: unknown = await open(file, "r+").then(
+      (one) => one.close(),
       (cause: unknown) => cause,
     );
     if (codeOf(error) !== "EACCES") continue;
-    const text = `Knot runs as ${user.name}, who cannot open its database in ${path}`;
-    run.reportWithRestart(
-      "FILE_OWNER",
-      text,
-      chain(chown(user, path, true), `${runAs(user)}chmod -R u+rwX ${shellQuote(path)}`),
-      restart,
-      path,
-    );
+    const text = `Knot's user cannot open its database in ${path}: it must own those files, and be able to write them. Then restart Knot`;
+    run.report("FILE_OWNER", text, chown(path), path);
   }
 }
 

@@ -3,9 +3,8 @@ import { hash } from "node:crypto";
 import { absolute } from "../../../dns/names.js";
 import { findProgram } from "../../../process/find-program.js";
 import { statOf } from "../../../process/trust.js";
-import { asOwner } from "../../../process/users.js";
 import type { Running } from "../services/processes.js";
-import { runProgram } from "../services/programs.js";
+import { runProgram } from "../../../process/run-program.js";
 import { readLog, readTail } from "../services/service-log.js";
 import type { Load, LoadFailure, SignerLog } from "./zone-types.js";
 
@@ -29,16 +28,22 @@ const overlapMs = 600_000;
 
 const timeOf = (file: string): number => statOf(file)?.mtimeMs ?? 0;
 
-/** `files` are the logs that the signer's configuration names. An earlier check has read the journal up to `sinceMs`. */
+/** The last lines of the logs that a signer's configuration names. */
+export async function readLogFiles(files: readonly string[]): Promise<string[]> {
+  // The logs have no common format for times, so the one that was written last prevails.
+  const sorted = files.slice(0, mostFiles).toSorted((a, b) => timeOf(a) - timeOf(b));
+  return (
+    await Promise.all(sorted.map((file) => readTail(file, tailBytes).catch(() => [])))
+  ).flat();
+}
+
+/** `filed` is from `readLogFiles`. An earlier check has read the journal up to `sinceMs`. */
 export async function readSignerLog(
   running: Running,
-  files: readonly string[],
+  filed: readonly string[],
   sinceMs: number,
 ): Promise<SignerLog> {
-  const logs = [await readLog(undefined, running.pid), await readJournal(running, sinceMs)];
-  // The logs have no common format for times, so the one that was written last prevails.
-  for (const file of files.slice(0, mostFiles).toSorted((a, b) => timeOf(a) - timeOf(b)))
-    logs.push(await asOwner(running.user, () => readTail(file, tailBytes)).catch(() => []));
+  const logs = [await readLog(undefined, running.pid), await readJournal(running, sinceMs), filed];
   return parseSignerLog(logs.flat());
 }
 

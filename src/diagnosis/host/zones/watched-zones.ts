@@ -5,14 +5,13 @@ import { absolute } from "../../../dns/names.js";
 import { AreServers, AreZones, IsDuration, IsServer } from "../../../members/setting-forms.js";
 import { isMissing, writeFileDurably } from "../../../identity/secret-file.js";
 import { IsPath, readConfig } from "../../../identity/settings-file.js";
-import { asOwner } from "../../../process/users.js";
 import { readSmallFile } from "../../../util/small-file.js";
 import { Setting } from "../../../validation/setting.js";
 import { IsArray, IsOptional } from "../../../validation/validators.js";
 import type { DoctorRun } from "../doctor-run.js";
 import { publicly } from "../public-text.js";
 import { edit, shellQuote } from "../fix-commands.js";
-import type { Member } from "../roles/member.js";
+import type { Client } from "../roles/client.js";
 import type { WatchedZone } from "./zone-types.js";
 
 /** zones.toml, beside client.toml. */
@@ -103,33 +102,33 @@ export function zoneSet(names: readonly string[] = []): Set<string> {
   return new Set(names.map((zone) => absolute(zone, ".")));
 }
 
-export function settingsFileOf({ path }: Member): string {
+export function settingsFileOf({ path }: Client): string {
   return join(dirname(path), "zones.toml");
 }
 
-export async function readZoneSettings(run: DoctorRun, client: Member): Promise<ZoneSettings> {
+export async function readZoneSettings(
+  run: DoctorRun,
+  client: Client,
+): Promise<ZoneSettings | undefined> {
   const file = settingsFileOf(client);
-  const read = (): Promise<ZoneSettings> => readConfig(ZoneSettings, file);
-  const settings = existsSync(file)
-    ? await asOwner(client.owner, () => run.attempt("SETTING_WRONG", edit(file), read))
-    : undefined;
-  return settings ?? new ZoneSettings();
+  if (!existsSync(file)) return undefined;
+  return await run.attempt("SETTING_WRONG", edit(file), () => readConfig(ZoneSettings, file));
 }
 
 const mostBytes = 256 << 20;
 
-function stateFileOf({ path, file }: Member): string {
-  return join(dirname(file.pinAttemptsFile ?? file.identityFile ?? path), "watched-zones.json");
+function stateFileOf({ stateDirectory }: Client): string {
+  return join(stateDirectory, "watched-zones.json");
 }
 
 /** Undefined if the file cannot be read. It must then not be replaced. */
 export async function readWatchedZones(
   run: DoctorRun,
-  client: Member,
+  client: Client,
 ): Promise<Map<string, WatchedZone> | undefined> {
   const file = stateFileOf(client);
   try {
-    const text = await asOwner(client.owner, () => readSmallFile(file, mostBytes));
+    const text = await readSmallFile(file, mostBytes);
     const zones: WatchedZone[] = JSON.parse(text.toString());
     return new Map(zones.map((one) => [absolute(one.zone, "."), { ...one, keys: [...one.keys] }]));
   } catch (error) {
@@ -140,8 +139,8 @@ export async function readWatchedZones(
   }
 }
 
-export async function saveWatchedZones(client: Member, zones: WatchedZone[]): Promise<void> {
+export async function saveWatchedZones(client: Client, zones: WatchedZone[]): Promise<void> {
   const file = stateFileOf(client);
   if (zones.length > 0 || existsSync(file))
-    await asOwner(client.owner, () => writeFileDurably(file, JSON.stringify(zones), 0o644));
+    await writeFileDurably(file, JSON.stringify(zones), 0o644);
 }

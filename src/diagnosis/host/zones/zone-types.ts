@@ -103,6 +103,11 @@ export interface Signer {
   readonly knotc?: string;
 }
 
+/** The part that a signer's own user can find out. */
+export interface AskedSigner extends Omit<Signer, "listeners" | "readLog" | "read"> {
+  readonly logFiles: readonly string[];
+}
+
 /** A DNSKEY. It has an `id` and a `token` if it belongs to the cluster. */
 export interface SeenKey extends Omit<ZoneKey, "id"> {
   /** A hash of the public key. */

@@ -10,7 +10,7 @@ import {
   type Validity,
 } from "../../../dns/validator.js";
 import { dayMs } from "../../../util/durations.js";
-import { markOf } from "../../jobs/zone-keys.js";
+import { markOf } from "./zone-keys.js";
 import type { ZoneCause } from "../../zone-causes.js";
 import type { SeenKey, SignedZone, Verdict, WatchedZone } from "./zone-types.js";
 

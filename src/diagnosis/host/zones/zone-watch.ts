@@ -1,13 +1,13 @@
 /** @module Checks every watched zone on all its servers, compares their keys with the cluster's, and reports the faults. */
+import { setTimeout as delay } from "node:timers/promises";
 import { groupKeys } from "../../../util/key-groups.js";
 import { secondsIn } from "../../../util/time.js";
-import { runJob } from "../../jobs/run-job.js";
-import type { OwnKey } from "../../jobs/zone-keys.js";
+import { findZoneKeys, type OwnKey } from "./zone-keys.js";
 import { zoneKeyName } from "../../key-names.js";
 import { urgencyOf, wordsOf, worstOf, zoneCauses } from "../../zone-causes.js";
 import type { DoctorRun } from "../doctor-run.js";
 import { publicly } from "../public-text.js";
-import type { Member } from "../roles/member.js";
+import type { Client } from "../roles/client.js";
 import { failureAfter } from "./signer-log.js";
 import type { ZoneSettings } from "./watched-zones.js";
 import { judgeTogether } from "./zone-agreement.js";
@@ -21,12 +21,14 @@ import { excused, judgeZone, type Judgement } from "./zone-verdict.js";
 const usualLag = "15m";
 /** How often the cluster is asked about keys that it lacked, or about the keys of a zone that no signer has. */
 const compareMs = 600_000;
+/** The zones' states must be reported even while the cluster does not answer. */
+const askMs = 40_000;
 const mostDeadlines = 10;
 
 /** Returns the zones to save. `signers` start with the one whose word counts most. */
 export async function watchZones(
   run: DoctorRun,
-  client: Member | undefined,
+  client: Client | undefined,
   settings: ZoneSettings,
   signers: readonly Signer[],
   saved: ReadonlyMap<string, WatchedZone>,
@@ -36,7 +38,7 @@ export async function watchZones(
   if (entries.length > 0)
     run.recordCheck(`the apex and a sample of the RRSIGs of ${entries.length} zones`);
   await checkServers(entries, settings, signers);
-  const own = client?.login && (await compareKeys(run, client, entries));
+  const own = client?.cluster && (await compareKeys(run, client, entries));
   const kept = entries.filter(({ watched: { source, keys, isOurs, comparedMs }, signer }) => {
     if (signer !== undefined) return isOurs || keys.length > 0;
     // Only evidence ends the watch: the signer has answered without the zone, and the cluster has destroyed its keys.
@@ -196,7 +198,7 @@ const isSignedByUs = ({ keys }: WatchedZone): boolean =>
 /** Asks the cluster only about keys that are new or in doubt. Returns what it has answered. */
 async function compareKeys(
   run: DoctorRun,
-  { owner, path }: Member,
+  { path }: Client,
   entries: readonly Entry[],
 ): Promise<Map<string, OwnKey> | undefined> {
   const due = entries.filter(({ watched, signer, verdict }) => {
@@ -209,7 +211,10 @@ async function compareKeys(
   const marks = due.flatMap(({ watched }) => watched.keys.map(({ mark }) => mark));
   const found = await (marks.length === 0
     ? []
-    : runJob(owner, "zoneKeys", { configFile: path, marks }).catch(() => undefined));
+    : Promise.race([
+        findZoneKeys({ configFile: path, marks }).catch(() => undefined),
+        delay(askMs, undefined, { ref: false }),
+      ]));
   const own = found && new Map(found.map((key) => [key.mark, key]));
   for (const entry of own === undefined ? [] : due) {
     // A key that the cluster has lost is still the zone's, and status must miss it.

@@ -1,10 +1,11 @@
 /** @module Whether a NATS server lets a member publish and subscribe as it must. Nothing that is sent is stored. */
-import { PermissionViolationError } from "nats";
-import { permissionsByRole, provisionerPermissions } from "../../deployment/nats-permissions.js";
-import type { Role } from "../../identity/cluster.js";
-import { probeHeaders } from "../../streams/access/probe.js";
-import { keptStreams } from "../../streams/wire/subjects.js";
-import type { Asker } from "../cluster/streams.js";
+import { PermissionViolationError, type NatsConnection } from "nats";
+import { permissionsByRole, provisionerPermissions } from "../../../deployment/nats-permissions.js";
+import { probeHeaders } from "../../../streams/access/probe.js";
+import { keptStreams } from "../../../streams/wire/subjects.js";
+import { remedy } from "../../remedies.js";
+import type { DoctorRun } from "../doctor-run.js";
+import type { Login } from "../roles/member.js";
 
 /** Subjects that streams capture. A stream rejects the probe because of its header. */
 const stored = /^thsm\.v1\.(req|share|audit|key|deal)\./;
@@ -15,35 +16,26 @@ const stored = /^thsm\.v1\.(req|share|audit|key|deal)\./;
 const harmless =
   /^(thsm\.v1\.(beat|round|prep)\.|\$JS\.ACK\.|\$JS\.API\.(DIRECT\.GET|STREAM\.INFO|CONSUMER\.(INFO|MSG\.NEXT))\.)/;
 
-export interface Permissions {
-  /** Such as "publish to SUBJECT". */
-  readonly denied: readonly string[];
-  readonly receivesReplies: boolean;
-  /** The subjects that change a stream, and that the provisioner may still use. */
-  readonly left: readonly string[];
-  /** The server's error about one of its limits. */
-  readonly limit: string | undefined;
-  /** False for a server that would store a probe. */
-  readonly areStreamsTried: boolean;
-}
-
-export async function tryPermissions({
-  name,
-  role,
-  cluster,
-  connection,
-}: Asker & { readonly role: Role | "provisioner" }): Promise<Permissions> {
+/** Returns whether the member receives replies, without which no other check of this server can work. */
+export async function checkPermissions(
+  run: DoctorRun,
+  { name, role, cluster }: Login,
+  connection: NatsConnection,
+  address: string,
+): Promise<boolean> {
   const { publish, subscribe } =
     role === "provisioner"
       ? provisionerPermissions(cluster.parties.map((one) => one.name))
       : permissionsByRole[role](name);
   const denied = new Set<string>();
-  let limit: string | undefined;
+  const where = `the NATS server ${address}`;
+  const fix = remedy("onAgents");
   void (async () => {
     for await (const status of connection.status()) {
       if (status.type !== "error") continue;
       const { error } = status;
-      if (!(error instanceof PermissionViolationError)) limit = error.message;
+      if (!(error instanceof PermissionViolationError))
+        run.report("SERVER_REFUSES", `${where} reports to ${name}: ${error.message}`, fix);
       else
         denied.add(
           `${error.operation === "publish" ? "publish" : "subscribe"} to ${error.subject}`,
@@ -70,12 +62,15 @@ export async function tryPermissions({
   await connection.flush();
   await connection.flush();
   const left = updates.filter((subject) => !denied.delete(`publish to ${subject}`));
-  const receivesReplies = !denied.has(`subscribe to _INBOX_${name}.>`);
-  return {
-    denied: [...denied],
-    receivesReplies,
-    left,
-    limit,
-    areStreamsTried: headers !== undefined,
-  };
+  if (headers === undefined)
+    run.note(`did not check the permissions for the streams on ${where}, which is too old`);
+  if (left.length > 0) {
+    const text = `${where} still permits ${left.join(", ")}, which can erase the audit log: unless a repair is in progress, lock the server`;
+    run.report("PERMISSION_LEFT", text, remedy("lockServer"));
+  }
+  if (denied.size > 0) {
+    const text = `on ${where}, ${role} ${name} may not ${[...denied].join(", ")}: its server.conf was edited, and its agent may be down`;
+    run.report("PERMISSION_MISSING", text, fix);
+  }
+  return !denied.has(`subscribe to _INBOX_${name}.>`);
 }

@@ -1,11 +1,11 @@
 /** @module Finds the cluster's keys among those that zones publish. */
 import { hash } from "node:crypto";
-import { readClientConfig } from "../../client/config.js";
-import { dnskeyNameOf } from "../../keys/group-key.js";
-import { idDigits } from "../../streams/channels/machine-report.js";
-import { StreamReader } from "../../streams/access/read.js";
-import { readKeys } from "../cluster/key-state.js";
-import { connectViewer, readMachine } from "../cluster/viewer.js";
+import { readClientConfig } from "../../../client/config.js";
+import { dnskeyNameOf } from "../../../keys/group-key.js";
+import { idDigits } from "../../../streams/channels/machine-report.js";
+import { StreamReader } from "../../../streams/access/read.js";
+import { readKeys } from "../../cluster/key-state.js";
+import { connectViewer, readMachine } from "../../cluster/viewer.js";
 
 export interface OwnKey {
   readonly mark: string;

@@ -5,8 +5,9 @@
 import { sealCredential, sealDropIn } from "../../../deployment/layouts.js";
 import { statOf } from "../../../process/trust.js";
 import type { DoctorRun } from "../doctor-run.js";
+import { restartUnits } from "../fix-commands.js";
 import { publicly } from "../public-text.js";
-import { startMarginMs } from "../services/replaced-files.js";
+import { startMarginMs } from "./service.js";
 
 /** Only root can see these files. `root` is the directory that stands for `/`. */
 export function checkSeal(
@@ -35,7 +36,7 @@ export function checkSeal(
     run.reportAs("cannot-unseal", "NODE_DATA", text, fix);
   } else if (credential.mtimeMs > startedMs + startMarginMs) {
     const text = publicly`could not check whether ${node} could unseal its secret: its credential has changed since it started. Run thsm node seal --check, and restart it`;
-    run.report("UNCHECKED", text, `thsm node seal --check && systemctl restart ${node}`);
+    run.report("UNCHECKED", text, restartUnits([node], "thsm node seal --check"));
   } else if (hasFailed || units.get(`${name}.timer`)?.get("ActiveState") !== "active") {
     const text = publicly`could not check whether ${node} could unseal its secret: the unit thsm-seal-check does not run or finish`;
     run.report("UNCHECKED", text, fix);

@@ -1,0 +1,67 @@
+/** @module Runs another program to its end, with a deadline, and without any rights that this process has given up. */
+import { spawn } from "node:child_process";
+import { basename } from "node:path";
+import { HsmError, isExhaustion } from "../errors.js";
+import { harmlessEnvironment, isImpersonating } from "./users.js";
+
+const limitMs = 30_000;
+
+export interface ProgramResult {
+  readonly code: number | null;
+  readonly out: string;
+  readonly error: string;
+  /** Why the program gave no verdict: it was too slow, was killed, or this machine lacked the resources to start it. */
+  readonly unfinished?: string | undefined;
+}
+
+/** As `runProgram`. @throws HsmError `ERR_DEADLINE` if the program gave no verdict */
+export async function runToEnd(
+  program: string,
+  args: readonly string[],
+  settings?: NodeJS.ProcessEnv,
+): Promise<ProgramResult> {
+  const result = await runProgram(program, args, settings);
+  if (result.unfinished !== undefined) throw new HsmError("ERR_DEADLINE", result.unfinished);
+  return result;
+}
+
+/**
+ * If root acts as another user, that user may choose what the program loads, or take it over. The program therefore gets
+ * neither root's real user id, environment or terminal, nor the rights of any set-uid program.
+ */
+export function runProgram(
+  program: string,
+  args: readonly string[],
+  settings: NodeJS.ProcessEnv = {},
+): Promise<ProgramResult> {
+  const isOthers = isImpersonating();
+  const ids = [`--reuid=${process.geteuid?.()}`, `--regid=${process.getegid?.()}`];
+  const confined = [...ids, "--keep-groups", "--no-new-privs", program, ...args];
+  const child = spawn(isOthers ? "/usr/bin/setpriv" : program, isOthers ? confined : args, {
+    stdio: ["ignore", "pipe", "pipe"],
+    timeout: limitMs,
+    killSignal: "SIGKILL",
+    detached: isOthers,
+    env: { ...(isOthers ? harmlessEnvironment() : process.env), ...settings },
+  });
+  let out = "";
+  let error = "";
+  child.stdout?.setEncoding("utf8").on("data", (text: string) => (out += text));
+  child.stderr?.setEncoding("utf8").on("data", (text: string) => (error += text));
+  return new Promise((resolve) => {
+    const end = (code: number | null, how?: string): void =>
+      resolve({ code, out, error, unfinished: how && `${basename(program)} ${how}` });
+    child.once("error", (cause) => {
+      error = cause.message;
+      end(null, isExhaustion(cause) ? `could not start (${error})` : undefined);
+    });
+    child.once("close", (code, signal) => {
+      if (child.killed) return end(code, `did not finish within ${limitMs / 1000} s`);
+      // Other signals are crashes, and so faults of the program.
+      end(
+        code,
+        /^SIG(KILL|TERM|INT|HUP)$/.test(signal ?? "") ? `was ended by ${signal}` : undefined,
+      );
+    });
+  });
+}
