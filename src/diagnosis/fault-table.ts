@@ -24,25 +24,21 @@ export const faultTable = {
   "server-stopped account": { doctor: "JETSTREAM_OFF", remedy: "onAgents" },
   "server-behind": {
     meaning: "A NATS server has not replicated all messages.",
-    urgency: "ticket",
     remedy: "onServers",
   },
   "agent-down": {
     meaning: "The agent of a NATS server does not answer.",
-    urgency: "ticket",
     doctor: "AGENT",
     remedy: "onServers",
     isSilence: true,
   },
   "agent-behind": {
     meaning: "An agent has not applied the newest roster.",
-    urgency: "ticket",
     doctor: "AGENT",
     remedy: "onServers",
   },
   "agent-warning": {
     meaning: "An agent reports a fault of its server.",
-    urgency: "ticket",
     doctor: "AGENT",
     remedy: "onServers",
     onHost: "other",
@@ -80,36 +76,29 @@ export const faultTable = {
   "stream-full archived": { command: "thsm audit archive --now" },
   "stream-filling": {
     meaning: "A stream will soon be full.",
-    urgency: "ticket",
     doctor: "STREAM_FILLS",
     remedy: "growStream",
   },
   "stream-filling account": { doctor: "STREAM_FILLS", remedy: "growAccount" },
   "stream-misconfigured": {
     meaning: "A stream's settings were altered.",
-    urgency: "ticket",
     doctor: "STREAM_ALTERED",
     remedy: "editStream",
     explains: ["no-signing"],
   },
-  "archiving-ended": {
-    meaning: "The cluster no longer has an archiving auditor.",
-    urgency: "ticket",
-  },
+  "archiving-ended": { meaning: "The cluster no longer has an archiving auditor." },
   "consumer-missing": {
     meaning: "A node's consumer does not exist.",
-    urgency: "ticket",
     doctor: "CONSUMER_WRONG",
     remedy: "onAgents",
   },
   "permission-denied": {
     meaning: "NATS denies a member a subject that it needs.",
-    urgency: "ticket",
     doctor: "PERMISSION_MISSING",
     explains: ["no-signing"],
     remedy: "onServers",
   },
-  "cannot-publish": { meaning: "A node cannot publish to a stream.", urgency: "ticket" },
+  "cannot-publish": { meaning: "A node cannot publish to a stream." },
   "node-away": {
     meaning: "A node is down or unreachable.",
     urgency: "nodes",
@@ -120,7 +109,6 @@ export const faultTable = {
   },
   "node-twice": {
     meaning: "Two processes run as the same node.",
-    urgency: "ticket",
     doctor: "NODE_TWICE",
     remedy: "stopCopy",
   },
@@ -139,8 +127,8 @@ export const faultTable = {
   "node-behind": { meaning: "A node must first read older requests.", urgency: "nodes" },
   "node-stalled": { meaning: "A node does not receive or process requests.", urgency: "nodes" },
   "node-stalled consumer": { doctor: "CONSUMER_WRONG", remedy: "recreateConsumer" },
-  "node-files": { meaning: "A node has lost a file, or cannot write one.", urgency: "ticket" },
-  "node-fault": { meaning: "A node's self-check has found another fault.", urgency: "ticket" },
+  "node-files": { meaning: "A node has lost a file, or cannot write one." },
+  "node-fault": { meaning: "A node's self-check has found another fault." },
   "node-blamed": {
     meaning: "A node is a culprit or a suspect.",
     urgency: "nodes",
@@ -162,11 +150,10 @@ export const faultTable = {
   },
   "cluster-file-differs": {
     meaning: "Members have different versions of `cluster.toml`.",
-    urgency: "ticket",
     doctor: "SETTING_WRONG",
     remedy: "copyClusterFile",
   },
-  "roster-differs": { meaning: "A node has another roster.", urgency: "ticket" },
+  "roster-differs": { meaning: "A node has another roster." },
   "client-without-token": {
     meaning: "A client may use no token.",
     urgency: "urgent",
@@ -182,14 +169,12 @@ export const faultTable = {
   },
   "share-unrecorded": {
     meaning: "A node has a share that `THSM_KEY` does not record.",
-    urgency: "ticket",
     doctor: "KEY_SHARES",
     remedy: "auditFirst",
     explains: ["no-signing"],
   },
   "older-shares": {
     meaning: "A node still has a share of an earlier epoch.",
-    urgency: "ticket",
     doctor: "KEY_SHARES",
     remedy: "showKey",
   },
@@ -203,11 +188,10 @@ export const faultTable = {
   },
   "key-at-risk": {
     meaning: "One more lost share would destroy a key.",
-    urgency: "ticket",
     doctor: "KEY_SHARES",
     remedy: "redealHelp",
   },
-  "no-backup": { meaning: "An active key has no backup.", urgency: "ticket" },
+  "no-backup": { meaning: "An active key has no backup." },
   "key-without-quorum": {
     meaning: "Too few nodes can sign with a key.",
     urgency: "page",
@@ -232,24 +216,17 @@ export const faultTable = {
   },
   "key-not-moved": {
     meaning: "A retired node still has a share of a key.",
-    urgency: "ticket",
     doctor: "KEY_SHARES",
     remedy: "redealAll",
   },
-  "redeal-unfinished": {
-    meaning: "A redeal has not finished.",
-    urgency: "ticket",
-    remedy: "reviewRedeal",
-  },
+  "redeal-unfinished": { meaning: "A redeal has not finished.", remedy: "reviewRedeal" },
   "refresh-unfinished": {
     meaning: "A refresh has not finished, or is overdue.",
-    urgency: "ticket",
     remedy: "refresh",
   },
-  "restore-in-progress": { meaning: "A key is being restored.", urgency: "ticket" },
+  "restore-in-progress": { meaning: "A key is being restored." },
   "certificate-ends": {
     meaning: "A certificate expires, or its renewal is overdue.",
-    urgency: "ticket",
     doctor: "CERTIFICATE_ENDS",
     remedy: "renew",
     onHost: "other",
@@ -296,7 +273,6 @@ export const faultTable = {
   "knot-fault foreign-key": { doctor: "KNOT_ZONE", remedy: "listDestroyed" },
   "ds-awaited": {
     meaning: "A KSK rollover has waited a day or more for the parent's new DS record.",
-    urgency: "ticket",
     onHost: "other",
   },
   "ksk-finding": {
@@ -308,7 +284,6 @@ export const faultTable = {
   "knot-setup": {
     meaning:
       "Knot's setup has a risk that does not stop signing, or a zone with an offline KSK has no SKR yet.",
-    urgency: "ticket",
     onHost: "endangers",
   },
   "key-destroyed": {
@@ -321,105 +296,57 @@ export const faultTable = {
   },
   "key-unconfirmed": {
     meaning: "A node has not confirmed its share of a generated key.",
-    urgency: "ticket",
     doctor: "KEY_SHARES",
     remedy: "onThoseNodes",
   },
   "resharing-limit": {
     meaning: "A key is at or near its limit of resharings.",
-    urgency: "ticket",
     remedy: "redealByDealer",
   },
-  "key-locked": {
-    meaning: "A key signs nothing until it has a guard.",
-    urgency: "ticket",
-    remedy: "guardHelp",
-  },
-  "guard-pending": {
-    meaning: "A client has submitted a guard.",
-    urgency: "ticket",
-    remedy: "approveGuard",
-  },
+  "key-locked": { meaning: "A key signs nothing until it has a guard.", remedy: "guardHelp" },
+  "guard-pending": { meaning: "A client has submitted a guard.", remedy: "approveGuard" },
   "guard-incomplete": {
     meaning: "A guard is not in force on every node.",
-    urgency: "ticket",
     remedy: "listStatements",
   },
-  "veto-incomplete": {
-    meaning: "A node has not stored a veto.",
-    urgency: "ticket",
-    remedy: "listStatements",
-  },
-  "approvals-end": {
-    meaning: "A zone needs its next SKR within 21 days.",
-    urgency: "ticket",
-    remedy: "planCeremony",
-  },
-  "variable-time": {
-    meaning: "A node lacks constant-time arithmetic for an algorithm in use.",
-    urgency: "ticket",
-  },
-  "report-missing": {
-    meaning: "A machine has not reported for two minutes.",
-    urgency: "ticket",
-    isSilence: true,
-  },
+  "veto-incomplete": { meaning: "A node has not stored a veto.", remedy: "listStatements" },
+  "approvals-end": { meaning: "A zone needs its next SKR within 21 days.", remedy: "planCeremony" },
+  "variable-time": { meaning: "A node lacks constant-time arithmetic for an algorithm in use." },
+  "report-missing": { meaning: "A machine has not reported for two minutes.", isSilence: true },
   "unit-fault": {
     meaning:
       "A systemd unit has failed, is disabled or cannot start, or a timer no longer runs its job.",
-    urgency: "ticket",
     onHost: "other",
   },
   "unit-fault SETTING_WRONG": { explains: ["node-away", "daemon-away", "agent-down"] },
-  "machine-fault": {
-    meaning: "The doctor has another finding.",
-    urgency: "ticket",
-    onHost: "other",
-  },
+  "machine-fault": { meaning: "The doctor has another finding.", onHost: "other" },
   "backup-missing": {
     meaning: "No machine has a key's current backup in its `backupDirectory`.",
-    urgency: "ticket",
     doctor: "BACKUP_DAMAGED",
     remedy: "verifyBackups",
   },
   "backup-not-copied": {
     meaning: "An auditor that keeps copies has lacked a key's current backup for five minutes.",
-    urgency: "ticket",
     remedy: "copyBackups",
   },
-  "key-lacks-tags": {
-    meaning: "A key does not require round tags.",
-    urgency: "ticket",
-    remedy: "requireTags",
-  },
+  "key-lacks-tags": { meaning: "A key does not require round tags.", remedy: "requireTags" },
   "key-lacks-shares": {
     meaning: "A key was generated with fewer shares than usual.",
-    urgency: "ticket",
     doctor: "KEY_SHARES",
     remedy: "redealHelp",
   },
-  "rollover-blocked": {
-    meaning: "No key can be generated.",
-    urgency: "ticket",
-    remedy: "onThoseNodes",
-  },
+  "rollover-blocked": { meaning: "No key can be generated.", remedy: "onThoseNodes" },
   "keys-run-out": {
     meaning: "Knot needs a new RSA key within 60 days, and has none left.",
-    urgency: "ticket",
     onHost: "endangers",
   },
   "backup-for-other-custodians": {
     meaning: "A key's backup has other custodians than the cluster.",
-    urgency: "ticket",
     remedy: "redealHelp",
   },
-  "custodians-unapproved": {
-    meaning: "A node has missed a change of the custodians.",
-    urgency: "ticket",
-  },
+  "custodians-unapproved": { meaning: "A node has missed a change of the custodians." },
   unchecked: {
     meaning: "A check could not run or finish.",
-    urgency: "ticket",
     doctor: "UNCHECKED",
     remedy: "status",
     onHost: "other",
@@ -429,18 +356,16 @@ export const faultTable = {
   "unchecked report-never": { meaning: "A machine has never reported." },
   "restart-needed": {
     meaning: "A process runs code that an update has replaced.",
-    urgency: "ticket",
     onHost: "other",
   },
   "restart-needed report-older": { meaning: "A machine has not been upgraded yet." },
   "cannot-unseal": {
     meaning: "A sealed node would not start again.",
-    urgency: "ticket",
     doctor: "NODE_DATA",
     remedy: "checkSeal",
     onHost: "other",
   },
-  "sealing-mixed": { meaning: "Only some nodes are sealed.", urgency: "ticket" },
+  "sealing-mixed": { meaning: "Only some nodes are sealed." },
   "zone-failing": { meaning: "A zone does not validate.", urgency: "page" },
   "zone-expiring": { meaning: "A zone's RRSIGs or data are not being renewed.", urgency: "page" },
   "zone-unchecked": { meaning: "A zone has no recent check.", urgency: "page", isSilence: true },
@@ -476,12 +401,8 @@ export const faultTable = {
   },
   "zone-risk": {
     meaning: "A zone validates, but a takeover, a rollover or a further failure could break it.",
-    urgency: "ticket",
   },
-  "zone-foreign": {
-    meaning: "A zone validates, but its keys are not on the token.",
-    urgency: "ticket",
-  },
+  "zone-foreign": { meaning: "A zone validates, but its keys are not on the token." },
 
   FILE_MISSING: {
     meaning: "A file that a configuration names does not exist.",

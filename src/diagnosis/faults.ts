@@ -21,9 +21,9 @@ interface Fault {
 export interface StatusFault extends Fault {
   /**
    * A `page` alerts by itself. An `urgent` fault may be deliberate, so it pages only through the verdict. `nodes` and
-   * `servers` are urgent if too few of those remain.
+   * `servers` are urgent if too few of those remain. Default: `ticket`.
    */
-  readonly urgency: "page" | "urgent" | "nodes" | "servers" | "ticket";
+  readonly urgency?: "page" | "urgent" | "nodes" | "servers" | "ticket";
   /** Default: STATUS. */
   readonly doctor?: DoctorCode;
   /** Default: the doctor of the affected host. */

@@ -2,7 +2,7 @@
 import { DiscardPolicy } from "@nats-io/jetstream";
 import { expect } from "chai";
 import { judge } from "../../src/diagnosis/cluster/judge.js";
-import { firstLine } from "../../src/diagnosis/cluster/next-step.js";
+import { firstLine, nextStep } from "../../src/diagnosis/cluster/next-step.js";
 import { faults, warningCodes } from "../../src/diagnosis/faults.js";
 import { clusterOf, keyOf, viewOf, zoneOf, type Planted } from "./view-fixture.js";
 
@@ -238,6 +238,17 @@ describe("the first line of thsm status", () => {
   it("is tested above for every warning that pages", () => {
     const paging = warningCodes.filter((one) => faults[one].urgency === "page");
     expect(cases.map(([code]) => code)).to.include.members(paging);
+  });
+
+  it("is found among a warning for each of 20,000 keys", () => {
+    const status = judge(viewOf());
+    const findings = Array.from(
+      { length: 20_000 },
+      (_, i) => ({ code: "older-shares", text: `${i}` }) as const,
+    );
+    expect(nextStep({ ...status, findings })).to.match(
+      /^a node still has a share of an earlier epoch/,
+    );
   });
 
   it("keeps its documented start, and puts the step before the figures in an outage", () => {

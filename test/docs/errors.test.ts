@@ -109,7 +109,7 @@ describe(page, () => {
 
   it("also lists the warnings of thsm status", async () => {
     const rows = warningCodes.toSorted().map((code) => {
-      const { urgency, doctor = "STATUS", meaning } = faults[code];
+      const { urgency = "ticket", doctor = "STATUS", meaning } = faults[code];
       return [quoted(code), urgency, quoted(doctor), meaning];
     });
     await expectTables("docs/reference/status.md", {

@@ -29,12 +29,13 @@ export function nextStep(status: ClusterStatus): string | undefined {
   const [first] = candidates;
   if (first === undefined) return undefined;
   const { finding, cause } = first;
-  if (needsTakeover(finding))
-    return `no signer is active, so updates have stopped: run thsm knot takeover on ${nameHosts(locate(first, status))}`;
   const alike = candidates.filter(
     (one) => one.finding.code === finding.code && one.cause.code === cause.code,
   );
-  const places = alike.flatMap((one) => locate(one, status));
+  const hosts = hostsOf(status);
+  if (needsTakeover(finding))
+    return `no signer is active, so updates have stopped: run thsm knot takeover on ${nameHosts(locate(first, hosts))}`;
+  const places = alike.flatMap((one) => locate(one, hosts));
   const { command } = faultOf(cause);
   const { isSilence } = faultOf(finding);
   if (isSilence && places.length > 0 && places.every(({ host }) => host?.isDown)) {
@@ -100,10 +101,9 @@ function needsTakeover({ code, cause }: StatusFinding): boolean {
   return code === "zone-expiring" && cause === "no-active";
 }
 
-function locate({ cause, host }: Candidate, status: ClusterStatus): Place[] {
+function locate({ cause, host }: Candidate, hosts: readonly Host[]): Place[] {
   const member = memberOf(cause);
   if (member !== undefined) return [{ name: member, host }];
-  const hosts = hostsOf(status);
   return (cause.runOn ?? []).map((name) => ({
     name,
     host: hosts.find(({ residents }) => residents.some((one) => one.name === name)),

@@ -45,7 +45,10 @@ export function problemsOf(
   const groups = [...hosts, undefined].flatMap((host) => {
     const own = byHost.get(host);
     if (own === undefined) return [];
-    const causes = Map.groupBy(own, (one) => identifyCause(findRoot(one, own), host));
+    // One of each kind is enough, and keeps the search short if there are thousands of warnings.
+    const kinds = Map.groupBy(own, ({ code, cause }) => `${code} ${cause}`).values();
+    const suspects = kinds.flatMap((same) => same.slice(0, 1)).toArray();
+    const causes = Map.groupBy(own, (one) => identifyCause(findRoot(one, suspects), host));
     const problems = Array.from(causes, ([cause, same]) =>
       host && status && cause === "down" ? describeDeath(host, same, status.time) : merge(same),
     ).toSorted((a, b) => Number(b.isUrgent) - Number(a.isUrgent));
@@ -95,8 +98,8 @@ function findHost(finding: StatusFinding, hosts: readonly Host[]): Host | undefi
 }
 
 /** The warning among those of one host that explains this one, or else the warning itself. */
-function findRoot(finding: Rated, all: readonly Rated[]): Rated {
-  const others = all.filter(({ code }) => code !== finding.code);
+function findRoot(finding: Rated, suspects: readonly Rated[]): Rated {
+  const others = suspects.filter(({ code }) => code !== finding.code);
   const cause = others.find((one) => faultOf(one).explains?.includes(finding.code));
   return cause ? findRoot(cause, others) : finding;
 }

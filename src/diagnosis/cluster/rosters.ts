@@ -15,14 +15,9 @@ export function rosterFindings(
   const text = difference(cluster, report);
   if (text !== undefined) return [{ code: "roster-differs", node, text: `node ${node} ${text}` }];
   if (report.cluster === clusterDigest(cluster)) return [];
-  const advice = "run thsm join --settings on the host that is outdated";
-  return [
-    {
-      code: "cluster-file-differs",
-      node,
-      text: `node ${node} has another section [keys] than this host, so key generation may fail: ${advice}`,
-    },
-  ];
+  const words =
+    "has another section [keys] than this host, so key generation may fail: run thsm join --settings on the host that is outdated";
+  return [{ code: "cluster-file-differs", node, text: `node ${node} ${words}` }];
 }
 
 function difference({ roster, rosters }: Cluster, report: NodeHealthReport): string | undefined {

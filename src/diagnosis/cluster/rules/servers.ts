@@ -71,17 +71,11 @@ function* checkPermissions(view: View): Findings {
   if (view.isLimited) yield { ...about, text };
 }
 
-function checkCertificates({ overdueRenewals, expiries }: View): Findings {
-  return [
-    ...overdueRenewals.map((text) => ({ code: "certificate-ends", text }) as const),
-    ...findingsOfExpiries(expiries),
-  ];
-}
-
-export function findingsOfExpiries(expiries: View["expiries"]): StatusFinding[] {
-  return expiries.flatMap(({ kind, warning: text }) =>
-    text ? { code: "certificate-ends", text, ...(kind === "ca" && { cause: kind }) } : [],
-  );
+function* checkCertificates({ overdueRenewals, expiries }: View): Findings {
+  const code = "certificate-ends";
+  for (const text of overdueRenewals) yield { code, text };
+  for (const { kind, warning: text } of expiries)
+    if (text) yield { code, text, ...(kind === "ca" && { cause: kind }) };
 }
 
 /** Only a note: a permanent warning would mask other alarms for those who cannot upgrade. */

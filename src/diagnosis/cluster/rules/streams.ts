@@ -89,11 +89,12 @@ function* checkUsage(view: View): Findings {
 }
 
 /** An account's limit can be lowered below the streams' own, and then stops them first. */
-function* checkAccount({ account, streams }: View): Findings {
+function* checkAccount(view: View): Findings {
+  const { account, streams } = view;
   if (account === "disabled") {
     const text =
       "NATS answers, but JetStream is not enabled for the account THSM: run thsm doctor on the NATS servers";
-    yield { code: "server-stopped", cause: "account", text };
+    yield { code: "server-stopped", cause: "account", text, runOn: listAnswering(view) };
   } else if (account === "unanswered") {
     // A stream that does not answer either has its own warning.
     if (streams.every(({ state }) => state === "led"))
