@@ -6,6 +6,9 @@ import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect } from "chai";
+import { findUsers } from "../../src/diagnosis/host/config-users.js";
+import { run as runCommand } from "../support/run.js";
+import { thsmProgram } from "../support/commands.js";
 import { examineKnot } from "../../src/diagnosis/host/signers.js";
 import { examine, type DoctorOptions } from "../../src/diagnosis/host/examine.js";
 import { asOwner, userNamed, userWith } from "../../src/process/users.js";
@@ -244,7 +247,7 @@ describe("thsm doctor, run on a host with untrusted users,", function () {
     put("theirs/data/journal", "");
     fs.chownSync(at("theirs/data"), nobody, nobody);
     const text = await report([conf]);
-    expect(text).to.include(`→ chown -hR nobody ${at("theirs/data")}`);
+    expect(text).to.include(`→ chown -hR --from=root nobody ${at("theirs/data")}`);
     expect(text).not.to.match(/chown root|is not running/);
   });
 
@@ -252,11 +255,14 @@ describe("thsm doctor, run on a host with untrusted users,", function () {
     const [secret, others] = [put("etc/secret", "", 0, 0o600), put("etc/key", "", other, 0o600)];
     fs.symlinkSync(secret, at("theirs/link"));
     fs.linkSync(secret, at("theirs/hard"));
+    fs.mkdirSync(at("theirs/third"));
+    fs.chownSync(at("theirs/third"), other, other);
     const cases = [
       [secret, at("etc")],
       [others, at("etc/new")],
       ["link", at("etc")],
       ["hard", at("etc")],
+      [put("theirs/third/key", "", other, 0o600), at("theirs/third")],
       [at("etc/absent"), at("etc")],
     ];
     for (const [login, data] of cases) {
@@ -268,6 +274,44 @@ describe("thsm doctor, run on a host with untrusted users,", function () {
       expect(changes).to.deep.equal([]);
       expect(text).to.include("check who can choose this path");
     }
+  });
+
+  it("does not wait for a pipe in a user's directory", async () => {
+    execFileSync("mkfifo", [at("theirs/a.toml")]);
+    putNode("theirs", nobody);
+    expect(await report([at("theirs")])).to.include("node n1 is not running");
+  });
+
+  it("does not have root read a missing file that any user could create", async () => {
+    fs.chmodSync(root, 0o1777);
+    const run = new DoctorRun();
+    expect(findUsers(run, [at("absent/knot.conf")])).to.deep.equal([]);
+    expect(run.findings.map(({ code }) => code)).to.deep.equal(["FILE_MODE"]);
+  });
+
+  it("runs Knot's tools as Knot's user on a file that the packaged Knot's process has named, even after its end", async function () {
+    skipWithout(this, need(userNamed("knot") !== undefined, "the user knot"));
+    const installedKnot = put("knot.conf", "server:\n  user: root\n");
+    const watch = { saved: new Map(), settings: {} };
+    const found = await examineKnot(new DoctorRun(), [installedKnot], watch, { installedKnot });
+    expect(found?.user.name).to.equal("knot");
+  });
+
+  it("takes no client from the directory of the NATS server", async () => {
+    put("etc/passwd", fs.readFileSync("/etc/passwd", "utf8"));
+    put("etc/group", fs.readFileSync("/etc/group", "utf8"));
+    for (const name of ["agent.toml", "client.toml"]) put(`etc/nats/${name}`, "", nobody);
+    const script = 'mount --bind "$0" /etc && exec "$1" "$2" doctor';
+    const words = ["--mount", "sh", "-c", script, at("etc"), process.execPath, thsmProgram];
+    const { text } = await runCommand("unshare", words);
+    expect(text).to.include("/etc/nats/agent.toml").and.not.include("client.toml");
+  });
+
+  it("does not call a PIN good that nothing could test", async () => {
+    const pinSource = put("pin", "12345678", 0, 0o600);
+    expect(await report([putNode("node", 0)], { pinSource })).to.match(
+      /^UNCHECKED could not check the PIN/m,
+    );
   });
 
   it("changes the mode of a user's file as that user", async () => {

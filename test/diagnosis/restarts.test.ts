@@ -172,6 +172,17 @@ describe("thsm doctor's check of running services", () => {
     });
   }
 
+  it("does not advise restarting a unit with new settings while its node has lost files", () => {
+    const run = new DoctorRun();
+    run.of("node").report("NODE_DATA", "the secret is gone", "thsm status");
+    run.report(
+      "UNIT",
+      "new settings",
+      restartUnits(["thsm-node@node.service"], "systemctl daemon-reload"),
+    );
+    expect(run.findings[1]?.command).to.match(/^thsm doctor /);
+  });
+
   it("names the path of a nats-server that is not on the PATH", () => {
     const program = (process.env["THSM_NATS_SERVER"] = put("nats-server"));
     const service = {

@@ -6,7 +6,7 @@ import { agentFiles } from "../../deployment/agent-config.js";
 import { bundleName } from "../../deployment/bundle.js";
 import { layouts, renewalTimers } from "../../deployment/layouts.js";
 import { codeOf, HsmError, reasonOf } from "../../errors.js";
-import { anybody, authorsOf, statOf } from "../../process/trust.js";
+import { anybody, authorsOf, resolvePath, statOf } from "../../process/trust.js";
 import { currentUser, userWith } from "../../process/users.js";
 import { runJob } from "../jobs/run-job.js";
 import { remedy } from "../remedies.js";
@@ -24,6 +24,8 @@ export interface ConfigFile extends Identified {
   readonly kind: ConfigKind;
   /** For a NATS server, that of agent.toml. */
   readonly path: string;
+  /** The packaged Knot uses it. Its process may have named it, so root must not read it. */
+  readonly isInstalled?: boolean;
 }
 
 const variables = ["THSM_CONFIG", "THSM_OPERATOR_CONFIG", "THSM_AUDITOR_CONFIG"];
@@ -43,12 +45,8 @@ export async function findConfigFiles(
     const { count } = run.results;
     const found: ConfigFile[] = [];
     for (const root of roots) {
-      // A service's user must not be able to add a signer's configuration to its own directory.
-      const isExpected = ({ kind, path }: ConfigFile): boolean =>
-        !signerKinds.has(kind) ||
-        path === root ||
-        (named.length > 0 && basename(path) === "knot.conf");
-      found.push(...(await findBelow(run, root, 2)).filter(isExpected));
+      const below = await findBelow(run, root, 2);
+      found.push(...below.filter((file) => isExpected(file, root, named.length > 0)));
     }
     for (const file of found) all.set(file.path, file);
     if (advice === undefined || found.length > 0 || run.results.count > count) return;
@@ -64,16 +62,26 @@ export async function findConfigFiles(
       await standardRoots(),
       "/etc/thsm and /etc/nats: run this command as root, specify a file, or see docs/install/install.md",
     );
-    await search([await installedKnotConfig(), "/etc/bind/named.conf", "/etc/opendnssec/conf.xml"]);
+    await search(["/etc/bind/named.conf", "/etc/opendnssec/conf.xml"]);
+    const path = await installedKnotConfig();
+    if (existsSync(path)) all.set(path, all.get(path) ?? { kind: "knot", path, isInstalled: true });
   }
   return [...all.values()];
 }
 
+/** A service's user must not be able to add another program's configuration to its own directory. */
+function isExpected({ kind, path }: ConfigFile, root: string, isNamed: boolean): boolean {
+  if (signerKinds.has(kind)) return path === root || (isNamed && basename(path) === "knot.conf");
+  return isNamed || root !== layouts.server.dir || kind === "server";
+}
+
+/** /etc/thsm comes first, because the first client is the one that applications use. */
 async function standardRoots(): Promise<string[]> {
   // A second role on one machine has a directory such as /etc/thsm-auditor.
-  const own = (await readdir("/etc")).filter((name) => /^(nats|thsm(-[\w-]+)?)$/.test(name));
+  const own = (await readdir("/etc")).filter((name) => /^thsm(-[\w-]+)?$/.test(name));
   return [
-    ...own.map((name) => join("/etc", name)),
+    ...own.toSorted().map((name) => join("/etc", name)),
+    layouts.server.dir,
     ...variables.flatMap((name) => process.env[name] ?? []).map((file) => dirname(resolve(file))),
     ...renewalTimers().map(({ dir }) => dir),
   ];
@@ -126,6 +134,8 @@ async function identify(run: DoctorRun, path: string): Promise<ConfigFile[]> {
   const usual = kindByName(path);
   if (usual === "server") return [{ kind: usual, path: join(dirname(path), agentFiles.config) }];
   if (usual !== undefined && usual !== "daemon") return [{ kind: usual, path }];
+  // Reading a pipe would block for as long as its writer chooses.
+  if (usual === undefined && resolvePath(path).found?.isFile() !== true) return [];
   // The owner of the innermost entry learns nothing by reading the file.
   const author = authorsOf(path).findLast((uid) => uid !== anybody);
   const reader = author === undefined ? currentUser() : userWith(author, author);

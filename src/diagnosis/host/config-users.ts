@@ -2,7 +2,7 @@
 import { basename, dirname } from "node:path";
 import { layouts, viewerRoles } from "../../deployment/layouts.js";
 import { pathsIn } from "../../process/service-user.js";
-import { anybody, authorsOf, namesOf, ownerOf } from "../../process/trust.js";
+import { anybody, authorsOf, namesOf, ownerOf, resolvePath, statOf } from "../../process/trust.js";
 import { canBecome, currentUser, userNamed, userWith, type Owner } from "../../process/users.js";
 import type { DoctorRun } from "./doctor-run.js";
 import { inspect } from "./fix-commands.js";
@@ -18,7 +18,9 @@ export function findUsers(
   usual: () => readonly (Owner | undefined)[] = () => [],
 ): Owner[] {
   const [path] = paths;
-  const authors = [...new Set(paths.flatMap(authorsOf))];
+  const authors = [
+    ...new Set(paths.flatMap((one) => (isOpenToAll(one) ? anybody : authorsOf(one)))),
+  ];
   if (authors.length > 1 || authors.includes(anybody)) {
     const text = `${namesOf(authors)} can modify or replace ${paths.join(" or ")}, so it was not checked: only root and the user of its program may have write access to the file and its directories`;
     run.report(authors.includes(anybody) ? "FILE_MODE" : "FILE_OWNER", text, inspect(path), path);
@@ -34,6 +36,14 @@ export function findUsers(
       "sudo thsm doctor",
     );
   return users.filter(canBecome);
+}
+
+/** Whether the file is missing, and any user could create it before it is read, as in /tmp. */
+function isOpenToAll(path: string): boolean {
+  const { found, real } = resolvePath(path);
+  if (found !== undefined) return false;
+  const above = statOf(dirname(real));
+  return above === undefined ? isOpenToAll(dirname(real)) : (above.mode & 0o002) !== 0;
 }
 
 /** The user of the packages' unit, and the owner of the keys. It reads the file, so that must have no author. */

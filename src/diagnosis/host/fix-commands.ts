@@ -58,20 +58,21 @@ export function restore(path: string): string {
 }
 
 /**
- * Gives an entry and its contents to the current user, which only root can do. The entry or its directory must be that
- * user's already, or be assigned to it by its package. The command follows no link that appears later.
+ * Gives an entry of root's to the current user, which only root can do. Its directory must be that user's already, or it
+ * must be the state directory of that user's package. The command follows no link that appears later.
  */
-export function chown(path: string): string {
+export function chown(path: string, withContents = false): string {
   const { uid, name } = currentUser();
   const { real, found, controllers } = resolvePath(path);
   const directory = dirname(real);
   const isPackaged = Object.values(layouts).some(
-    ({ user, dir, state }) => user === name && found?.uid === 0 && (real === dir || real === state),
+    ({ user, state }) => user === name && real === state,
   );
   const isOwn = isPackaged || found?.uid === uid || statOf(directory)?.uid === uid;
   const isPlain = found?.isDirectory() === true || found?.nlink === 1;
-  if (!isOwn || !isPlain || othersAmong(controllers).length > 0) return inspect(path);
-  const command = `chown -hR ${shellQuote(name)}`;
+  const isThirds = uid !== 0 && found?.uid !== 0 && found?.uid !== uid;
+  if (!isOwn || !isPlain || isThirds || othersAmong(controllers).length > 0) return inspect(path);
+  const command = `chown ${withContents ? "-hR --from=root" : "-h"} ${shellQuote(name)}`;
   if (resolvePath(directory).controllers.length === 0) return `${command} ${shellQuote(real)}`;
   const enter = `cd -P ${shellQuote(directory)} && test "$PWD" = ${shellQuote(directory)}`;
   return `${enter} && ${command} ${shellQuote(`./${basename(real)}`)}`;

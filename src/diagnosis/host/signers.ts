@@ -28,6 +28,8 @@ import { checkZones, readWatch, type Watch } from "./zones/zones.js";
 export interface Token extends Pick<Surroundings, "moduleConfig" | "loaded" | "isClosed"> {
   readonly client?: (Client & { readonly user: Owner }) | undefined;
   readonly allowsSha1?: boolean | undefined;
+  /** The configuration of the packaged Knot. */
+  readonly installedKnot?: string | undefined;
 }
 
 /** A configuration, and the zones.toml that has named it, if one has. */
@@ -112,7 +114,7 @@ export async function examineKnot(
   run: DoctorRun,
   paths: Paths,
   { saved, settings }: Pick<Watch, "saved" | "settings">,
-  { allowsSha1 }: Pick<Token, "allowsSha1">,
+  { allowsSha1, installedKnot }: Pick<Token, "allowsSha1" | "installedKnot">,
 ): Promise<Examined | undefined> {
   const [configFile] = paths;
   const processes = await processesOf("knotd", configFile, usualKnotConfig());
@@ -120,7 +122,9 @@ export async function examineKnot(
     processes.find((one) => one.user.uid === user?.uid);
   const packaged = userNamed("knot");
   const isInstalled =
-    /^\/(etc|var\/lib)\/knot\//.test(configFile) || runningAs(packaged) !== undefined;
+    configFile === installedKnot ||
+    /^\/(etc|var\/lib)\/knot\//.test(configFile) ||
+    runningAs(packaged) !== undefined;
   const [asker] = findUsers(run, paths, () => (isInstalled ? [packaged] : []));
   const exported = asker && (await runJob(asker, exportSettings, configFile, run));
   if (asker === undefined || exported === undefined) return undefined;

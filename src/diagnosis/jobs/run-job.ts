@@ -5,7 +5,7 @@ import { HsmError } from "../../errors.js";
 import { packageFolder } from "../../package.js";
 import { harmlessEnvironment, type Owner } from "../../process/users.js";
 import { UnseenStatusError } from "../cluster/status.js";
-import { DoctorRun } from "../host/doctor-run.js";
+import { DoctorRun, type Results } from "../host/doctor-run.js";
 import { jobs, type Job, type JobFailure, type JobOutcome } from "./jobs.js";
 import { Peer, type Message } from "./peer.js";
 
@@ -24,6 +24,8 @@ interface Worker {
 }
 
 const workers = new Map<string, Worker>();
+/** The users who have let a job of this run time out. They must not use up the time of the others. */
+const overdue = new WeakMap<Results, Set<number>>();
 
 /**
  * `checks` gets the job's findings.
@@ -39,8 +41,17 @@ export async function runJob<Input, Result>(
   if (process.geteuid?.() !== 0 || user.uid === 0) return await job(input, run);
   const name = Object.keys(jobs).find((one) => jobs[one] === job);
   const { uid, gid, groups } = user;
+  const late = overdue.getOrInsert(run.results, new Set());
+  if (late.has(uid))
+    throw new HsmError("ERR_DEADLINE", `an earlier check as ${user.name} did not finish`);
   const { peer, end } = workers.getOrInsertComputed(JSON.stringify({ uid, gid, groups }), start);
-  const limit = setTimeout(end, limitsMs[run.isLight ? "light" : checks ? "thorough" : "other"]);
+  const limit = setTimeout(
+    () => {
+      late.add(uid);
+      end();
+    },
+    limitsMs[run.isLight ? "light" : checks ? "thorough" : "other"],
+  );
   try {
     const request = { name, input, purpose: run.purpose, part: run.part };
     const { result, failure, results } = await peer.call<JobOutcome<Result>>(request);

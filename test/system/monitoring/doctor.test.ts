@@ -280,7 +280,7 @@ describe("thsm doctor", function () {
       faults.push(async () => {
         const folder = await copyOf("n1");
         await chown(join(folder, "login.nk"), 65_534, 65_534);
-        await expectFinding("FILE_OWNER", /^chown -hR root \S+login\.nk$/, doctor([folder]));
+        await expectFinding("FILE_OWNER", /^chown -h root \S+login\.nk$/, doctor([folder]));
       });
     }
     // Two cores: a few at a time.
@@ -297,7 +297,7 @@ describe("thsm doctor", function () {
     const found = outcome.findings.filter(({ code }) => code !== "SERVER_OLD");
     expect(found, outcome.text).to.deep.equal([]);
     await chown(join(folder, "identity.json"), 0, 0);
-    await expectFinding("FILE_OWNER", /^chown -hR nobody \S+identity\.json$/, doctor([folder]));
+    await expectFinding("FILE_OWNER", /^chown -h nobody \S+identity\.json$/, doctor([folder]));
   });
 
   it("reports programs that a service's user cannot read", async function () {

@@ -123,7 +123,7 @@ export async function checkContents(run: DoctorRun, root: string): Promise<numbe
       const isUsable = found.uid === self && (found.mode & needed) === needed;
       if (isUsable || self === 0 || !(found.isDirectory() || found.isFile())) continue;
       const cause = explainDenial(path);
-      run.add(found.uid === self ? cause : { ...cause, fix: chown(root) });
+      run.add(found.uid === 0 ? { ...cause, fix: chown(root, true) } : cause);
       return bytes;
     }
   }

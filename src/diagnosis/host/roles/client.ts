@@ -183,14 +183,18 @@ async function checkAttempts(
 /** Signs the configuration file with `thsm sign`. Without `pin`, that command uses pinSource. */
 export async function trySigning(
   {
-    path,
+    client: { path, identityFile },
     key,
     pin,
-  }: { readonly path: string; readonly key: string; readonly pin: string | undefined },
+  }: { readonly client: Client; readonly key: string; readonly pin: string | undefined },
   run: DoctorRun,
 ): Promise<void> {
+  // This user can read a new program's environment, so that gets only the PIN of its own identity.
+  const isRight = pin === undefined ? undefined : await testPin({ identityFile, text: pin });
+  if (isRight === false)
+    return run.report("PIN_WRONG", "the PIN in THSM_PIN is wrong", "unset THSM_PIN");
   const args = ["--config", path, "sign", "--key", key, "-o", "/dev/null", path];
-  const result = await runOwnProgram(run, "thsm", args, { THSM_PIN: pin });
+  const result = await runOwnProgram(run, "thsm", args, { THSM_PIN: isRight && pin });
   if (result === undefined || result.code === 0) return;
   const message = result.error.trim().replace(/^thsm: /, "");
   const isPolicy = /ERR_REFUSED_BY_POLICY|ERR_RATE_LIMITED/.test(message);

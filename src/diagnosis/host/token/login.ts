@@ -49,8 +49,12 @@ export async function checkApplication(
       `${name} asks for the token ${token}, which this client may not use`,
       change,
     );
-  // A PIN file may also be named only for thsm itself, on a machine without the module.
-  else if (!around.isClosed && (module !== undefined || existsSync(around.moduleConfig)))
+  else if (module === undefined && !existsSync(around.moduleConfig)) {
+    // A PIN file may also be named only for thsm itself, on a machine without the module.
+    const text = `could not check the PIN of ${name}: found no usable client.toml or pkcs11.conf`;
+    if (around.unlocks === undefined)
+      run.report("UNCHECKED", text, "thsm doctor --pin-source FILE    # on the name server");
+  } else if (!around.isClosed)
     await tryLogin(run, application, around, isRight === false ? undefined : pin);
   return isRight === true ? pin?.text : undefined;
 }

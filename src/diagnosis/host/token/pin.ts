@@ -14,8 +14,8 @@ export interface Pin {
   readonly extras?: { readonly names: readonly string[]; readonly without: string };
 }
 
-/** Whether a PIN unlocks the client's identity. Only the client's user can find that out. */
-export type PinTest = (text: string) => Promise<boolean>;
+/** Whether a PIN unlocks the client's identity. Undefined if it needs none. Only the client's user can find that out. */
+export type PinTest = (text: string) => Promise<boolean | undefined>;
 
 /** The limit of p11-kit, which reads the file for GnuTLS. */
 const maxPinFileBytes = 4096;
@@ -41,10 +41,11 @@ export async function testPin({
 }: {
   readonly identityFile: string;
   readonly text: string;
-}): Promise<boolean> {
+}): ReturnType<PinTest> {
   const identity = await readIdentityFile(identityFile);
+  if (!identity.pinProtected) return undefined;
   try {
-    if (identity.pinProtected) (await identity.open(text)).ticket.fill(0);
+    (await identity.open(text)).ticket.fill(0);
     return true;
   } catch (error) {
     if (codeOf(error) === "ERR_WRONG_PIN") return false;
@@ -56,7 +57,7 @@ export async function testPin({
 export async function checkPin(run: DoctorRun, pin: Pin, unlocks: PinTest): Promise<boolean> {
   const { text, source, extras } = pin;
   run.recordCheck(`whether the PIN in ${source} unlocks the client's identity`);
-  if (await unlocks(text)) return true;
+  if ((await unlocks(text)) !== false) return true;
   reportWrongPin(run, pin, extras !== undefined && (await unlocks(extras.without)));
   return false;
 }

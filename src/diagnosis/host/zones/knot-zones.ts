@@ -273,7 +273,7 @@ async function checkDatabase(run: DoctorRun, path: string): Promise<void> {
     );
     if (codeOf(error) !== "EACCES") continue;
     const text = `Knot's user cannot open its database in ${path}: it must own those files, and be able to write them. Then restart Knot`;
-    run.report("FILE_OWNER", text, chown(path), path);
+    run.report("FILE_OWNER", text, chown(path, true), path);
   }
 }
 
