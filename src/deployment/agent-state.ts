@@ -15,6 +15,8 @@ export class AgentState {
   /** Of all streams together, in bytes; 0 while unknown. */
   @IsInt() readonly capacity: number = 0;
   @IsArray() @IsString({ each: true }) readonly warnings: readonly string[] = [];
+  /** The folder that `warnings` name as set aside, or `repairRequest` while a copy is damaged. Otherwise it is empty. */
+  @IsString() readonly repair: string = "";
 }
 
 export function settingsDigest(config: AgentConfig): string {

@@ -26,6 +26,8 @@ const notIsolated = "the server has yet to restart without JetStream";
 const command = "thsm agent set --repair";
 
 export class ReplicaRepair {
+  /** What the last warning is about, as in `AgentState.repair`. */
+  outcome = "";
   readonly #options: ReplicaOptions;
   readonly #watch: ReplicaWatch;
   #question: (Question & { readonly sinceMs: number; readonly lifeMs: number }) | undefined;
@@ -69,13 +71,15 @@ export class ReplicaRepair {
     if (refusal !== undefined) this.#question = undefined;
     if (copy !== undefined && report.damage !== undefined) {
       const obstacle = refusal ?? (await this.#lackOfEvidence(copy)) ?? (await this.#setAside());
+      this.outcome = repairRequest;
       return (
         obstacle &&
         `its copy of ${damagedStreamsOf(report).join(", ")} is damaged (${report.damage}), and is not replaced, because ${obstacle}. See docs/repair/troubleshooting.md, “A NATS server's store is damaged”`
       );
     }
     if (state === repairRequest && isIntact(report) && this.#watch.isFit) await rm(marker);
-    if (state === undefined || state === repairRequest) return undefined;
+    this.outcome = state === repairRequest ? "" : (state ?? "");
+    if (this.outcome === "") return undefined;
     return `its copy of a stream was damaged, and ${state} has what was set aside: check the disk, then run ${command} to permit the next repair`;
   }
 
