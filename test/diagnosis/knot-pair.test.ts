@@ -6,11 +6,23 @@ import { expect } from "chai";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import type { Knot } from "../../src/diagnosis/host/token/applications.js";
 import { publicText } from "../../src/diagnosis/host/public-text.js";
-import { checkPair } from "../../src/diagnosis/host/zones/knot-pair.js";
+import { checkPair, pairedZone } from "../../src/diagnosis/host/zones/knot-pair.js";
+import { entriesOf } from "../../src/diagnosis/host/zones/zone-entries.js";
+import { zoneFieldsOf } from "../../src/diagnosis/host/zones/zone-lines.js";
+import type { WatchedZone } from "../../src/diagnosis/host/zones/zone-types.js";
+import { applyRules } from "../../src/diagnosis/cluster/rules/rule.js";
+import { zoneRules } from "../../src/diagnosis/cluster/rules/zones.js";
+import { KnotSettings } from "../../src/diagnosis/host/token/knot-settings.js";
 import { pairCauses, type PairCause } from "../../src/knot/problems.js";
-import { lockWatchFile, writeReport, type Trouble } from "../../src/knot/report.js";
+import {
+  lockWatchFile,
+  writeReport,
+  type Trouble,
+  type ZoneReport,
+} from "../../src/knot/report.js";
 import { directoryIn } from "../../src/knot/setup.js";
 import { hourMs } from "../../src/util/durations.js";
+import { viewOf } from "./view-fixture.js";
 
 describe("the findings that other machines get from one of two signers", () => {
   let storage: string, lock: FileHandle | undefined;
@@ -55,5 +67,57 @@ describe("the findings that other machines get from one of two signers", () => {
     expect((await warningsAfter(25)).join()).to.match(
       /^ds-awaited the KSK rollover of a\.test has waited/,
     );
+  });
+});
+
+describe("the rollovers of two signers in the status of another machine", () => {
+  const ds = `a.test. DS 12345 13 2 ${"AB".repeat(32)}`;
+
+  function watch(fields: Partial<ZoneReport>, known: WatchedZone[] = []): WatchedZone[] {
+    const report = { zone: "a.test.", role: "active", rollovers: "automatic", ...fields } as const;
+    const knot = { settings: new KnotSettings("") } as Knot;
+    const told = pairedZone(knot, new Map([["serial-modulo", "0/2"]]), report, undefined);
+    const signer = { source: "knot.conf", zones: new Map([[report.zone, told]]) };
+    const saved = new Map(known.map((one) => [one.zone, one]));
+    return entriesOf({}, [signer], saved).map(({ watched }) => watched);
+  }
+
+  function notesOn(all: WatchedZone[], overdue: string[] = []): string[] {
+    const checked = all.map((watched) => ({ watched }));
+    const view = viewOf({ overdue, report: { ns: zoneFieldsOf(checked, new Set()) } });
+    return applyRules(zoneRules, view).notes;
+  }
+
+  it("are noted if the active signer starts none", () => {
+    for (const rollovers of ["paused", "manual"] as const)
+      expect(notesOn(watch({ rollovers }))).to.deep.equal([
+        `the active signer ns has ${rollovers} rollovers, so it starts none for a.test`,
+      ]);
+    expect(notesOn(watch({}))).to.deep.equal([]);
+    expect(notesOn(watch({ role: "standby", rollovers: "paused" }))).to.deep.equal([]);
+  });
+
+  it("have the awaited DS record only while the signer reports it", () => {
+    const waiting = watch({ awaitedDs: ds });
+    expect(notesOn(waiting)).to.deep.equal([
+      `the KSK rollover on ns waits for the parent to publish ${ds}`,
+    ]);
+    expect(notesOn(watch({}, waiting))).to.deep.equal([]);
+    expect(notesOn(waiting, ["ns"])).to.deep.equal([]);
+  });
+
+  it("have ten records, and the number of all", () => {
+    const all = Array.from({ length: 12 }, (_, i) => watch({ zone: `z${i}.`, awaitedDs: ds }));
+    expect(notesOn(all.flat()).slice(10)).to.deep.equal([
+      "thsm status --json has all 12 awaited DS records",
+    ]);
+  });
+
+  it("have no other text from the service's file, and keep the zone", () => {
+    for (const awaitedDs of ["secret", `${ds} secret`, ds.replace("a.test.", "secret")]) {
+      const checked = watch({ awaitedDs }).map((watched) => ({ watched }));
+      const { zones } = zoneFieldsOf(checked, new Set());
+      expect(JSON.stringify(zones)).to.include("a.test.").and.not.include("secret");
+    }
   });
 });

@@ -25,6 +25,10 @@ export interface ZoneStatus {
   readonly keys: readonly string[];
   /** Absent for a single signer. A standby and a shadow signer publish nothing. */
   readonly role?: SignerRole;
+  /** On one of two signers: `automatic`, `paused` or `manual`. */
+  readonly rollovers?: string;
+  /** The record that the parent must publish before a KSK rollover can continue. */
+  readonly awaitedDs?: string;
   readonly serial?: number;
   /** The secondaries, other providers and parents that this name server has queried. */
   readonly servers?: readonly ZoneServer[];

@@ -118,7 +118,7 @@ function judgeZone(
 
 function describeZone(zone: string, check: Check, cause: ZoneCause | undefined): ZoneStatus {
   const { reported, machine, checked, role, serial, servers } = check;
-  const { expires, margin } = reported;
+  const { expires, margin, rollovers, awaitedDs } = reported;
   const status: ZoneStatus = {
     zone,
     machine,
@@ -135,6 +135,8 @@ function describeZone(zone: string, check: Check, cause: ZoneCause | undefined):
       expires: new Date(1000 * expires).toISOString(),
       renewBefore: new Date(1000 * (expires - margin)).toISOString(),
     }),
+    ...(rollovers && { rollovers }),
+    ...(awaitedDs && { awaitedDs: `${reported.zone} DS ${awaitedDs}` }),
     ...(serial !== undefined && { serial }),
     ...(servers.length > 0 && { servers }),
   };

@@ -6,7 +6,7 @@ import type { View } from "../view.js";
 import { findLostKeys, isBlind, listZones } from "../zones.js";
 import { listActive, listAnswering, note, type Findings, type Rule } from "./rule.js";
 
-export const zoneRules: readonly Rule[] = [checkZones, checkZoneKeys, checkWatch];
+export const zoneRules: readonly Rule[] = [checkZones, checkZoneKeys, noteRollovers, checkWatch];
 
 const mostZones = 10;
 const codes = {
@@ -62,6 +62,25 @@ function* checkZoneKeys(view: View): Findings {
     const text = `the signer on ${machine} needs ${zones.length} more keys that it cannot use`;
     if (zones.length > 0) yield { ...about, keys: [], zones, text };
   }
+}
+
+/** A standby's rollovers are always paused. */
+function* noteRollovers(view: View): Findings {
+  const active = listZones(view).filter(({ role }) => role === "active");
+  const halted = groupKeys(active, ({ machine, rollovers = "automatic" }) =>
+    rollovers === "automatic"
+      ? undefined
+      : `the active signer ${machine} has ${rollovers} rollovers`,
+  );
+  for (const [start, same] of halted) {
+    const zones = same.map(({ zone }) => zone);
+    yield note(`${start}, so it starts none for ${listText(zones, mostZones)}`);
+  }
+  const waiting = active.filter(({ awaitedDs }) => awaitedDs !== undefined);
+  for (const { machine, awaitedDs } of waiting.slice(0, mostZones))
+    yield note(`the KSK rollover on ${machine} waits for the parent to publish ${awaitedDs}`);
+  if (waiting.length > mostZones)
+    yield note(`thsm status --json has all ${waiting.length} awaited DS records`);
 }
 
 function* checkWatch(view: View): Findings {

@@ -44,7 +44,7 @@ export async function checkPair(
     report.timeMs - awaitedSinceMs >= dayMs ? zone : [],
   );
   if (waiting?.length) {
-    const text = publicly`the KSK rollover of ${run.facts.named(waiting)} has waited a day or more for the parent's new DS record, which thsm knot status prints on ${signer}: see docs/guides/knot.md, “Confirm the new DS record”`;
+    const text = publicly`the KSK rollover of ${run.facts.named(waiting)} has waited a day or more for the parent's new DS record, which thsm status prints for ${signer}: see docs/guides/knot.md, “Confirm the new DS record”`;
     run.reportAs("ds-awaited", "KNOT_ZONE", text, "thsm knot status");
   }
   return new Map(report?.zones.map((one) => [absolute(one.zone, "."), one]));
@@ -56,7 +56,7 @@ export function pairedZone(
   entry: KnotEntry,
   report: ZoneReport | undefined,
   known: WatchedZone | undefined,
-): Pick<SignedZone, "role" | "rolls" | "remotes"> {
+): SignedZone {
   if (!entry.has("serial-modulo")) return {};
   const remotesOf = (kind: Remote["kind"], ids: string | undefined): Remote[] =>
     settings.addressesOf(ids).map((addresses) => ({ kind, addresses }));
@@ -72,6 +72,8 @@ export function pairedZone(
   return {
     role: told === "shadow" || told === "standby" ? passive : "active",
     rolls: report?.rollovers === "automatic",
+    rollovers: report?.rollovers,
+    awaitedDs: report?.awaitedDs,
     remotes: [...remotesOf("secondary", secondariesGroup), ...remotesOf("parent", parents)],
   };
 }

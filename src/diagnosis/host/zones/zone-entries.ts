@@ -63,6 +63,8 @@ export function entriesOf(
       role,
       // Each provider rolls its own keys.
       rolls: told?.rolls === true && remotes.every(({ kind }) => kind !== "provider"),
+      rollovers: told?.rollovers,
+      awaitedDs: told?.awaitedDs,
       remotes: remotes.map(
         (remote) => known?.remotes?.find((one) => nameOf(one) === nameOf(remote)) ?? remote,
       ),

@@ -1,6 +1,7 @@
 /** @module The fields of a name server's report that describe its zones. */
 import {
   addressForm,
+  dsForm,
   ReportedZone,
   type MachineReport,
   type ReportedKey,
@@ -35,13 +36,17 @@ function zoneOf(
   { watched, cause, expiresMs, renewMs, serial, states = [] }: CheckedZone,
   checked: ReadonlySet<string>,
 ): ReportedZone {
-  const { role, view, remotes = [] } = watched;
+  const { role, rollovers, view, remotes = [] } = watched;
+  // Knot's user has written this text, so only the numbers of a DS record may leave the host.
+  const [, ds = ""] = watched.awaitedDs?.split(" DS ") ?? [];
   const { token, keys } = neededKeys(watched, checked);
   return {
     token,
     cause,
     role,
     rolls: view?.rolls,
+    rollovers,
+    awaitedDs: dsForm.test(ds) ? ds : undefined,
     servers: remotes.flatMap(({ kind, addresses: [address = ""] }, i) =>
       addressForm.test(address) ? { kind, address, state: states[i] ?? "unchecked" } : [],
     ),

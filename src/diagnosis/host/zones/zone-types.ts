@@ -22,6 +22,9 @@ export interface SignedZone {
   readonly role?: SignerRole | undefined;
   /** It starts rollovers by itself. */
   readonly rolls?: boolean | undefined;
+  /** These two are from the report of one of two signers. */
+  readonly rollovers?: string | undefined;
+  readonly awaitedDs?: string | undefined;
   readonly remotes?: readonly Remote[];
   /** The signer serves it without signing it. */
   readonly isRelayed?: boolean;
