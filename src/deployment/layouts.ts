@@ -1,6 +1,6 @@
 /** @module Where the packages expect each role's files, and which user and units belong to it. */
 import { existsSync, readdirSync } from "node:fs";
-import { dirname, join, resolve } from "node:path";
+import { join, resolve } from "node:path";
 import { agentFiles } from "./agent-config.js";
 import type { PartRole } from "./public-part.js";
 
@@ -80,10 +80,6 @@ export function renewalTimers(): { unit: string; dir: string }[] {
     existsSync(join(dir, "plan.toml")),
   );
   return enabled.length > 0 ? enabled : former;
-}
-
-export function hasAgent(serverConf: string): boolean {
-  return existsSync(join(dirname(serverConf), agentFiles.config));
 }
 
 /** The sealing key of the node that `thsm-node@INSTANCE` runs, which only the TPM decrypts. */

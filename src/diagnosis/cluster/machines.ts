@@ -1,9 +1,6 @@
 /** @module Whether the reports that machines make of themselves are current, and what they contain. Pure. */
-import {
-  isUnread,
-  type MachineReport,
-  type ReportedFinding,
-} from "../../streams/channels/machine-report.js";
+import { isUnread, type MachineReport } from "../../streams/channels/machine-report.js";
+import type { ReportedFinding } from "../../streams/wire/finding.js";
 import { faults, hostWarnings, warningCodes } from "../faults.js";
 import type { StatusFinding } from "../findings.js";
 import { isZoneCause, zoneCauses } from "../zone-causes.js";

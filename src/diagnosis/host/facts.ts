@@ -6,12 +6,10 @@ import { formatVersion } from "../../streams/wire/fields.js";
 import {
   copyMark,
   hostForm,
-  longestFinding,
-  mostFindings,
   mostMoments,
   type MachineReport,
-  ReportedFinding,
 } from "../../streams/channels/machine-report.js";
+import { longestFinding, mostFindings, ReportedFinding } from "../../streams/wire/finding.js";
 import { isValid } from "../../validation/validate.js";
 import { oneLine } from "../../util/one-line.js";
 import type { DoctorCode, PartName, WarningCode } from "../faults.js";
