@@ -1,8 +1,8 @@
 /** @module Runs Knot's own tools against a running server. */
-import { spawn } from "node:child_process";
 import { HsmError } from "../errors.js";
 import { findProgram } from "../process/find-program.js";
-import { harmlessEnvironment, isImpersonating } from "../process/users.js";
+import { runProgram } from "../process/run-program.js";
+import { KnotSettings } from "./settings.js";
 
 export interface Output {
   readonly text: string;
@@ -14,32 +14,18 @@ const usualSeconds = 60;
 /** For a command that waits while Knot signs, which takes half an hour for a million delegations. */
 export const signingSeconds = 7200;
 
-export function runTool(
+export async function runTool(
   tool: "knotc" | "keymgr" | "kcatalogprint",
   args: readonly string[],
   seconds: number = usualSeconds,
 ): Promise<Output> {
-  const child = spawn(findProgram(tool) ?? tool, args, {
-    stdio: ["ignore", "pipe", "pipe"],
-    timeout: 1000 * seconds,
-    killSignal: "SIGKILL",
-    // Knot's user must get neither root's terminal nor root's environment.
-    detached: isImpersonating(),
-    env: isImpersonating() ? harmlessEnvironment() : process.env,
-  });
-  let [text, log] = ["", ""];
-  child.stdout.setEncoding("utf8").on("data", (part: string) => (text += part));
-  child.stderr.setEncoding("utf8").on("data", (part: string) => (log += part));
-  return new Promise((resolve) => {
-    child.once("error", ({ message }) => resolve({ text, errors: [message] }));
-    child.once("close", (code, signal) => {
-      // Other lines may have a TSIG key or a PIN.
-      const errors = `${text}\n${log}`.match(/(?<=^error: ).*/gim) ?? [];
-      if (code === 0 || (code !== null && errors.length > 0)) return resolve({ text, errors });
-      const end = child.killed ? `no answer within ${seconds} s` : `ended with ${code ?? signal}`;
-      resolve({ text, errors: [end] });
-    });
-  });
+  const program = findProgram(tool);
+  if (program === undefined) return { text: "", errors: [`${tool} is not installed`] };
+  const { code, out: text, error, unfinished } = await runProgram(program, args, {}, seconds);
+  // Other lines may have a TSIG key or a PIN.
+  const errors = `${text}\n${error}`.match(/(?<=^error: ).*/gim) ?? [];
+  if (code === 0 || (code !== null && errors.length > 0)) return { text, errors };
+  return { text, errors: [unfinished ?? `ended with ${code ?? "a crash"}`] };
 }
 
 /** @throws HsmError `ERR_NAME_SERVER` */
@@ -85,12 +71,11 @@ export class Control {
 
   async zones(): Promise<Map<string, ZoneStatus>> {
     // The answer is also empty if Knot has no zones.
-    const lines = (await this.run("zone-status")).matchAll(/^\[(\S+)\] (role: .*)$/gm);
-    return new Map(Array.from(lines, ([, zone = "", line = ""]) => [zone, statusIn(line)]));
+    return statesIn(await this.run("zone-status"));
   }
 
-  async settings(): Promise<RunningSettings> {
-    return new RunningSettings(await this.read("conf-read"));
+  async settings(): Promise<KnotSettings> {
+    return KnotSettings.running(await this.read("conf-read"));
   }
 }
 
@@ -99,60 +84,12 @@ export function unlessDropped(text: string): string {
   throw new HsmError("ERR_NAME_SERVER", "Knot is busy with a reload: try again later");
 }
 
-export function statusIn(line: string): ZoneStatus {
-  return new Map(
-    line.split(" | ").map((field) => {
-      const [name = "", value = ""] = field.split(": ");
-      return [name, value];
-    }),
-  );
-}
-
-/** The output of `knotc conf-read`. Knot has normalised the values, and omits the defaults. */
-export class RunningSettings {
-  readonly #items = new Map<string, string>();
-  readonly #ids = new Map<string, string[]>();
-
-  constructor(text: string) {
-    // Knot 3.6 omits the equals sign. The sections key and keystore have secrets.
-    const pattern = /^(?!key)([\w-]+(?:\[.*?\])?\.[\w-]+) (?:= )?(.*)$/gm;
-    for (const [, item = "", value = ""] of text.matchAll(pattern)) {
-      const [, section] = /^([\w-]+)\.(?:id|domain)$/.exec(item) ?? [];
-      if (section === undefined) this.#items.set(item, value);
-      else if (this.#ids.has(section)) this.#ids.get(section)?.push(value);
-      else this.#ids.set(section, [value]);
-    }
+/** Parses the output of `knotc zone-status`. */
+export function statesIn(text: string): Map<string, ZoneStatus> {
+  const states = new Map<string, ZoneStatus>();
+  for (const [, zone = "", line = ""] of text.matchAll(/^\[(\S+)\] (role: .*)$/gm)) {
+    const fields = line.split(" | ").map((field) => field.split(": "));
+    states.set(zone, new Map(fields.map(([name = "", value = ""]) => [name, value])));
   }
-
-  ids(section: string): readonly string[] {
-    return this.#ids.get(section) ?? [];
-  }
-
-  /** `item` is as in `policy[threshold].manual`. */
-  get(item: string): string | undefined {
-    return this.#items.get(item);
-  }
-
-  list(item: string): string[] {
-    return this.get(item)?.split(" ") ?? [];
-  }
-
-  ofZone(zone: string, item: string): string | undefined {
-    return this.get(`zone[${zone}].${item}`) ?? this.ofTemplate(zone, item);
-  }
-
-  /** `membership` is that of `zone-status`. A catalog's member has the template of its group, or else the first. */
-  signs(zone: string, membership: string = ""): boolean {
-    const [catalog = "", group = ""] = membership.split("#");
-    const templates = this.ofZone(catalog, "catalog-template")?.split(" ");
-    if (templates === undefined) return this.ofZone(zone, "dnssec-signing") === "on";
-    return (
-      this.get(`template[${templates.includes(group) ? group : templates[0]}].dnssec-signing`) ===
-      "on"
-    );
-  }
-
-  ofTemplate(zone: string, item: string): string | undefined {
-    return this.get(`template[${this.get(`zone[${zone}].template`) ?? "default"}].${item}`);
-  }
+  return states;
 }

@@ -1,19 +1,15 @@
 /** @module Reads the setup of docs/guides/setup.md from Knot's running configuration, which is its only home. */
 import { existsSync, statSync } from "node:fs";
-import { join, resolve } from "node:path";
+import { join } from "node:path";
 import { HsmError } from "../errors.js";
-import { runTool, textOf, type RunningSettings } from "./control.js";
+import { runTool, textOf } from "./control.js";
+import { KnotSettings, type Remote } from "./settings.js";
 
 /** Each signer publishes its lists of keys in the zone that is named after its serials. */
 export const keyZones = ["even.signer.invalid.", "odd.signer.invalid."] as const;
 /** The comment of a policy whose keys the active signer rolls. */
 export const automatic = "thsm-automatic";
 export const secondariesGroup = "secondaries";
-
-export interface Remote {
-  readonly id: string;
-  readonly addresses: readonly string[];
-}
 
 export interface Policy {
   readonly id: string;
@@ -51,37 +47,33 @@ export interface Setup {
   readonly faults: readonly string[];
 }
 
-export function directoryIn(storage: string = "/var/lib/knot"): string {
+export function directoryIn(storage: string): string {
   return join(storage, "thsm");
 }
 
 /** @throws HsmError `ERR_INVALID_CONFIG` unless Knot is one of two signers */
-export function setupIn(settings: RunningSettings): Setup {
-  const names = settings.ids("zone");
-  const own = keyZones.filter((zone) => settings.ofZone(zone, "master") === undefined);
+export function setupIn(settings: KnotSettings): Setup {
+  const names = [...settings.section("zone").keys()];
+  const own = keyZones.filter((zone) => !settings.zone(zone).has("master"));
   if (!keyZones.every((zone) => names.includes(zone)) || own.length !== 1) {
     const text = `Knot must be the primary of one of the zones ${keyZones.join(" and ")}, and a secondary of the other: see docs/guides/setup.md`;
     throw new HsmError("ERR_INVALID_CONFIG", text);
   }
   const parity = own[0] === keyZones[0] ? 0 : 1;
-  const storage = settings.get("database.storage") ?? "/var/lib/knot";
+  const { storage } = settings;
   const [ownZone, directory] = [keyZones[parity], directoryIn(storage)];
   const peerZone = keyZones[parity === 0 ? 1 : 0];
   const faults = new Set<string>();
   const demand = (isMet: boolean, fault: string): boolean => isMet || (faults.add(fault), false);
-  const remotes = (ids: readonly string[]): Remote[] =>
-    ids
-      .flatMap((id) => settings.get(`remotes[${id}].remote`)?.split(" ") ?? id)
-      .map((id) => ({ id, addresses: settings.list(`remote[${id}].address`) }));
 
   const policyOf = (id: string): Policy => {
-    const get = (item: string): string | undefined => settings.get(`policy[${id}].${item}`);
+    const get = (item: string): string | undefined => settings.get("policy", item, id);
     const [isAutomatic, isRolling] = [get("comment") === automatic, get("manual") !== "on"];
-    const submission = `submission[${get("ksk-submission")}]`;
-    const parents = remotes(settings.list(`${submission}.parent`));
+    const submission = get("ksk-submission");
+    const parents = settings.remotesIn(settings.get("submission", "parent", submission));
     demand(parents.length > 0, `policy ${id} needs a ksk-submission that names the parent`);
     demand(
-      Number(settings.get(`${submission}.timeout`) ?? 0) === 0,
+      Number(settings.get("submission", "timeout", submission) ?? 0) === 0,
       `the ksk-submission of policy ${id} must have no timeout`,
     );
     demand(
@@ -98,43 +90,44 @@ export function setupIn(settings: RunningSettings): Setup {
   };
 
   const zones = names.flatMap((name): Zone[] => {
-    const get = (item: string): string | undefined => settings.ofZone(name, item);
+    const entry = settings.zone(name);
+    const get = (item: string): string | undefined => entry.get(item);
     demand(
       get("catalog-role") !== "interpret",
       `the members of the catalog ${name} cannot be taken over: see docs/guides/setup.md, “Leave a catalog”`,
     );
     if (get("dnssec-signing") !== "on") return [];
     // With the policy of the other zones, Knot would generate keys for this one too.
-    const isRolled = settings.get(`policy[${get("dnssec-policy")}].comment`) === automatic;
+    const isRolled = settings.policyOf(entry).get("comment") === automatic;
     if (get("serial-modulo") === undefined && !isRolled) return [];
     const modulo = `${parity}/2`;
     if (!demand(get("serial-modulo") === modulo, `serial-modulo must be ${modulo} on this signer`))
       return [];
     demand(
-      settings.ofTemplate(name, "notify") === undefined,
+      settings.templateOf(name)?.get("notify") === undefined,
       "the template of a signed zone must have no notify setting",
     );
     demand(get("journal-content") === "all", "each signed zone needs journal-content: all");
-    const sources = remotes(get("master")?.split(" ") ?? []);
+    const sources = settings.remotesIn(get("master"));
     demand(sources.length > 0, "each signed zone needs a master, which is its source");
-    const isFed = settings.list(`zone[${name}].notify`).includes(secondariesGroup);
+    const isFed = settings.listIn(settings.get("zone", "notify", name)).includes(secondariesGroup);
     return [{ name, policy: policyOf(get("dnssec-policy") ?? "default"), sources, isFed }];
   });
-  const secondaries = remotes(settings.list(`remotes[${secondariesGroup}].remote`));
+  const secondaries = settings.remotesIn(settings.get("remotes", "remote", secondariesGroup));
   const file = join(directory, "keys.zone");
   demand(zones.length > 0, "no zone has dnssec-signing and serial-modulo");
   demand(secondaries.length > 0, `the remotes section needs the group ${secondariesGroup}`);
-  demand(settings.get("server.automatic-acl") === "on", "the server needs automatic-acl: on");
-  demand(settings.ofZone(ownZone, "file") === file, `the file of ${ownZone} must be ${file}`);
+  demand(settings.get("server", "automatic-acl") === "on", "the server needs automatic-acl: on");
+  demand(settings.zone(ownZone).get("file") === file, `the file of ${ownZone} must be ${file}`);
   return {
     parity,
     ownZone,
     peerZone,
-    peers: remotes(settings.ofZone(peerZone, "master")?.split(" ") ?? []),
+    peers: settings.remotesIn(settings.zone(peerZone).get("master")),
     directory,
     storage,
-    kasp: resolve(storage, settings.get("database.kasp-db") ?? "keys"),
-    catalog: resolve(storage, settings.get("database.catalog-db") ?? "catalog"),
+    kasp: settings.database("kasp"),
+    catalog: settings.database("catalog"),
     zones,
     secondaries,
     faults: [...faults],
@@ -155,14 +148,13 @@ export async function startFaults(
   if (statSync(join(storage, "confdb/data.mdb"), { throwIfNoEntry: false })?.size)
     return [`Knot would stay active after a reboot: use ${file}, and remove ${storage}/confdb`];
   const text = textOf("knotc conf-export", await runTool("knotc", ["-c", file, "conf-export"]));
-  const entriesOf = (section: string): Map<string | undefined, string> => {
-    const all = text.split(/^(?=\w)/m).find((one) => one.startsWith(`${section}:`)) ?? "";
-    return new Map(all.split(/^ {2}- /m).map((one) => [/"(.*)"/.exec(one)?.[1], one]));
-  };
-  const [policies, entries] = [entriesOf("policy"), entriesOf("zone")];
-  const faults = zones.flatMap(({ name, policy: { id } }) => [
-    ...(policies.get(id)?.includes('manual: "on"') ? [] : [`policy ${id} needs manual: on`]),
-    ...(entries.get(name)?.includes(" notify:") ? [`${name} must have no notify setting`] : []),
-  ]);
-  return [...new Set(faults)].map((fault) => `${fault} in ${file}`);
+  const stored = KnotSettings.exported(text);
+  const faults = new Set<string>();
+  for (const { name, policy } of zones) {
+    if (stored.get("policy", "manual", policy.id) !== "on")
+      faults.add(`policy ${policy.id} needs manual: on`);
+    if (stored.get("zone", "notify", name) !== undefined)
+      faults.add(`${name} must have no notify setting`);
+  }
+  return [...faults].map((fault) => `${fault} in ${file}`);
 }

@@ -5,7 +5,8 @@ import { absolute } from "../dns/names.js";
 import { askServer, queryTypes, type Reply, type WireRecord } from "../dns/query.js";
 import { textOf, unlessDropped, type Control } from "./control.js";
 import { isAfter } from "./serials.js";
-import type { Remote, Zone } from "./setup.js";
+import type { Remote } from "./settings.js";
+import type { Zone } from "./setup.js";
 
 /** A version of a zone, as far as its apex shows it. Each key is the RDATA of its DNSKEY record, in base64. */
 export interface Version {

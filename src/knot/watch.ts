@@ -2,7 +2,7 @@
 import type { FileHandle } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Logger } from "../log.js";
-import type { RunningSettings, ZoneStatus } from "./control.js";
+import type { ZoneStatus } from "./control.js";
 import { failureOf, problemOf, type Problem } from "./problems.js";
 import {
   lockWatchFile,
@@ -14,6 +14,7 @@ import {
 } from "./report.js";
 import { Retries } from "./retries.js";
 import { Roles } from "./roles.js";
+import type { KnotSettings } from "./settings.js";
 import { keyZones, startFaults } from "./setup.js";
 import type { Signer } from "./signer.js";
 
@@ -84,10 +85,11 @@ export class Watch {
 
   async #retry(zones: ReadonlyMap<string, ZoneStatus>): Promise<void> {
     const { control } = this.#signer;
-    let settings: RunningSettings | undefined;
-    const due = await this.#retries.due(zones, Date.now() / 1000, async (zone) =>
-      (settings ??= await control.settings()).signs(zone, zones.get(zone)?.get("catalog")),
-    );
+    let settings: KnotSettings | undefined;
+    const due = await this.#retries.due(zones, Date.now() / 1000, async (zone) => {
+      settings ??= await control.settings();
+      return settings.zone(zone, zones.get(zone)?.get("catalog")).get("dnssec-signing") === "on";
+    });
     // Unlike zone-sign, this command keeps the valid signatures.
     if (due.length > 0) await control.attempt("zone-keys-load", ...due);
     for (const zone of due)

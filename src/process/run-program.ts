@@ -4,8 +4,6 @@ import { basename } from "node:path";
 import { HsmError, isExhaustion } from "../errors.js";
 import { harmlessEnvironment, isImpersonating } from "./users.js";
 
-const limitMs = 30_000;
-
 export interface ProgramResult {
   readonly code: number | null;
   readonly out: string;
@@ -33,13 +31,14 @@ export function runProgram(
   program: string,
   args: readonly string[],
   settings: NodeJS.ProcessEnv = {},
+  seconds: number = 30,
 ): Promise<ProgramResult> {
   const isOthers = isImpersonating();
   const ids = [`--reuid=${process.geteuid?.()}`, `--regid=${process.getegid?.()}`];
   const confined = [...ids, "--keep-groups", "--no-new-privs", program, ...args];
   const child = spawn(isOthers ? "/usr/bin/setpriv" : program, isOthers ? confined : args, {
     stdio: ["ignore", "pipe", "pipe"],
-    timeout: limitMs,
+    timeout: 1000 * seconds,
     killSignal: "SIGKILL",
     detached: isOthers,
     env: { ...(isOthers ? harmlessEnvironment() : process.env), ...settings },
@@ -56,7 +55,7 @@ export function runProgram(
       end(null, isExhaustion(cause) ? `could not start (${error})` : undefined);
     });
     child.once("close", (code, signal) => {
-      if (child.killed) return end(code, `did not finish within ${limitMs / 1000} s`);
+      if (child.killed) return end(code, `did not finish within ${seconds} s`);
       // Other signals are crashes, and so faults of the program.
       end(
         code,

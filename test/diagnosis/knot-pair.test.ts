@@ -12,7 +12,7 @@ import { zoneFieldsOf } from "../../src/diagnosis/host/zones/zone-lines.js";
 import type { WatchedZone } from "../../src/diagnosis/host/zones/zone-types.js";
 import { applyRules } from "../../src/diagnosis/cluster/rules/rule.js";
 import { zoneRules } from "../../src/diagnosis/cluster/rules/zones.js";
-import { KnotSettings } from "../../src/diagnosis/host/token/knot-settings.js";
+import { KnotSettings } from "../../src/knot/settings.js";
 import { pairCauses, type PairCause } from "../../src/knot/problems.js";
 import {
   lockWatchFile,
@@ -41,7 +41,7 @@ describe("the findings that other machines get from one of two signers", () => {
       { ...active, zone: "b.test." },
     ];
     await writeReport(directoryIn(storage), { timeMs, stamp: "", zones, problems: [], troubles });
-    const settings = { section: () => ({ has: () => true }), get: () => storage };
+    const settings = { section: () => ({ has: () => true }), storage };
     const knot = { settings, isRunning: true } as unknown as Knot;
     await checkPair(run.of("signer"), knot);
     return run.warnings.map((one) => `${one.warning} ${publicText(one, run.facts.checked)}`);
@@ -75,7 +75,7 @@ describe("the rollovers of two signers in the status of another machine", () => 
 
   function watch(fields: Partial<ZoneReport>, known: WatchedZone[] = []): WatchedZone[] {
     const report = { zone: "a.test.", role: "active", rollovers: "automatic", ...fields } as const;
-    const knot = { settings: new KnotSettings("") } as Knot;
+    const knot = { settings: KnotSettings.exported("") } as Knot;
     const told = pairedZone(knot, new Map([["serial-modulo", "0/2"]]), report, undefined);
     const signer = { source: "knot.conf", zones: new Map([[report.zone, told]]) };
     const saved = new Map(known.map((one) => [one.zone, one]));

@@ -3,7 +3,7 @@ import { createHash, generateKeyPairSync, sign } from "node:crypto";
 import { expect } from "chai";
 import { withOwn } from "../../src/diagnosis/cluster/machines.js";
 import { bindZonesIn } from "../../src/diagnosis/host/zones/bind-zones.js";
-import { KnotSettings } from "../../src/diagnosis/host/token/knot-settings.js";
+import { KnotSettings } from "../../src/knot/settings.js";
 import { zoneFieldsOf } from "../../src/diagnosis/host/zones/zone-lines.js";
 import type { Remote, WatchedZone } from "../../src/diagnosis/host/zones/zone-types.js";
 import { excused, judgeZone } from "../../src/diagnosis/host/zones/zone-verdict.js";
@@ -510,13 +510,12 @@ describe("a name server's health check of a signed zone", () => {
 
 describe("the parser of Knot's and BIND's configuration dumps", () => {
   it("finds the template for a catalog zone's group, and assigns no policy to a zone without a configured policy", () => {
-    const knot = new KnotSettings(
+    const knot = KnotSettings.exported(
       `policy:\n  - id: "default"\n\ntemplate:\n  - id: "a"\n\n  - id: "b"\n    file: "x"y"\n\nzone:\n  - domain: "cat."\n    catalog-template: [ "a", "b" ]\n`,
     );
-    expect(["b", "c"].map((group) => knot.member("cat.", group)?.get("file"))).to.deep.equal([
-      'x"y',
-      undefined,
-    ]);
+    expect(
+      ["b", "c"].map((group) => knot.zone("member.", `cat.#${group}`).get("file")),
+    ).to.deep.equal(['x"y', undefined]);
     expect(knot.policyOf(knot.zone("cat.")).size).to.equal(0);
   });
 

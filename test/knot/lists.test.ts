@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { dnskeyIn, dsDigestOf } from "../../src/dns/dnskey.js";
 import { HsmError } from "../../src/errors.js";
-import { RunningSettings } from "../../src/knot/control.js";
+import { KnotSettings } from "../../src/knot/settings.js";
 import { tagOf } from "../../src/knot/kasp.js";
 import {
   isNewer,
@@ -144,13 +144,31 @@ describe("the safety check before a standby Knot signer takes over", () => {
 });
 
 describe("Knot's running configuration", () => {
+  it("gives a catalog's member the template of its group, or else the first", () => {
+    const settings = KnotSettings.running(
+      "template[t].file = first\ntemplate[u].file = second\nzone[cat.].catalog-template = t u\nzone[own.].file = own\n",
+    );
+    const fileOf = (zone: string, membership: string): unknown =>
+      settings.zone(zone, membership).get("file");
+    const files = ["cat.#u", "cat.#other", "cat.", "-"].map((one) => fileOf("a.", one));
+    expect(files).to.deep.equal(["second", "first", "first", undefined]);
+    expect(fileOf("own.", "cat.")).to.equal("own");
+  });
+
+  it("is kept without its secrets", () => {
+    const settings = KnotSettings.running("key[k].secret = x\nkeystore[s].config = y\n");
+    expect(settings.section("key").size + settings.section("keystore").size).to.equal(0);
+  });
+
   it("is parsed whether or not Knot prints equals signs before the values", () => {
     const text = "zone.domain = a.\nzone[a.].master = x y\n";
-    for (const settings of [text, text.replaceAll("= ", "")].map((one) => new RunningSettings(one)))
-      expect([settings.ids("zone"), settings.ofZone("a.", "master")]).to.deep.equal([
-        ["a."],
-        "x y",
-      ]);
+    for (const settings of [text, text.replaceAll("= ", "")].map((one) =>
+      KnotSettings.running(one),
+    ))
+      expect([
+        [...settings.section("zone").keys()],
+        settings.zone("a.").get("master"),
+      ]).to.deep.equal([["a."], "x y"]);
   });
 });
 

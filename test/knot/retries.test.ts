@@ -1,6 +1,6 @@
 /** @module Which zones the service has Knot sign again, and when. */
 import { expect } from "chai";
-import { statusIn } from "../../src/knot/control.js";
+import { statesIn } from "../../src/knot/control.js";
 import { Retries } from "../../src/knot/retries.js";
 
 describe("the automatic retries after Knot has failed to sign a zone", () => {
@@ -8,10 +8,10 @@ describe("the automatic retries after Knot has failed to sign a zone", () => {
   async function retriesIn(samples: string, isSigned = true): Promise<number[]> {
     const [retries, times] = [new Retries(), [] as number[]];
     for (const [time, serial, plan] of samples.split(", ").map((one) => one.split(" "))) {
-      const status = statusIn(
-        `role: master | serial: ${serial}${plan ? ` | re-sign: ${plan}` : ""}`,
+      const states = statesIn(
+        `[a.] role: master | serial: ${serial}${plan ? ` | re-sign: ${plan}` : ""}`,
       );
-      const due = await retries.due(new Map([["a.", status]]), Number(time), async () => isSigned);
+      const due = await retries.due(states, Number(time), async () => isSigned);
       if (due.length > 0) times.push(Number(time));
     }
     return times;

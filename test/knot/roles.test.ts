@@ -1,6 +1,6 @@
 /** @module When the active signer lets Knot generate keys. */
 import { expect } from "chai";
-import { RunningSettings } from "../../src/knot/control.js";
+import { KnotSettings } from "../../src/knot/settings.js";
 import { Roles } from "../../src/knot/roles.js";
 import { setupIn } from "../../src/knot/setup.js";
 import type { Signer } from "../../src/knot/signer.js";
@@ -29,7 +29,7 @@ describe("the active signer of a pair", () => {
   async function rollsWith(keys: object[], settings: string = ""): Promise<boolean> {
     const changes: string[] = [];
     const survey = {
-      setup: setupIn(new RunningSettings(reference + settings)),
+      setup: setupIn(KnotSettings.running(reference + settings)),
       state: { claims: new Map([["a.", 2]]), lists: new Map(), save: () => Promise.resolve() },
       served: new Map([["a.", { serial: 2 }]]),
       published: () => ({ versions: [], silent: [], isAnswered: true }),
@@ -55,7 +55,7 @@ describe("the active signer of a pair", () => {
     const causeWith = async (serial: number): Promise<unknown> => {
       const version = { serial, keys: [], zoneSigners: [], keySigners: [] };
       const survey = {
-        setup: setupIn(new RunningSettings(reference)),
+        setup: setupIn(KnotSettings.running(reference)),
         state: {
           claims: new Map(),
           lists: new Map([["a.", { since: 2, keys }]]),

@@ -1,6 +1,7 @@
 /** @module Root's part of a name server's checks. It passes what each signer's user has found to the client's user, and back. */
 import { dirname, resolve } from "node:path";
 import { codeOf, reasonOf } from "../../errors.js";
+import { KnotSettings } from "../../knot/settings.js";
 import { authorsOf, ownerOf, resolvePath } from "../../process/trust.js";
 import { currentUser, userNamed, userOfGroup, type Owner } from "../../process/users.js";
 import { runJob } from "../jobs/run-job.js";
@@ -12,7 +13,7 @@ import { publicly } from "./public-text.js";
 import type { Client } from "./roles/client.js";
 import { processesOf, readProc, type Running } from "./services/processes.js";
 import { readOpenDnssec, type Application } from "./token/applications.js";
-import { exportSettings, KnotSettings, usualKnotConfig } from "./token/knot-settings.js";
+import { exportSettings, usualKnotConfig } from "./token/knot-settings.js";
 import { checkApplication, type Surroundings } from "./token/login.js";
 import { moduleConfigPath } from "./token/module-config.js";
 import { testPin } from "./token/pin.js";
@@ -129,7 +130,7 @@ export async function examineKnot(
   const exported = asker && (await runJob(asker, exportSettings, configFile, run));
   if (asker === undefined || exported === undefined) return undefined;
   // Only Knot itself, started by root, can change to the user that its configuration names.
-  const [name = ""] = new KnotSettings(exported).get("server", "user")?.split(":") ?? [];
+  const [name = ""] = KnotSettings.exported(exported).get("server", "user")?.split(":") ?? [];
   const configured = (asker.uid === 0 && userNamed(name)) || asker;
   const running = runningAs(configured);
   const user = running?.user ?? configured;

@@ -3,10 +3,11 @@ import { existsSync } from "node:fs";
 import { basename } from "node:path";
 import { unescape } from "node:querystring";
 import { readText } from "../../../identity/settings-file.js";
+import { KnotSettings } from "../../../knot/settings.js";
 import type { DoctorRun } from "../doctor-run.js";
 import { edit, restartUnits, runAs, shellQuote, type Restart } from "../fix-commands.js";
 import { publicly } from "../public-text.js";
-import { configFlag, KnotSettings } from "./knot-settings.js";
+import { configFlag } from "./knot-settings.js";
 import type { Pin } from "./pin.js";
 
 export interface Application {
@@ -64,7 +65,7 @@ function isOurKeystore(config: string, isOnly: boolean): boolean {
 export function readKnot(run: DoctorRun, found: FoundKnot): Knot {
   const { configFile, isInstalled, allowsSha1 } = found;
   run.recordCheck(`the keystores and policies in ${configFile}`);
-  const settings = new KnotSettings(found.exported);
+  const settings = KnotSettings.exported(found.exported);
   const knotc = `${runAs()}knotc ${configFlag(configFile)} ${shellQuote(configFile)}`;
   const restart = restartUnits(["knot.service"], `${knotc} conf-check`);
   const change =

@@ -8,7 +8,7 @@ import { hostForm } from "../../../streams/channels/machine-report.js";
 import { dayMs } from "../../../util/durations.js";
 import { groupKeys } from "../../../util/key-groups.js";
 import type { Knot } from "../token/applications.js";
-import type { KnotEntry } from "../token/knot-settings.js";
+import type { KnotEntry } from "../../../knot/settings.js";
 import type { DoctorRun } from "../doctor-run.js";
 import { publicly } from "../public-text.js";
 import type { Remote, SignedZone, WatchedZone } from "./zone-types.js";
@@ -21,7 +21,7 @@ export async function checkPair(
   if (!keyZones.some((zone) => settings.section("zone").has(zone))) return undefined;
   if (!isRunning) return new Map();
   run.recordCheck("this signer's role");
-  const directory = directoryIn(settings.get("database", "storage"));
+  const directory = directoryIn(settings.storage);
   const report = await readReport(directory);
   // On the other signer, "this signer" would send a takeover to the wrong host.
   const signer = hostForm.test(hostname()) ? `signer ${hostname()}` : "the reporting signer";
@@ -59,7 +59,9 @@ export function pairedZone(
 ): SignedZone {
   if (!entry.has("serial-modulo")) return {};
   const remotesOf = (kind: Remote["kind"], ids: string | undefined): Remote[] =>
-    settings.addressesOf(ids).map((addresses) => ({ kind, addresses }));
+    settings
+      .remotesIn(ids)
+      .flatMap(({ addresses }) => (addresses.length > 0 ? { kind, addresses } : []));
   const parents = settings.get(
     "submission",
     "parent",

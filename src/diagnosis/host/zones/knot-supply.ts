@@ -7,7 +7,7 @@ import { remedy } from "../../remedies.js";
 import type { DoctorRun } from "../doctor-run.js";
 import { publicly } from "../public-text.js";
 import type { WatchedZone } from "./zone-types.js";
-import type { KnotEntry } from "../token/knot-settings.js";
+import type { KnotEntry } from "../../../knot/settings.js";
 
 /** Time to arrange a visit to the ceremony host. */
 const noticeMs = 60 * dayMs;

@@ -1,10 +1,11 @@
 /** @module Asks Knot for its zones, what it is doing with each, and their keys. */
-import { join, resolve } from "node:path";
+import { join } from "node:path";
 import { absolute, keymgrZone } from "../../../dns/names.js";
 import { apexRecordsIn } from "../../../dns/apex.js";
 import type { WireRecord } from "../../../dns/query.js";
 import { codeOf } from "../../../errors.js";
-import { statusIn, type ZoneStatus } from "../../../knot/control.js";
+import { statesIn, type ZoneStatus } from "../../../knot/control.js";
+import type { KnotEntry } from "../../../knot/settings.js";
 import { open } from "../../../process/files.js";
 import { statOf } from "../../../process/trust.js";
 import { idDigits, mostZoneKeys } from "../../../streams/channels/machine-report.js";
@@ -15,7 +16,7 @@ import type { DoctorRun } from "../doctor-run.js";
 import { publicly } from "../public-text.js";
 import { chown, inspect, runAs } from "../fix-commands.js";
 import { checkPair, pairedZone } from "./knot-pair.js";
-import { knotc, runKnotTool, type KnotEntry } from "../token/knot-settings.js";
+import { findLog, knotc, runKnotTool } from "../token/knot-settings.js";
 import { skrEndOf, supplyEndOf } from "./knot-supply.js";
 import { zoneSet } from "./watched-zones.js";
 import type { Watch } from "./zones.js";
@@ -55,13 +56,7 @@ async function askKnot(
   insecure: ReadonlySet<string>,
 ): Promise<AskedSigner> {
   const { configFile, isRunning, restart, settings, isInstalled } = knot;
-  const [database = "", journal = ""] = Object.entries({ kasp: "keys", journal: "journal" }).map(
-    ([kind, usual]) =>
-      resolve(
-        settings.get("database", "storage") ?? "/var/lib/knot",
-        settings.get("database", `${kind}-db`) ?? usual,
-      ),
-  );
+  const [database, journal] = [settings.database("kasp"), settings.database("journal")];
   const status = isRunning ? await knotc(configFile, "zone-status") : undefined;
   const zones = zonesOf(knot, status?.out ?? "");
   const ours = zones.filter(({ keystores }) => keystores.length > 0);
@@ -128,7 +123,7 @@ async function askKnot(
     const text = publicly`Knot has keys for ${run.facts.named(idle.map(({ name }) => name))}, but dnssec-signing is off, so it renews no signature. If that is intended, remove the zone's dnssec-policy too`;
     run.report("KNOT_ZONE", text, knot.change);
   }
-  const { file, logsSuccess } = settings.log;
+  const { file, logsSuccess } = findLog(settings);
   const told = zones.map((zone): [string, SignedZone] => {
     const { name, policy, isSigned, keystores, isOnToken } = zone;
     const listing = keystores.length > 0 ? listings.get(name) : undefined;
@@ -168,17 +163,14 @@ async function askKnot(
 
 /** `status` is the output of `knotc zone-status`, which adds the members of catalogs. */
 function zonesOf({ settings, keystores: ours }: Knot, status: string): KnotZone[] {
-  const lines = status.matchAll(/^\[(\S+)\] (role: .*)$/gm);
-  const states = new Map(Array.from(lines, ([, name = "", state = ""]) => [name, statusIn(state)]));
+  const states = statesIn(status);
   return [...new Set([...settings.section("zone").keys(), ...states.keys()])].flatMap((name) => {
     const state = states.get(name);
-    const [, catalog, group = ""] = /^(\S*?\.)(?:#(\S*))?$/.exec(state?.get("catalog") ?? "") ?? [];
-    const isMember = catalog !== undefined && !settings.section("zone").has(name);
-    const entry = (isMember ? settings.member(catalog, group) : undefined) ?? settings.zone(name);
+    const entry = settings.zone(name, state?.get("catalog"));
     // Each query for such a zone would make signatures.
     if (entry.get("module")?.includes("onlinesign") === true) return [];
     const policy = settings.policyOf(entry);
-    const all = policy.get("keystore")?.split("\n") ?? [];
+    const all = settings.listIn(policy.get("keystore"));
     const keystores = all.filter((id) => ours.has(id));
     const isOnToken = keystores.length > 0 && keystores.length === all.length;
     return {
