@@ -201,7 +201,7 @@ describe("the agent of a single NATS server", function () {
       const found = await doctor("former");
       await chmod(site.at("former"), 0o700);
       expect(found.join()).to.match(
-        /^FILE_MODE .*chmod u\+rwx .*former,KEY_WRONG thsm enroll operator/,
+        /^FILE_MODE .*chmod u\+rwX .*former,KEY_WRONG thsm enroll operator/,
       );
     },
   );

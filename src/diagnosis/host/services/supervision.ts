@@ -73,8 +73,8 @@ export async function checkService(
   await checkLimits(run, service, first.pid);
   if (unit !== undefined)
     run.facts.units.set(`${unit}.${program === "thsm-pkcs11d" ? "socket" : "service"}`, code);
-  // The service's own reports tell the status.
-  if (run.isLight) return;
+  // A service's own reports tell the status, and an agent saves its present warnings.
+  if (run.isLight || program === "thsm-agent") return;
   const events = eventsOf(await readLog(unit, first.pid), first.startedMs);
   noteProblems(run, program, events);
   const history = events.findLast(({ event }) => /^history-(broken|is-whole)/.test(event));
