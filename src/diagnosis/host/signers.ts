@@ -1,4 +1,5 @@
 /** @module Root's part of a name server's checks. It passes what each signer's user has found to the client's user, and back. */
+import { readlink } from "node:fs/promises";
 import { dirname, resolve } from "node:path";
 import { codeOf, reasonOf } from "../../errors.js";
 import { KnotSettings } from "../../knot/settings.js";
@@ -132,7 +133,7 @@ export async function examineKnot(
   // Only Knot itself, started by root, can change to the user that its configuration names.
   const [name = ""] = KnotSettings.exported(exported).get("server", "user")?.split(":") ?? [];
   const configured = (asker.uid === 0 && userNamed(name)) || asker;
-  const running = runningAs(configured);
+  const running = runningAs(configured) ?? (await findRootsKnot(processes, paths));
   const user = running?.user ?? configured;
   const found = { configFile, exported, isRunning: running !== undefined, isInstalled, allowsSha1 };
   const { signer, applications } = await runJob(user, checkKnot, { found, saved, settings }, run);
@@ -147,6 +148,14 @@ export async function examineKnot(
     user,
     running,
   };
+}
+
+/** A Knot without a `user` setting stays root. A set-uid program can have its command line, but not its executable. */
+async function findRootsKnot(all: readonly Running[], paths: Paths): Promise<Running | undefined> {
+  const running = all.find(({ user }) => user.uid === 0);
+  if (running === undefined || paths.some((one) => authorsOf(one).length > 0)) return undefined;
+  const program = await readlink(`/proc/${running.pid}/exe`).catch(() => "");
+  return /\/knotd( \(deleted\))?$/.test(program) ? running : undefined;
 }
 
 async function examineBind(
