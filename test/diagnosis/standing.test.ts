@@ -19,6 +19,7 @@ const { greetings } = viewOf();
 const alone = { ...asClient, greetings: greetings.slice(0, 1) };
 const unheard = { node: { n1: { lacks: "streams" } } } as const;
 const silent = { current: false, active: 60e9 };
+const damage = { damage: "1.blk is corrupt" };
 const full = { figures: { bytes: 1e6 } };
 const only = (stream: string, planted: Planted): Planted => ({
   ...planted,
@@ -52,6 +53,15 @@ const cases: [what: string, planted: Planted, summary: string][] = [
   ],
   ["a key that has too few nodes", oneKeyShort, `SIGNING WORKS WITH 1 OF 2 KEYS; ${short}`],
   ["no key yet", { records: [] }, `SIGNING WORKS; nodes: 4 of 4 work; ${threeServers}`],
+  [
+    "two damaged servers, whose agents were heard in another order",
+    {
+      agents: new Map(
+        [...viewOf({ agent: { "nats-2": damage, "nats-3": damage } }).agents].toReversed(),
+      ),
+    },
+    `SIGNING WORKS; ${fourNodes}; NATS servers: 1 of 3 work, 2 needed, damaged: nats-2 nats-3`,
+  ],
   [
     "one dead server",
     { down: ["nats-3"] },

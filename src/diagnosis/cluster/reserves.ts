@@ -132,7 +132,9 @@ export function countServers(view: View): ServerReserve {
       : greetings.map((one) => [addressOf(one.server), one]),
   );
   const all = [...known.keys()];
-  const damaged = [...agents.keys()].filter((name) => agents.get(name)?.damage !== undefined);
+  const damaged = [...agents.keys()]
+    .filter((name) => agents.get(name)?.damage !== undefined)
+    .toSorted();
   const sound = all.filter((name) => !damaged.includes(name));
   const {
     away = [],
