@@ -53,6 +53,11 @@ describe("a finding that a host publishes to the cluster in its health report", 
     ]);
   });
 
+  it("has the numbers that a check has counted, but no digits from a text", () => {
+    const { findings } = reportAfter((run) => run.report("UNIT", publicly`${3} of ${"1234"}`, ""));
+    expect(findings[0]?.text).to.equal("3 of …");
+  });
+
   it("names the component whose disk is full, and the effect on a key rollover", () => {
     const { findings } = reportAfter((run) => {
       run.of("node").report("DISK_FULL", "/a", "");

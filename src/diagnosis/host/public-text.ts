@@ -5,12 +5,15 @@ import { faults, parts as hostParts, type DoctorCode, type PartName } from "../f
 /** A text whose constant parts are known. */
 export interface Wording {
   readonly text: string;
-  readonly template?: { readonly parts: TemplateStringsArray; readonly values: readonly string[] };
+  readonly template?: {
+    readonly parts: TemplateStringsArray;
+    readonly values: readonly (string | number)[];
+  };
 }
 
 /** Tags a finding's text, so that a report has its constant parts instead of the fixed text of its code. */
 export function publicly(parts: TemplateStringsArray, ...given: unknown[]): Wording {
-  const values = given.map(String);
+  const values = given.map((value) => (typeof value === "number" ? value : String(value)));
   return { text: String.raw({ raw: parts }, ...values), template: { parts, values } };
 }
 
@@ -25,7 +28,7 @@ function namesIn(text: string): string[] {
   return [...new Set([...(text.match(fixedNames) ?? []), ...errors])];
 }
 
-/** `checked` are words that the cluster knows already. Other values appear only as the fixed names in them. */
+/** `checked` are words that the cluster knows already. A number is a count or an id, never a quotation. Other values appear only as the fixed names in them. */
 export function publicText(
   {
     code,
@@ -35,8 +38,8 @@ export function publicText(
   }: Wording & { readonly code: DoctorCode; readonly part?: PartName },
   checked: ReadonlySet<string>,
 ): string {
-  const shown = (value: string): string =>
-    checked.has(value) ? value : namesIn(value).join(", ") || "…";
+  const shown = (value: string | number): string | number =>
+    typeof value === "number" || checked.has(value) ? value : namesIn(value).join(", ") || "…";
   if (template) return String.raw({ raw: template.parts }, ...template.values.map(shown));
   const servers = (text.match(/[^\s(]+:\d+/g) ?? []).filter((one) => checked.has(one));
   const names = [code, ...new Set(servers.map((one) => `NATS server ${one}`)), ...namesIn(text)];

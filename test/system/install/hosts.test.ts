@@ -166,6 +166,8 @@ needs(...machine).describe("the Debian packages, on simulated hosts with systemd
     await hosts.onTpmHost("n2", "tpm2_clear; ! systemctl start thsm-seal-check@node");
     expect(await hosts.on("n2", "thsm doctor || true")).to.include("the TPM does not decrypt");
     await hosts.on("n2", "! systemctl restart thsm-node@node");
+    // At each further start, systemd would use the software TPM beside the recovery, and without a resource manager.
+    await hosts.on("n2", "systemctl stop thsm-node@node");
     await seal("--recovery-source /dev/shm/first --recovery-out /dev/shm/second");
     await hosts.started();
     await seal("--off");
