@@ -1,5 +1,6 @@
 /** @module Checks this host, and publishes a report for each member and server on it. */
 import type { MachineReport } from "../streams/channels/machine-report.js";
+import { isLasting } from "./cluster/machines.js";
 import { examine } from "./host/examine.js";
 import { publishOwnReport } from "./jobs/publish.js";
 import { runJob } from "./jobs/run-job.js";
@@ -16,10 +17,14 @@ export async function reportHost(
   mayBeOffline: boolean,
 ): Promise<Publication[]> {
   const run = await examine(named, {}, "report");
+  // A host that goes offline cannot withdraw a finding, so it keeps only those that a person must end.
+  const warnings = run.warnings.filter(
+    ({ warning }) => !mayBeOffline || isLasting({ code: warning }),
+  );
   const publications: Publication[] = [];
   for (const resident of run.facts.speakers) {
     const isCarrier = publications.every((one) => "error" in one);
-    const found = run.facts.reportOf(resident, isCarrier && !mayBeOffline ? run.warnings : []);
+    const found = run.facts.reportOf(resident, isCarrier ? warnings : []);
     const report = Object.assign(found, mayBeOffline && { mayBeOffline, hasOnlyKeys: true });
     try {
       await runJob(

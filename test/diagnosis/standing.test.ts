@@ -96,6 +96,18 @@ const cases: [what: string, planted: Planted, summary: string][] = [
     `NO SIGNING; ${fourNodes}; NATS servers: 0 of 1 work, 1 needed, ${stored}: h1.example.net:4222`,
   ],
   [
+    "a single server whose disk is full, as an operator sees it",
+    {
+      ...unheard,
+      greetings: alone.greetings,
+      streams: viewOf().streams.map((one) => ({
+        ...one,
+        info: { ...one.info!, cluster: { leader: "nats-1" } },
+      })),
+    },
+    `NO SIGNING; ${fourNodes}; NATS servers: 0 of 1 work, 1 needed, ${stored}: nats-1`,
+  ],
+  [
     "two dead servers",
     only("THSM_REQ", { down: ["nats-2", "nats-3"], stream: { THSM_REQ: { state: "leaderless" } } }),
     `NO SIGNING; ${fourNodes}; NATS servers: 1 of 3 work, 2 needed, away: h2.example.net:4222 h3.example.net:4222, without a leader: THSM_REQ`,

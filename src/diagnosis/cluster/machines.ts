@@ -14,7 +14,7 @@ const firstReportMs = 60_000;
 export const silentMs = 5000;
 
 /** The findings that count even in an overdue report, because only a person can end them. */
-export function isLasting({ code }: ReportedFinding): boolean {
+export function isLasting({ code }: Pick<ReportedFinding, "code">): boolean {
   return code === "ksk-finding";
 }
 

@@ -186,7 +186,10 @@ for (const algorithm of ["P-256", "RSA"]) {
         ).to.include("pkcs11-tool");
         const doctor = async (): Promise<string> => (await cluster.thsm("doctor", auditor)).text;
         expect(await doctor()).to.match(/KSK_FINDING .*AUDIT_KSK_UNEXPLAINED/);
+        const offline = await cluster.thsm("doctor", "--report", "--offline", auditor);
+        expect(offline.text, "a host that goes offline").to.include("reported 1 findings");
         await acknowledge("AUDIT_KSK_UNEXPLAINED");
+        await cluster.thsm("doctor", "--report", "--offline", auditor);
         expect(await findings()).to.deep.equal([]);
         expect(await doctor()).not.to.include("KSK_FINDING");
       });
