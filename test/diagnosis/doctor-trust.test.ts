@@ -149,6 +149,22 @@ describe("thsm doctor, run on a host with untrusted users,", function () {
     expect(found?.user.uid).to.equal(uid);
   });
 
+  it("finds a Knot that runs as the user whom root's configuration names, and ignores one that is still root", async function () {
+    skipWithout(this, need(userNamed("knot") !== undefined, "the user knot"));
+    const installedKnot = put("knot.conf", "server:\n  user: nobody\n");
+    fs.copyFileSync("/bin/sh", at("knotd"));
+    const userAfter = async (uid: number): Promise<string | undefined> => {
+      const child = spawn(at("knotd"), ["-s", "--", "--config", installedKnot], { uid, gid: uid });
+      children.push(child);
+      await once(child, "spawn");
+      const watch = { saved: new Map(), settings: {} };
+      return (await examineKnot(new DoctorRun(), [installedKnot], watch, { installedKnot }))?.user
+        .name;
+    };
+    expect(await userAfter(0)).to.equal("knot");
+    expect(await userAfter(nobody)).to.equal("nobody");
+  });
+
   it("suggests editing a user's file as that user", async () => {
     expect(await report([put("theirs/operator.toml", "", nobody)])).to.include(
       `→ runuser --pty -u nobody -- \${EDITOR:-vi} ${at("theirs/operator.toml")}`,

@@ -133,7 +133,10 @@ export async function examineKnot(
   // Only Knot itself, started by root, can change to the user that its configuration names.
   const [name = ""] = KnotSettings.exported(exported).get("server", "user")?.split(":") ?? [];
   const configured = (asker.uid === 0 && userNamed(name)) || asker;
-  const running = runningAs(configured) ?? (await findRootsKnot(processes, paths));
+  // Without that setting, it stays root.
+  const other = runningAs(userNamed(name || "root"));
+  const running =
+    runningAs(configured) ?? (other && (await isGenuine(other, paths)) ? other : undefined);
   const user = running?.user ?? configured;
   const found = { configFile, exported, isRunning: running !== undefined, isInstalled, allowsSha1 };
   const { signer, applications } = await runJob(user, checkKnot, { found, saved, settings }, run);
@@ -150,12 +153,10 @@ export async function examineKnot(
   };
 }
 
-/** A Knot without a `user` setting stays root. A set-uid program can have its command line, but not its executable. */
-async function findRootsKnot(all: readonly Running[], paths: Paths): Promise<Running | undefined> {
-  const running = all.find(({ user }) => user.uid === 0);
-  if (running === undefined || paths.some((one) => authorsOf(one).length > 0)) return undefined;
-  const program = await readlink(`/proc/${running.pid}/exe`).catch(() => "");
-  return /\/knotd( \(deleted\))?$/.test(program) ? running : undefined;
+/** Whether a process is a Knot with root's configuration. A set-uid program can have its command line, but not its executable. */
+async function isGenuine({ pid }: Running, paths: Paths): Promise<boolean> {
+  const program = await readlink(`/proc/${pid}/exe`).catch(() => "");
+  return /\/knotd( \(deleted\))?$/.test(program) && paths.flatMap(authorsOf).length === 0;
 }
 
 async function examineBind(
