@@ -240,8 +240,8 @@ export function kskMetrics({
       "thsm_ksk_findings",
       "Unacknowledged findings of the accounting for KSKs, by code and by the client that made the request.",
       groups.map(([, same]) => {
-        const { code = "", client = "" } = same[0] ?? {};
-        return { labels: { code, client }, value: same.length };
+        const labels = { code: same[0]?.code ?? "", client: same[0]?.client ?? "" };
+        return { labels, value: same.length };
       }),
     ),
     gauge(
