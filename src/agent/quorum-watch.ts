@@ -74,7 +74,7 @@ export function watchSigner(
   });
   const canSign = (keyId: string): boolean => {
     const report = reportsOf(source).get(node);
-    // Nothing is known of its shares, for example while it runs release 0.6.0.
+    // Nothing is known of its shares.
     if (report === undefined) return false;
     // The suspect would share a fault of the cluster, and the heartbeat shows one of publishing.
     const isSound = faultsIn(report).every(

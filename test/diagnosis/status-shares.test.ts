@@ -361,7 +361,7 @@ describe("the warnings of thsm status on members and unfinished work", () => {
       findingsOfMembers([{ node: "n1", alive: true, software }], view, 10_000).map(
         ({ code, node }) => `${code} ${node}`,
       );
-    expect(codes("0.6.0-gb90899f2")).to.deep.equal(["restart-needed n1"]);
+    expect(codes("0.6.0-gb90899f2")).to.deep.equal(["unchecked n1"]);
     expect(codes("0.9.0")).to.deep.equal(["unchecked n1"]);
   });
 

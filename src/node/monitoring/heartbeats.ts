@@ -4,8 +4,8 @@
 import type { NatsConnection } from "nats";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import type { Heartbeat, NodeHealthReport } from "../../streams/wire/beats.js";
-import { capabilities } from "../../streams/wire/capabilities.js";
-import { signMessage, type SignedMessage } from "../../streams/wire/envelope.js";
+import { toOlderMessages } from "../../streams/wire/older-report.js";
+import { signAs, type SignedMessage } from "../../streams/wire/envelope.js";
 import { formatVersion } from "../../streams/wire/fields.js";
 import { formatSubject } from "../../streams/wire/subjects.js";
 import { messageHeaders } from "../../streams/connection/headers.js";
@@ -47,7 +47,7 @@ export class HeartbeatSender {
   }
 
   report(report: NodeHealthReport): void {
-    for (const body of [report, ...forOlderReaders(report)])
+    for (const body of [report, ...toOlderMessages(report)])
       this.#signAndSend({ ...this.#head(), ...body });
   }
 
@@ -58,33 +58,8 @@ export class HeartbeatSender {
 
   #signAndSend(body: object): SignedMessage {
     const { node, key } = this.#options;
-    const message = signMessage(key, "", formatSubject({ kind: "beat", node }), body);
+    const message = signAs<object>(key, "", formatSubject({ kind: "beat", node }), body);
     this.send(message);
     return message;
   }
-}
-
-/**
- * What release 0.6.0 reads instead of a report. Its clients wait for the capabilities before they make a key. Without its
- * report, the status that guards a rolling upgrade would count shares that this node has lost.
- */
-function forOlderReaders(report: NodeHealthReport): object[] {
-  const { cluster, rosterVersion, rosterHash, grants, lifetimeMs, lag, unusable, unrecorded } =
-    report;
-  return [
-    { skills: [...capabilities, report.isSealed === true ? "sealed-secret" : "plain-secret"] },
-    {
-      cluster,
-      roster: rosterHash && `${rosterVersion} ${rosterHash}`,
-      grants,
-      lifetimeMs,
-      lag,
-      missing: unusable.map(({ key }) => key),
-      causes: unusable.map(({ cause }) => cause),
-      unrecorded,
-      faults: report.findings.map(({ code, stops, text }) =>
-        `${code} ${stops} ${text}`.slice(0, 500),
-      ),
-    },
-  ];
 }

@@ -6,6 +6,7 @@ import type { Cluster, Member, Role } from "../../identity/cluster.js";
 import { parseJson, validated, validatedKnown } from "../../validation/validate.js";
 import { auditEvents, isCheckpoint, type AuditEvent } from "./audit-events.js";
 import { Heartbeat, NodeReport } from "./beats.js";
+import { fromOlderReport } from "./older-report.js";
 import { verifyMessage, type SignedMessage } from "./envelope.js";
 import { maxInputBytes, maxInputs } from "./fields.js";
 import {
@@ -192,9 +193,10 @@ export function readAuditEvent(message: SignedMessage): AuditEvent | undefined {
 /** @see readRequests */
 export function readHeartbeat(message: SignedMessage): Heartbeat | NodeReport {
   const plain = parseJson(message.payload);
-  const body = Object.hasOwn(Object(plain), "findings")
-    ? validatedKnown(NodeReport, plain, code)
-    : validated(Heartbeat, plain, code);
+  const has = (field: string): boolean => Object.hasOwn(Object(plain), field);
+  let body: Heartbeat | NodeReport;
+  if (has("findings")) body = validatedKnown(NodeReport, plain, code);
+  else body = has("missing") ? fromOlderReport(plain) : validated(Heartbeat, plain, code);
   const { node } = subjectOf(message, "beat");
   requireAgreement(message, { node }, body);
   return body;

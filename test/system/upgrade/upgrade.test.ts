@@ -89,12 +89,10 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
     const unread = (await status()).findings.flatMap(({ code, node, server }) =>
       code === "restart-needed" ? (node ?? server ?? []) : [],
     );
-    expect(unread).to.have.members([
-      "n3",
-      "n4",
-      "n5",
-      ...agents.slice(1).map(({ server }) => server),
-    ]);
+    expect(unread).to.have.members(agents.slice(1).map(({ server }) => server));
+    // Only a node's report has this digest.
+    const { nodes: seen, clusterDigest } = await status();
+    expect(seen.map((one) => one.clusterDigest)).to.deep.equal(Array(5).fill(clusterDigest));
     // Release 0.6.0 still gets the figures that only a node's report has.
     const older = JSON.parse(await old("--json", "status", ...asOperator())) as ClusterStatus;
     expect(older.nodes[0]).to.include({ isSealed: true, clusterDigest: older.clusterDigest });
