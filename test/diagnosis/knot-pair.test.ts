@@ -97,27 +97,17 @@ describe("the rollovers of two signers in the status of another machine", () => 
     expect(notesOn(watch({ role: "standby", rollovers: "paused" }))).to.deep.equal([]);
   });
 
-  it("have the awaited DS record only while the signer reports it", () => {
+  it("name the signer that prints an awaited DS record, but never show a record from a report", () => {
     const waiting = watch({ awaitedDs: ds });
     expect(notesOn(waiting)).to.deep.equal([
-      `the KSK rollover on ns waits for the parent to publish ${ds}`,
+      "the KSK rollover of a.test waits for the parent's new DS record, which thsm knot status prints on ns",
     ]);
+    const { zones } = zoneFieldsOf(
+      waiting.map((watched) => ({ watched })),
+      new Set(),
+    );
+    expect(JSON.stringify(zones)).to.include("a.test.").and.not.include(ds.slice(-64));
     expect(notesOn(watch({}, waiting))).to.deep.equal([]);
     expect(notesOn(waiting, ["ns"])).to.deep.equal([]);
-  });
-
-  it("have ten records, and the number of all", () => {
-    const all = Array.from({ length: 12 }, (_, i) => watch({ zone: `z${i}.`, awaitedDs: ds }));
-    expect(notesOn(all.flat()).slice(10)).to.deep.equal([
-      "thsm status --json has all 12 awaited DS records",
-    ]);
-  });
-
-  it("have no other text from the service's file, and keep the zone", () => {
-    for (const awaitedDs of ["secret", `${ds} secret`, ds.replace("a.test.", "secret")]) {
-      const checked = watch({ awaitedDs }).map((watched) => ({ watched }));
-      const { zones } = zoneFieldsOf(checked, new Set());
-      expect(JSON.stringify(zones)).to.include("a.test.").and.not.include("secret");
-    }
   });
 });

@@ -27,8 +27,8 @@ export interface ZoneStatus {
   readonly role?: SignerRole;
   /** On one of two signers: `automatic`, `paused` or `manual`. */
   readonly rollovers?: string;
-  /** The record that the parent must publish before a KSK rollover can continue. */
-  readonly awaitedDs?: string;
+  /** A KSK rollover waits for the parent's new DS record. */
+  readonly awaitsDs?: boolean;
   readonly serial?: number;
   /** The secondaries, other providers and parents that this name server has queried. */
   readonly servers?: readonly ZoneServer[];

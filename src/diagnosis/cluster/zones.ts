@@ -118,7 +118,7 @@ function judgeZone(
 
 function describeZone(zone: string, check: Check, cause: ZoneCause | undefined): ZoneStatus {
   const { reported, machine, checked, role, serial, servers } = check;
-  const { expires, margin, rollovers, awaitedDs } = reported;
+  const { expires, margin, rollovers, awaitsDs } = reported;
   const status: ZoneStatus = {
     zone,
     machine,
@@ -136,7 +136,7 @@ function describeZone(zone: string, check: Check, cause: ZoneCause | undefined):
       renewBefore: new Date(1000 * (expires - margin)).toISOString(),
     }),
     ...(rollovers && { rollovers }),
-    ...(awaitedDs && { awaitedDs: `${reported.zone} DS ${awaitedDs}` }),
+    ...(awaitsDs && { awaitsDs }),
     ...(serial !== undefined && { serial }),
     ...(servers.length > 0 && { servers }),
   };

@@ -76,11 +76,18 @@ function* noteRollovers(view: View): Findings {
     const zones = same.map(({ zone }) => zone);
     yield note(`${start}, so it starts none for ${listText(zones, mostZones)}`);
   }
-  const waiting = active.filter(({ awaitedDs }) => awaitedDs !== undefined);
-  for (const { machine, awaitedDs } of waiting.slice(0, mostZones))
-    yield note(`the KSK rollover on ${machine} waits for the parent to publish ${awaitedDs}`);
-  if (waiting.length > mostZones)
-    yield note(`thsm status --json has all ${waiting.length} awaited DS records`);
+  // Any client could report a DS record, and an operator who submits a false one gives the zone away.
+  for (const [machine, same] of groupKeys(active, (one) =>
+    one.awaitsDs ? one.machine : undefined,
+  )) {
+    const zones = listText(
+      same.map(({ zone }) => zone),
+      mostZones,
+    );
+    yield note(
+      `the KSK rollover of ${zones} waits for the parent's new DS record, which thsm knot status prints on ${machine}`,
+    );
+  }
 }
 
 function* checkWatch(view: View): Findings {

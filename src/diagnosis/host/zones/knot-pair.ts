@@ -75,7 +75,7 @@ export function pairedZone(
     role: told === "shadow" || told === "standby" ? passive : "active",
     rolls: report?.rollovers === "automatic",
     rollovers: report?.rollovers,
-    awaitedDs: report?.awaitedDs,
+    awaitsDs: report?.awaitedDs === undefined ? undefined : true,
     remotes: [...remotesOf("secondary", secondariesGroup), ...remotesOf("parent", parents)],
   };
 }

@@ -64,7 +64,7 @@ export function entriesOf(
       // Each provider rolls its own keys.
       rolls: told?.rolls === true && remotes.every(({ kind }) => kind !== "provider"),
       rollovers: told?.rollovers,
-      awaitedDs: told?.awaitedDs,
+      awaitsDs: told?.awaitsDs,
       remotes: remotes.map(
         (remote) => known?.remotes?.find((one) => nameOf(one) === nameOf(remote)) ?? remote,
       ),

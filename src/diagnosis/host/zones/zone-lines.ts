@@ -1,7 +1,6 @@
 /** @module The fields of a name server's report that describe its zones. */
 import {
   addressForm,
-  dsForm,
   ReportedZone,
   type MachineReport,
   type ReportedKey,
@@ -36,9 +35,7 @@ function zoneOf(
   { watched, cause, expiresMs, renewMs, serial, states = [] }: CheckedZone,
   checked: ReadonlySet<string>,
 ): ReportedZone {
-  const { role, rollovers, view, remotes = [] } = watched;
-  // Knot's user has written this text, so only the numbers of a DS record may leave the host.
-  const [, ds = ""] = watched.awaitedDs?.split(" DS ") ?? [];
+  const { role, rollovers, awaitsDs, view, remotes = [] } = watched;
   const { token, keys } = neededKeys(watched, checked);
   return {
     token,
@@ -46,7 +43,7 @@ function zoneOf(
     role,
     rolls: view?.rolls,
     rollovers,
-    awaitedDs: dsForm.test(ds) ? ds : undefined,
+    awaitsDs,
     servers: remotes.flatMap(({ kind, addresses: [address = ""] }, i) =>
       addressForm.test(address) ? { kind, address, state: states[i] ?? "unchecked" } : [],
     ),

@@ -24,7 +24,7 @@ export interface SignedZone {
   readonly rolls?: boolean | undefined;
   /** These two are from the report of one of two signers. */
   readonly rollovers?: string | undefined;
-  readonly awaitedDs?: string | undefined;
+  readonly awaitsDs?: boolean | undefined;
   readonly remotes?: readonly Remote[];
   /** The signer serves it without signing it. */
   readonly isRelayed?: boolean;
