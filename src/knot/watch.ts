@@ -101,6 +101,8 @@ export class Watch {
 
   /** Adds to `problems`, so that a later failure does not lose them. */
   async #maintain(problems: Problem[]): Promise<void> {
+    // A takeover must not take a slow or failing round for a missing service.
+    await this.#showPresence(this.#signer.directory ?? "");
     // A restart of the service ends no problem.
     if (!this.#isResumed) this.#since = agesOf((await this.#lastReport())?.troubles ?? []);
     this.#isResumed = true;
@@ -123,7 +125,6 @@ export class Watch {
     }
     report.problems = [...report.problems, ...faults];
     report.troubles = this.#aged(problems);
-    await this.#showPresence(survey.setup.directory);
     await writeReport(survey.setup.directory, report);
   }
 
