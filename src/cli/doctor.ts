@@ -54,7 +54,8 @@ its files, write its directories, and log in to each NATS server. On a name
 server, it logs in to the token as Knot or OpenDNSSEC does, queries the zones,
 and verifies their RRSIGs. If a service is not running, it shows the service's
 last error. For each server, it measures packet loss. Where a client, an
-operator or an auditor is configured, it also reports every warning of 'thsm status'.
+operator or an auditor is configured, it also reports every warning of
+'thsm status'.
 
 Each finding has a code, a description and a suggested command: see
 docs/reference/errors.md, “Doctor findings”. A note names a check that was

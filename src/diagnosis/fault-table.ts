@@ -368,6 +368,7 @@ export const faultTable = {
   "sealing-mixed": { meaning: "Only some nodes are sealed." },
   "zone-failing": { meaning: "A zone does not validate.", urgency: "page" },
   "zone-expiring": { meaning: "A zone's RRSIGs or data are not being renewed.", urgency: "page" },
+  "zone-expiring no-active": { remedy: "takeOver" },
   "zone-unchecked": { meaning: "A zone has no recent check.", urgency: "page", isSilence: true },
   "zone-check-fails": {
     meaning: "A name server could check no zone, or no agent passes its report on.",

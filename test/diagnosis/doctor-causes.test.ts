@@ -8,6 +8,7 @@ import { checkStore } from "../../src/diagnosis/host/nats/nats-store.js";
 import { explainAbsence, reportRefusal } from "../../src/diagnosis/host/nats/servers.js";
 import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
 import { explainFailure } from "../../src/streams/connection/connect-failure.js";
+import { currentUser } from "../../src/process/users.js";
 import { keptStreams } from "../../src/streams/wire/subjects.js";
 import { reportWarnings } from "../../src/diagnosis/host/cluster-view.js";
 
@@ -114,6 +115,22 @@ describe("thsm doctor's advice for another machine", () => {
     const round = new DoctorRun();
     reportWarnings(round, { findings: [{ code: "machine-fault", text: "", machine: "nats-n3" }] });
     expect(round.findings[0]?.command).to.include("# on the host of nats-n3");
+  });
+
+  it("names the takeover on a standby, and does not assume that the silent signer's host is up", () => {
+    const round = new DoctorRun();
+    const own = { name: "s2", role: "client", configFile: "", owner: currentUser() } as const;
+    round.facts.add(own);
+    reportWarnings(round, {
+      findings: [
+        { code: "zone-expiring", cause: "no-active", machine: "s2", zones: ["a"], text: "orphan" },
+        { code: "report-missing", machine: "s1", text: "silent" },
+      ],
+    });
+    expect(round.findings.map(({ command }) => command)).to.deep.equal([
+      "thsm knot takeover    # on the host of s2",
+      "thsm status    # start the host of s1 if it is down, or else run thsm doctor there",
+    ]);
   });
 
   it("does not let the fault of one zone hide that of another key, or of the cluster", () => {

@@ -17,7 +17,7 @@ import { checkService } from "../../src/diagnosis/host/services/supervision.js";
 import { restartOf, type Service } from "../../src/diagnosis/host/services/service.js";
 import { currentUser } from "../../src/process/users.js";
 import { checkSeal } from "../../src/diagnosis/host/services/seal-check.js";
-import { checkServices, parseUnits } from "../../src/diagnosis/host/services/units.js";
+import { checkServices, judgeUnits, parseUnits } from "../../src/diagnosis/host/services/units.js";
 
 const warningsOf = (run: DoctorRun): string[] =>
   run.warnings.map(({ warning, code }) => `${warning} ${code}`);
@@ -181,6 +181,17 @@ describe("thsm doctor's check of running services", () => {
       restartUnits(["thsm-node@node.service"], "systemctl daemon-reload"),
     );
     expect(run.findings[1]?.command).to.match(/^thsm doctor /);
+  });
+
+  it("advises unmasking a service before its restart", () => {
+    const [run, unit] = [new DoctorRun(), "thsm-pkcs11d.service"];
+    run.of("daemonProcess").report("DAEMON", "down", restartUnits([unit]));
+    run.facts.units.set(unit, "UNIT");
+    judgeUnits(run, parseUnits(`Id=${unit}\nLoadState=masked\nUnitFileState=masked`), 0);
+    expect(run.findings.map(({ command }) => command.split(" ", 2).join(" "))).to.deep.equal([
+      "thsm doctor",
+      "systemctl unmask",
+    ]);
   });
 
   it("names the path of a nats-server that is not on the PATH", () => {

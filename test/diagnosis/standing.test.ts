@@ -172,6 +172,16 @@ const cases: [what: string, planted: Planted, summary: string][] = [
     { report: { ns: finding("knot-fault") } },
     `SIGNING WORKS; ${well}`,
   ],
+  ...(["standby", "active"] as const).map((role): [string, Planted, string] => [
+    `the dead daemon of an active signer whose peer is ${role}`,
+    {
+      report: {
+        ns: { ...finding("daemon-away"), zones: [zoneOf("z0", { role: "active" })] },
+        ns2: { zones: [zoneOf("z0", { role })] },
+      },
+    },
+    role === "active" ? `SIGNING WORKS; ${well}` : `${unsure}; ${well}; ns: daemon-away`,
+  ]),
   [
     "a fault of a token's only name server",
     { report: { web: finding("pin-locked") } },

@@ -111,8 +111,9 @@ export function judgeCluster(view: View, findings: readonly StatusFinding[]): Ve
   return { signing: "partly", words: `${works.words} WITH ${usable} OF ${spares.length} KEYS` };
 }
 
-/** The faults of this host, or of all name servers of a token. Another host's report may be outdated, so it only casts doubt. */
-function judgeHosts({ cluster, reports, own }: View, findings: readonly StatusFinding[]): Verdict {
+/** The faults of this host, of all name servers of a token, or of a zone's active signer. Another host's report may be outdated, so it only casts doubt. */
+function judgeHosts(view: View, findings: readonly StatusFinding[]): Verdict {
+  const { cluster, reports, own } = view;
   const grave = new Set<WarningCode>([...hostWarnings("stops", "may-stop"), "report-missing"]);
   const listFaults = (...names: string[]): WarningCode[] => {
     const found = findings.filter(({ machine = "" }) => names.includes(machine));
@@ -129,6 +130,14 @@ function judgeHosts({ cluster, reports, own }: View, findings: readonly StatusFi
     );
     return servers.every((name) => listFaults(name).length > 0) ? servers : [];
   });
+  // A standby signs nothing that is published. After a takeover, the former signer's last report still calls it active.
+  const halted = new Set(
+    findings.filter(({ code }) => faults[code].onHost === "stops").map(({ machine }) => machine),
+  );
+  const active = listZones(view).filter(({ role }) => role === "active");
+  for (const [, signers] of groupKeys(active, ({ zone }) => zone))
+    if (signers.every(({ machine }) => halted.has(machine)))
+      stopped.push(...signers.map(({ machine }) => machine));
   const parts = [...new Set(stopped)].map((name) => `${name}: ${listFaults(name).join(" ")}`);
   return parts.length === 0 ? works : { ...unknown, detail: parts.join("; ") };
 }

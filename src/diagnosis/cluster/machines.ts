@@ -113,6 +113,6 @@ export function toWarning(
     code: code ?? "machine-fault",
     machine: name,
     ...(cause && { cause }),
-    text: `${role} ${name} ${verb}: ${text}. Run thsm doctor on its host`,
+    text: `${role} ${name} ${verb}: ${text}. Run ${(code && faults[code].command) ?? "thsm doctor"} on its host`,
   };
 }

@@ -120,7 +120,9 @@ function mayBeDown({ host }: Place, { seenBy }: ClusterStatus): boolean {
 
 function describeFault(finding: StatusFinding): string {
   const found = doctorCodes.find((one) => one === finding.cause);
-  const { meaning } = found && finding.code === "machine-fault" ? faults[found] : faultOf(finding);
+  const isGeneral =
+    finding.code === "machine-fault" || (finding.code === "knot-fault" && found !== "KNOT_ZONE");
+  const { meaning } = found && isGeneral ? faults[found] : faultOf(finding);
   const [sentence = ""] = meaning.replaceAll("`", "").split(/\.(?: |$)/);
   return (
     sentence.replace(/^(?!Knot)[A-Z](?![A-Z])/, (letter) => letter.toLowerCase()) || finding.code

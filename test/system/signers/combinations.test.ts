@@ -24,6 +24,11 @@ needs(newerKnot).describe(
     it("allow a takeover with --adopt-keys after the standby has missed an RSA rollover, and can be reduced to a single signer", async () => {
       await start({ ecdsap256sha256: "rsasha256\n    ksk-size: 1024\n    zsk-size: 1024" });
       expect(await watchedBy(dns.active)).to.deep.equal([["secondary", "secondary", "parent"]]);
+      await watchedBy(dns.standby);
+      const files = `/etc/knot/knot.conf ${clientOf(dns.active)}/client.toml`;
+      expect((await dns.active.attempt(`thsm doctor --verbose ${files}`)).text)
+        .to.include("checked: the status of the cluster")
+        .and.not.include("no active signer");
       await dns.standby.kill();
       await dns.follow("knot", "Roll the ZSK");
       await dns.wait(rolloverStep);

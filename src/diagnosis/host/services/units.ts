@@ -80,6 +80,7 @@ export async function checkServices(
       await checkReplaced(run, { name, pid, startedMs, restart, isForeign });
     if (state !== "failed" || isForeign || name.startsWith("thsm-seal-check@")) continue;
     const line = await failureLineOf(unit.get("InvocationID") ?? "");
+    run.facts.checked.add(unit.get("Result") ?? "");
     const hasFindings = name === "thsm-archive.service" && unit.get("ExecMainStatus") === "3";
     const text = hasFindings
       ? publicly`${name} has failed, because the audit of the archive has findings, as after the loss of its volume; it logged: ${line ?? "no error"}`
@@ -95,6 +96,7 @@ export async function checkServices(
 
 async function checkPersistence(run: DoctorRun, dir: string): Promise<void> {
   if ((await statfs(dir).catch(() => undefined))?.type !== tmpfsMagic) return;
+  run.facts.checked.add(dir);
   const text = publicly`${dir} is on a tmpfs, so its contents are lost at the next reboot: move them to a disk`;
   run.report("UNIT", text, `findmnt -T ${dir}`);
 }
@@ -127,9 +129,11 @@ export function parseUnits(text: string): Map<string, Unit> {
 export function judgeUnits(run: DoctorRun, units: ReadonlyMap<string, Unit>, nowMs: number): void {
   for (const [name, code] of run.facts.units) {
     const [unit, quoted] = [units.get(name), shellQuote(name)];
-    const report = (text: Wording, command: string): void =>
-      run.add({ warning: "unit-fault", code, ...text, fix: command, blocksRestart: false }, name);
     const [boot, load] = [unit?.get("UnitFileState"), unit?.get("LoadState")];
+    // A restart of a masked unit fails.
+    const blocksRestart = load === "masked" && watched.test(name.replace(".socket", ".service"));
+    const report = (text: Wording, command: string): void =>
+      run.add({ warning: "unit-fault", code, ...text, fix: command, blocksRestart }, name);
     // The programs may run under another service manager.
     if (unit === undefined || load === "not-found") continue;
     if (boot === "disabled" || boot === "masked") {
