@@ -8,7 +8,7 @@ import type { DoctorRun } from "./doctor-run.js";
 import { inspect } from "./fix-commands.js";
 
 /**
- * Whoever can modify a configuration chooses what its checks open and run, so only that author's rights are used. `paths`
+ * The author of a configuration chooses what its checks open and run, so only that author's rights are used. `paths`
  * are the file and those that refer to it. Without an author, the users of `usual` are eligible, the preferred one first.
  * If this process cannot act as any of them, or several authors could use each other's rights, this reports a finding.
  */

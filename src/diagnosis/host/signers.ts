@@ -232,7 +232,7 @@ async function describeSurroundings(
   const environment = running && (await readProc(running.pid, "environ"));
   const [, own] = /(?:^|\0)THSM_PKCS11_CONF=([^\0]+)/.exec(environment ?? "") ?? [];
   const moduleConfig = own ?? token.moduleConfig;
-  // Whoever can modify the pkcs11.conf that the application really uses can get its PIN anyway.
+  // A user who can modify the pkcs11.conf that the application really uses can get its PIN anyway.
   const choosers =
     own !== undefined || moduleConfig === moduleConfigPath() ? authorsOf(moduleConfig) : [];
   // A user does not become the daemon's by writing a client.toml.
