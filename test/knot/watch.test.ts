@@ -78,6 +78,14 @@ describe("the rounds of thsm knot watch", () => {
     expect(await readReport(directory)).to.equal(undefined);
   });
 
+  it("show that a restarted service runs, although its first round fails", async () => {
+    const ended = start();
+    await rounds(ended, undefined);
+    await ended.close();
+    await rounds(start(), new Error("busy"));
+    expect((await readReport(directory))?.timeMs).to.equal(30_000);
+  });
+
   it("are trusted again after their directory was emptied", async () => {
     const watch = start();
     await rounds(watch, undefined);
