@@ -38,7 +38,8 @@ describe("the agent's check that a quorum remains if a flooding node is suspende
     const report = { cluster: keyId, lifetimeMs: 1000, unusable: [], unrecorded: [] };
     for (let second = 0; second < seconds; second++) {
       await clock.advance(1000);
-      sender.report({ ...report, findings: faults.map((one) => ({ ...one, text: "x" })) });
+      const findings = faults.map((one) => ({ ...one, text: "x" }));
+      sender.report({ ...report, isSealed: false, findings });
       sender.beat(state);
       sender.beat({ ...state, ...trouble });
     }

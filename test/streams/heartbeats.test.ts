@@ -7,7 +7,13 @@ import { randomId } from "../support/ids.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 
 const { cluster, keys } = memoryCluster();
-const report = { cluster: "0".repeat(32), unusable: [], unrecorded: [], findings: [] };
+const report = {
+  cluster: "0".repeat(32),
+  isSealed: false,
+  unusable: [],
+  unrecorded: [],
+  findings: [],
+};
 
 describe("a member that receives the same signed report in each of a node's heartbeats", () => {
   const clock = new VirtualClock();

@@ -46,7 +46,8 @@ export class HeartbeatSender {
     connection.publish(message.subject, message.payload, { headers: messageHeaders(message) });
   }
 
-  report(report: NodeHealthReport): void {
+  /** Readers tell a report from its older copy by `isSealed`. */
+  report(report: NodeHealthReport & { readonly isSealed: boolean }): void {
     for (const body of [report, ...toOlderMessages(report)])
       this.#signAndSend({ ...this.#head(), ...body });
   }
