@@ -2,7 +2,7 @@
  * @module `thsm doctor`: nothing to say of a cluster that is well, and of fifteen faults, one at a time, the command that
  * mends each. What is wrong with files is planted in copies of a member's folder, so that many are looked at side by side.
  */
-import { spawn } from "node:child_process";
+import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import {
   appendFile,
@@ -294,8 +294,10 @@ describe("thsm doctor", function () {
     const folder = await copyOf("n1");
     await succeed("chown", ["-R", "65534:65534", folder]);
     const outcome = await doctor([folder]);
-    const found = outcome.findings.filter(({ code }) => code !== "SERVER_OLD");
-    expect(found, outcome.text).to.deep.equal([]);
+    const found = outcome.findings.map(({ code }) => code).filter((code) => code !== "SERVER_OLD");
+    // The checkout may be in a private directory.
+    const reading = spawnSync("test", ["-r", nodeProgram], { uid: 65_534, gid: 65_534 });
+    expect(found, outcome.text).to.deep.equal(reading.status === 0 ? [] : ["PROGRAM_UNREADABLE"]);
     await chown(join(folder, "identity.json"), 0, 0);
     await expectFinding("FILE_OWNER", /^chown -h nobody \S+identity\.json$/, doctor([folder]));
   });
@@ -560,8 +562,7 @@ describe("thsm doctor", function () {
     const { at } = await healthy();
     const folder = await copyOf("client");
     const [pin, conf] = [join(folder, "knot.pin"), join(folder, "knot.conf")];
-    const module = installedModule();
-    const configure = (user: string, token: string): Promise<void> =>
+    const configure = (user: string, token: string, module = installedModule()): Promise<void> =>
       writeFile(
         conf,
         `server:\n  user: ${user}\nkeystore:\n  - id: hsm\n    backend: pkcs11\n` +
@@ -579,11 +580,14 @@ describe("thsm doctor", function () {
     expect(round.looked).to.include("a login of Knot as root to the token dns");
     await configure("root", "dnz");
     expectAll(await findingsOf(paths), /^TOKEN_WRONG Knot asks for the token dnz/);
-    await configure("nobody", "dns");
+    const hidden = join(folder, "private", "module.so");
+    await mkdir(join(folder, "private"), { mode: 0o700 });
+    await cp(installedModule(), hidden);
+    await configure("nobody", "dns", hidden);
     await writeFile(pin, `${await readFile(pin, "utf8")}\n`);
-    const isOurs = (one: string): boolean => !module.startsWith(one.split(" ").at(-1) ?? "");
     expectAll(
-      (await findingsOf([...paths, join(folder, "client.toml")])).filter(isOurs),
+      await findingsOf([...paths, join(folder, "client.toml")]),
+      /^FILE_MODE nobody lacks access to \S+private, .* → namei -l /,
       /^PIN_WRONG .* right PIN, but also an extra line.* → \$\{EDITOR:-vi\} \S+knot\.pin$/,
       /^FILE_MODE nobody lacks access to /,
     );

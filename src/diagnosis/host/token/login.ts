@@ -1,5 +1,6 @@
 /** @module An application's login, step by step as its own user: module, PIN, pkcs11.conf, socket and token. */
 import { existsSync } from "node:fs";
+import { access } from "node:fs/promises";
 import { codeOf, reasonOf } from "../../../errors.js";
 import { ckr } from "../../../pkcs11-bridge/ckr.js";
 import { authorsOf, namesOf, othersAmong, resolvePath } from "../../../process/trust.js";
@@ -69,11 +70,9 @@ async function checkModule(
   const isKnown = loaded.includes(real);
   const fix = module === packagedModule ? remedy("reinstallModule") : change;
   if (module.includes("/") && found === undefined && module !== packagedModule) {
-    run.report(
-      "FILE_MISSING",
-      `${module} does not exist, or ${name} cannot reach it. The module is ${installedModule()}`,
-      fix,
-    );
+    const text = `${module} does not exist. The module is ${installedModule()}`;
+    if ((await access(module).catch(codeOf)) === "EACCES") run.add(explainDenial(module));
+    else run.report("FILE_MISSING", text, fix);
   } else if (isKnown || (!module.startsWith(".") && authorsOf(module).length === 0)) {
     if (!isKnown || !run.isLight) await loadModule(run, module, fix);
   } else {
