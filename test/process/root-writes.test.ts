@@ -35,7 +35,7 @@ import { AuditCommand } from "../cli/audit-command.js";
 import { programOf } from "../support/agents.js";
 import { thsmProgram } from "../support/commands.js";
 import { failure } from "../support/errors.js";
-import { needs, root } from "../support/needs.js";
+import { needs, readableCheckout, root, skipWithout } from "../support/needs.js";
 import { run, type Outcome } from "../support/run.js";
 
 const nobody = 65_534;
@@ -191,7 +191,8 @@ needs(root).describe("a thsm command that runs as root", function () {
     expect([...uids, process.geteuid?.()]).to.deep.equal([0, nobody, 0]);
   });
 
-  it("creates an identity as the service user that owns the directory, and hides the recovery passphrase from that user", async () => {
+  it("creates an identity as the service user that owns the directory, and hides the recovery passphrase from that user", async function () {
+    skipWithout(this, readableCheckout());
     directory("empty", nobody);
     writeFileSync(at("pin"), "48291673-59302784", { mode: 0o600 });
     const create = "thsm enroll client c --pin-source pin";
@@ -240,7 +241,8 @@ needs(root).describe("a thsm command that runs as root", function () {
       expectUntouched();
     });
 
-    it("does not follow a configuration file that is a symlink to one of root's files", async () => {
+    it("does not follow a configuration file that is a symlink to one of root's files", async function () {
+      skipWithout(this, readableCheckout());
       writeFileSync(at("log"), "");
       const lines = {
         "agent.toml": ["thsm-agent --config", "thsm agent show --config"],
@@ -258,7 +260,8 @@ needs(root).describe("a thsm command that runs as root", function () {
       expectUntouched();
     });
 
-    it("writes the output file named on the command line, even in a directory that is closed to the service's user", async () => {
+    it("writes the output file named on the command line, even in a directory that is closed to the service's user", async function () {
+      skipWithout(this, readableCheckout());
       const audit = await AuditCommand.over(honestHistory());
       try {
         execFileSync("chown", ["-R", `${nobody}:${nobody}`, audit.path("")]);

@@ -20,6 +20,13 @@ export const gate: Need = need(tier !== "quick", "the gate");
 export const slow: Need = need(runsAll, "test:all");
 export const root: Need = need(process.geteuid?.() === 0, "root");
 
+/** A program that has become another user still loads its code from here. */
+export function readableCheckout(): Need {
+  const file = join(packageFolder, "package.json");
+  const { status } = spawnSync("test", ["-r", file], { uid: 65_534, gid: 65_534 });
+  return need(status === 0, "a checkout that other users can read");
+}
+
 export function installed(program: string): Need {
   return need(findProgram(program) !== undefined, program);
 }

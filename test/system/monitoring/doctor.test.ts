@@ -2,7 +2,7 @@
  * @module `thsm doctor`: nothing to say of a cluster that is well, and of fifteen faults, one at a time, the command that
  * mends each. What is wrong with files is planted in copies of a member's folder, so that many are looked at side by side.
  */
-import { spawn, spawnSync } from "node:child_process";
+import { spawn } from "node:child_process";
 import { once } from "node:events";
 import {
   appendFile,
@@ -46,7 +46,7 @@ import { fixture } from "../../support/steps.js";
 import { nodeProgram, TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { until } from "../../support/until.js";
 import { createWholeCluster } from "../../support/cluster-files.js";
-import { need, skipWithout } from "../../support/needs.js";
+import { need, readableCheckout, skipWithout } from "../../support/needs.js";
 import { clusterStatus } from "../../../src/diagnosis/index.js";
 import {
   login,
@@ -295,9 +295,8 @@ describe("thsm doctor", function () {
     await succeed("chown", ["-R", "65534:65534", folder]);
     const outcome = await doctor([folder]);
     const found = outcome.findings.map(({ code }) => code).filter((code) => code !== "SERVER_OLD");
-    // The checkout may be in a private directory.
-    const reading = spawnSync("test", ["-r", nodeProgram], { uid: 65_534, gid: 65_534 });
-    expect(found, outcome.text).to.deep.equal(reading.status === 0 ? [] : ["PROGRAM_UNREADABLE"]);
+    const isPrivate = readableCheckout() !== false;
+    expect(found, outcome.text).to.deep.equal(isPrivate ? ["PROGRAM_UNREADABLE"] : []);
     await chown(join(folder, "identity.json"), 0, 0);
     await expectFinding("FILE_OWNER", /^chown -h nobody \S+identity\.json$/, doctor([folder]));
   });
