@@ -64,9 +64,9 @@ describe("the findings that other machines get from one of two signers", () => {
 
   it("have a KSK rollover that has waited a day for the parent", async () => {
     expect(await warningsAfter(23)).to.deep.equal([]);
-    expect((await warningsAfter(25)).join()).to.match(
-      /^ds-awaited the KSK rollover of a\.test has waited/,
-    );
+    expect((await warningsAfter(25)).join())
+      .to.match(/^ds-awaited the KSK rollover of a\.test has waited/)
+      .and.include(`thsm knot status prints on signer ${hostname()}`);
   });
 });
 

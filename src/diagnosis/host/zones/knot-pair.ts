@@ -44,7 +44,7 @@ export async function checkPair(
     report.timeMs - awaitedSinceMs >= dayMs ? zone : [],
   );
   if (waiting?.length) {
-    const text = publicly`the KSK rollover of ${run.facts.named(waiting)} has waited a day or more for the parent's new DS record, which thsm status prints for ${signer}: see docs/guides/knot.md, “Confirm the new DS record”`;
+    const text = publicly`the KSK rollover of ${run.facts.named(waiting)} has waited a day or more for the parent's new DS record, which thsm knot status prints on ${signer}: see docs/guides/knot.md, “Confirm the new DS record”`;
     run.reportAs("ds-awaited", "KNOT_ZONE", text, "thsm knot status");
   }
   return new Map(report?.zones.map((one) => [absolute(one.zone, "."), one]));
