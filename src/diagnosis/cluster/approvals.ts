@@ -10,7 +10,7 @@ import type { KeyRecord } from "../../keys/key-record.js";
 import type { SignRecord } from "../../keys/statement-record.js";
 import { groupKeys } from "../../util/key-groups.js";
 import type { ZoneApproval } from "./types.js";
-import type { View } from "./view.js";
+import { oncePerView, type View } from "./view.js";
 
 interface SignedBundle extends Bundle {
   /** The KSR promised the key set's ZSKs until the next key set begins, and says nothing about the time after its last. */
@@ -32,7 +32,7 @@ interface GuardedZone {
   readonly stocks: readonly Stock[];
 }
 
-export function listGuardedZones({ records, nowMs }: View): GuardedZone[] {
+export const listGuardedZones: (view: View) => GuardedZone[] = oncePerView(({ records, nowMs }) => {
   const now = nowMs / 1000;
   // A restored key is locked, but its zone still needs signatures.
   const zones = groupKeys(records, (key) => guardsOf(key).findLast(wasInForce)?.statement.zone);
@@ -46,7 +46,7 @@ export function listGuardedZones({ records, nowMs }: View): GuardedZone[] {
     );
     return { approval: { zone, ...findEnd(listImported(stocks), now) }, active, stocks };
   });
-}
+});
 
 function takeStock(key: KeyRecord, source: SignRecord, now: number): Stock {
   const { state, time, statement, signedUntil } = source;

@@ -30,7 +30,11 @@ export interface ConfigFile extends Identified {
 
 const variables = ["THSM_CONFIG", "THSM_OPERATOR_CONFIG", "THSM_AUDITOR_CONFIG"];
 const signerKinds = new Set<ConfigKind>(["knot", "bind", "opendnssec"]);
-const memberKinds = new Set<ConfigKind>(["node", "member", "provisioner"]);
+export const memberKinds: ReadonlySet<ConfigKind> = new Set<ConfigKind>([
+  "node",
+  "member",
+  "provisioner",
+]);
 
 /**
  * Searches the named files and folders, or the standard locations if none are named.
