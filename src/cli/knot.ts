@@ -4,6 +4,7 @@ import { dirname } from "node:path";
 import { Option, type Command } from "commander";
 import { HsmError, reasonOf } from "../errors.js";
 import type { TokenKey } from "../knot/fit.js";
+import { Failover } from "../knot/failover.js";
 import { hasProblem, readReport, watchUnit } from "../knot/report.js";
 import { Signer, type KnotPaths } from "../knot/signer.js";
 import { Takeover, type TakeoverResult } from "../knot/takeover.js";
@@ -18,6 +19,8 @@ import { stampOf } from "../util/file-stamp.js";
 import { groupKeys, listText } from "../util/key-groups.js";
 import { oneLine } from "../util/one-line.js";
 import { print, untilInterrupted, type GlobalOptions } from "./context.js";
+import { addSetupCommand } from "./knot-setup.js";
+import { collect } from "./parse.js";
 import { showProgress } from "./progress.js";
 import { durationOption } from "./spellings.js";
 
@@ -36,13 +39,15 @@ const awaitedHeading =
 export function addKnotCommands(program: Command): void {
   const group = program
     .command("knot")
-    .description("switch between two Knot signers, and keep the standby current");
+    .description("set up Knot as a signer, and switch between two signers");
   const command = (name: string, description: string): Command =>
     group
       .command(name)
       .description(description)
       .option("--socket <file>", "Knot's control socket", "/run/knot/knot.sock")
       .option("--knot-config <file>", "Knot's configuration file", "/etc/knot/knot.conf");
+
+  addSetupCommand(group);
 
   command("takeover", "make this signer the active one, unless that would break a zone")
     .option("--dry-run", "bring this signer up to date and compare, but do not take over")
@@ -109,11 +114,20 @@ Example:
     .addOption(
       durationOption(
         "--interval",
-        "pause between two rounds (default: 10 with two signers, otherwise 30)",
+        "pause between two rounds (default: 10, or 30 if it only repeats failed signing)",
         "seconds",
         0.01,
         86_400,
       ),
+    )
+    .addOption(
+      durationOption(
+        "--takeover-after",
+        "how long the active signer must have failed",
+        "seconds",
+        1,
+        86_400,
+      ).default(300),
     )
     .addHelpText(
       "after",
@@ -123,9 +137,14 @@ Without systemd, run it beside knotd, as Knot's user.
 Example:
   runuser -u knot -- thsm knot watch`,
     )
-    .action(async (flags: KnotPaths & { interval?: number }) => {
+    .action(async (flags: KnotPaths & { interval?: number; takeoverAfter: number }) => {
       becomeKnot(flags);
-      const watch = new Watch(new Signer(flags), createLogger("knot-watch"));
+      const log = createLogger("knot-watch");
+      const watch = new Watch(
+        new Signer(flags),
+        new Failover(flags, flags.takeoverAfter, log),
+        log,
+      );
       await watch.run(untilInterrupted(), flags.interval);
     });
 }
@@ -220,8 +239,4 @@ function becomeKnot({ socket }: KnotPaths): void {
     throw new HsmError("ERR_NAME_SERVER", text, { cause });
   }
   if (owner.uid !== 0) becomeUser(userWith(owner.uid, owner.gid));
-}
-
-function collect(value: string, earlier: readonly string[] = []): string[] {
-  return [...earlier, value];
 }

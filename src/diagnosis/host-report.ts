@@ -1,4 +1,6 @@
 /** @module Checks this host, and publishes a report for each member and server on it. */
+import { writeFileDurably } from "../identity/secret-file.js";
+import { peerViewFile } from "../knot/failover.js";
 import type { MachineReport } from "../streams/channels/machine-report.js";
 import { isLasting } from "./cluster/machines.js";
 import { examine } from "./host/examine.js";
@@ -27,13 +29,16 @@ export async function reportHost(
     const found = run.facts.reportOf(resident, isCarrier ? warnings : []);
     const report = Object.assign(found, mayBeOffline && { mayBeOffline, hasOnlyKeys: true });
     try {
-      await runJob(
+      const peer = await runJob(
         resident.owner,
         publishOwnReport,
         { configFile: resident.configFile, report },
         run,
       );
       publications.push({ report });
+      // Without the file, the standby does not take over, and status pages.
+      if (peer)
+        await writeFileDurably(peerViewFile, JSON.stringify(peer), 0o644).catch(() => undefined);
     } catch (error) {
       publications.push({ report, error });
     }

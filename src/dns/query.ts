@@ -4,6 +4,7 @@
  */
 import { createSocket } from "node:dgram";
 import { connect, isIP } from "node:net";
+import { connect as connectTls } from "node:tls";
 import { isExhaustion } from "../errors.js";
 import { nameInWire, typeOf, wireOf } from "./names.js";
 
@@ -32,7 +33,7 @@ export interface Reply {
 export type Answer = Reply | "silent" | undefined;
 
 export interface Server {
-  /** `ADDRESS` or `ADDRESS@PORT`. */
+  /** `ADDRESS`, `ADDRESS@PORT` or `ADDRESS@PORT@tls`. */
   readonly address: string;
   /** The address may belong to another host. */
   readonly mayBeRemote?: boolean;
@@ -54,8 +55,12 @@ const checkingDisabled = 0x00_10;
 const ednsRecord = Buffer.from("00002904d0000080000000", "hex");
 
 export function isServerAddress(text: string): boolean {
-  const [, host = "", port = "53"] = /^([^@]*)(?:@(\d{1,5}))?$/.exec(text) ?? [];
+  const [, host = "", port = "53"] = /^([^@]*)(?:@(\d{1,5})(?:@tls)?)?$/.exec(text) ?? [];
   return isIP(host) !== 0 && Number(port) > 0 && Number(port) <= 0xff_ff;
+}
+
+export function withTls(address: string): string {
+  return `${address}${address.includes("@") ? "" : "@853"}@tls`;
 }
 
 /** The replies, in the order of the questions. */
@@ -84,16 +89,20 @@ function exchange(
   endMs: number,
 ): Promise<number | undefined> {
   if (!isServerAddress(address)) return Promise.resolve(0);
-  const [host = "", port = "53"] = address.split("@");
+  const [host = "", port = "53", tls] = address.split("@");
   const waiting = [...replies.keys()].filter((index) => replies[index] === undefined).toReversed();
   const open = new Map<number, number>();
   let [count, unread, isUnasked] = [0, Buffer.alloc(0), false];
   // Only an address of this host can be the source of a connection.
-  const socket = connect({
+  const target = {
     host,
     port: Number(port),
     ...(!mayBeRemote && { localAddress: source ?? host }),
-  });
+  };
+  // The answers are public, and no caller trusts them more than those over plain TCP.
+  const socket = tls
+    ? connectTls({ ...target, ALPNProtocols: ["dot"], rejectUnauthorized: false })
+    : connect(target);
   const send = (): void => {
     const queries = [];
     while (open.size < mostOpen && performance.now() < endMs) {

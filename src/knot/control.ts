@@ -18,10 +18,14 @@ export async function runTool(
   tool: "knotc" | "keymgr" | "kcatalogprint",
   args: readonly string[],
   seconds: number = usualSeconds,
+  input?: string,
 ): Promise<Output> {
   const program = findProgram(tool);
   if (program === undefined) return { text: "", errors: [`${tool} is not installed`] };
-  const { code, out: text, error, unfinished } = await runProgram(program, args, {}, seconds);
+  // knotc would rewrite its history file after each line of input.
+  const env = input === undefined ? {} : { HOME: "/dev/null" };
+  const result = await runProgram(program, args, env, seconds, input);
+  const { code, out: text, error, unfinished } = result;
   // Other lines may have a TSIG key or a PIN.
   const errors = `${text}\n${error}`.match(/(?<=^error: ).*/gim) ?? [];
   if (code === 0 || (code !== null && errors.length > 0)) return { text, errors };
@@ -62,6 +66,13 @@ export class Control {
   /** @throws HsmError `ERR_NAME_SERVER` */
   async run(...command: string[]): Promise<string> {
     return textOf(`knotc ${command[0]}`, await this.attempt(...command));
+  }
+
+  /** Runs all commands in one process, also those after a failure. Knot escapes any quote in a name. @throws HsmError `ERR_NAME_SERVER` */
+  async runAll(commands: readonly (readonly string[])[]): Promise<string> {
+    const input = commands.map((words) => `'${words.join("' '")}'\n`).join("");
+    const output = await runTool("knotc", ["-s", this.#socket, "-t", "0"], signingSeconds, input);
+    return textOf(`knotc ${commands[0]?.[0]}`, output);
   }
 
   /** While a reload holds its lock, Knot drops a command without an error. */

@@ -6,19 +6,28 @@ import type { Survey } from "./signer.js";
 export class Flow {
   /** The serial of each server that was behind in the last round, by zone and server. */
   readonly #behind = new Map<string, number | undefined>();
-  /** The source's serial that Knot has signed, by zone. */
   readonly #signed = new Map<string, number | undefined>();
 
-  async stallOf(survey: Survey, { name }: Zone, isActive: boolean): Promise<Problem | undefined> {
+  /** The source's serial that Knot has signed. keymgr is asked only if that may have changed. */
+  async signedSerial({ kasp, sourceSerials }: Survey, zone: string): Promise<number | undefined> {
+    if (this.#signed.get(zone) !== sourceSerials.get(zone))
+      this.#signed.set(zone, await kasp.sourceSerial(zone));
+    return this.#signed.get(zone);
+  }
+
+  async stallOf(
+    survey: Survey,
+    { name, sources }: Zone,
+    isActive: boolean,
+  ): Promise<Problem | undefined> {
     const [offered, own] = [survey.sourceSerials.get(name), survey.served.get(name)?.serial];
     if (own === undefined) return undefined;
-    if (offered === undefined) return problemOf("source-silent");
-    if (this.#signed.get(name) !== offered)
-      this.#signed.set(name, await survey.kasp.sourceSerial(name));
-    if (this.#isStuck(name, this.#signed.get(name), offered))
+    if (offered === undefined && sources.length > 0) return problemOf("source-silent");
+    const signed = await this.signedSerial(survey, name);
+    if (offered !== undefined && this.#isStuck(name, signed, offered))
       return problemOf(
         "source-stuck",
-        `Knot stays at the source's serial ${this.#signed.get(name)}: see Knot's log`,
+        `Knot stays at the source's serial ${signed}: see Knot's log`,
       );
     const { versions, silent } = survey.published(name);
     if (silent.length > 0)

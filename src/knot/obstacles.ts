@@ -10,13 +10,18 @@ export interface Obstacle {
   readonly zone?: string;
   readonly reason: string;
   readonly remedy: string;
+  /** The flag that the remedy names first. */
+  readonly flag?: string;
 }
 
 export const readLog = "Read Knot's log, and run thsm doctor. --except ZONE leaves a zone out.";
 export const force =
   "If nothing else helps, --force ZONE publishes this signer's keys anyway: see docs/guides/standby.md for the price.";
-const adopt =
-  "If this signer has missed a change of keys, add --adopt-keys. If another signer still signs the zone, see docs/guides/shadow.md. --except ZONE leaves a zone out.";
+const adopt = {
+  remedy:
+    "If this signer has missed a change of keys, add --adopt-keys. If another signer still signs the zone, see docs/guides/shadow.md. --except ZONE leaves a zone out.",
+  flag: "--adopt-keys",
+};
 
 /** Only a zone that nobody serves or validates yet may lack keys. */
 export function unloadedObstacle(
@@ -30,7 +35,7 @@ export function unloadedObstacle(
       remedy: `${readLog} If a key has left the token, add --adopt-keys.`,
     };
   const reason = "this signer has no keys for the zone";
-  if (versions.some((one) => one.keys.length > 0)) return { reason, remedy: adopt };
+  if (versions.some((one) => one.keys.length > 0)) return { reason, ...adopt };
   if ([...ds.values()].some((records = []) => records.length > 0)) {
     const remedy =
       "Import the zone's keys with keymgr: see docs/guides/standby.md, “Restore a name server”.";
@@ -51,7 +56,10 @@ export function keyObstacle(
   const isOurs = newest !== undefined && isAuthentic(newest, keys);
   if (newest !== undefined && !isOurs && versions.some((one) => isAuthentic(one, keys))) {
     const reason = `${newest.server} has the highest serial, but other keys than another secondary`;
-    return { reason, remedy: `If that server is faulty, add --without ${newest.server}. ${adopt}` };
+    return {
+      reason,
+      remedy: `If that server is faulty, add --without ${newest.server}. ${adopt.remedy}`,
+    };
   }
   // A takeover is not at fault for what is already broken, and may be needed for the repair.
   const misfit =
@@ -61,7 +69,7 @@ export function keyObstacle(
         .filter((one) => conflictOf(newest, one) === undefined)
         .map((one) => conflictOf(served, one))
         .find((one) => one !== undefined));
-  if (misfit !== undefined) return { reason: misfit, remedy: adopt };
+  if (misfit !== undefined) return { reason: misfit, ...adopt };
   const owner = absolute(zone, ".");
   for (const [id, records = []] of ds) {
     const fits = ({ keySigners }: Version): boolean =>
@@ -70,7 +78,7 @@ export function keyObstacle(
         records,
       );
     if (!fits(served) && !(isOurs && !fits(newest)))
-      return { reason: `no DS record at ${id} matches a KSK that this signer uses`, remedy: adopt };
+      return { reason: `no DS record at ${id} matches a KSK that this signer uses`, ...adopt };
   }
   return isOurs ? timingObstacle(policy, served, keys, newest) : undefined;
 }
@@ -90,7 +98,7 @@ function timingObstacle(
     if (isAdded && active > 0 && active <= now)
       return {
         reason: `this signer still has ${key}, which ${published.server} does not publish`,
-        remedy: adopt,
+        ...adopt,
       };
     // The service postpones the steps of an automatic policy.
     if (isAutomatic) continue;

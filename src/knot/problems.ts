@@ -1,4 +1,4 @@
-/** @module The problems of one of two signers. Other machines get only these texts, because an error may quote a secret. */
+/** @module The problems of a signer. Other machines get only these texts, because an error may quote a secret. */
 import { reasonOf } from "../errors.js";
 
 export const pairCauses = {
@@ -7,13 +7,18 @@ export const pairCauses = {
   unread: "this signer cannot read the other signer's lists of keys",
   unsent: "this signer cannot store and send the lists of keys",
   unconfigured: "this signer cannot change Knot's running configuration",
+  catalog: "this signer cannot follow a catalog, and keeps its last members",
+  refused: "this signer cannot take over by itself",
   "peer-silent": "the other signer does not answer",
   "active-silent":
-    "the other signer does not answer. If it is down, no updates are published until you run thsm knot takeover on this signer",
+    "the other signer does not answer. If it is down, no updates are published until this signer takes over, as with thsm knot takeover",
   "no-news": "this signer was the last active one, and has no news from the other signer",
   "state-lost":
     "no signer publishes updates, because this signer's state.json was lost or damaged: run thsm knot takeover on this signer",
   "not-loaded": "Knot has not loaded the zone: see Knot's log",
+  "foreign-ds":
+    "the parent has a DS record for keys that this signer lacks: have it removed, or import those keys",
+  "ds-unknown": "the zone gets no keys until its parent answers the query for its DS record",
   "no-answer": "no secondary answers this signer's queries over TCP",
   misfit: "this signer's keys do not fit the published zone",
   restored: "this signer was restored to an earlier state",

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { tryLock } from "../native/kernel.js";
 import { open, rename, writeFile } from "../process/files.js";
 import { parseJson, validated } from "../validation/validate.js";
-import { IsArray, IsIn, IsInt, IsOptional, IsString } from "../validation/validators.js";
+import { IsArray, IsBoolean, IsIn, IsInt, IsOptional, IsString } from "../validation/validators.js";
 import { pairCauses, type PairCause } from "./problems.js";
 
 export const watchUnit = "thsm-knot-watch.service";
@@ -38,6 +38,12 @@ export class Report {
   @IsString() stamp!: string;
   /** Each problem, with its age. A takeover leaves this to the service. */
   @IsOptional() @IsArray() troubles?: readonly Trouble[] | undefined;
+  /** This signer is active, or is about to take over, and so the other signer's failure needs nobody at once. */
+  @IsOptional() @IsBoolean() covers?: boolean | undefined;
+  /** When it last took over by itself. */
+  @IsOptional() @IsInt() tookOverMs?: number | undefined;
+  /** While it cannot do that: the command that a person may run. */
+  @IsOptional() @IsString() refusal?: string | undefined;
   @IsArray() zones!: readonly ZoneReport[];
   @IsArray() @IsString({ each: true }) problems!: readonly string[];
 }

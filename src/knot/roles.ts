@@ -6,33 +6,48 @@
  */
 import { dnskeyIn, dsOf } from "../dns/dnskey.js";
 import { stampOf } from "../util/file-stamp.js";
+import { judgeAdditions, type Addition } from "./additions.js";
+import { apply } from "./apply.js";
 import { isAuthentic, misfitOf, signersOf, withRestartedWaits } from "./fit.js";
 import { Flow } from "./flow.js";
 import { follow } from "./follow.js";
 import { isSame, submittedKsk, type ListedKey } from "./key-lists.js";
 import { failureOf, problemOf, type PairCause, type Problem } from "./problems.js";
 import type { Report, ZoneReport } from "./report.js";
+import type { Permissions } from "./running.js";
 import { hasReached, isAfter, latestOf, serialAfter, takeoverLead } from "./serials.js";
-import { secondariesGroup, type Zone } from "./setup.js";
+import type { Zone } from "./setup.js";
 import type { Signer, Survey } from "./signer.js";
-import { delegationsOf, newestOf, type Version } from "./versions.js";
+import { newestOf, type Version } from "./versions.js";
 
 interface Verdict {
   readonly role: ZoneReport["role"];
   readonly feeds: boolean;
   readonly problem?: Problem | undefined;
+  /** The zone needs this serial before it may be fed. */
+  readonly least?: number | undefined;
+}
+
+export interface Round {
+  readonly report: Report;
+  readonly survey: Survey;
+  readonly problems: Problem[];
+  /** Knot's configuration has changed, so the next step may be possible soon. */
+  readonly hasChanged: boolean;
 }
 
 /** keymgr needs a process for each zone, so a round looks at only some zones for changes that the apex does not show. */
 const mostListed = 20;
 
 export class Roles {
+  readonly flow: Flow = new Flow();
   readonly #signer: Signer;
   /** The zone that was listed longest ago comes first. */
   readonly #listed = new Map<string, { stamp: string; apex: string }>();
   /** A secondary that is down will return with its last version. */
   readonly #lastPublished = new Map<string, readonly Version[]>();
-  readonly #flow = new Flow();
+  /** That of Knot's socket. While Knot was stopped, its database may have been replaced. */
+  #stamp: string | undefined;
   readonly #forced: readonly string[];
 
   /** The `forced` zones are published even if their keys do not fit. */
@@ -42,58 +57,36 @@ export class Roles {
   }
 
   /** Needs the signer's lock. A failure of one zone, or of the disk, does not affect the other steps. */
-  async round(): Promise<{ report: Report; survey: Survey; problems: Problem[] }> {
+  async round(): Promise<Round> {
     const [timeMs, stamp] = [Date.now(), stampOf(this.#signer.socket)];
     const survey = await this.#signer.survey();
     const { setup, state, served } = survey;
     const problems = [...setup.faults.map((text) => problemOf("setup", text)), ...survey.problems];
+    if (stamp !== (this.#stamp ?? stamp)) this.#listed.clear();
+    this.#stamp = stamp;
     const names = new Set(setup.zones.map(({ name }) => name));
     const outdated = [...this.#listed].filter(
       ([name, listed]) => listed.stamp !== survey.kaspStamp || !names.has(name),
     );
     for (const [name] of outdated.slice(0, mostListed)) this.#listed.delete(name);
 
-    const verdicts = new Map<Zone, Verdict>();
-    const decide = async (zones: readonly Zone[]): Promise<void> => {
-      const added = await addedAmong(survey, zones);
-      for (const zone of zones) {
-        const verdict = await this.#decide(survey, zone, added.has(zone.name)).catch(
-          (error: unknown): Verdict => {
-            const isOwn = state.claims.has(zone.name);
-            const role = isOwn ? "waiting" : "standby";
-            return { role, feeds: isOwn && zone.isFed, problem: failureOf(error) };
-          },
-        );
-        const stall = await this.#flow
-          .stallOf(survey, zone, verdict.role === "active")
-          .catch(failureOf);
-        verdicts.set(zone, {
-          ...verdict,
-          problem:
-            verdict.role === "active" ? (stall ?? verdict.problem) : (verdict.problem ?? stall),
-        });
-      }
-    };
-    // A zone that no secondary serves shows no takeover, so it goes with the others.
-    const published = setup.zones.filter(({ name }) => survey.published(name).versions.length > 0);
-    const claimed = state.claims.size;
-    await decide(published);
-    if (state.claims.size < claimed && !published.some(({ name }) => state.claims.has(name)))
-      state.claims.clear();
-    await decide(setup.zones.filter((zone) => !verdicts.has(zone)));
-
-    const paused = new Set<string>();
-    for (const [{ policy }, { role }] of verdicts)
-      if (setup.faults.length > 0 || (role !== "active" && role !== "new")) paused.add(policy.id);
-    const attempt = (cause: PairCause, step: Promise<void>): Promise<unknown> =>
-      step.catch((error: unknown) => problems.push(failureOf(error, cause)));
+    const verdicts = await this.#decideAll(survey);
+    await raiseSerials(survey, verdicts);
+    const wanted = new Map<string, Permissions>();
+    for (const [{ name, policy }, { role, feeds }] of verdicts) {
+      const mayRoll = setup.faults.length === 0 && (role === "active" || role === "new");
+      wanted.set(name, { feeds, rolls: mayRoll && policy.isAutomatic });
+    }
+    const attempt = <T>(cause: PairCause, step: Promise<T>): Promise<T | undefined> =>
+      step.catch((error: unknown) => void problems.push(failureOf(error, cause)));
     await attempt(
       "unsent",
       state.save().then(() => this.#signer.send(survey)),
     );
-    await attempt("unconfigured", configure(survey, verdicts, paused));
+    const hasChanged =
+      (await attempt("unconfigured", apply(this.#signer, survey, wanted, problems))) === true;
     const zones = Array.from(verdicts, ([{ name, policy }, { role, problem }]): ZoneReport => {
-      const rollovers = paused.has(policy.id) ? "paused" : "automatic";
+      const rollovers = wanted.get(name)?.rolls ? "automatic" : "paused";
       const keys = role === "active" ? state.lists.get(name)?.keys : undefined;
       const ksk = submittedKsk(keys ?? [], survey.time);
       return {
@@ -108,27 +101,62 @@ export class Roles {
       };
     });
     const isStandby = zones.some(({ role }) => role === "standby");
-    if (state.lists.size > 0 && !survey.sourceSerials.has(setup.peerZone))
+    if (setup.pair && state.lists.size > 0 && !survey.sourceSerials.has(setup.pair.peerZone))
       problems.push(problemOf(isStandby ? "active-silent" : "peer-silent"));
-    const report = { timeMs, stamp, zones, problems: problems.map(({ text }) => text) };
+    const { tookOverMs } = state;
+    const report = { timeMs, stamp, tookOverMs, zones, problems: problems.map(({ text }) => text) };
     for (const [{ name }, { problem }] of verdicts)
       if (problem !== undefined) problems.push({ ...problem, zone: name });
-    return { report, survey, problems };
+    return { report, survey, problems, hasChanged };
   }
 
-  async #decide(survey: Survey, zone: Zone, isAdded: boolean): Promise<Verdict> {
+  async #decideAll(survey: Survey): Promise<Map<Zone, Verdict>> {
+    const { setup, state } = survey;
+    const verdicts = new Map<Zone, Verdict>();
+    const decide = async (zone: Zone, addition?: Addition): Promise<void> => {
+      const verdict = await this.#decide(survey, zone, addition).catch(
+        (error: unknown): Verdict => {
+          const isOwn = state.claims.has(zone.name);
+          return {
+            role: isOwn ? "waiting" : "standby",
+            feeds: isOwn && zone.isFed,
+            problem: failureOf(error),
+          };
+        },
+      );
+      const isActive = verdict.role === "active";
+      const stall = await this.flow.stallOf(survey, zone, isActive).catch(failureOf);
+      verdicts.set(zone, {
+        ...verdict,
+        problem: isActive ? (stall ?? verdict.problem) : (verdict.problem ?? stall),
+      });
+    };
+    // A zone that no secondary serves shows no takeover, so it goes with the others.
+    const published = setup.zones.filter(({ name }) => survey.published(name).versions.length > 0);
+    const claimed = state.claims.size;
+    for (const zone of published) await decide(zone);
+    if (state.claims.size < claimed && !published.some(({ name }) => state.claims.has(name)))
+      state.claims.clear();
+    const isConfirmed = !setup.pair || verdicts.values().some(({ role }) => role === "active");
+    const others = setup.zones.filter((zone) => !verdicts.has(zone));
+    const additions = await judgeAdditions(survey, others, isConfirmed);
+    for (const zone of others) await decide(zone, additions.get(zone.name));
+    return verdicts;
+  }
+
+  async #decide(survey: Survey, zone: Zone, addition: Addition | undefined): Promise<Verdict> {
     const { state, setup } = survey;
     const { name } = zone;
     const { versions, isAnswered } = survey.published(name);
     const [served, newest] = [survey.served.get(name), newestOf(versions)];
-    if (isAdded && !state.claims.has(name)) {
-      if (served === undefined)
-        return { role: "new", feeds: false, problem: problemOf("not-loaded") };
-      state.claims.set(name, serialAfter(served.serial, takeoverLead, setup.parity));
+    if (addition === "added" && served === undefined) {
+      if (state.lists.has(name)) await survey.kasp.forgetIfDestroyed(name);
+      return { role: "new", feeds: false, problem: problemOf("not-loaded") };
     }
+    if (served && (addition === "added" || setup.secondaries.length === 0))
+      claimAdded(survey, name, served.serial);
     const claim = state.claims.get(name);
-    const verdict =
-      claim === undefined ? undefined : await this.#lead(survey, zone, claim, isAdded);
+    const verdict = claim === undefined ? undefined : await this.#lead(survey, zone, claim);
     if (verdict !== undefined) return verdict;
     // Also after --except, only the signer of the latest takeover may generate keys for a new zone.
     if (state.claims.delete(name)) state.isActive = false;
@@ -140,8 +168,11 @@ export class Roles {
       problem: cause && problemOf(cause, text),
     });
     if (!isAnswered) return standby("no-answer");
+    if (addition && addition !== "added" && (served === undefined || list || zone.isMember))
+      return standby(addition);
     if (served === undefined) return standby("not-loaded");
-    if (list === undefined || newest === undefined) return standby();
+    if (list === undefined) return standby();
+    if (newest === undefined) return standby("unserved");
     if (list.since % 2 === setup.parity)
       return standby(newest.serial % 2 === setup.parity ? "state-lost" : "no-news");
     const misfit = misfitOf(served, list.keys, newest, newest.keys);
@@ -149,19 +180,14 @@ export class Roles {
   }
 
   /** Undefined if the other signer has taken the zone over since. */
-  async #lead(
-    survey: Survey,
-    zone: Zone,
-    claim: number,
-    isAdded: boolean,
-  ): Promise<Verdict | undefined> {
-    const { state, setup, transactions } = survey;
+  async #lead(survey: Survey, zone: Zone, claim: number): Promise<Verdict | undefined> {
+    const { state, setup } = survey;
     const { name, isFed } = zone;
     const [served, copy] = [survey.served.get(name), survey.copies.get(name)];
     const { versions, silent, isAnswered } = survey.published(name);
     const isTakeover = (serial: number): boolean =>
-      serial % 2 !== setup.parity && isAfter(serial, claim);
-    let keys = await this.#keysOf(survey, zone);
+      setup.pair !== undefined && serial % 2 !== setup.parity && isAfter(serial, claim);
+    let keys = await this.keysOf(survey, name);
     const authentic = versions.filter((one) => isAuthentic(one, keys));
     const newest = newestOf(authentic) ?? newestOf(versions);
     if (authentic.length > 0 && newest !== undefined && isTakeover(newest.serial)) return undefined;
@@ -194,21 +220,22 @@ export class Roles {
         "foreign",
         `${newest.server} serves a zone that none of this signer's keys has signed`,
       );
-    if (served === undefined) return { ...waiting("not-loaded"), ...(isAdded && { role: "new" }) };
+    if (served === undefined) return waiting("not-loaded");
     // Knot would generate a KSK that the parent does not name.
     if (keys.length === 0) return waiting("keys-lost");
+    let least: number | undefined;
     if (!isFed) {
       if (misfit && !this.#forced.includes(name))
         return waiting("misfit", `${misfit}: run thsm knot takeover`);
       if (isBehind && isAccepted && !(await hasCaughtUp(survey, name, served, newest)))
         return waiting("outdated");
       // After a restore, a secondary that is down may have a later serial than the others.
-      const least = isBehind
+      const wanted = isBehind
         ? latestOf(claim, serialAfter(newest.serial, takeoverLead / 10, setup.parity))
         : claim;
-      if (isAfter(least, served.serial)) await transactions.raiseSerial(name, least);
+      if (isAfter(wanted, served.serial)) least = wanted;
     }
-    if (!isAccepted) return { ...waiting("unaccepted"), feeds: true };
+    if (!isAccepted) return { ...waiting("unaccepted"), feeds: true, least };
 
     let list = state.lists.get(name);
     const isCurrent = list?.since === claim && isSame(list.keys, keys);
@@ -220,15 +247,20 @@ export class Roles {
       state.lists.set(name, (list = { zone: name, since: claim, revision, keys }));
     }
     const cause =
-      newest === undefined ? "unserved" : isSame(list, copy) ? undefined : "unconfirmed";
-    return { role: "active", feeds: true, problem: cause && problemOf(cause) };
+      newest === undefined
+        ? "unserved"
+        : !setup.pair || isSame(list, copy)
+          ? undefined
+          : "unconfirmed";
+    return { role: "active", feeds: true, least, problem: cause && problemOf(cause) };
   }
 
-  async #keysOf(survey: Survey, { name, isFed }: Zone): Promise<readonly ListedKey[]> {
+  /** keymgr is asked only if the keys may have changed. */
+  async keysOf(survey: Survey, name: string): Promise<readonly ListedKey[]> {
     const { keys, zoneSigners, algorithms } = survey.served.get(name) ?? {};
     const apex = JSON.stringify([keys, zoneSigners, algorithms]);
     const known = survey.state.lists.get(name)?.keys;
-    if (known !== undefined && isFed && this.#listed.get(name)?.apex === apex) return known;
+    if (known !== undefined && this.#listed.get(name)?.apex === apex) return known;
     this.#listed.delete(name);
     const listed = await survey.kasp.list(name, known);
     if (isSame(listed, known)) this.#listed.set(name, { stamp: survey.kaspStamp, apex });
@@ -265,44 +297,25 @@ async function hasCaughtUp(
   return false;
 }
 
-/** The zones that the active signer takes by itself and may generate keys for, because nobody serves or validates them. */
-async function addedAmong(
-  { state, copies, served, published }: Survey,
-  zones: readonly Zone[],
-): Promise<Set<string>> {
-  const unknown = zones.filter(
-    ({ name }) =>
-      state.isActive &&
-      (state.claims.has(name) ? !served.has(name) : !state.lists.has(name) && !copies.has(name)) &&
-      published(name).isAnswered &&
-      published(name).versions.length === 0,
-  );
-  const added = [...(await delegationsOf(unknown))].filter(([, delegation]) => {
-    const answers = [...delegation.values()].filter((one) => one !== undefined);
-    return answers.length > 0 && answers.flat().length === 0;
-  });
-  return new Set(added.map(([name]) => name));
+/** The claim must be newer than any list from before the zone's removal. A single signer needs no lead over another. */
+function claimAdded({ setup, state, copies }: Survey, zone: string, serial: number): void {
+  const earlier = [state.lists.get(zone), copies.get(zone)].flatMap((list) => list?.since ?? []);
+  const claim = state.claims.get(zone);
+  if (setup.pair)
+    state.claims.set(zone, serialAfter(latestOf(serial, ...earlier), takeoverLead, setup.parity));
+  else if (claim === undefined || isAfter(claim, serial))
+    state.claims.set(zone, serial - (serial % 2));
 }
 
-/** With `automatic-acl`, the servers that get a NOTIFY are also those that may transfer the zone. */
-async function configure(
-  { transactions, control, served }: Survey,
-  verdicts: ReadonlyMap<Zone, Verdict>,
-  paused: ReadonlySet<string>,
-): Promise<void> {
-  const changes = new Map<string, string[]>();
-  const [notified, refreshed] = [[] as string[], [] as string[]];
-  for (const [{ name, isFed, policy }, { feeds }] of verdicts) {
-    const [notify, manual] = [`zone[${name}].notify`, `policy[${policy.id}].manual`];
-    const rolls = policy.isAutomatic && !paused.has(policy.id);
-    if (feeds !== isFed)
-      changes.set(notify, [feeds ? "conf-set" : "conf-unset", notify, secondariesGroup]);
-    if (feeds && !isFed) notified.push(name);
-    if (rolls === policy.isRolling) continue;
-    changes.set(manual, ["conf-set", manual, rolls ? "off" : "on"]);
-    if (rolls && !served.has(name)) refreshed.push(name);
-  }
-  await transactions.configure([...changes.values()]);
-  if (notified.length > 0) await control.run("zone-notify", ...notified);
-  if (refreshed.length > 0) await control.run("zone-refresh", ...refreshed);
+/** A zone whose serial may still be too low stays unpublished. */
+async function raiseSerials({ transactions }: Survey, verdicts: Map<Zone, Verdict>): Promise<void> {
+  const due = [...verdicts].flatMap(([zone, { least }]) =>
+    least === undefined ? [] : { zone, least },
+  );
+  await transactions
+    .raiseSerials(new Map(due.map(({ zone, least }) => [zone.name, least])))
+    .catch((error: unknown) => {
+      for (const { zone } of due)
+        verdicts.set(zone, { role: "waiting", feeds: false, problem: failureOf(error) });
+    });
 }

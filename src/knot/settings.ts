@@ -1,5 +1,6 @@
 /** @module Knot's configuration, as its own tools print it. Knot has normalised the values, and omits the defaults. */
 import { resolve } from "node:path";
+import { withTls } from "../dns/query.js";
 
 /** An entry of a section, by item. `KnotSettings.listIn` splits a list. */
 export type KnotEntry = ReadonlyMap<string, string>;
@@ -33,10 +34,10 @@ export class KnotSettings {
   /** Parses the output of `knotc conf-read`. */
   static running(text: string): KnotSettings {
     const settings = new KnotSettings(" ");
-    // Knot 3.6 omits the equals sign. The sections key and keystore have secrets.
-    const lines = text.matchAll(/^(?!key)([\w-]+)(?:\[(.*?)\])?\.([\w-]+) (?:= )?(.*)$/gm);
+    // Knot 3.6 omits the equals sign.
+    const lines = text.matchAll(/^([\w-]+)(?:\[(.*?)\])?\.([\w-]+)(?: =)?(?: (.*))?$/gm);
     for (const [, section = "", id, item = "", value = ""] of lines)
-      settings.#set(section, id ?? (/^(id|domain)$/.test(item) ? value : ""), item, value);
+      settings.#set(section, id ?? (/^(id|domain|target)$/.test(item) ? value : ""), item, value);
     return settings;
   }
 
@@ -54,11 +55,19 @@ export class KnotSettings {
   }
 
   listIn(value: string | undefined): string[] {
-    return value?.split(this.#separator) ?? [];
+    return value ? value.split(this.#separator) : [];
   }
 
-  templateOf(zone: string): KnotEntry | undefined {
-    return this.section("template").get(this.get("zone", "template", zone) ?? "default");
+  /** Every setting, with its list in one form for both sources. The sections key and keystore have secrets. */
+  *all(): Iterable<{ section: string; id: string; item: string; value: string }> {
+    for (const [section, entries] of this.#sections)
+      for (const [id, entry] of entries)
+        for (const [item, value] of entry)
+          yield { section, id, item, value: this.listIn(value).join(" ") };
+  }
+
+  templateIdOf(zone: string): string {
+    return this.get("zone", "template", zone) ?? "default";
   }
 
   /**
@@ -73,7 +82,10 @@ export class KnotSettings {
       const template = this.section("template").get(ids.includes(group) ? group : (ids[0] ?? ""));
       if (template !== undefined) return template;
     }
-    return new Map([...(this.templateOf(name) ?? []), ...(own ?? [])]);
+    return new Map([
+      ...(this.section("template").get(this.templateIdOf(name)) ?? []),
+      ...(own ?? []),
+    ]);
   }
 
   /** Knot gives no special meaning to a policy named `default`. */
@@ -85,7 +97,13 @@ export class KnotSettings {
   remotesIn(ids: string | undefined): Remote[] {
     return this.listIn(ids)
       .flatMap((id) => this.listIn(this.get("remotes", "remote", id) ?? id))
-      .map((id) => ({ id, addresses: this.listIn(this.get("remote", "address", id)) }));
+      .map((id) => {
+        const addresses = this.listIn(this.get("remote", "address", id));
+        return {
+          id,
+          addresses: this.get("remote", "tls", id) === "on" ? addresses.map(withTls) : addresses,
+        };
+      });
   }
 
   /** The path of a database, such as `kasp`. */

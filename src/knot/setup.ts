@@ -1,21 +1,16 @@
-/** @module Reads the setup of docs/guides/setup.md from Knot's running configuration, which is its only home. */
-import { existsSync, statSync } from "node:fs";
+/** @module Reads a signer's setup from Knot's configuration, which is its only home. */
 import { join } from "node:path";
 import { HsmError } from "../errors.js";
-import { runTool, textOf } from "./control.js";
-import { KnotSettings, type Remote } from "./settings.js";
+import { isMember, marks, secondariesGroup, unpaused } from "./marks.js";
+import type { KnotSettings, Remote } from "./settings.js";
+import { faultsIn } from "./supported.js";
 
-/** Each signer publishes its lists of keys in the zone that is named after its serials. */
+/** Each of two signers publishes its lists of keys in the zone that is named after its serials. */
 export const keyZones = ["even.signer.invalid.", "odd.signer.invalid."] as const;
-/** The comment of a policy whose keys the active signer rolls. */
-export const automatic = "thsm-automatic";
-export const secondariesGroup = "secondaries";
 
 export interface Policy {
   readonly id: string;
   readonly isAutomatic: boolean;
-  /** Knot rolls its keys at present. */
-  readonly isRolling: boolean;
   readonly isSingleType: boolean;
   readonly propagationSeconds: number;
   /** A day, unless the policy sets them. */
@@ -26,22 +21,33 @@ export interface Policy {
 export interface Zone {
   readonly name: string;
   readonly policy: Policy;
+  /** None for a single signer's zone file. */
   readonly sources: readonly Remote[];
-  /** The secondaries may transfer it at present. */
+  /** The secondaries may transfer it at present. Always true without secondaries. */
   readonly isFed: boolean;
+  /** The service has taken it from a catalog. */
+  readonly isMember: boolean;
 }
 
-export interface Setup {
-  /** The remainder of this signer's serials. */
-  readonly parity: 0 | 1;
+export interface Pair {
   readonly ownZone: string;
   readonly peerZone: string;
   readonly peers: readonly Remote[];
+  /** As the standby, this signer takes over by itself. */
+  readonly takesOver: boolean;
+}
+
+export interface Setup {
+  readonly settings: KnotSettings;
+  /** The remainder of this signer's serials. */
+  readonly parity: 0 | 1;
+  /** Undefined on a single signer. */
+  readonly pair: Pair | undefined;
   readonly directory: string;
-  readonly storage: string;
   readonly kasp: string;
-  readonly catalog: string;
   readonly zones: readonly Zone[];
+  readonly catalogs: readonly string[];
+  /** None if a single signer serves its zones itself. */
   readonly secondaries: readonly Remote[];
   /** These prevent a takeover, and pause the rollovers. An active signer still publishes, because stopping would do more harm. */
   readonly faults: readonly string[];
@@ -51,110 +57,98 @@ export function directoryIn(storage: string): string {
   return join(storage, "thsm");
 }
 
-/** @throws HsmError `ERR_INVALID_CONFIG` unless Knot is one of two signers */
-export function setupIn(settings: KnotSettings): Setup {
-  const names = [...settings.section("zone").keys()];
-  const own = keyZones.filter((zone) => !settings.zone(zone).has("master"));
-  if (!keyZones.every((zone) => names.includes(zone)) || own.length !== 1) {
-    const text = `Knot must be the primary of one of the zones ${keyZones.join(" and ")}, and a secondary of the other: see docs/guides/setup.md`;
-    throw new HsmError("ERR_INVALID_CONFIG", text);
-  }
-  const parity = own[0] === keyZones[0] ? 0 : 1;
-  const { storage } = settings;
-  const [ownZone, directory] = [keyZones[parity], directoryIn(storage)];
-  const peerZone = keyZones[parity === 0 ? 1 : 0];
-  const faults = new Set<string>();
-  const demand = (isMet: boolean, fault: string): boolean => isMet || (faults.add(fault), false);
-
-  const policyOf = (id: string): Policy => {
-    const get = (item: string): string | undefined => settings.get("policy", item, id);
-    const [isAutomatic, isRolling] = [get("comment") === automatic, get("manual") !== "on"];
-    const submission = get("ksk-submission");
-    const parents = settings.remotesIn(settings.get("submission", "parent", submission));
-    demand(parents.length > 0, `policy ${id} needs a ksk-submission that names the parent`);
-    demand(
-      Number(settings.get("submission", "timeout", submission) ?? 0) === 0,
-      `the ksk-submission of policy ${id} must have no timeout`,
-    );
-    demand(
-      !isAutomatic || Number(get("delete-delay")) >= 86_400,
-      `policy ${id} needs a delete-delay of at least 1d`,
-    );
-    const isSingleType = get("single-type-signing") === "on";
-    const propagationSeconds = Number(get("propagation-delay") ?? 3600);
-    const ttls = {
-      dnskey: Number(get("dnskey-ttl") ?? 86_400),
-      longest: Number(get("zone-max-ttl") ?? 86_400),
-    };
-    return { id, isAutomatic, isRolling, isSingleType, propagationSeconds, ttls, parents };
-  };
-
-  const zones = names.flatMap((name): Zone[] => {
-    const entry = settings.zone(name);
-    const get = (item: string): string | undefined => entry.get(item);
-    demand(
-      get("catalog-role") !== "interpret",
-      `the members of the catalog ${name} cannot be taken over: see docs/guides/setup.md, “Leave a catalog”`,
-    );
-    if (get("dnssec-signing") !== "on") return [];
-    // With the policy of the other zones, Knot would generate keys for this one too.
-    const isRolled = settings.policyOf(entry).get("comment") === automatic;
-    if (get("serial-modulo") === undefined && !isRolled) return [];
-    const modulo = `${parity}/2`;
-    if (!demand(get("serial-modulo") === modulo, `serial-modulo must be ${modulo} on this signer`))
-      return [];
-    demand(
-      settings.templateOf(name)?.get("notify") === undefined,
-      "the template of a signed zone must have no notify setting",
-    );
-    demand(get("journal-content") === "all", "each signed zone needs journal-content: all");
-    const sources = settings.remotesIn(get("master"));
-    demand(sources.length > 0, "each signed zone needs a master, which is its source");
-    const isFed = settings.listIn(settings.get("zone", "notify", name)).includes(secondariesGroup);
-    return [{ name, policy: policyOf(get("dnssec-policy") ?? "default"), sources, isFed }];
-  });
-  const secondaries = settings.remotesIn(settings.get("remotes", "remote", secondariesGroup));
-  const file = join(directory, "keys.zone");
-  demand(zones.length > 0, "no zone has dnssec-signing and serial-modulo");
-  demand(secondaries.length > 0, `the remotes section needs the group ${secondariesGroup}`);
-  demand(settings.get("server", "automatic-acl") === "on", "the server needs automatic-acl: on");
-  demand(settings.zone(ownZone).get("file") === file, `the file of ${ownZone} must be ${file}`);
-  return {
-    parity,
-    ownZone,
-    peerZone,
-    peers: settings.remotesIn(settings.zone(peerZone).get("master")),
-    directory,
-    storage,
-    kasp: settings.database("kasp"),
-    catalog: settings.database("catalog"),
-    zones,
-    secondaries,
-    faults: [...faults],
-  };
+export function isPaired(zones: ReadonlyMap<string, unknown>): boolean {
+  return keyZones.some((zone) => zones.has(zone));
 }
 
-/** Checks that Knot would start as a standby and keep its keys, which the running configuration cannot show. */
-export async function startFaults(
-  { zones, storage, catalog }: Setup,
-  file: string,
-): Promise<string[]> {
-  // Knot purges a former member at the next change of its configuration, even if that lists the zone.
-  if (
-    existsSync(join(catalog, "data.mdb")) &&
-    !(await runTool("kcatalogprint", ["-D", catalog])).text.includes("records: 0\n")
-  )
-    return [`a reload can erase the keys of a catalog's members: stop Knot, and remove ${catalog}`];
-  if (statSync(join(storage, "confdb/data.mdb"), { throwIfNoEntry: false })?.size)
-    return [`Knot would stay active after a reboot: use ${file}, and remove ${storage}/confdb`];
-  const text = textOf("knotc conf-export", await runTool("knotc", ["-c", file, "conf-export"]));
-  const stored = KnotSettings.exported(text);
-  const faults = new Set<string>();
-  for (const { name, policy } of zones) {
-    if (stored.get("policy", "manual", policy.id) !== "on")
-      faults.add(`policy ${policy.id} needs manual: on`);
-    if (stored.get("zone", "notify", name) !== undefined)
-      faults.add(`${name} must have no notify setting`);
+/** Whether the service maintains this signer's zones, and does not only repeat failed signing. */
+export function isMaintained(settings: KnotSettings): boolean {
+  return isPaired(settings.section("zone")) || signerTemplateIn(settings) !== undefined;
+}
+
+export function signerTemplateIn(settings: KnotSettings): string | undefined {
+  return [...settings.section("template")].find(
+    ([, one]) => one.get("comment") === marks.signer,
+  )?.[0];
+}
+
+/** @throws HsmError `ERR_INVALID_CONFIG` unless the service maintains this signer */
+export function setupIn(settings: KnotSettings): Setup {
+  const pair =
+    signerTemplateIn(settings) && !isPaired(settings.section("zone"))
+      ? undefined
+      : pairIn(settings);
+  const parity = pair?.ownZone === keyZones[1] ? 1 : 0;
+  const directory = directoryIn(settings.storage);
+  const secondaries = settings.remotesIn(settings.get("remotes", "remote", secondariesGroup));
+  const policies = new Map<string, Policy>();
+  const [zones, catalogs, faults] = [[] as Zone[], [] as string[], [] as string[]];
+  for (const name of settings.section("zone").keys()) {
+    const entry = settings.zone(name);
+    if (entry.get("catalog-role") === "interpret")
+      faults.push(
+        `Knot would erase the keys of ${name}'s members: see docs/guides/setup.md, “Use a catalog”`,
+      );
+    else if (entry.get("comment") === marks.catalog) catalogs.push(name);
+    else if (entry.get("dnssec-signing") !== "on") {
+      if (pair && !entry.get("notify") && name !== pair.peerZone)
+        faults.push(`${name} reaches no secondary: it needs dnssec-signing or a notify setting`);
+    } else if (pair && entry.get("serial-modulo") !== `${parity}/2`)
+      faults.push(`${name} needs serial-modulo: ${parity}/2 on this signer`);
+    else {
+      const id = unpaused(entry.get("dnssec-policy") ?? "default");
+      zones.push({
+        name,
+        policy: policies.getOrInsertComputed(id, () => policyIn(settings, id)),
+        sources: settings.remotesIn(entry.get("master")),
+        isFed:
+          secondaries.length === 0 ||
+          settings.listIn(entry.get("notify")).includes(secondariesGroup),
+        isMember: isMember(entry),
+      });
+    }
   }
-  return [...faults].map((fault) => `${fault} in ${file}`);
+  const file = join(directory, "keys.zone");
+  if (pair && settings.zone(pair.ownZone).get("file") !== file)
+    faults.push(`the file of ${pair.ownZone} must be ${file}`);
+  faults.push(
+    ...faultsIn(
+      settings,
+      zones.map(({ name }) => name),
+      pair !== undefined,
+    ),
+  );
+  const kasp = settings.database("kasp");
+  return { settings, parity, pair, directory, kasp, zones, catalogs, secondaries, faults };
+}
+
+function pairIn(settings: KnotSettings): Pair {
+  const [own, peer] = Object.values(
+    Object.groupBy(keyZones, (zone) => Number(settings.zone(zone).has("master"))),
+  );
+  const [[ownZone] = [], [peerZone] = []] = [own, peer];
+  if (!ownZone || !peerZone || !keyZones.every((zone) => settings.section("zone").has(zone))) {
+    const text = `Knot is not set up as a signer, or as one of two with the zones ${keyZones.join(" and ")}: see docs/guides/setup.md`;
+    throw new HsmError("ERR_INVALID_CONFIG", text);
+  }
+  const peers = settings.remotesIn(settings.zone(peerZone).get("master"));
+  const takesOver = peers.some(
+    ({ id }) => settings.get("remote", "comment", id) === marks.takeover,
+  );
+  return { ownZone, peerZone, peers, takesOver };
+}
+
+function policyIn(settings: KnotSettings, id: string): Policy {
+  const get = (item: string): string | undefined => settings.get("policy", item, id);
+  return {
+    id,
+    isAutomatic: get("comment") === marks.automatic,
+    isSingleType: get("single-type-signing") === "on",
+    propagationSeconds: Number(get("propagation-delay") ?? 3600),
+    ttls: {
+      dnskey: Number(get("dnskey-ttl") ?? 86_400),
+      longest: Number(get("zone-max-ttl") ?? 86_400),
+    },
+    parents: settings.remotesIn(settings.get("submission", "parent", get("ksk-submission"))),
+  };
 }

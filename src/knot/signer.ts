@@ -1,16 +1,18 @@
-/** @module One of the two signers: collects what its decisions rest on, and sends its lists of keys to the other. */
+/** @module A signer: collects what its decisions rest on, and sends its lists of keys to the other signer. */
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { writeFileDurably } from "../identity/secret-file.js";
 import { stampOf } from "../util/file-stamp.js";
-import { Control } from "./control.js";
+import { Control, runTool, textOf } from "./control.js";
 import { Kasp } from "./kasp.js";
 import { isSame, listsInZone, zoneFileOf, type KeyList } from "./key-lists.js";
 import { failureOf, type Problem } from "./problems.js";
 import { isFarAfter, latestOf } from "./serials.js";
-import type { Remote } from "./settings.js";
-import { setupIn, type Setup } from "./setup.js";
+import { withoutPermissions } from "./running.js";
+import { KnotSettings, type Remote } from "./settings.js";
+import { keyZones, setupIn, type Setup } from "./setup.js";
 import { State, withLock } from "./state.js";
+import { startFaults } from "./supported.js";
 import { Transactions } from "./transactions.js";
 import { newestOf, serialsOf, Versions, type Published, type Version } from "./versions.js";
 
@@ -47,6 +49,8 @@ export class Signer {
   /** Known from the first lock on. */
   directory: string | undefined;
   readonly #without: readonly string[];
+  /** The stored configuration for which this process has last reloaded Knot. */
+  #reloaded = "";
   readonly #versions = new Versions();
   readonly #lists = new Map<string, { serial: number; lists: Map<string, KeyList> }>();
 
@@ -62,6 +66,29 @@ export class Signer {
     return setupIn(await this.control.settings());
   }
 
+  async startFaults({ zones }: Setup): Promise<string[]> {
+    return await startFaults(
+      await this.#stored(),
+      zones.map(({ name }) => name),
+      this.configFile,
+    );
+  }
+
+  /** Knot drops a reload during a transaction, and systemd cannot tell. So after each, Knot gets any change of its files. */
+  async repeatLostReload(): Promise<void> {
+    // Knot would have refused an invalid file.
+    const stored = await this.#stored().then(withoutPermissions, () => this.#reloaded);
+    if (stored === this.#reloaded || stored === withoutPermissions(await this.control.settings()))
+      return;
+    await this.control.run("reload");
+    this.#reloaded = stored;
+  }
+
+  async #stored(): Promise<KnotSettings> {
+    const output = await runTool("knotc", ["-c", this.configFile, "conf-export"]);
+    return KnotSettings.exported(textOf("knotc conf-export", output));
+  }
+
   async exclusively<T>(action: () => Promise<T>): Promise<T> {
     return await withLock((this.directory ??= (await this.setup()).directory), action);
   }
@@ -69,33 +96,45 @@ export class Signer {
   /** Needs the lock. */
   async survey(): Promise<Survey> {
     const [{ control }, setup] = [this, await this.setup()];
-    const { directory, ownZone, peerZone, zones } = setup;
+    const { directory, pair, zones, secondaries } = setup;
     const state = await State.read(directory, setup.parity);
+    state.isActive ||= pair === undefined;
     const transactions = new Transactions(control, directory);
     await transactions.abortAbandoned();
     const time = Math.floor(Date.now() / 1000);
     const names = zones.map(({ name }) => name);
     const isAsked = ({ id }: Remote): boolean => !this.#without.includes(id);
     const [published, sourceSerials] = await Promise.all([
-      this.#versions.published(setup.secondaries.filter(isAsked), names),
+      this.#versions.published(secondaries.filter(isAsked), names),
       serialsOf([
-        { name: peerZone, sources: setup.peers },
+        ...(pair ? [{ name: pair.peerZone, sources: pair.peers }] : []),
         ...zones.map(({ name, sources }) => ({ name, sources: sources.filter(isAsked) })),
       ]),
     ]);
     // In this order, an update cannot make a secondary seem ahead of its signer.
     const read = (): Promise<Survey["served"]> =>
-      this.#versions.served(control, [...names, ownZone, peerZone]);
+      this.#versions.served(control, [...names, ...keyZones]);
     let served = await read();
-    const [offered, stored] = [sourceSerials.get(peerZone), served.get(peerZone)?.serial];
-    if (offered !== undefined && offered !== stored) {
-      await this.#fetchCopies(peerZone, stored);
-      served = await read();
-    }
     const problems: Problem[] = [];
-    const copies = await this.#read(peerZone, served).catch((error: unknown) => {
-      problems.push(failureOf(error, "unread"));
-    });
+    let copies: Map<string, KeyList> | undefined;
+    if (pair !== undefined) {
+      const [offered, stored] = [
+        sourceSerials.get(pair.peerZone),
+        served.get(pair.peerZone)?.serial,
+      ];
+      if (offered !== undefined && offered !== stored) {
+        await this.#fetchCopies(pair.peerZone, stored);
+        served = await read();
+      }
+      copies = await this.#read(pair.peerZone, served).catch(
+        (error: unknown) => void problems.push(failureOf(error, "unread")),
+      );
+    }
+    // Without secondaries, resolvers get this signer's own version.
+    for (const zone of secondaries.length === 0 ? names : []) {
+      const own = served.get(zone);
+      published.set(zone, { versions: own ? [own] : [], silent: [], isAnswered: true });
+    }
     return {
       time,
       setup,
@@ -129,7 +168,8 @@ export class Signer {
 
   /** A standby returns what it has applied, which shows the active signer that the standby is current. */
   async send({ setup, state, served }: Survey): Promise<void> {
-    const { ownZone, directory, zones } = setup;
+    if (setup.pair === undefined) return;
+    const [{ directory, zones }, { ownZone }] = [setup, setup.pair];
     const lists = zones.flatMap(({ name }) => state.lists.get(name) ?? []);
     const sent = await this.#read(ownZone, served).catch(() => undefined);
     if (sent !== undefined && isSame([...sent.values()], lists)) return;

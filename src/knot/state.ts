@@ -7,7 +7,14 @@ import { isMissing, writeFileDurably } from "../identity/secret-file.js";
 import { tryLock } from "../native/kernel.js";
 import { mkdir, open, rename } from "../process/files.js";
 import { parseJson, validated } from "../validation/validate.js";
-import { Equals, IsArray, IsBoolean, IsInt, IsString } from "../validation/validators.js";
+import {
+  Equals,
+  IsArray,
+  IsBoolean,
+  IsInt,
+  IsOptional,
+  IsString,
+} from "../validation/validators.js";
 import { signingSeconds } from "./control.js";
 import { listsIn, type KeyList } from "./key-lists.js";
 
@@ -19,6 +26,7 @@ class Claim {
 class StoredState {
   @Equals(1) version!: 1;
   @IsBoolean() isActive!: boolean;
+  @IsOptional() @IsInt() tookOverMs?: number;
   @IsArray() claims!: readonly unknown[];
   @IsArray() lists!: readonly unknown[];
 }
@@ -26,6 +34,8 @@ class StoredState {
 export class State {
   /** This signer takes the zones that are added later. */
   isActive = false;
+  /** When it last took over by itself. */
+  tookOverMs: number | undefined;
   /** The zones that this signer has taken over, each with its first serial. */
   claims: Map<string, number> = new Map();
   /** The list that this signer has last written or applied. */
@@ -57,6 +67,7 @@ export class State {
     if (claims.some(({ serial }) => serial % 2 !== parity)) return true;
     this.claims = new Map(claims.map(({ zone, serial }) => [zone, serial]));
     this.isActive = stored.isActive;
+    this.tookOverMs = stored.tookOverMs;
     return true;
   }
 
@@ -64,6 +75,7 @@ export class State {
     const text = JSON.stringify({
       version: 1,
       isActive: this.isActive,
+      tookOverMs: this.tookOverMs,
       claims: Array.from(this.claims, ([zone, serial]) => ({ zone, serial })),
       lists: [...this.lists.values()],
     });

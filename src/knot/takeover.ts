@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { absolute } from "../dns/names.js";
 import { codeOf, HsmError, reasonOf } from "../errors.js";
+import { dsRecordsOf } from "./additions.js";
 import { signingSeconds, textOf, zoneIn } from "./control.js";
 import { adoptedKeys, isAuthentic, type TokenKey } from "./fit.js";
 import { follow } from "./follow.js";
@@ -9,7 +10,7 @@ import { force, keyObstacle, readLog, unloadedObstacle, type Obstacle } from "./
 import { readReport, watchUnit, writeReport } from "./report.js";
 import { Roles } from "./roles.js";
 import { isAfter, isFarAfter, latestOf, serialAfter, takeoverLead } from "./serials.js";
-import { startFaults, type Setup, type Zone } from "./setup.js";
+import type { Setup, Zone } from "./setup.js";
 import { Signer, type KnotPaths, type Survey } from "./signer.js";
 import { delegationsOf, newestOf, serialsOf, type Delegation, type Version } from "./versions.js";
 
@@ -24,7 +25,9 @@ export interface TakeoverOptions extends KnotPaths {
   readonly token?: readonly TokenKey[] | undefined;
   /** Seconds to wait for the secondaries. */
   readonly wait: number;
-  readonly onProgress: (text: string) => void;
+  /** The service has started it. */
+  readonly isAutomatic?: boolean;
+  readonly onProgress?: (text: string) => void;
 }
 
 export interface TakeoverResult {
@@ -38,6 +41,7 @@ export interface TakeoverResult {
 export class Takeover {
   readonly #options: TakeoverOptions;
   readonly #signer: Signer;
+  #roles: Roles;
   readonly #adopted: string[] = [];
   #obstacles: Obstacle[] = [];
   #forced: readonly string[] = [];
@@ -48,11 +52,12 @@ export class Takeover {
   constructor(options: TakeoverOptions) {
     this.#options = options;
     this.#signer = new Signer(options, options.without);
+    this.#roles = new Roles(this.#signer);
   }
 
   /** @throws HsmError `ERR_NAME_SERVER`, `ERR_INVALID_CONFIG`, `ERR_INVALID_ARGUMENT` */
   async run(): Promise<TakeoverResult> {
-    this.#options.onProgress("reading Knot's configuration");
+    this.#options.onProgress?.("reading Knot's configuration");
     const start = await this.#signer.exclusively(() => this.#begin());
     const outcome = start ?? (await this.#awaitSecondaries());
     const zones = this.#zones.map(({ name }) => name);
@@ -62,14 +67,16 @@ export class Takeover {
   async #begin(): Promise<"refused" | "possible" | undefined> {
     const setup = await this.#signer.setup();
     this.#zones = this.#chosen(setup);
+    this.#roles = new Roles(this.#signer, this.#forced);
     this.#wasWatched = (await readReport(setup.directory)) !== undefined;
-    for (const reason of [...setup.faults, ...(await startFaults(setup, this.#signer.configFile))])
+    for (const reason of [...setup.faults, ...(await this.#signer.startFaults(setup))])
       this.#obstacles.push({ reason, remedy: "See docs/guides/setup.md." });
     if (this.#obstacles.length > 0) return "refused";
     const first = await this.#signer.survey();
     await this.#updateKeys(first);
+    if (!(await this.#proveSigning(first))) return "refused";
     const failures = await this.#updateZones(first);
-    this.#options.onProgress("comparing with the secondaries and the parent");
+    this.#options.onProgress?.("comparing with the secondaries and the parent");
     const survey = await this.#signer.survey();
     await this.#compare(survey, failures);
     if (this.#obstacles.length > 0) return "refused";
@@ -105,7 +112,7 @@ export class Takeover {
   async #updateKeys(survey: Survey): Promise<void> {
     const { token, onProgress } = this.#options;
     const followed = this.#zones.filter(({ isFed }) => !isFed);
-    onProgress("applying the other signer's keys");
+    onProgress?.("applying the other signer's keys");
     // The comparison decides whether a list that cannot be applied matters.
     for (const { name } of followed) await follow(survey, name).catch(() => undefined);
     await survey.state.save();
@@ -118,7 +125,7 @@ export class Takeover {
       const keys = await kasp.list(name, state.lists.get(name)?.keys);
       if (newest === undefined || (own && isAlike(own, newest) && isAuthentic(newest, keys)))
         continue;
-      onProgress(`adopting the keys of ${name}`);
+      onProgress?.(`adopting the keys of ${name}`);
       try {
         const now = Math.floor(Date.now() / 1000);
         await kasp.replace(name, keys, adoptedKeys(keys, newest, token, policy, now));
@@ -130,6 +137,31 @@ export class Takeover {
           remedy: codeOf(error) === "ERR_UNKNOWN_KEY" ? force : readLog,
         });
       }
+    }
+  }
+
+  /** Signs a new SOA record of one unpublished zone. Without the cluster, each zone would wait for the token's timeout. */
+  async #proveSigning({ served, state, control, transactions }: Survey): Promise<boolean> {
+    const names = this.#zones.map(({ name }) => name);
+    const zone = names.find(
+      (name) => served.has(name) && !state.claims.has(name) && !this.#forced.includes(name),
+    );
+    // The token has just listed its keys, and the zone's own may be lost.
+    if (zone === undefined || this.#options.token !== undefined) return true;
+    this.#options.onProgress?.("making one signature");
+    try {
+      await control.complete(signingSeconds, "zone-keys-load", zone);
+      await transactions.raiseSerials(new Map([[zone, served.get(zone)?.serial ?? 0]]));
+      return true;
+    } catch (error) {
+      const remedy =
+        "Check with thsm status that the cluster signs. If a key has left the token, add --adopt-keys.";
+      this.#obstacles.push({
+        zone,
+        reason: `this signer cannot sign (${reasonOf(error)})`,
+        remedy,
+      });
+      return false;
     }
   }
 
@@ -145,7 +177,7 @@ export class Takeover {
       const failed = new Set(errors.map(zoneIn));
       return zones.filter(({ name }) => failed.has(name));
     };
-    onProgress("waiting for Knot to check its signatures");
+    onProgress?.("waiting for Knot to check its signatures");
     // Without the source, only the journal has the zone.
     await failing(
       "zone-reload",
@@ -153,7 +185,7 @@ export class Takeover {
     );
     for (const { name: zone } of await failing("zone-keys-load", this.#zones))
       failures.set(zone, { zone, reason: "Knot cannot sign the zone", remedy: readLog });
-    onProgress("fetching the latest updates from the source");
+    onProgress?.("fetching the latest updates from the source");
     const asked = this.#zones.filter(({ name }) => !failures.has(name) && sourceSerials.has(name));
     for (const { name: zone } of await failing("zone-refresh", asked))
       failures.set(zone, {
@@ -166,6 +198,14 @@ export class Takeover {
 
   async #compare(survey: Survey, failures: ReadonlyMap<string, Obstacle>): Promise<void> {
     const delegations = await delegationsOf(this.#zones, this.#options.without);
+    // A member that nobody serves may have to wait for its parent, which must not hold up the other zones.
+    this.#zones = this.#zones.filter(
+      ({ name, isMember }) =>
+        !isMember ||
+        survey.published(name).versions.length > 0 ||
+        !survey.published(name).isAnswered ||
+        dsRecordsOf(delegations.get(name))?.length === 0,
+    );
     for (const entry of this.#zones) {
       const { name: zone } = entry;
       if (this.#obstacles.some((one) => one.zone === zone)) continue;
@@ -178,32 +218,37 @@ export class Takeover {
       }
       for (const id of [...silent, ...[...ds.keys()].filter((one) => ds.get(one) === undefined)]) {
         const remedy = `To take over without comparing with that server, add --without ${id}.`;
-        this.#obstacles.push({ zone, reason: `${id} does not answer`, remedy });
+        this.#obstacles.push({
+          zone,
+          reason: `${id} does not answer`,
+          remedy,
+          flag: `--without ${id}`,
+        });
       }
-      const [served, list] = [survey.served.get(zone), survey.state.lists.get(zone)];
-      const keys = await survey.kasp.list(zone, list?.keys);
+      const [served, keys] = [survey.served.get(zone), await this.#roles.keysOf(survey, zone)];
       const misfit =
         served === undefined
           ? unloadedObstacle(keys, versions, ds)
           : !this.#forced.includes(zone) && keyObstacle(entry, served, keys, versions, ds);
       const obstacle =
         misfit || (await this.#sourceObstacle(survey, entry)) || (served && failures.get(zone));
-      if (obstacle) this.#obstacles.push({ ...obstacle, zone });
+      if (obstacle) this.#obstacles.push({ flag: `--except ${zone}`, ...obstacle, zone });
     }
   }
 
-  async #sourceObstacle(
-    { sourceSerials, served, kasp }: Survey,
-    zone: Zone,
-  ): Promise<Obstacle | undefined> {
+  async #sourceObstacle(survey: Survey, zone: Zone): Promise<Obstacle | undefined> {
+    const { sourceSerials, served } = survey;
     const asked = zone.sources.filter(({ id }) => !this.#options.without.includes(id));
     const offered = sourceSerials.get(zone.name);
     if (asked.length === 0) return undefined;
     if (offered === undefined) {
-      const remedy = `Add ${asked.map(({ id }) => `--without ${id}`).join(" ")}. Updates that this signer has missed then disappear until the source returns.`;
-      return { reason: "the source does not answer", remedy };
+      const flag = asked.map(({ id }) => `--without ${id}`).join(" ");
+      const remedy = `Add ${flag}. Updates that this signer has missed then disappear until the source returns.`;
+      return { reason: "the source does not answer", remedy, flag };
     }
-    const signed = served.has(zone.name) ? await kasp.sourceSerial(zone.name) : undefined;
+    const signed = served.has(zone.name)
+      ? await this.#roles.flow.signedSerial(survey, zone.name)
+      : undefined;
     if (signed === undefined || !isAfter(signed, offered)) return undefined;
     // An update may have arrived since the survey.
     if (!isAfter(signed, (await serialsOf([zone])).get(zone.name) ?? offered)) return undefined;
@@ -221,8 +266,8 @@ export class Takeover {
     copies,
     transactions,
   }: Survey): Promise<boolean> {
-    for (const [index, { name: zone, isFed }] of this.#zones.entries()) {
-      this.#options.onProgress(`raising the serial of zone ${index + 1} of ${this.#zones.length}`);
+    const claims = new Map<string, number>();
+    for (const { name: zone, isFed } of this.#zones) {
       const [own, claim] = [served.get(zone), state.claims.get(zone)];
       if (own === undefined) continue;
       const serials = published(zone).versions.map(({ serial }) => serial);
@@ -239,22 +284,24 @@ export class Takeover {
         !isAfter(latest, own.serial)
       )
         continue;
-      const serial = serialAfter(latest, takeoverLead, setup.parity);
-      try {
-        await transactions.raiseSerial(zone, serial);
-      } catch (error) {
-        this.#obstacles.push({ zone, reason: reasonOf(error), remedy: readLog });
-        return false;
-      }
-      state.claims.set(zone, serial);
+      claims.set(zone, serialAfter(latest, takeoverLead, setup.parity));
     }
+    try {
+      await transactions.raiseSerials(claims, (done) =>
+        this.#options.onProgress?.(`raising the serials: ${done} of ${claims.size} zones`),
+      );
+    } catch (error) {
+      this.#obstacles.push({ reason: reasonOf(error), remedy: readLog });
+      return false;
+    }
+    for (const [zone, serial] of claims) state.claims.set(zone, serial);
+    if (this.#options.isAutomatic) state.tookOverMs = Date.now();
     state.isActive = true;
     await state.save();
     return true;
   }
 
   async #awaitSecondaries(): Promise<"incomplete" | "complete"> {
-    const roles = new Roles(this.#signer, this.#forced);
     const endMs = performance.now() + 1000 * this.#options.wait;
     const remedy =
       "Check that each secondary lists this signer as a primary, and read its log. The takeover continues in the background: see thsm knot status.";
@@ -263,7 +310,7 @@ export class Takeover {
         report: round,
         survey,
         problems,
-      } = await this.#signer.exclusively(() => roles.round());
+      } = await this.#signer.exclusively(() => this.#roles.round());
       const { state, published, setup } = survey;
       const reports = new Map(round.zones.map((one) => [one.zone, one]));
       const pending = this.#zones.flatMap(({ name: zone }): Obstacle[] => {
@@ -296,7 +343,7 @@ export class Takeover {
         return this.#obstacles.length === 0 ? "complete" : "incomplete";
       }
       const [first] = this.#obstacles;
-      this.#options.onProgress(`waiting: ${first?.zone ?? ""} ${first?.reason}`);
+      this.#options.onProgress?.(`waiting: ${first?.zone ?? ""} ${first?.reason}`);
       await sleep(pauseMs);
     }
   }

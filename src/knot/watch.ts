@@ -1,8 +1,10 @@
-/** @module The service beside Knot. It repeats failed signing, and on one of two signers it also maintains the role and the keys. */
+/** @module The service beside Knot. It repeats failed signing, and on a signer of docs/guides/setup.md it also maintains the zones, the roles and the keys. */
 import type { FileHandle } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Logger } from "../log.js";
 import type { ZoneStatus } from "./control.js";
+import type { Failover } from "./failover.js";
+import { marks } from "./marks.js";
 import { failureOf, problemOf, type Problem } from "./problems.js";
 import {
   lockWatchFile,
@@ -15,11 +17,13 @@ import {
 import { Retries } from "./retries.js";
 import { Roles } from "./roles.js";
 import type { KnotSettings } from "./settings.js";
-import { keyZones, startFaults } from "./setup.js";
+import { isPaired } from "./setup.js";
 import type { Signer } from "./signer.js";
 
-/** Knot logs every command, so a single signer, which only needs the retries, is asked less often. */
-const [pairSeconds, singleSeconds] = [10, 30];
+/** Knot logs every command, so a signer that only needs the retries is asked less often. */
+const [usualSeconds, retriesSeconds] = [10, 30];
+/** The pause after a change, and between two looks for a reload. */
+const shortSeconds = 2;
 /** A boot or a step of a rollover causes problems for a few rounds. */
 const passingMs = 45_000;
 const fileCheckMs = 60_000;
@@ -32,17 +36,21 @@ const lineOf = ({ zone, text }: Problem): string => (zone ? `${zone} ${text}` : 
 export class Watch {
   readonly #signer: Signer;
   readonly #roles: Roles;
+  readonly #failover: Failover;
   readonly #log: Logger;
   readonly #retries = new Retries();
   readonly #lastRoles = new Map<string, string>();
   /** When the problem of each subject began. Only a finished round ends one. */
   #since = new Map<string, number>();
   #isResumed = false;
+  /** Knot's templates at the start of the last round. A reload resets them. Empty unless this service maintains the zones. */
+  #templates = "";
   #lock: FileHandle | undefined;
   #logged = new Set<string>();
   #file = { checkedMs: -Infinity, faults: [] as string[] };
 
-  constructor(signer: Signer, log: Logger) {
+  constructor(signer: Signer, failover: Failover, log: Logger) {
+    this.#failover = failover;
     this.#signer = signer;
     this.#roles = new Roles(signer);
     this.#log = log;
@@ -51,10 +59,32 @@ export class Watch {
   /** Finishes its round before it ends, so that no transaction stays open. */
   async run(signal: AbortSignal, seconds?: number): Promise<void> {
     while (!signal.aborted) {
-      const pause = await this.round();
-      await sleep(1000 * (seconds ?? pause), undefined, { signal }).catch(() => undefined);
+      const usual = await this.round();
+      await this.#pause(
+        signal,
+        usual === shortSeconds ? Math.min(usual, seconds ?? usual) : (seconds ?? usual),
+      );
     }
     await this.close();
+  }
+
+  /** A reload stops the transfers, and so ends the pause. */
+  async #pause(signal: AbortSignal, seconds: number): Promise<void> {
+    for (let left = seconds; left > 0 && !signal.aborted; left -= shortSeconds) {
+      if (
+        left < seconds &&
+        this.#templates !== "" &&
+        this.#templates !== (await this.#readTemplates())
+      )
+        return;
+      await sleep(1000 * Math.min(left, shortSeconds), undefined, { signal }).catch(
+        () => undefined,
+      );
+    }
+  }
+
+  async #readTemplates(): Promise<string> {
+    return (await this.#signer.control.attempt("conf-read", "template")).text;
   }
 
   /** From then on, nobody trusts its last report. */
@@ -68,18 +98,22 @@ export class Watch {
     try {
       const zones = await this.#signer.control.zones();
       await this.#retry(zones);
-      const isPair = keyZones.some((zone) => zones.has(zone));
-      if (isPair) await this.#signer.exclusively(() => this.#maintain(problems));
+      const templates = await this.#readTemplates();
+      const isMaintained = isPaired(zones) || templates.includes(marks.signer);
+      this.#templates = isMaintained ? templates : "";
+      const hasChanged =
+        isMaintained && (await this.#signer.exclusively(() => this.#maintain(problems)));
       // A reload can hide all zones.
-      if (zones.size === 0) return pairSeconds;
+      if (zones.size === 0) return usualSeconds;
       this.#since = agesOf(this.#aged(problems));
       this.#logged = new Set(this.#logLasting(problems).map(lineOf));
-      return isPair ? pairSeconds : singleSeconds;
+      if ((await this.#failover.takeOverIfDue()) || hasChanged) return shortSeconds;
+      return isMaintained ? usualSeconds : retriesSeconds;
     } catch (error) {
       const failure = failureOf(error);
       problems.push(failure);
       if (this.#logLasting(problems).includes(failure)) await this.#spoilReport(problems);
-      return pairSeconds;
+      return usualSeconds;
     }
   }
 
@@ -99,22 +133,25 @@ export class Watch {
       );
   }
 
-  /** Adds to `problems`, so that a later failure does not lose them. */
-  async #maintain(problems: Problem[]): Promise<void> {
+  /** Adds to `problems`, so that a later failure does not lose them. Returns whether Knot's configuration has changed. */
+  async #maintain(problems: Problem[]): Promise<boolean> {
     // A takeover must not take a slow or failing round for a missing service.
     await this.#showPresence(this.#signer.directory ?? "");
     // A restart of the service ends no problem.
     if (!this.#isResumed) this.#since = agesOf((await this.#lastReport())?.troubles ?? []);
     this.#isResumed = true;
-    const { report, survey, problems: found } = await this.#roles.round();
+    const { report, survey, problems: found, hasChanged } = await this.#roles.round();
     if (performance.now() > this.#file.checkedMs + fileCheckMs || this.#file.faults.length > 0) {
-      const faults = await startFaults(survey.setup, this.#signer.configFile).catch(() => [
-        `Knot cannot read ${this.#signer.configFile}: run knotc conf-check`,
-      ]);
+      const faults = await this.#signer
+        .startFaults(survey.setup)
+        .catch(() => [`Knot cannot read ${this.#signer.configFile}: run knotc conf-check`]);
       this.#file = { checkedMs: performance.now(), faults };
     }
-    const { faults } = this.#file;
-    problems.push(...found, ...faults.map((text) => problemOf("setup", text)));
+    const own = [
+      ...this.#file.faults.map((text) => problemOf("setup", text)),
+      ...(await this.#failover.observe(survey, report)),
+    ];
+    problems.push(...found, ...own);
     for (const { zone, role, rollovers } of report.zones) {
       if (this.#lastRoles.get(zone) === role + rollovers) continue;
       this.#lastRoles.set(zone, role + rollovers);
@@ -123,9 +160,10 @@ export class Watch {
         "this signer's role for a zone has changed",
       );
     }
-    report.problems = [...report.problems, ...faults];
+    report.problems = [...report.problems, ...own.map(({ text }) => text)];
     report.troubles = this.#aged(problems);
     await writeReport(survey.setup.directory, report);
+    return hasChanged;
   }
 
   /** In every round, because the file may have been removed, or a reader may have had the lock. */

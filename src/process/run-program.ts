@@ -32,17 +32,20 @@ export function runProgram(
   args: readonly string[],
   settings: NodeJS.ProcessEnv = {},
   seconds: number = 30,
+  input?: string,
 ): Promise<ProgramResult> {
   const isOthers = isImpersonating();
   const ids = [`--reuid=${process.geteuid?.()}`, `--regid=${process.getegid?.()}`];
   const confined = [...ids, "--keep-groups", "--no-new-privs", program, ...args];
   const child = spawn(isOthers ? "/usr/bin/setpriv" : program, isOthers ? confined : args, {
-    stdio: ["ignore", "pipe", "pipe"],
+    stdio: [input === undefined ? "ignore" : "pipe", "pipe", "pipe"],
     timeout: 1000 * seconds,
     killSignal: "SIGKILL",
     detached: isOthers,
     env: { ...(isOthers ? harmlessEnvironment() : process.env), ...settings },
   });
+  // The exit code tells why a program has not read its input.
+  child.stdin?.on("error", () => undefined).end(input);
   let out = "";
   let error = "";
   child.stdout?.setEncoding("utf8").on("data", (text: string) => (out += text));

@@ -9,7 +9,9 @@ import { expect } from "chai";
 import { runTool, textOf } from "../../src/knot/control.js";
 import { Kasp } from "../../src/knot/kasp.js";
 import { keyWith } from "../../src/knot/key-lists.js";
-import { startFaults, type Setup } from "../../src/knot/setup.js";
+import { KnotSettings } from "../../src/knot/settings.js";
+import type { Setup } from "../../src/knot/setup.js";
+import { startFaults } from "../../src/knot/supported.js";
 import { findProgram } from "../../src/process/find-program.js";
 import { eventually } from "../support/eventually.js";
 import { need, needs } from "../support/needs.js";
@@ -25,8 +27,7 @@ needs(newerKnot).describe("the databases of a Knot that takes over", () => {
   beforeEach(async () => {
     dir = await mkdtemp(join(tmpdir(), "thsm-kasp-"));
     file = join(dir, "knot.conf");
-    const paths = { kasp: join(dir, "keys"), catalog: join(dir, "catalog") };
-    setup = { directory: dir, storage: dir, zones: [], ...paths } as unknown as Setup;
+    setup = { directory: dir, kasp: join(dir, "keys") } as Setup;
     await writeFile(join(dir, "a.zone"), "@ 1 SOA . . 1 9 9 9 1\n@ 1 NS .\nwww 86400 TXT day\n");
   });
   afterEach(() => rm(dir, { recursive: true }));
@@ -86,15 +87,17 @@ zone:\n  - domain: a\n    dnssec-signing: on\n    dnssec-policy: p`;
   });
 
   it("prevent the takeover while they have a catalog's members, or cannot be read", async () => {
+    const catalog = join(dir, "catalog");
+    const faults = () => startFaults(KnotSettings.running(`database.storage = ${dir}`), [], file);
     const records = '@ 0 SOA . . 1 9 9 9 0\n@ NS invalid.\nversion TXT "2"\nm.zones PTR a.\n';
     await writeFile(join(dir, "c.zone"), records);
     await configure("zone:\n- domain: c\n  catalog-role: interpret\n  catalog-template: member");
     await servedKeys();
     await configure(signed(""));
-    expect((await startFaults(setup, file)).join()).to.include(setup.catalog);
-    await writeFile(join(setup.catalog, "data.mdb"), "damaged");
-    expect((await startFaults(setup, file)).join()).to.include(setup.catalog);
-    await rm(setup.catalog, { recursive: true });
-    expect(await startFaults(setup, file)).to.deep.equal([]);
+    expect((await faults()).join()).to.include(catalog);
+    await writeFile(join(catalog, "data.mdb"), "damaged");
+    expect((await faults()).join()).to.include(catalog);
+    await rm(catalog, { recursive: true });
+    expect(await faults()).to.deep.equal([]);
   });
 });

@@ -38,6 +38,10 @@ class DroppingKnot extends Control {
     return Promise.resolve({ text: text ?? "", errors: [] });
   }
 
+  override async runAll([[command = ""] = []]: string[][]): Promise<string> {
+    return (await this.attempt(command)).text;
+  }
+
   override complete(_seconds: number, command: string): Promise<Output> {
     return this.attempt(command);
   }
@@ -50,13 +54,19 @@ describe("the control of a Knot signer in an active/standby pair", () => {
 
   it("reports a commit that Knot has dropped, and aborts the transaction", async () => {
     const knot = new DroppingKnot("zone-commit");
-    await failure(() => new Transactions(knot, dir).raiseSerial("a.", 20), "ERR_NAME_SERVER");
+    await failure(
+      () => new Transactions(knot, dir).raiseSerials(new Map([["a.", 20]])),
+      "ERR_NAME_SERVER",
+    );
     expect(knot).to.include({ isOpen: false, isFrozen: false });
   });
 
   it("leaves no zone frozen after Knot has dropped a thaw command", async () => {
     const knot = new DroppingKnot("zone-thaw");
-    await failure(() => new Transactions(knot, dir).raiseSerial("a.", 20), "ERR_NAME_SERVER");
+    await failure(
+      () => new Transactions(knot, dir).raiseSerials(new Map([["a.", 20]])),
+      "ERR_NAME_SERVER",
+    );
     expect(knot.isFrozen).to.equal(false);
     expect(readdirSync(dir)).to.deep.equal([]);
   });

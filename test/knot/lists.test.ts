@@ -1,7 +1,8 @@
 /** @module What two signers exchange and store, and the comparisons that the system tests do not reach. */
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { inspect } from "node:util";
 import { expect } from "chai";
 import { dnskeyIn, dsDigestOf } from "../../src/dns/dnskey.js";
 import { HsmError } from "../../src/errors.js";
@@ -155,9 +156,9 @@ describe("Knot's running configuration", () => {
     expect(fileOf("own.", "cat.")).to.equal("own");
   });
 
-  it("is kept without its secrets", () => {
-    const settings = KnotSettings.running("key[k].secret = x\nkeystore[s].config = y\n");
-    expect(settings.section("key").size + settings.section("keystore").size).to.equal(0);
+  it("shows no secret if it is logged", () => {
+    const settings = KnotSettings.running("key[k].secret = hidden\nkeystore[s].config = hidden\n");
+    expect(inspect(settings, { depth: 9 }) + JSON.stringify(settings)).not.to.include("hidden");
   });
 
   it("is parsed whether or not Knot prints equals signs before the values", () => {
@@ -169,16 +170,6 @@ describe("Knot's running configuration", () => {
         [...settings.section("zone").keys()],
         settings.zone("a.").get("master"),
       ]).to.deep.equal([["a."], "x y"]);
-  });
-});
-
-describe("the packages' examples for Knot", () => {
-  it("are the files that the manual shows", () => {
-    const shown = readFileSync("docs/guides/setup.md", "utf8").match(/(?<=```yaml\n)[^`]+/g);
-    const folder = "packaging/examples/knot";
-    expect(shown).to.have.members(
-      readdirSync(folder).map((name) => readFileSync(join(folder, name), "utf8")),
-    );
   });
 });
 

@@ -24,6 +24,8 @@ zone[a.].journal-content = all
 zone[a.].master = source
 `;
 
+const idle = { configure: () => Promise.resolve(), raiseSerials: () => Promise.resolve() };
+
 describe("the active signer of a pair", () => {
   /** No secondary has the zone, so only the parent may know its keys. */
   async function rollsWith(keys: object[], settings: string = ""): Promise<boolean> {
@@ -37,10 +39,18 @@ describe("the active signer of a pair", () => {
       sourceSerials: new Map(),
       problems: [],
       kasp: { list: () => keys },
-      control: { run: () => "" },
-      transactions: { configure: (all: string[][]) => changes.push(...all.map(String)) },
+      control: { attempt: () => "" },
+      transactions: {
+        ...idle,
+        configure: async (all: string[][]) => changes.push(...all.map(String)),
+      },
     };
-    const signer = { socket: "", survey: () => survey, send: () => undefined };
+    const signer = {
+      socket: "",
+      survey: () => survey,
+      send: () => undefined,
+      repeatLostReload: () => undefined,
+    };
     await new Roles(signer as unknown as Signer).round();
     return changes.includes("conf-set,policy[p].manual,off");
   }
@@ -66,7 +76,7 @@ describe("the active signer of a pair", () => {
         copies: new Map(),
         sourceSerials: new Map(),
         problems: [],
-        transactions: { configure: () => undefined },
+        transactions: idle,
       };
       const signer = { socket: "", survey: () => survey, send: () => undefined };
       const { problems } = await new Roles(signer as unknown as Signer).round();

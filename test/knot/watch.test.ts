@@ -3,6 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
+import { Failover } from "../../src/knot/failover.js";
 import { problemOf } from "../../src/knot/problems.js";
 import { readReport } from "../../src/knot/report.js";
 import { Roles } from "../../src/knot/roles.js";
@@ -27,7 +28,7 @@ describe("the rounds of thsm knot watch", () => {
       if (next instanceof Error) return Promise.reject(next);
       return Promise.resolve({
         report: { timeMs: nowMs, stamp: "", zones: [], problems: [] },
-        survey: { setup: { directory } },
+        survey: { setup: { directory }, state: {} },
         problems: next ? [{ ...problemOf("secondary-stuck", next), zone: "a." }] : [],
       } as never);
     });
@@ -41,11 +42,13 @@ describe("the rounds of thsm knot watch", () => {
   function start(): Watch {
     const signer = {
       directory,
-      control: { zones: () => new Map([[keyZones[0], new Map()]]) },
+      control: { zones: () => new Map([[keyZones[0], new Map()]]), attempt: () => ({ text: "" }) },
+      startFaults: () => Promise.resolve([]),
       exclusively: (action: () => unknown) => action(),
     };
     const warn = (fields: object): void => void logged.push(Reflect.get(fields, "reason"));
-    const watch = new Watch(signer as unknown as Signer, { ...silentLogger, warn });
+    const failover = new Failover({ socket: "", knotConfig: "" }, 300, silentLogger);
+    const watch = new Watch(signer as unknown as Signer, failover, { ...silentLogger, warn });
     started.push(watch);
     return watch;
   }

@@ -1,9 +1,12 @@
 /** @module Signs a machine's report, and passes it to the agents. */
+import type { PeerView } from "../../knot/failover.js";
 import type { MachineReport } from "../../streams/channels/machine-report.js";
 import { signReport } from "../../streams/channels/signed-report.js";
 import { StreamReader } from "../../streams/access/read.js";
 import { publishReport, reportSubjects } from "../../streams/channels/report-relay.js";
 import { fetchReports, latencyOf } from "../cluster/observe.js";
+import { viewPeer } from "../cluster/peer-view.js";
+import { View } from "../cluster/view.js";
 import { connectViewer, readMachine } from "../cluster/viewer.js";
 import { KeyNames } from "../key-names.js";
 import { join } from "node:path";
@@ -11,7 +14,7 @@ import { join } from "node:path";
 const connectMs = 3000;
 
 /**
- * Also saves the names of keys that the name servers have reported.
+ * Also saves the names of keys that the name servers have reported. For a standby, it returns its view of the other signer.
  * @throws HsmError `ERR_BROKER_UNREACHABLE`
  */
 export async function publishOwnReport({
@@ -20,12 +23,13 @@ export async function publishOwnReport({
 }: {
   readonly configFile: string;
   readonly report: MachineReport;
-}): Promise<void> {
+}): Promise<PeerView | undefined> {
   const machine = await readMachine(configFile);
   const viewer = await connectViewer(machine, machine.servers, connectMs, true);
   const { connection, cluster, name, role, login, tls, dir } = viewer;
   try {
-    const { reports } = await fetchReports(viewer, 1);
+    const isStandby = report.zones.some((zone) => zone.role === "standby");
+    const relayed = await fetchReports(viewer, isStandby ? machine.servers.length : 1);
     const reader = new StreamReader(connection);
     const answers = (role === "client" ? cluster.parties : []).map(async ({ name: node }) => {
       const ms = await latencyOf(viewer, reader, node);
@@ -41,7 +45,8 @@ export async function publishOwnReport({
       await signReport(full, { ...login, tls: files }),
     );
     await connection.flush();
-    await KeyNames.of([report, ...reports]).update(dir);
+    await KeyNames.of([report, ...relayed.reports]).update(dir);
+    return viewPeer(report, new View(cluster, relayed));
   } finally {
     await connection.close();
   }

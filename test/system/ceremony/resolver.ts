@@ -12,8 +12,8 @@ import type { Clock } from "./clock.js";
 export interface Resolver {
   readonly port: number;
   readonly log: () => string;
-  /** Replaces the parent's DS records. Each line is the RDATA of one. */
-  readonly delegate: (ds: string) => Promise<void>;
+  /** Replaces a child's DS records. Each line is the RDATA of one. */
+  readonly delegate: (ds: string, child?: string) => Promise<void>;
   /** Returns the RDATA of the zone's CDS record. @throws unless the resolver authenticates all answers */
   readonly validate: () => Promise<string>;
 }
@@ -39,11 +39,13 @@ export async function startResolver(
   clock: Clock,
   zonePort: number | readonly number[],
   parent?: { readonly port: number; readonly ttl: number },
+  children: readonly string[] = ["example"],
 ): Promise<Resolver> {
   const [port, parentPort] = [await reservePort(), parent?.port ?? (await reservePort())];
   const dir = cluster.path(`resolver-${port}`);
   const [knotConf, unboundConf] = [join(dir, "knot.conf"), join(dir, "unbound.conf")];
-  const parentZone = `$TTL ${parent?.ttl ?? "1d"}\n@ SOA ns hostmaster 1 1h 15m 1w 1h\n@ NS ns\nns A 127.0.0.1\nexample NS ns\n`;
+  const parentZone = `$TTL ${parent?.ttl ?? "1d"}\n@ SOA ns hostmaster 1 1h 15m 1w 1h\n@ NS ns\nns A 127.0.0.1\n${children.map((one) => `${one} NS ns\n`).join("")}`;
+  const dsRecords = new Map<string, string>();
   await mkdir(dir);
   await writeFile(join(dir, "com.zone"), parentZone);
   await writeFile(knotConf, parentSettings(dir, parentPort));
@@ -57,7 +59,11 @@ export async function startResolver(
   );
   await writeFile(
     unboundConf,
-    resolverSettings(dir, port, { ".": parentPort, "com.": parentPort, "example.com.": zonePort }),
+    resolverSettings(dir, port, {
+      ".": parentPort,
+      "com.": parentPort,
+      ...Object.fromEntries(children.map((one) => [`${one}.com.`, zonePort])),
+    }),
   );
   const unbound = cluster.adopt(
     spawn("unbound", ["-d", "-c", unboundConf], { env: { ...cluster.env, ...clock.env } }),
@@ -69,9 +75,9 @@ export async function startResolver(
   return {
     port,
     log: () => log,
-    async delegate(ds) {
-      const records = ds.split("\n").map((one) => `example DS ${one}\n`);
-      await writeFile(join(dir, "com.zone"), [parentZone, ...records]);
+    async delegate(ds, child = "example") {
+      dsRecords.set(child, ds.replaceAll(/^.+$/gm, `${child} DS $&`) + "\n");
+      await writeFile(join(dir, "com.zone"), [parentZone, ...dsRecords.values()]);
       await succeed("knotc", ["-c", knotConf, "-b", "zone-reload", "com"]);
     },
     async validate() {

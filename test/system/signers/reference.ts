@@ -1,4 +1,4 @@
-/** @module The servers of docs/guides/setup.md, with a signed parent, and a caching Unbound behind the secondaries. */
+/** @module The servers of a handwritten setup with two signers, with a signed parent, and a caching Unbound behind the secondaries. */
 import { execFileSync } from "node:child_process";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -108,15 +108,15 @@ export class Reference {
     }
     const { source, signer1, signer2, secondary1, secondary2, old } = servers;
     const keys = cluster.path(`${parent.port}.tar`);
-    await signer1.guide("setup").follow("Create the TSIG keys");
+    await signer1.guide("handwritten").follow("Create the TSIG keys");
     await signer1.shell(`tar -C /etc/knot -cf ${keys} .`);
     for (const server of [source, signer2, secondary1, secondary2, old])
       await server.shell(`tar -C /etc/knot -xf ${keys}`);
-    await source.guide("setup").follow("Configure the source");
+    await source.guide("handwritten").follow("Configure the source");
     await source.guide("knot").follow("Create a zone");
     for (const signer of [signer1, signer2])
-      await signer.guide("setup").follow("Configure a signer");
-    await signer2.guide("setup").follow("Configure the second signer");
+      await signer.guide("handwritten").follow("Configure a signer");
+    await signer2.guide("handwritten").follow("Configure the second signer");
     await signer2.shell(String.raw`sed -i -e '/^    key:/a\    via: 127.0.0.2' \
       -e '/^  listen:/a\  listen: 127.0.0.1@${signer2.port}' /etc/knot/knot.conf`);
     const ports = [secondary1.port, secondary2.port];
@@ -157,7 +157,7 @@ export class Reference {
   async configureSecondaries(changes: Changes = {}): Promise<void> {
     for (const server of this.secondaries) {
       const own = { "198.51.100.1": `127.0.0.1@${server.port}`, ...changes };
-      await server.guide("setup", own).follow("Configure the secondaries");
+      await server.guide("handwritten", own).follow("Configure the secondaries");
       if (server.knotd !== undefined) await server.shell("knotc reload");
     }
   }

@@ -3,7 +3,8 @@ import { hostname } from "node:os";
 import { absolute } from "../../../dns/names.js";
 import { pairCauses } from "../../../knot/problems.js";
 import { patienceMs, readReport, watchUnit, type ZoneReport } from "../../../knot/report.js";
-import { directoryIn, keyZones, secondariesGroup } from "../../../knot/setup.js";
+import { secondariesGroup } from "../../../knot/marks.js";
+import { directoryIn, isMaintained } from "../../../knot/setup.js";
 import { hostForm } from "../../../streams/channels/machine-report.js";
 import { dayMs } from "../../../util/durations.js";
 import { groupKeys } from "../../../util/key-groups.js";
@@ -18,7 +19,7 @@ export async function checkPair(
   run: DoctorRun,
   { settings, isRunning }: Knot,
 ): Promise<Map<string, ZoneReport> | undefined> {
-  if (!keyZones.some((zone) => settings.section("zone").has(zone))) return undefined;
+  if (!isMaintained(settings)) return undefined;
   if (!isRunning) return new Map();
   run.recordCheck("this signer's role");
   const directory = directoryIn(settings.storage);
