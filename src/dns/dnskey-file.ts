@@ -1,7 +1,7 @@
 /** @module Reads the DNSKEY records that a person has saved or pasted from dig, keymgr, dnssec-keygen or a mail. */
 import { keyTagOfData } from "./dnskey.js";
 import { keyRdataOf, zoneKeyOf, zoneRecords, type ZoneKey } from "./master-file.js";
-import { algorithmName, typeNumber, withALabels } from "./names.js";
+import { algorithmName, typeNumber } from "./names.js";
 import { HsmError } from "../errors.js";
 
 export interface GivenKey extends ZoneKey {
@@ -23,7 +23,6 @@ export async function dnskeysIn(
   const lines = spaced
     .split("\n")
     .map((line) => line.slice(`${line} `.startsWith(margin) ? margin.length : 0))
-    .map(withAsciiName)
     // dig +short prints only the record's data.
     .map((line) => (/^\d+ +3 /.test(line) ? `${zone} DNSKEY ${line}` : line));
   const keys = new Map<string, GivenKey>();
@@ -44,17 +43,6 @@ export async function dnskeysIn(
   throw refusal(
     "expected a DNSKEY record with an RSA, ECDSA or Ed25519 key, found 0. A DS record does not contain the key",
   );
-}
-
-/** In a UTF-8 locale, kdig prints U-labels. They mean the same as in a flag, although a master file would take them for bytes. */
-function withAsciiName(line: string, index: number): string {
-  return line.replace(/(?<=^(?:\$ORIGIN +)?)[^ ;$][^ ;]*/i, (name) => {
-    const ascii = withALabels(name);
-    if (/^\p{ASCII}+$/u.test(ascii)) return ascii;
-    throw refusal(
-      `line ${index + 1} has an invalid internationalised name: write it with xn--, as dig +noidnout does`,
-    );
-  });
 }
 
 function refusal(reason: string): HsmError {

@@ -2,6 +2,7 @@
  * @module Parses DNS master files (RFC 1035 §5, RFC 4034 §3.2), in the syntax that BIND or Knot accepts:
  * multi-line entries, quoted strings, comments, $ORIGIN, $TTL, relative names and generic RDATA (RFC 3597).
  */
+import { domainToASCII } from "node:url";
 import { namedCurves } from "./ecdsa-curves.js";
 import { HsmError } from "../errors.js";
 import { keyTagOfData } from "./dnskey.js";
@@ -17,7 +18,7 @@ export interface ZoneRecord {
   /** In its usual spelling. */
   readonly type: string;
   readonly data: readonly string[];
-  /** The origin for relative names in `data`. */
+  /** The origin for relative names in `data`, in the case that the file has. */
   readonly origin: string;
 }
 
@@ -271,7 +272,7 @@ function recordOf(
   if (first === undefined) return undefined;
   if (hasOwner && first.startsWith("$")) {
     const directive = first.toUpperCase();
-    if (directive === "$ORIGIN") state.origin = nameOf(tokens[1] ?? "@", state.origin, line);
+    if (directive === "$ORIGIN") state.origin = exactNameOf(tokens[1] ?? "@", state.origin, line);
     // Skipping $INCLUDE or $GENERATE would silently omit records.
     else if (directive !== "$TTL" && directive !== "$DATE")
       throw malformed(
@@ -293,11 +294,27 @@ function recordOf(
   return { line, owner, ttl, type: typeName(type), data: tokens.slice(at + 1), origin };
 }
 
-/** Without a limit, each relative $ORIGIN would make all later names longer. */
 function nameOf(text: string, origin: string, line: number): string {
-  const name = absolute(text, origin);
-  if (name.length <= maxNameCharacters) return name;
-  throw malformed(line, "a name is longer than 255 bytes");
+  return absolute(exactNameOf(text, origin, line), ".");
+}
+
+/**
+ * An absolute name that keeps its case. In a UTF-8 locale, dig and kdig print U-labels, even into a file. RFC 1035 would take
+ * those for bytes, but every signer escapes such bytes. @throws HsmError `ERR_INVALID_ARGUMENT`
+ */
+export function exactNameOf(text: string, origin: string, line: number): string {
+  if (text === "@") return origin;
+  const isAbsolute = text.replaceAll(/\\[^]/g, "x").endsWith(".");
+  const name = isAbsolute ? text : `${text}.${origin === "." ? "" : origin}`;
+  // Without a limit, each relative $ORIGIN would make all later names longer.
+  if (name.length > maxNameCharacters) throw malformed(line, "a name is longer than 255 bytes");
+  return name.replaceAll(/(?<![^.])[^.]*\P{ASCII}[^.]*/gu, (label) => {
+    // domainToASCII would drop what follows a delimiter of URLs.
+    const ascii = /[\\/?#%]/.test(label) ? "" : domainToASCII(label);
+    if (ascii.startsWith("xn--")) return ascii;
+    const advice = "write it with xn--, as dig +noidnout and kdig +noidn do";
+    throw malformed(line, `an internationalised name is invalid: ${advice}`);
+  });
 }
 
 function numberOf(text: string, max: number, line: number): number {

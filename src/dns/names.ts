@@ -90,19 +90,24 @@ export function labelsIn(name: string): string[] {
 
 /** A domain name in lower-case wire format. */
 export function wireOf(name: string): Buffer {
-  const labels = labelsIn(absolute(name, "."));
-  const bytes = labels.map((label) =>
-    Buffer.from(
-      label.replace(/\\(\d{3})|\\(.)/g, (_, code?: string, plain = "") =>
-        code === undefined ? plain : String.fromCharCode(Number(code)),
-      ),
-      "latin1",
-    ),
+  return exactWireOf(absolute(name, "."));
+}
+
+/** An absolute name in wire format, in the case that it has. */
+export function exactWireOf(name: string): Buffer {
+  const labels = [...(name.match(/(?:[^.\\]|\\[^])+/g) ?? []), ""].map(unescaped);
+  return Buffer.concat(labels.flatMap((label) => [Uint8Array.of(label.length), label]));
+}
+
+/** Resolves the escapes of RFC 1035 §5.1. */
+export function unescaped(text: string): Buffer {
+  const bytes = Buffer.from(text).toString("latin1");
+  const plain = bytes.replaceAll(
+    /\\(?:(\d{3})|([^]))/g,
+    (_, code?: string, character: string = "") =>
+      code === undefined ? character : String.fromCharCode(Number(code)),
   );
-  return Buffer.concat([
-    ...bytes.flatMap((label) => [Uint8Array.of(label.length), label]),
-    Buffer.alloc(1),
-  ]);
+  return Buffer.from(plain, "latin1");
 }
 
 const types: ReadonlyMap<number, string> = new Map(

@@ -1,11 +1,11 @@
 /** @module Converts a record of a master file to its canonical RDATA (RFC 4034 §6.2), which is what an RRSIG signs. */
 import { isIPv4, isIPv6 } from "node:net";
-import { keyRdataOf, rawData, type ZoneRecord } from "./master-file.js";
-import { absolute, typeNumber, wireOf } from "./names.js";
+import { exactNameOf, keyRdataOf, rawData, type ZoneRecord } from "./master-file.js";
+import { exactWireOf, nameInWire, typeNumber, unescaped, wireOf } from "./names.js";
 import { keyRrsetTypes } from "./verify-rrsig.js";
 
 /** Takes its tokens from the front of the list. @throws RangeError */
-type Field = (tokens: string[], origin: string) => Uint8Array;
+type Field = (tokens: string[], record: ZoneRecord) => Uint8Array;
 
 function next(tokens: string[]): string {
   return tokens.shift() ?? invalid();
@@ -19,17 +19,6 @@ function unsigned(value: number, length: number): Buffer {
   const bytes = Buffer.alloc(length);
   bytes.writeUIntBE(Number.isInteger(value) ? value : invalid(), 0, length);
   return bytes;
-}
-
-/** Resolves the escapes of RFC 1035 §5.1. */
-function unescaped(text: string): Buffer {
-  const bytes = Buffer.from(text).toString("latin1");
-  const plain = bytes.replaceAll(
-    /\\(?:(\d{3})|([^]))/g,
-    (_, code?: string, character: string = "") =>
-      code === undefined ? character : String.fromCharCode(Number(code)),
-  );
-  return Buffer.from(plain, "latin1");
 }
 
 function counted(bytes: Uint8Array, length: number = 1): Buffer {
@@ -75,15 +64,10 @@ const duration: Field = (tokens) => {
     4,
   );
 };
-const name: Field = (tokens, origin) => wireOf(absolute(next(tokens), origin));
+const name: Field = (tokens, { origin, line }) => wireOf(exactNameOf(next(tokens), origin, line));
 /** The types after RFC 4034's list, and NSEC (RFC 6840 §5.1), keep the case of their names. */
-const exactName: Field = (tokens, origin) => {
-  const text = next(tokens);
-  const wire = wireOf(absolute(text, origin));
-  const labels = text === "@" ? [] : (text.match(/(?:[^.\\]|\\[^])+/g) ?? []);
-  Buffer.concat(labels.map((label) => counted(unescaped(label)))).copy(wire);
-  return wire;
-};
+const exactName: Field = (tokens, { origin, line }) =>
+  exactWireOf(exactNameOf(next(tokens), origin, line));
 const string: Field = (tokens) => counted(unescaped(next(tokens)));
 const strings: Field = (tokens) =>
   Buffer.concat(tokens.splice(0).map((one) => counted(unescaped(one))));
@@ -177,16 +161,32 @@ const fieldsOf = new Map(
   syntaxes.flatMap(([types, ...fields]) => types.split(" ").map((type) => [type, fields] as const)),
 );
 
+/** RFC 4034 §6.2 also lists these obsolete types, but a signer that does not know them keeps the case of their names. */
+const obsoleteTypes = /^(MD|MF|MB|MG|MR|SIG|PX|NXT|A6)$/;
+
+/** Lowers the case of the names in generic RDATA. In `syntaxes`, only `u16` and `string` precede a `name`. */
+function canonical(raw: Buffer, type: string): Buffer {
+  if (obsoleteTypes.test(type) && /[A-Z]/.test(raw.toString("latin1"))) invalid();
+  let at = 0;
+  for (const field of fieldsOf.get(type) ?? []) {
+    if (field === name) at += wireOf(nameInWire(raw, at)?.name ?? invalid()).copy(raw, at);
+    else at += field === string ? 1 + (raw[at] ?? 0) : 2;
+  }
+  return raw;
+}
+
 /**
  * Undefined for another type, unless it has the generic form of RFC 3597, and for invalid data. The parser is lenient,
  * because a wrong result only makes the RRset's signature fail. @throws HsmError `ERR_INVALID_ARGUMENT`
  */
 export function rdataOf(record: ZoneRecord): Buffer | undefined {
   if (keyRrsetTypes.has(record.type)) return keyRdataOf(record);
-  const [raw, fields, tokens] = [rawData(record), fieldsOf.get(record.type), [...record.data]];
-  if (raw !== undefined || fields === undefined) return raw;
+  const [raw, tokens] = [rawData(record), [...record.data]];
   try {
-    const rdata = Buffer.concat(fields.map((field) => field(tokens, record.origin)));
+    if (raw !== undefined) return canonical(raw, record.type);
+    const fields = fieldsOf.get(record.type);
+    if (fields === undefined) return undefined;
+    const rdata = Buffer.concat(fields.map((field) => field(tokens, record)));
     return tokens.length === 0 && rdata.length <= 0xffff ? rdata : undefined;
   } catch (error) {
     if (error instanceof RangeError) return undefined;

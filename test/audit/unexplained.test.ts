@@ -152,6 +152,59 @@ describe("the list of unexplained signatures", () => {
     expect(await report([zone], { sinceMs })).to.include({ missingEntries: 0, requested: 1 });
   });
 
+  describe("with the files of several zones", () => {
+    // Of a parent and its child, with journal-content: changes. Knot has merged the oldest changes of both.
+    const [transfers, journals] = [saved("family.axfr"), saved("family.journal")];
+    const counts = { valid: 64, invalid: 0, "no-key": 0, unsupported: 0 };
+
+    it("verifies them one after the other, or in one file", async () => {
+      expect((await report([transfers, journals])).rrsigs).to.deep.equal(counts);
+      expect((await report([transfers + journals])).rrsigs).to.deep.equal(counts);
+    });
+
+    it("verifies whole journals and zone files in one file", async () => {
+      const texts = ["knot.journal", "merged.journal", "bind.zone", "knot.journal"].map(saved);
+      const { rrsigs } = await report([texts.join("")]);
+      expect(rrsigs).to.deep.equal((await report(texts)).rrsigs);
+      expect(rrsigs.invalid).to.equal(0);
+    });
+
+    it("still reports a wrong RRSIG in a merged change", async () => {
+      const forged = journals.replace(/(\tRRSIG\tA 13 \d+ )60/, "$161");
+      expect((await report([transfers, forged])).rrsigs).to.include({ valid: 63, invalid: 1 });
+    });
+
+    it("refuses changes without a whole version that has one of their serials", async () => {
+      const later = transfers.replaceAll("host.invalid. 9 ", "host.invalid. 10 ");
+      for (const texts of [[journals], [later, journals], [saved("bind.zone"), journals]]) {
+        const { message } = await failure(report(texts), "ERR_INVALID_ARGUMENT");
+        expect(message).to.include("sub.test. from line 33 lack a whole version");
+      }
+    });
+  });
+
+  it("reads the U-labels that kdig prints, and refuses an invalid one", async () => {
+    const zone = whole(1, [address("xn--bcher-kva"), address("_a.xn--ls8h")]);
+    const printed = zone.replaceAll("xn--bcher-kva", "bücher").replaceAll("xn--ls8h", "💩");
+    expect(await report([printed])).to.include({ published: 4, unexplained: 0 });
+    const refused = report([printed.replace("bücher", "bü/cher")]);
+    expect((await failure(refused, "ERR_INVALID_ARGUMENT")).message).to.include("+noidn");
+  });
+
+  it("verifies a sorted transfer", async () => {
+    const lines = whole(
+      1,
+      ["a", "z"].map((name) => address(name)),
+    ).split("\n");
+    const { rrsigs } = await report([
+      [...lines, lines[0]].toSorted((a = "", b = "") => a.localeCompare(b)).join("\n"),
+    ]);
+    expect(rrsigs).to.include({ valid: 4, invalid: 0 });
+  });
+
+  it("refuses records that are no whole zone", () =>
+    failure(report([run([signer.keySet])]), "ERR_INVALID_ARGUMENT"));
+
   it("refuses an unsigned zone", () =>
     failure(report(["example. A 192.0.2.1\n"]), "ERR_INVALID_ARGUMENT"));
 });

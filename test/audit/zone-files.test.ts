@@ -112,8 +112,8 @@ describe("the audit of a signed zone file", function () {
 
   it("lets no signature hide behind a carriage return or a Unicode space", async () => {
     expect(await refusal(`${clean}b.z. A 192.0.2.1\r${rrsig(forged)}`)).to.contain("line 3 ");
-    const { findings } = await audit(clean + rrsig(forged).replace("a.z.", "a\u00A0TXT"));
-    expect(findings).to.have.length(1);
+    const spaced = rrsig(forged).replace("a.z.", "a\u00A0TXT");
+    expect(await refusal(clean + spaced)).to.match(/line 3 .*\+noidn/);
   });
 
   it("refuses a zone transfer that broke off", async () => {

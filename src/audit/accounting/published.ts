@@ -2,7 +2,7 @@
  * @module Follows the saved versions of zones, verifies their RRSIGs, and remembers each RRset that had a valid one. A zone
  * may have millions, so RDATA is kept in one-byte strings, which take a third of the memory of buffers.
  */
-import { hash, type KeyObject } from "node:crypto";
+import type { KeyObject } from "node:crypto";
 import { keyTagOfData } from "../../dns/dnskey.js";
 import {
   isSupportedAlgorithm,
@@ -14,7 +14,7 @@ import { nameEnd, nameInWire, typeNumber, typeOf, wireOf } from "../../dns/names
 import { rdataOf } from "../../dns/rdata.js";
 import { isSignatureOf, publicKeyIn, signedData } from "../../dns/verify-rrsig.js";
 import { HsmError, reasonOf } from "../../errors.js";
-import { zoneSteps } from "./zone-versions.js";
+import { isSameSoa, zoneSteps } from "./zone-versions.js";
 
 /** An RRset with a valid RRSIG. Times are inceptions, because a saved zone has no other clock. */
 export interface PublishedRrset {
@@ -50,11 +50,28 @@ export interface UnverifiedRrsig {
   readonly reason: "invalid" | "no-key" | "unsupported";
 }
 
-interface Slot {
-  /** It belongs to the present version only if this is the number of the last whole one. */
-  whole: number;
-  data: string;
-  published: PublishedRrset | undefined;
+/** A zone's records, as its last whole version and the changes since then have left them. */
+interface Contents {
+  /** The packed RDATA, by `PublishedRrset.name`. */
+  readonly data: Map<string, string>;
+  /** The RRsets among them that have been verified. */
+  readonly present: Set<PublishedRrset>;
+  zone?: string;
+}
+
+interface Edit {
+  readonly name: string;
+  /** Undefined if its syntax is unsupported. */
+  readonly rdata: string | undefined;
+  readonly isRemoved: boolean;
+}
+
+/** The step from one version to the next. Their SOA records name them. */
+interface Change {
+  readonly edits: Edit[];
+  signatures: Signature[];
+  from?: ZoneRecord;
+  to?: ZoneRecord;
 }
 
 interface Signature {
@@ -81,127 +98,142 @@ export class PublishedZones {
     unsupported: 0,
   };
   readonly #onValid: (signed: Buffer, zone: PublishedZone) => void;
-  readonly #slots = new Map<string, Slot>();
+  /** The newest RRset of each name. */
+  readonly #published = new Map<string, PublishedRrset>();
   /** By signer, algorithm and key tag, and then by RDATA. */
   readonly #keys = new Map<string, Map<string, KeyObject | undefined>>();
-  #whole = 0;
+  /** By zone, because a parent and its child have RRsets with the same name. */
+  readonly #contents = new Map<string, Contents>();
+  #current: Contents = { data: new Map(), present: new Set() };
   #file = "";
   /** Of the version that is being read. An RRset or a key may follow its RRSIG. */
   #deferred: Signature[] = [];
   #replaced: PublishedRrset[] = [];
   readonly #times = new Map<PublishedZone, number>();
-  /** The RRsets that have been verified since the last whole version began. */
-  #present = new Set<PublishedRrset>();
 
   constructor(onValid: (signed: Buffer, zone: PublishedZone) => void) {
     this.#onValid = onValid;
   }
 
-  /**
-   * Changes apply to the last whole version, in this file or an earlier one. That version may lie anywhere among them, as in
-   * Knot's journal. So the first pass undoes the changes, and the second applies them. @throws HsmError `ERR_INVALID_ARGUMENT`
-   */
+  /** Changes apply to their zone's last version, in this file or an earlier one. @throws HsmError `ERR_INVALID_ARGUMENT` */
   async read(file: string, onRecord: () => void): Promise<void> {
     this.#file = file;
-    const undone = new Set<string>();
-    let [rrsigs, hasChanges] = [0, false];
+    const changes: Change[] = [];
+    let hasRrsig = false;
     for await (const step of zoneSteps(file)) {
-      if (typeof step === "string") {
-        if (step === "whole" && hasChanges)
-          throw this.#unreadable(
-            "a whole zone follows changes: save each journal or transfer in its own file",
-          );
-        this.#endVersion();
-        if (step === "whole") this.end();
-        else hasChanges = true;
-        continue;
+      if (step === "change") changes.push({ edits: [], signatures: [] });
+      else if (step === "whole") {
+        this.#follow(changes.splice(0));
+        this.#current = { data: new Map(), present: new Set() };
+      } else {
+        onRecord();
+        hasRrsig ||= step.record.type === "RRSIG";
+        try {
+          this.#take(step.record, step.isRemoved, changes.at(-1));
+        } catch (cause) {
+          throw this.#unreadable(reasonOf(cause), cause);
+        }
       }
-      onRecord();
-      const { record, isRemoved } = step;
-      if (record.type === "RRSIG") rrsigs++;
-      if (!hasChanges) this.#take(record, false);
-      else if (record.type !== "RRSIG") this.#take(record, !isRemoved, undone);
     }
-    this.#endVersion();
-    if (rrsigs === 0)
-      throw this.#unreadable("it has no RRSIG: specify a signed zone, or its journal");
-    undone.clear();
-    if (hasChanges) await this.#applyChanges(onRecord);
+    if (!hasRrsig) throw this.#unreadable("it has no RRSIG: specify a signed zone, or its journal");
+    this.#follow(changes);
   }
 
-  async #applyChanges(onRecord: () => void): Promise<void> {
-    let isChange = false;
-    for await (const step of zoneSteps(this.#file)) {
-      onRecord();
-      if (typeof step === "string") {
-        isChange = step === "change";
-        this.#endVersion();
-      } else if (isChange) this.#take(step.record, step.isRemoved);
-    }
-    this.#endVersion();
-  }
-
-  /** With `once`, only the first change of each record counts. */
-  #take(record: ZoneRecord, isRemoved: boolean, once?: Set<string>): void {
-    try {
-      if (record.type !== "RRSIG") this.#change(record, isRemoved, once);
-      else if (!isRemoved) this.#sign(record);
-    } catch (cause) {
-      throw this.#unreadable(reasonOf(cause), cause);
-    }
+  /** Call this after the last file. */
+  end(): void {
+    for (const contents of this.#contents.values()) markPresent(contents);
   }
 
   #unreadable(reason: string, cause?: unknown): HsmError {
     return new HsmError("ERR_INVALID_ARGUMENT", `cannot read ${this.#file}: ${reason}`, { cause });
   }
 
-  /** Call this after the last file. */
-  end(): void {
-    for (const one of this.#present)
-      one.presentAt = Math.max(one.presentAt, one.zone.times.at(-1) ?? 0);
-    this.#present = new Set();
-    this.#whole++;
-  }
-
-  #change(record: ZoneRecord, isRemoved: boolean, once?: Set<string>): void {
-    const name = nameOf(record.owner, record.type);
-    const rdata = rdataOf(record);
-    if (once !== undefined) {
-      const id = hash("sha256", name + rdata?.toString("latin1"), "base64");
-      if (once.has(id)) return;
-      once.add(id);
-    }
-    if (record.type === "DNSKEY" && rdata !== undefined) this.#addKey(record.owner, rdata);
-    const slot = this.#slots.get(name) ?? { whole: 0, data: "", published: undefined };
-    this.#slots.set(name, slot);
-    const before = slot.whole === this.#whole ? slot.data : "";
-    slot.whole = this.#whole;
-    if (rdata === undefined || before === unsupported || before.length > maxRrsetBytes) {
-      slot.data = unsupported;
+  /** The records of a change are only collected. */
+  #take(record: ZoneRecord, isRemoved: boolean, change: Change | undefined): void {
+    const { owner, type } = record;
+    if (type === "RRSIG") {
+      if (isRemoved) return;
+      const signature = signatureOf(record);
+      if (change !== undefined) change.signatures.push(signature);
+      else if (this.#verify(signature) !== undefined) this.#deferred.push(signature);
       return;
     }
+    const rdata = rdataOf(record);
+    if (type === "DNSKEY" && rdata !== undefined) this.#addKey(owner, rdata);
+    const edit = { name: nameOf(owner, type), rdata: rdata?.toString("latin1"), isRemoved };
+    if (change !== undefined) change.edits.push(edit);
+    else this.#edit(edit);
+    if (type !== "SOA") return;
+    if (change !== undefined) change[isRemoved ? "from" : "to"] = record;
+    else {
+      markPresent(this.#contents.get(owner));
+      this.#contents.set(owner, Object.assign(this.#current, { zone: owner }));
+    }
+  }
+
+  /** Ends the whole version that is being read, and then applies the changes that have followed it. */
+  #follow(changes: readonly Change[]): void {
+    if (this.#current.zone === undefined && this.#current.data.size > 0)
+      throw this.#unreadable("it has records without an SOA record: specify a whole zone");
+    this.#endVersion();
+    const chains: Change[][] = [];
+    for (const change of changes) {
+      const chain = chains.at(-1);
+      if (chain !== undefined && isSameSoa(chain.at(-1)?.to, change.from)) chain.push(change);
+      else chains.push([change]);
+    }
+    for (const [i, chain] of chains.entries()) {
+      // Knot merges its oldest changes into one, and kjournalprint prints some of them again after it.
+      const [merged] = chain.length === 1 ? chain : [];
+      const twin = merged && chains[i + 1]?.find(({ to }) => isSameSoa(to, merged.to));
+      if (twin) twin.signatures = [...merged.signatures, ...twin.signatures];
+      else this.#apply(chain);
+    }
+  }
+
+  /** The zone's last version may lie anywhere among the changes, as in Knot's journal. So they are first undone. */
+  #apply(chain: readonly Change[]): void {
+    const { owner = ".", line = 0 } = chain[0]?.from ?? {};
+    const contents = this.#contents.get(owner);
+    const soa = nameOf(owner, "SOA");
+    const [known] = rdatasIn(contents?.data.get(soa) ?? "").map((one) => one.toString("latin1"));
+    const edits = chain.flatMap((change) => change.edits);
+    if (contents === undefined || !edits.some(({ name, rdata }) => name === soa && rdata === known))
+      throw this.#unreadable(
+        `the changes of ${owner} from line ${line} lack a whole version: before them, specify a transfer or a signed zone file that has one of their serials`,
+      );
+    this.#current = contents;
+    for (const edit of edits.toReversed()) this.#edit({ ...edit, isRemoved: !edit.isRemoved });
+    this.#endVersion();
+    for (const change of chain) {
+      for (const edit of change.edits) this.#edit(edit);
+      this.#deferred = change.signatures;
+      this.#endVersion();
+    }
+  }
+
+  #edit({ name, rdata: text, isRemoved }: Edit): void {
+    const { data, present } = this.#current;
+    const before = data.get(name) ?? "";
+    if (text === undefined || before === unsupported || before.length > maxRrsetBytes) {
+      data.set(name, unsupported);
+      return;
+    }
+    const rdata = Buffer.from(text, "latin1");
     const others = rdatasIn(before).filter((one) => !one.equals(rdata));
-    slot.data = packed(isRemoved ? others : [...others, rdata]);
-    if (slot.data === before) return;
-    for (const one of versionsOf(slot))
-      if (one.data === before && this.#present.delete(one)) this.#replaced.push(one);
+    const after = packed(isRemoved ? others : [...others, rdata]);
+    if (after === before) return;
+    data.set(name, after);
+    for (const one of versionsOf(this.#published.get(name)))
+      if (one.data === before && present.delete(one)) this.#replaced.push(one);
   }
 
   #addKey(owner: string, rdata: Buffer): void {
     if (rdata.length < 8 || !isSupportedAlgorithm(rdata.readUInt8(3))) return;
     const selector = `${owner} ${rdata.readUInt8(3)} ${keyTagOfData(rdata)}`;
-    const keys = this.#keys.get(selector) ?? new Map<string, KeyObject | undefined>();
+    const keys = this.#keys.getOrInsert(selector, new Map());
     const id = rdata.toString("latin1");
     if (!keys.has(id) && keys.size < maxCompared) keys.set(id, publicKeyIn(rdata));
-    this.#keys.set(selector, keys);
-  }
-
-  #sign(record: ZoneRecord): void {
-    const { line, owner, covered, signature } = rrsigOf(record);
-    const head = rrsigHeadOf(record, typeNumber(covered) ?? 0);
-    const rdata = Buffer.concat([head, Buffer.from(signature, "base64url")]).toString("latin1");
-    const one = { line, name: nameOf(owner, covered), rdata };
-    if (this.#verify(one) !== undefined) this.#deferred.push(one);
   }
 
   /** Returns why the RRSIG is not valid for the present records. */
@@ -209,29 +241,28 @@ export class PublishedZones {
     const rdata = Buffer.from(text, "latin1");
     const head = rdata.subarray(0, nameEnd(rdata, 18));
     const [algorithm, signer] = [head.readUInt8(2), nameInWire(head, 18)?.name ?? ""];
-    const slot = this.#slots.get(name);
-    if (!isSupportedAlgorithm(algorithm) || slot?.data === unsupported) return "unsupported";
+    const data = this.#current.data.get(name) ?? "";
+    if (!isSupportedAlgorithm(algorithm) || data === unsupported) return "unsupported";
     const keys = this.#keys.get(`${signer} ${algorithm} ${head.readUInt16BE(16)}`);
     if (keys === undefined) return "no-key";
-    if (slot?.whole !== this.#whole || slot.data === "") return "invalid";
-    const signed = signedBytesOf(head, { name, data: slot.data });
+    if (data === "") return "invalid";
+    const signed = signedBytesOf(head, { name, data });
     const signature = rdata.subarray(head.length);
     if (![...keys.values()].some((key) => key && isSignatureOf(key, signature, signed)))
       return "invalid";
-    const zone = this.zones.get(signer) ?? {
+    const zone = this.zones.getOrInsert(signer, {
       name: signer,
       rrsets: [],
       times: [],
       longestValidity: 0,
-    };
-    this.zones.set(signer, zone);
-    this.#remember(name, slot, head, zone);
+    });
+    this.#remember(name, data, head, zone);
     this.counts.valid++;
     this.#onValid(signed, zone);
     return undefined;
   }
 
-  #remember(name: string, slot: Slot, head: Buffer, zone: PublishedZone): void {
+  #remember(name: string, data: string, head: Buffer, zone: PublishedZone): void {
     const [labels, ttl, inception] = [
       head.readUInt8(3),
       head.readUInt32BE(4),
@@ -239,8 +270,8 @@ export class PublishedZones {
     ];
     zone.longestValidity = Math.max(zone.longestValidity, head.readUInt32BE(8) - inception);
     this.#times.set(zone, Math.max(this.#times.get(zone) ?? 0, inception));
-    const { data, published: older } = slot;
-    let rrset = versionsOf(slot).find(
+    const older = this.#published.get(name);
+    let rrset = versionsOf(older).find(
       (one) => one.data === data && one.ttl === ttl && one.zone === zone,
     );
     if (rrset === undefined) {
@@ -255,10 +286,12 @@ export class PublishedZones {
         removedAt: 0,
         older,
       };
-      zone.rrsets.push((slot.published = rrset));
+      zone.rrsets.push(rrset);
+      this.#published.set(name, rrset);
     }
-    slot.data = rrset.data;
-    this.#present.add(rrset);
+    // Equal RDATA then shares one string.
+    this.#current.data.set(name, rrset.data);
+    this.#current.present.add(rrset);
   }
 
   #endVersion(): void {
@@ -292,7 +325,19 @@ export function typeIn({ name }: Pick<PublishedRrset, "name">): number {
   return Buffer.from(name.slice(-2), "latin1").readUInt16BE();
 }
 
-function versionsOf({ published }: Slot): PublishedRrset[] {
+function signatureOf(record: ZoneRecord): Signature {
+  const { line, owner, covered, signature } = rrsigOf(record);
+  const head = rrsigHeadOf(record, typeNumber(covered) ?? 0);
+  const rdata = Buffer.concat([head, Buffer.from(signature, "base64url")]).toString("latin1");
+  return { line, name: nameOf(owner, covered), rdata };
+}
+
+function markPresent(contents: Contents | undefined): void {
+  for (const one of contents?.present ?? [])
+    one.presentAt = Math.max(one.presentAt, one.zone.times.at(-1) ?? 0);
+}
+
+function versionsOf(published: PublishedRrset | undefined): PublishedRrset[] {
   const versions = [];
   for (let one = published; one && versions.length < maxCompared; one = one.older)
     versions.push(one);

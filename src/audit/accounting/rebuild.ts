@@ -22,11 +22,6 @@ interface Run {
   time: number;
 }
 
-/** The unexplained inputs that one key was asked for within one second. */
-interface Bucket extends TimedRequest {
-  readonly ids: string[];
-}
-
 interface Search {
   readonly tried: Set<string>;
   /** The right guesses whose probes explained their whole second. A later second may need the rest of the zone. */
@@ -67,8 +62,7 @@ export class Rebuilder {
     zone: PublishedZone,
     headLength: number,
   ): void {
-    const runs = this.#runs.get(key) ?? new Map<string, Run>();
-    this.#runs.set(key, runs);
+    const runs = this.#runs.getOrInsert(key, new Map());
     const name = signed.toString("latin1", 8, headLength);
     const run = runs.get(name);
     if (run !== undefined) run.time = Math.min(run.time, time);
@@ -87,16 +81,16 @@ export class Rebuilder {
         sorted.filter((one) => typeIn(one) === soaType),
       );
     }
-    for (const [key, buckets] of this.#buckets()) {
+    for (const [key, inputs] of Map.groupBy(this.#left, ([, request]) => request.key)) {
       const runs = [...(this.#runs.get(key)?.values() ?? [])].toSorted((a, b) => a.time - b.time);
       const search: Search = { tried: new Set(), hits: [] };
-      for (const bucket of buckets) {
-        const isOpen = (): boolean => bucket.ids.some((id) => this.#left.has(id));
+      for (const [time, ofSecond] of Map.groupBy(inputs, ([, request]) => request.time)) {
+        const isOpen = (): boolean => ofSecond.some(([id]) => this.#left.has(id));
         if (!isOpen()) continue;
         if (this.#budget < 0) return false;
         this.#explain(
-          bucket,
-          near(runs, ({ time }) => time, bucket.time, 4),
+          time,
+          near(runs, (run) => run.time, time, 4),
           search,
           isOpen,
         );
@@ -107,24 +101,8 @@ export class Rebuilder {
     return true;
   }
 
-  #buckets(): Map<string, Bucket[]> {
-    const all = new Map<string, Bucket>();
-    for (const [id, { key, time }] of this.#left) {
-      const bucket = all.get(`${key} ${time}`) ?? { key, time, ids: [] };
-      all.set(`${key} ${time}`, bucket);
-      bucket.ids.push(id);
-    }
-    const byKey = new Map<string, Bucket[]>();
-    for (const one of all.values()) {
-      const buckets = byKey.get(one.key) ?? [];
-      byKey.set(one.key, buckets);
-      buckets.push(one);
-    }
-    return byKey;
-  }
-
   #explain(
-    { time }: Bucket,
+    time: number,
     runs: readonly Run[],
     { tried, hits }: Search,
     isOpen: () => boolean,

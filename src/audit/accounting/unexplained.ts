@@ -129,15 +129,10 @@ async function readRequests(
     if (timeMs < sinceMs || timeMs > untilMs) continue;
     for (const body of requests) {
       if (body.key !== (key ?? body.key) || body.session !== (session ?? body.session)) continue;
-      const name = `${body.client} ${body.session} ${body.key}`;
-      const origin = origins.get(name) ?? {
-        client: body.client,
-        session: body.session,
-        key: body.key,
-      };
-      origins.set(name, origin);
+      const own = { client: body.client, session: body.session, key: body.key };
+      const origin = origins.getOrInsert(Object.values(own).join(" "), own);
       const request = { origin, key: origin.key, rid: body.rid, time: Math.floor(timeMs / 1000) };
-      for (const id of idsOf(body)) if (!left.has(id)) left.set(id, request);
+      for (const id of idsOf(body)) left.getOrInsert(id, request);
     }
     if (left.size > maxInputs) {
       const text = `the period has more than ${maxInputs} signatures: split it with --since and --until`;
@@ -155,29 +150,24 @@ async function groupsOf(
   source: HistorySource,
   cluster: Cluster,
 ): Promise<UnexplainedGroup[]> {
-  const groups = new Map<Origin, { inputs: number; listed: Set<Request>; last: Request }>();
-  for (const request of left) {
-    const group = groups.get(request.origin) ?? { inputs: 0, listed: new Set(), last: request };
-    groups.set(request.origin, Object.assign(group, { inputs: group.inputs + 1, last: request }));
-    if (group.listed.size < maxListed) group.listed.add(request);
-  }
   const [labels, applications] = [await labelsIn(source, cluster), await applicationsIn(source)];
   const timeOf = ({ time }: Request): string =>
     new Date(1000 * time).toISOString().replace(".000", "");
-  return [...groups].map(([origin, { inputs, listed, last }]): UnexplainedGroup => {
-    const requests = [...listed].map((one) => ({ time: timeOf(one), rid: one.rid }));
-    const application = applications.get(`${origin.client} ${origin.session}`);
-    const [label, first] = [labels.get(origin.key) ?? "", requests[0]?.time ?? ""];
-    return {
-      ...origin,
-      ...(application && { application }),
-      label,
-      inputs,
-      first,
-      last: timeOf(last),
-      requests,
-    };
-  });
+  return [...Map.groupBy(left, ({ origin }) => origin)].map(
+    ([origin, inputs]): UnexplainedGroup => {
+      const requests = [...new Set(inputs)].map((one) => ({ time: timeOf(one), rid: one.rid }));
+      const application = applications.get(`${origin.client} ${origin.session}`);
+      return {
+        ...origin,
+        ...(application && { application }),
+        label: labels.get(origin.key) ?? "",
+        inputs: inputs.length,
+        first: requests[0]?.time ?? "",
+        last: requests.at(-1)?.time ?? "",
+        requests: requests.slice(0, maxListed),
+      };
+    },
+  );
 }
 
 async function labelsIn(source: HistorySource, cluster: Cluster): Promise<Map<string, string>> {

@@ -35,15 +35,14 @@ Verifies the RRSIGs in the files, and compares them with the requests for all
 keys. A request is explained if its RRSIG is in a file, or if it signed data
 that the zone had at that time. The rest are listed by client and session.
 
-Specify the journals of all signers, and start the period where the journals
-start. Before a file that has only changes, specify a whole version of its zone.
+Specify the journals of all signers, and start the period where they start. One
+file may have many zones. A whole version of each zone must precede its changes.
 
 The command does not find a false record that was published in the zone, and
 does not verify the audit log.
 See docs/repair/incidents.md, “Account for the signatures”.
 
 Examples:
-  kjournalprint example.com >signer1.journal
   thsm audit unexplained --since 2026-03-01 signer1.journal signer2.journal
   thsm audit unexplained --key KEYID archive/*.zone
 
@@ -75,7 +74,6 @@ Exit codes:
 async function requireReadable(file: string): Promise<void> {
   try {
     await access(file, constants.R_OK);
-    // A journal is read twice.
     if (!(await stat(file)).isFile()) throw new Error("it is not a regular file");
   } catch (cause) {
     throw new HsmError("ERR_INVALID_ARGUMENT", `cannot read ${file}: ${reasonOf(cause)}`, {
