@@ -18,6 +18,7 @@ import { stampOf } from "../util/file-stamp.js";
 import { groupKeys, listText } from "../util/key-groups.js";
 import { oneLine } from "../util/one-line.js";
 import { print, untilInterrupted, type GlobalOptions } from "./context.js";
+import { addKnotImport } from "./knot-import.js";
 import { showProgress } from "./progress.js";
 import { durationOption } from "./spellings.js";
 
@@ -128,6 +129,8 @@ Example:
       const watch = new Watch(new Signer(flags), createLogger("knot-watch"));
       await watch.run(untilInterrupted(), flags.interval);
     });
+
+  addKnotImport(group, program);
 }
 
 async function takeOver(options: GlobalOptions, flags: TakeoverFlags): Promise<void> {

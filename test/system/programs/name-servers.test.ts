@@ -184,7 +184,7 @@ describe("Debian's name servers, set up with the cluster as the guides describe:
         const publishedKeys = `knotc zone-read ${zone} @ DNSKEY`;
         const before = await sh(publishedKeys);
         await sh(`sed -i '/algorithm:/a\\  manual: on' ${conf}; knotc reload`);
-        const move = guide("move", { "example.org": zone, "runuser -u knot -- ": "" });
+        const move = guide("move", { "runuser -u knot -- ": "" });
         await move.follow("Keep the same Knot");
         await sh(`sed -i 's/manual: on/keystore: hsm/' ${conf}; knotc reload`);
         expect(await sh(`knotc conf-read 'policy[${zone}].keystore'`)).to.contain("= hsm");

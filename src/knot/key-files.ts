@@ -1,0 +1,54 @@
+/** @module Finds the private keys of all zones in Knot's KASP database, and opens their files without reading them. */
+import { constants, existsSync } from "node:fs";
+import type { FileHandle } from "node:fs/promises";
+import { join } from "node:path";
+import { keymgrZone } from "../dns/names.js";
+import { HsmError } from "../errors.js";
+import { open } from "../process/files.js";
+import { runTool, statesIn, textOf, type Control } from "./control.js";
+
+export interface KnotKey {
+  readonly id: string;
+  /** The first of the zones that share the key. */
+  readonly zone: string;
+  readonly tag: number;
+  readonly algorithm: number;
+  readonly path: string;
+  /** Undefined if the file does not exist. The caller closes it. */
+  readonly file: FileHandle | undefined;
+}
+
+export interface KeyFiles {
+  readonly keys: readonly KnotKey[];
+  /** The zones for which Knot may generate another key file at any time. */
+  readonly rolling: readonly string[];
+}
+
+/** Call this as Knot's user, who chooses the paths. @throws HsmError `ERR_NAME_SERVER` */
+export async function openKeyFiles(control: Control): Promise<KeyFiles> {
+  const settings = await control.settings();
+  const rolling = [...statesIn(await control.read("zone-status"))].flatMap(([name, state]) => {
+    const zone = settings.zone(name, state.get("catalog"));
+    const policy = settings.policyOf(zone);
+    const isSettled = policy.has("keystore") || policy.get("manual") === "on";
+    return zone.get("dnssec-signing") === "on" && !isSettled ? name : [];
+  });
+  const kasp = settings.database("kasp");
+  const keymgr = async (...args: string[]): Promise<string> =>
+    textOf("keymgr", await runTool("keymgr", ["-D", kasp, "-e", ...args]));
+  const keys = new Map<string, KnotKey>();
+  for (const zone of (await keymgr("-l")).match(/\S+/g) ?? []) {
+    const list = await keymgr(keymgrZone(zone), "list");
+    for (const [line, id = "", tag, algorithm] of list.matchAll(
+      /^(\w+) .* tag=(\d+) +algorithm=(\d+).*/gm,
+    )) {
+      if (keys.has(id) || line.includes("public-only=yes")) continue;
+      const path = join(kasp, "keys", `${id}.pem`);
+      // Without O_NONBLOCK, opening a FIFO would wait for a writer.
+      const file = existsSync(path) ? await open(path, constants.O_NONBLOCK) : undefined;
+      keys.set(id, { id, zone, tag: Number(tag), algorithm: Number(algorithm), path, file });
+    }
+  }
+  if (keys.size === 0) throw new HsmError("ERR_NAME_SERVER", `Knot has no private key in ${kasp}`);
+  return { keys: [...keys.values()], rolling };
+}
