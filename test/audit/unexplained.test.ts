@@ -169,6 +169,12 @@ describe("the list of unexplained signatures", () => {
       expect(rrsigs.invalid).to.equal(0);
     });
 
+    it("skips the changes of an unsigned zone", async () => {
+      const [from, to] = [1, 2].map((serial) => `catalog. SOA . . ${serial} 1 1 1 1\n`);
+      const catalog = `;; Changes between zone versions\n;; Removed\n${from};; Added\n${to}`;
+      expect((await report([transfers, catalog + journals])).rrsigs).to.deep.equal(counts);
+    });
+
     it("still reports a wrong RRSIG in a merged change", async () => {
       const forged = journals.replace(/(\tRRSIG\tA 13 \d+ )60/, "$161");
       expect((await report([transfers, forged])).rrsigs).to.include({ valid: 63, invalid: 1 });

@@ -195,6 +195,8 @@ export class PublishedZones {
   #apply(chain: readonly Change[]): void {
     const { owner = ".", line = 0 } = chain[0]?.from ?? {};
     const contents = this.#contents.get(owner);
+    // A signer also has journals of unsigned zones, such as a catalog.
+    if (contents === undefined && chain.every(({ signatures }) => signatures.length === 0)) return;
     const soa = nameOf(owner, "SOA");
     const [known] = rdatasIn(contents?.data.get(soa) ?? "").map((one) => one.toString("latin1"));
     const edits = chain.flatMap((change) => change.edits);
