@@ -21,6 +21,7 @@ import { oneLine } from "../util/one-line.js";
 import { print, untilInterrupted, type GlobalOptions } from "./context.js";
 import { addSetupCommand } from "./knot-setup.js";
 import { collect } from "./parse.js";
+import { addKnotImport } from "./knot-import.js";
 import { showProgress } from "./progress.js";
 import { durationOption } from "./spellings.js";
 
@@ -147,6 +148,8 @@ Example:
       );
       await watch.run(untilInterrupted(), flags.interval);
     });
+
+  addKnotImport(group, program);
 }
 
 async function takeOver(options: GlobalOptions, flags: TakeoverFlags): Promise<void> {
