@@ -271,6 +271,21 @@ export const faultTable = {
     replaces: ["key-destroyed"],
   },
   "knot-fault foreign-key": { doctor: "KNOT_ZONE", remedy: "listDestroyed" },
+  "signer-down": {
+    meaning:
+      "One of two signers does not answer, and the other is active or is about to take over.",
+    onHost: "other",
+  },
+  "signer-replaced": {
+    meaning: "A standby has taken over by itself within the last day.",
+    onHost: "other",
+  },
+  "takeover-refused": {
+    meaning: "The active signer has failed, and the standby cannot take over by itself.",
+    urgency: "page",
+    command: "thsm knot status",
+    onHost: "other",
+  },
   "ds-awaited": {
     meaning: "A KSK rollover has waited a day or more for the parent's new DS record.",
     onHost: "other",

@@ -50,9 +50,12 @@ export class Failover {
   /** Adds its state to the report of a round, and returns its problems. */
   async observe({ setup, state, sourceSerials }: Survey, report: Report): Promise<Problem[]> {
     const nowMs = performance.now();
-    const isStandby = report.zones.some(({ role }) => role === "standby");
-    const pair = setup.pair?.takesOver && isStandby ? setup.pair : undefined;
-    const view = pair && (await readPeerView());
+    // A zone that no secondary serves needs no takeover.
+    const isStandby = report.zones.some(
+      (one) => one.role === "standby" && one.publishedSerial !== undefined,
+    );
+    const pair = setup.pair?.takesOver ? setup.pair : undefined;
+    const view = pair && isStandby ? await readPeerView() : undefined;
     const isUnanswered = pair !== undefined && !sourceSerials.has(pair.peerZone);
     this.#unansweredMs = isUnanswered ? (this.#unansweredMs ?? nowMs) : undefined;
     this.#brokenMs =
@@ -70,9 +73,9 @@ export class Failover {
       ? report.zones.flatMap(({ zone, role }) => (role === "shadow" ? zone : []))
       : undefined;
 
-    const isAwaiting =
-      isUnanswered && unansweredMs < this.#waitMs + lateMs && !isRecent && !this.#refusal;
-    report.covers = setup.pair?.takesOver && (!isStandby || isAwaiting);
+    const isAwaiting = unansweredMs < this.#waitMs + lateMs && !isRecent && !this.#refusal;
+    const isActive = report.zones.some(({ role }) => role === "active");
+    report.standsIn = isUnanswered && (isStandby ? isAwaiting : isActive);
     report.refusal = this.#refusal?.command;
     return this.#refusal ? [this.#refusal.problem] : [];
   }

@@ -38,8 +38,8 @@ export class Report {
   @IsString() stamp!: string;
   /** Each problem, with its age. A takeover leaves this to the service. */
   @IsOptional() @IsArray() troubles?: readonly Trouble[] | undefined;
-  /** This signer is active, or is about to take over, and so the other signer's failure needs nobody at once. */
-  @IsOptional() @IsBoolean() covers?: boolean | undefined;
+  /** The other signer does not answer, but this one is active, or is about to take over. */
+  @IsOptional() @IsBoolean() standsIn?: boolean | undefined;
   /** When it last took over by itself. */
   @IsOptional() @IsInt() tookOverMs?: number | undefined;
   /** While it cannot do that: the command that a person may run. */

@@ -1,4 +1,5 @@
 /** @module Makes this signer the active one, unless that would break a zone. */
+import { availableParallelism } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 import { absolute } from "../dns/names.js";
 import { codeOf, HsmError, reasonOf } from "../errors.js";
@@ -206,6 +207,15 @@ export class Takeover {
         !survey.published(name).isAnswered ||
         dsRecordsOf(delegations.get(name))?.length === 0,
     );
+    // keymgr needs a process for each zone and question, so several fill the caches at once.
+    const waiting = this.#zones.values();
+    const fill = async (): Promise<void> => {
+      for (const { name } of waiting) {
+        await this.#roles.keysOf(survey, name);
+        await this.#roles.flow.signedSerial(survey, name);
+      }
+    };
+    await Promise.all(Array.from({ length: availableParallelism() + 1 }, fill));
     for (const entry of this.#zones) {
       const { name: zone } = entry;
       if (this.#obstacles.some((one) => one.zone === zone)) continue;

@@ -5,7 +5,7 @@ import { signReport } from "../../streams/channels/signed-report.js";
 import { StreamReader } from "../../streams/access/read.js";
 import { publishReport, reportSubjects } from "../../streams/channels/report-relay.js";
 import { fetchReports, latencyOf } from "../cluster/observe.js";
-import { viewPeer } from "../cluster/peer-view.js";
+import { viewPeer } from "../cluster/peers.js";
 import { View } from "../cluster/view.js";
 import { connectViewer, readMachine } from "../cluster/viewer.js";
 import { KeyNames } from "../key-names.js";

@@ -5,6 +5,7 @@
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { faultOf } from "../../../src/diagnosis/faults.js";
 import type { ClusterStatus } from "../../../src/diagnosis/index.js";
@@ -19,6 +20,7 @@ import { dig, startResolver, type Resolver } from "../ceremony/resolver.js";
 import { Link } from "./link.js";
 import { Server } from "./server.js";
 
+const reporter = fileURLToPath(new URL("report.js", import.meta.url));
 const examples = {
   source: "192.0.2.10",
   signer1: "192.0.2.11",
@@ -38,6 +40,8 @@ export interface Options {
   readonly names: readonly string[];
   /** Default: a takeover after eight seconds, and a round each second. */
   readonly watchFlags?: string;
+  /** Further flags of thsm knot setup. */
+  readonly setupFlags?: string;
 }
 
 export class Provider {
@@ -77,8 +81,7 @@ export class Provider {
       const changes = {
         ...Object.fromEntries(roles.map((to) => [examples[to], addressOf(from, to)])),
         "203.0.113.1": `127.0.0.1@${parent.port}`,
-        "--catalog catalog.invalid":
-          "--catalog catalog.invalid --policy dnskey-ttl=2 --policy propagation-delay=8 --policy signing-threads=2",
+        "--catalog catalog.invalid": `--catalog catalog.invalid --policy dnskey-ttl=2 --policy propagation-delay=8 --policy signing-threads=2 ${this.#options.setupFlags ?? ""}`,
         "knot takeover": "knot takeover --wait 100",
       };
       const env =
@@ -216,6 +219,11 @@ END`);
     );
   }
 
+  /** Keeps the checks of a long test short. */
+  forgetUpdates(): void {
+    this.#updates.clear();
+  }
+
   async hasAllUpdates(): Promise<boolean> {
     const questions = [...this.#updates.values()].flat();
     const answers = await this.#atSecondaries(...questions);
@@ -253,6 +261,11 @@ END`);
     await this.#daemonOf(role).kill("pkcs11d");
   }
 
+  /** A frozen daemon neither signs nor sends pulses, like one that cannot reach NATS. */
+  async freezeDaemon(role: SignerRole, isFrozen: boolean): Promise<void> {
+    process.kill((await this.#daemonOf(role).find("pkcs11d"))!, isFrozen ? "SIGSTOP" : "SIGCONT");
+  }
+
   /** Cuts or repairs both directions. */
   cut(one: Role, other: Role, isCut: boolean = true): void {
     for (const key of [`${one} ${other}`, `${other} ${one}`]) this.#links.get(key)?.cut(isCut);
@@ -265,7 +278,9 @@ END`);
       role === "signer1" ? "client" : "client2",
       "client.toml",
     );
-    await this.servers[role].attempt(`thsm --quiet doctor --report ${client} /etc/knot/knot.conf`);
+    await this.servers[role].shell(
+      `"${process.execPath}" ${reporter} ${client} /etc/knot/knot.conf`,
+    );
   }
 
   /** Those signers whose service runs publish a report. Returns the status then, and the warnings that would page. */

@@ -13,6 +13,7 @@ import {
   silentMs,
   toWarning,
 } from "../machines.js";
+import { findStandIns } from "../peers.js";
 import type { View } from "../view.js";
 import { applyRules, note, type Findings, type Rule } from "./rule.js";
 import { movedAdvice, serverRules } from "./servers.js";
@@ -114,11 +115,16 @@ function* checkSilence(view: View): Findings {
   }
 }
 
-function* checkPulses({ cluster, reports, own, silences }: View): Findings {
+function* checkPulses(view: View): Findings {
+  const { cluster, reports, own, silences } = view;
   for (const [name, ms] of silences) {
     // This host has tried its own daemon, and the agents remember that of a client that has left its tokens.
     if (ms <= silentMs || own.includes(name) || cluster.tokensOf(name).length === 0) continue;
-    if (reports.some((one) => one.name === name && one.mayBeOffline)) continue;
+    if (
+      reports.some((one) => one.name === name && one.mayBeOffline) ||
+      findStandIns(view).has(name)
+    )
+      continue;
     const text = `NATS has not heard the daemon of client ${name} for ${roundedSpan(ms / 1000)}, so its applications may be unable to sign: the daemon is stopped or frozen, or its host is down or cut off. If that host is up, run thsm doctor there`;
     yield { code: "daemon-away", machine: name, cause: "silent", text };
   }

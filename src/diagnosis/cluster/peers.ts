@@ -1,0 +1,53 @@
+/** @module What the reports and the daemons' pulses show of the other one of two signers. Pure. */
+import type { PeerView } from "../../knot/failover.js";
+import type { MachineReport, ReportedZone } from "../../streams/channels/machine-report.js";
+import { ageOf, isCurrent } from "./machines.js";
+import { oncePerView, type View } from "./view.js";
+
+export const isPaired = ({ role }: Pick<ReportedZone, "role">): boolean =>
+  role === "active" || role === "standby";
+
+/** The other clients of its tokens that sign some of its zones, with only those zones. */
+function findPeers(
+  own: MachineReport,
+  { cluster, reports }: View,
+): Map<MachineReport, ReportedZone[]> {
+  const names = new Set(own.zones.filter(isPaired).map(({ zone }) => zone));
+  const clients = cluster.tokensOf(own.name).flatMap((token) => token.clients);
+  const peers = new Map<MachineReport, ReportedZone[]>();
+  for (const report of reports.filter(({ name }) => name !== own.name && clients.includes(name))) {
+    const zones = report.zones.filter((one) => isPaired(one) && names.has(one.zone));
+    if (zones.length > 0) peers.set(report, zones);
+  }
+  return peers;
+}
+
+/** If several clients claim the zones of `own`, all must have failed. */
+export function viewPeer(own: MachineReport, view: View): PeerView | undefined {
+  const peers = [...findPeers(own, view)];
+  if (peers.length === 0) return undefined;
+  const isBroken = peers.every(
+    ([report, zones]) =>
+      isCurrent(report, view) &&
+      (report.findings.some(({ code }) => code === "daemon-away") ||
+        zones.every(({ cause }) => cause === "no-answer" || cause === "servfail")),
+  );
+  return {
+    checkedMs: view.nowMs,
+    silentMs: Math.min(...peers.map(([{ name }]) => view.silences.get(name) ?? 0)),
+    brokenMs: isBroken ? Math.min(...peers.map(([report]) => ageOf(report, view))) : undefined,
+  };
+}
+
+/** The signers whose failure needs nobody at once, each with the signer that is active in its place, or is about to take over. */
+export const findStandIns: (view: View) => Map<string, string> = oncePerView((view) => {
+  const ready = view.reports.filter(
+    (report) =>
+      isCurrent(report, view) && report.findings.some(({ code }) => code === "signer-down"),
+  );
+  return new Map(
+    ready.flatMap((one) =>
+      Array.from(findPeers(one, view).keys(), ({ name }) => [name, one.name] as const),
+    ),
+  );
+});

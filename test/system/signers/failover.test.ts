@@ -1,0 +1,170 @@
+/** @module The automatic takeover meets deaths during rollovers, a hung Knot, an outage of the cluster and an old disk. */
+import { expect } from "chai";
+import type { TestCluster } from "../../support/dev-cluster.js";
+import { needs } from "../../support/needs.js";
+import { until } from "../../support/until.js";
+import { Provider } from "./provider.js";
+import { newerKnot, startCluster } from "./reference.js";
+import { Unattended } from "./unattended.js";
+
+needs(newerKnot).describe("two signers that nobody attends to", function () {
+  this.timeout(600_000);
+  let cluster: TestCluster, dns: Provider, site: Unattended;
+
+  before(async () => {
+    cluster = await startCluster();
+    dns = new Provider(cluster, { names: ["a", "b"] });
+    site = new Unattended(dns);
+    await dns.start("a", "b");
+  });
+  beforeEach(() => site.begin());
+  after(async () => {
+    await dns?.close();
+    await cluster?.close();
+  });
+
+  const keys = (): Promise<string> => dns.servers[site.active].shell("keymgr a.com list -e");
+  const hasTakenOver = async (): Promise<boolean> =>
+    (await site.takeovers()) > 0 && (await dns.hasAllUpdates());
+
+  async function killActive(): Promise<void> {
+    site.offline.add(site.active);
+    await dns.kill(site.active);
+  }
+
+  async function roll(role: "KSK" | "ZSK"): Promise<string> {
+    const [old] = await dns.tags("a", role);
+    await dns.servers[site.active].shell(`knotc -b zone-key-rollover a.com ${role.toLowerCase()}`);
+    await until("the new key is published", async () => (await dns.tags("a", role)).length === 2);
+    return old!;
+  }
+
+  const untilReady = (): Promise<unknown> =>
+    until("the KSK waits for the parent", async () => {
+      const reports = await Promise.all(
+        (await dns.activeRoles()).map((one) => dns.lastReport(one)),
+      );
+      return reports.some((report) => report?.zones.some(({ awaitedDs }) => awaitedDs));
+    });
+  const untilTimer = (old: string, timer: string): Promise<void> =>
+    until(timer, async () => new RegExp(`tag=0*${old} .* ${timer}=[1-9]`).test(await keys()));
+  const steps: Record<string, ["KSK" | "ZSK", (old: string) => Promise<unknown>]> = {
+    "the ZSK is published": ["ZSK", async () => undefined],
+    "the ZSK is active": ["ZSK", (old) => untilTimer(old, "retire")],
+    "the old ZSK is removed": ["ZSK", (old) => untilTimer(old, "remove")],
+    "the KSK is published": ["KSK", async () => undefined],
+    "the KSK is ready": ["KSK", untilReady],
+    "the DS record is confirmed": [
+      "KSK",
+      (old) =>
+        untilReady()
+          .then(() => dns.delegate("a"))
+          .then(() => untilTimer(old, "retire-active")),
+    ],
+  };
+  for (const [title, [role, reach]] of Object.entries(steps)) {
+    it(`keep the zones valid if the active signer dies when ${title}`, async () => {
+      const old = await roll(role);
+      await reach(old);
+      await dns.inStep();
+      await killActive();
+      await site.endure(hasTakenOver);
+      if (/KSK is/.test(title)) await untilReady().then(() => dns.delegate("a"));
+      await until("the old key has left", async () => !(await dns.tags("a", role)).includes(old));
+      await dns.boot(site.active);
+      await site.end([1]);
+    });
+  }
+
+  async function expectPage(text: string): Promise<void> {
+    await site.endure(async () => (await dns.lastReport(site.standby))?.refusal !== undefined);
+    await site.report();
+    expect(
+      (await dns.status()).pages.filter((one) => one.startsWith("takeover-refused")).join(),
+    ).to.include(text);
+  }
+
+  it("page with the command if the standby has missed a change of keys", async () => {
+    await dns.kill(site.standby);
+    const old = await roll("ZSK");
+    await until("the old key has left", async () => !(await dns.tags("a", "ZSK")).includes(old));
+    await killActive();
+    await dns.boot(site.standby);
+    await expectPage("run this there: thsm knot takeover --adopt-keys");
+    await dns.boot(site.active);
+    await site.end([0]);
+  });
+
+  it("take over from a Knot that hangs, and only once an hour", async () => {
+    const first = site.standby;
+    const { knotd } = dns.servers[site.active];
+    knotd!.kill("SIGSTOP");
+    await site.endure(hasTakenOver);
+    await site.expectOneRolling();
+    knotd!.kill("SIGCONT");
+    await site.end([1]);
+    await dns.servers[site.active].shell("thsm knot takeover");
+    await dns.inStep();
+    await site.report();
+    await killActive();
+    await expectPage("run this there: thsm knot takeover");
+    expect((await dns.lastReport(first))?.problems.join()).to.include("within the last hour");
+    await dns.boot(site.active);
+    await site.end([1]);
+  });
+
+  it("take over from a stopped Knot on a healthy host, without a page", async () => {
+    await dns.servers[site.active].kill();
+    await site.endure(hasTakenOver);
+    await site.report();
+    const { pages, status } = await dns.status();
+    expect(pages).to.deep.equal([]);
+    expect(status.findings.map(({ code }) => code))
+      .to.include("signer-replaced")
+      .and.not.include("knot-fault");
+    await dns.boot(site.active);
+    await site.end([1]);
+  });
+
+  it("take over only after the cluster has returned", async () => {
+    for (const node of ["n1", "n2"]) await cluster.kill(node);
+    await site.endure();
+    expect(await site.takeovers()).to.equal(0);
+    await killActive();
+    await expectPage("thsm knot takeover");
+    expect((await dns.lastReport(site.standby))?.problems.join()).to.include("cannot sign");
+    for (const node of ["n1", "n2"]) await cluster.startNode(node);
+    await site.endure(hasTakenOver);
+    await dns.boot(site.active);
+    await site.end([1]);
+  });
+
+  it("keep the zones valid if the former signer returns with a disk from before a rollover", async () => {
+    const [former, disk] = [dns.servers[site.active], cluster.path("disk.tar")];
+    await former.kill();
+    await former.shell(`tar -C /var/lib/knot -Scf ${disk} .`);
+    await dns.boot(site.active);
+    await dns.inStep();
+    const old = await roll("ZSK");
+    await until("the old key has left", async () => !(await dns.tags("a", "ZSK")).includes(old));
+    await dns.inStep();
+    await killActive();
+    await site.endure(hasTakenOver);
+    await former.shell(`rm -r /var/lib/knot/*; tar -C /var/lib/knot -xf ${disk}`);
+    await dns.boot(site.active);
+    await site.end([1]);
+    expect(await dns.activeRoles()).to.deep.equal([site.standby]);
+  });
+
+  it("do not take over after the runbook has turned that off", async () => {
+    await dns.servers[site.standby].guide("standby").follow("Turn the automatic takeover off");
+    await killActive();
+    await site.endure();
+    expect((await dns.status()).pages.join()).to.include("daemon-away");
+    await dns.boot(site.active);
+    await dns.servers[site.standby].shell(
+      "sed -i s/thsm-no-takeover/thsm-takeover/ /etc/knot/*.conf; knotc reload",
+    );
+    await site.end([0]);
+  });
+});

@@ -1,0 +1,200 @@
+/** @module `npm run bench -- signers` measures what a reload and a takeover cost on one of two signers with many zones. */
+import { spawn, type ChildProcess } from "node:child_process";
+import { mkdir, readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { Control } from "../../src/knot/control.js";
+import {
+  secondaryConfig,
+  signerConfig,
+  sourceConfig,
+  type Layout,
+} from "../../src/knot/generate.js";
+import { readLastReport } from "../../src/knot/report.js";
+import { TestCluster, thsmProgram } from "../../test/support/dev-cluster.js";
+import { reservePort } from "../../test/support/ports.js";
+import { succeed } from "../../test/support/run.js";
+import { until } from "../../test/support/until.js";
+import { note, readFlags, tableOf } from "./command-line.js";
+
+const usage = `npm run bench -- signers [--zones 500,5000] [--keys files] [--against FILE]
+
+  --zones LIST    the numbers of zones, each with its own P-256 keys
+  --keys KIND     files, or cluster for a development cluster of three nodes
+  --against FILE  another build's thsm.js, whose takeover is timed too
+
+The source, one secondary and the signer run on loopback. The other signer is dead.`;
+
+const longestMs = 3_600_000;
+const zoneFile =
+  "$TTL 1h\n@ SOA ns.example. host 1 1h 15m 1w 1h\n@ NS ns.example.\nwww A 192.0.2.2\n";
+
+const options = readFlags(usage, ["zones", "keys", "against"], (typed) => ({
+  counts: typed.numbers("zones", "500,5000", 20_000),
+  usesCluster: typed.list("keys", "files", ["files", "cluster"]).includes("cluster"),
+  against: typed.text("against"),
+}));
+
+async function secondsOf(action: () => Promise<unknown>): Promise<string> {
+  const startMs = performance.now();
+  await action();
+  return ((performance.now() - startMs) / 1000).toFixed(1);
+}
+
+async function configure(cluster: TestCluster, count: number, usesCluster: boolean): Promise<void> {
+  const [source, signer, peer, secondary] = (
+    await Promise.all([1, 2, 3, 4].map(() => reservePort()))
+  ).map((port) => `127.0.0.1@${port}`) as [string, string, string, string];
+  const layout: Layout = {
+    listen: signer,
+    peer,
+    source: [source],
+    secondary: [secondary],
+    parent: [source],
+    catalog: [],
+    zone: Array.from({ length: count }, (_, index) => `z${index}.example`),
+    policy: usesCluster ? {} : { keystore: "", "signing-threads": "" },
+    storage: cluster.path("signer"),
+    keystore: `pkcs11:token=dns;pin-source=${cluster.dir}/client/pin ${cluster.module}`,
+  };
+  const keys = await Promise.all(
+    ["source", "signers", "secondaries"].map(
+      async (name) => [name, (await succeed("keymgr", ["-t", name])).text] as const,
+    ),
+  );
+  const own = (listen: string, dir: string, text: string): string =>
+    `server:\n  listen: ${listen}\ndatabase:\n  storage: ${dir}\n${text.replace(/^  - id: (to-sign|signed)$/m, `$&\n    file: ${dir}/z\n    zonefile-sync: -1`)}`;
+  const texts = {
+    source: own(
+      source,
+      cluster.path("source"),
+      `${sourceConfig(layout)}  - domain: example\n    file: ${cluster.path("source", "z")}\n`,
+    ),
+    secondary: own(secondary, cluster.path("secondary"), secondaryConfig(layout)),
+    signer: signerConfig(layout, 30_406, () => false),
+  };
+  for (const [name, text] of Object.entries(texts)) {
+    const dir = cluster.path(name);
+    await mkdir(join(dir, "thsm"), { recursive: true });
+    for (const [key, secret] of keys) await writeFile(join(dir, `${key}.tsig`), secret);
+    const common = `server:\n  rundir: ${dir}\n  tcp-io-timeout: 20000\nlog:\n  - target: ${dir}/log\n    any: warning\n`;
+    await writeFile(join(dir, "knot.conf"), common + text);
+  }
+  await writeFile(cluster.path("source", "z"), zoneFile);
+}
+
+async function measure(
+  cluster: TestCluster,
+  count: number,
+  against: string | undefined,
+): Promise<unknown[]> {
+  const start = (program: string, ...args: string[]): ChildProcess =>
+    cluster.adopt(spawn(program, args, { env: cluster.env, stdio: "ignore" }));
+  const [dir, control] = [cluster.path("signer"), new Control(cluster.path("signer", "knot.sock"))];
+  const paths = ["--socket", join(dir, "knot.sock"), "--knot-config", join(dir, "knot.conf")];
+  const takeOver = (program: string): Promise<unknown> =>
+    // Without its service, the command ends with 3.
+    succeed(
+      "sh",
+      [
+        "-c",
+        '"$@" | grep "without its service"',
+        "sh",
+        process.execPath,
+        program,
+        "knot",
+        "takeover",
+        "--wait",
+        "3000",
+        ...paths,
+      ],
+      { env: cluster.env, timeoutMs: longestMs },
+    );
+  const isIdle = async (): Promise<boolean> => {
+    const { text } = await control.attempt("zone-status");
+    return text !== "" && !/running|pending/.test(text);
+  };
+  for (const name of ["source", "secondary", "signer"])
+    start("knotd", "-c", cluster.path(name, "knot.conf"));
+  await until("Knot has started", isIdle, longestMs);
+  note(`signing ${count} zones`);
+  await takeOver(thsmProgram);
+
+  const takeovers = [];
+  for (const program of [thsmProgram, ...(against ? [against] : [])]) {
+    // This makes it a standby again.
+    const file = join(dir, "thsm/state.json");
+    const { lists } = JSON.parse(await readFile(file, "utf8"));
+    await writeFile(file, JSON.stringify({ version: 1, isActive: false, claims: [], lists }));
+    await control.run("reload");
+    await until("Knot has reloaded", isIdle, longestMs);
+    takeovers.push(await secondsOf(() => takeOver(program)));
+    note(`the takeover took ${takeovers.at(-1)} s`);
+  }
+
+  const { pid } = start(process.execPath, thsmProgram, "knot", "watch", ...paths);
+  const nextRound = async (): Promise<void> => {
+    const sinceMs = Date.now();
+    await until(
+      "the service has reported",
+      async () => ((await readLastReport(join(dir, "thsm")))?.timeMs ?? 0) > sinceMs,
+      longestMs,
+    );
+  };
+  const ticks = async (): Promise<number> =>
+    (await readFile(`/proc/${pid}/stat`, "utf8"))
+      .split(" ")
+      .slice(13, 17)
+      .reduce((sum, one) => sum + Number(one), 0);
+  for (const _ of [1, 2]) await nextRound();
+  const before = await ticks();
+  await nextRound();
+  const round = ((await ticks()) - before) / 100;
+  const pauses = [];
+  for (const _ of [1, 2, 3]) {
+    await until("Knot is idle", isIdle, longestMs);
+    pauses.push(
+      await secondsOf(async () => {
+        await control.run("reload");
+        await until(
+          "transfers resume",
+          async () => (await control.attempt("conf-read", "template")).text.includes("notify"),
+          longestMs,
+        );
+      }),
+    );
+    await nextRound();
+  }
+  const [, peak] = /VmHWM:\s+(\d+)/.exec(await readFile(`/proc/${pid}/status`, "utf8")) ?? [];
+  return [
+    count,
+    pauses.join(", "),
+    round,
+    Math.round(Number(peak) / 1024),
+    takeovers.join(" against "),
+  ];
+}
+
+if (options !== undefined) {
+  const rows = [];
+  for (const count of options.counts) {
+    const cluster = await TestCluster.start({ parties: 3, threshold: 2 });
+    try {
+      await configure(cluster, count, options.usesCluster);
+      rows.push(await measure(cluster, count, options.against));
+    } finally {
+      await cluster.close();
+    }
+  }
+  console.log(
+    tableOf(
+      [
+        "zones",
+        "pauses after a reload (s)",
+        "CPU time of a round (s)",
+        "the service's peak memory (MiB)",
+        "takeover (s)",
+      ],
+      rows,
+    ),
+  );
+}
