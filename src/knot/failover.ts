@@ -34,6 +34,7 @@ export class Failover {
   readonly #paths: KnotPaths;
   readonly #waitMs: number;
   readonly #log: Logger;
+  readonly #viewFile: string;
   /** By the monotonic clock: since when the other signer gives no DNS answer, and since when its host calls it broken. */
   #unansweredMs: number | undefined;
   #brokenMs: number | undefined;
@@ -41,7 +42,8 @@ export class Failover {
   /** Set while a takeover is due: the zones that were never the other signer's. */
   #except: string[] | undefined;
 
-  constructor(paths: KnotPaths, waitSeconds: number, log: Logger) {
+  constructor(paths: KnotPaths, waitSeconds: number, log: Logger, viewFile: string = peerViewFile) {
+    this.#viewFile = viewFile;
     this.#paths = paths;
     this.#waitMs = 1000 * waitSeconds;
     this.#log = log;
@@ -55,7 +57,7 @@ export class Failover {
       (one) => one.role === "standby" && one.publishedSerial !== undefined,
     );
     const pair = setup.pair?.takesOver ? setup.pair : undefined;
-    const view = pair && isStandby ? await readPeerView() : undefined;
+    const view = pair && isStandby ? await readPeerView(this.#viewFile) : undefined;
     const isUnanswered = pair !== undefined && !sourceSerials.has(pair.peerZone);
     this.#unansweredMs = isUnanswered ? (this.#unansweredMs ?? nowMs) : undefined;
     this.#brokenMs =
@@ -116,13 +118,9 @@ export class Failover {
 }
 
 /** Undefined unless it is current. */
-async function readPeerView(): Promise<PeerView | undefined> {
+async function readPeerView(file: string): Promise<PeerView | undefined> {
   try {
-    const view = validated(
-      PeerView,
-      parseJson(await readFile(peerViewFile)),
-      "ERR_INVALID_MESSAGE",
-    );
+    const view = validated(PeerView, parseJson(await readFile(file)), "ERR_INVALID_MESSAGE");
     return Math.abs(Date.now() - view.checkedMs) < currentMs ? view : undefined;
   } catch {
     return undefined;

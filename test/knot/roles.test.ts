@@ -7,6 +7,7 @@ import type { Signer } from "../../src/knot/signer.js";
 
 const reference = `zone.domain = even.signer.invalid.
 zone[even.signer.invalid.].file = /var/lib/knot/thsm/keys.zone
+zone[even.signer.invalid.].notify = peer
 zone.domain = odd.signer.invalid.
 zone[odd.signer.invalid.].master = peer
 server.automatic-acl = on
