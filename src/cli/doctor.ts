@@ -36,7 +36,7 @@ export function addDoctorCommand(program: Command): void {
     .option("--module <file>", "path of the PKCS#11 module (default: the installed one)")
     .option(
       "--forget-zone <zone>",
-      "stop watching a zone that you have removed or moved away, or accept its new keys or addresses; '*' stands for all zones",
+      "stop watching a zone whose keys you keep, or accept its new keys or addresses; '*' stands for all zones",
     )
     .option(
       "--report",

@@ -404,6 +404,8 @@ export const faultTable = {
     meaning: "A zone validates, but a takeover, a rollover or a further failure could break it.",
   },
   "zone-foreign": { meaning: "A zone validates, but its keys are not on the token." },
+  "zone-impaired": { meaning: "A zone has a fault at its parent, or is not served yet." },
+  "zone-removed": { meaning: "A removed zone still has keys." },
 
   FILE_MISSING: {
     meaning: "A file that a configuration names does not exist.",

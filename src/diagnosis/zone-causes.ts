@@ -66,10 +66,19 @@ export const zoneCauses = {
     "expiring",
     "has no active signer, and gets no updates: run thsm knot takeover on this standby",
   ],
+  "still-served": [
+    "expiring",
+    "has left its signer, but is still served and has a DS record: add it again, or remove the DS record",
+  ],
   late: ["expiring", "has RRSIGs that the signer should have renewed by now: read its log"],
   stalled: ["expiring", "is frozen, waits for an open transaction, or has no signing scheduled"],
   "off-token": ["expiring", "has the token's keys, but Knot's policy no longer has that keystore"],
   "key-lost": ["expiring", "needs a key that its name server cannot use"],
+  "parent-fault": [
+    "impaired",
+    "has a wrong or lost DS record, a lost delegation, or a parent that does not answer",
+  ],
+  "not-served": ["impaired", "is not served yet: check its source and its secondaries"],
   foreign: ["valid", "is signed with keys that are not on the token"],
   "standby-stale": [
     "valid",
@@ -120,6 +129,7 @@ export const zoneCauses = {
   loading: ["pending", "is being loaded and signed for the first time"],
   "no-skr": ["pending", "awaits its first SKR"],
   stopped: ["pending", "has never been served, because Knot is not running"],
+  removed: ["removed", "was removed: to destroy its keys, run thsm key destroy --zone ZONE"],
 } as const;
 
 export type ZoneCause = keyof typeof zoneCauses;
@@ -130,7 +140,7 @@ export type SignerRole = (typeof signerRoles)[number];
 /** A `provider` signs the zone itself, with its own serials. */
 export const serverKinds = ["secondary", "provider", "parent"] as const;
 export type ServerKind = (typeof serverKinds)[number];
-/** The worst first. */
+/** The worst first. For a removed zone, a server either names one of its keys (`remains`) or does not (`cleared`). */
 export const serverStates = [
   "bogus",
   "other-keys",
@@ -138,13 +148,23 @@ export const serverStates = [
   "behind",
   "down",
   "unchecked",
+  "remains",
+  "cleared",
   "no-ds",
   "valid",
 ] as const;
 export type ServerState = (typeof serverStates)[number];
 
 /** The most urgent first. */
-const zoneStates = ["failing", "expiring", "unknown", "pending", "valid"] as const;
+const zoneStates = [
+  "failing",
+  "expiring",
+  "unknown",
+  "pending",
+  "impaired",
+  "valid",
+  "removed",
+] as const;
 
 const mayBeIntended: readonly ZoneCause[] = [
   "refused",
@@ -165,6 +185,11 @@ export function wordsOf(cause: ZoneCause): string {
 
 export function isZoneCause(code: string): code is ZoneCause {
   return Object.hasOwn(zoneCauses, code);
+}
+
+/** Whether the signer that reports the zone has dropped it. */
+export function isRemoved({ cause }: { readonly cause?: string | undefined }): boolean {
+  return cause === "removed" || cause === "still-served";
 }
 
 /** Sorts the valid zones without a cause last. */

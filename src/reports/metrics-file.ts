@@ -52,7 +52,7 @@ function zoneMetrics({
   return [
     gauge(
       "thsm_cluster_zones",
-      "Number of the name server's zones in each state: valid, expiring, failing, unknown or pending.",
+      "Number of the name server's zones in each state of thsm status.",
       [...new Set(zones.map(({ machine }) => machine))].flatMap((machine) =>
         Object.keys(zoneStates).map((state) => ({
           labels: { machine, state },

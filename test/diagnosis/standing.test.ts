@@ -194,6 +194,11 @@ const cases: [what: string, planted: Planted, summary: string][] = [
     `SIGNING WORKS; ${well}`,
   ],
   [
+    "a removed zone, a new one, and a fault at one parent",
+    { report: { ns: zones(undefined, "removed", "not-served", "parent-fault") } },
+    `SIGNING WORKS; ${well}`,
+  ],
+  [
     "a failing zone",
     { report: { ns: zones("late", undefined, "bogus") } },
     `ZONE z2 FAILS; ${well}`,

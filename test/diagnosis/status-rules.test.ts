@@ -599,6 +599,14 @@ table("zones and their keys", [
   ["if the signer has deleted it after its report", deleted(5, { letGo: ["ns"] }), ""],
   ["if the signer's report is older than the deletion", deleted(5, { letGo: ["ns2"] }), ""],
   ["if no signer needs the deleted key", { ...deleted(60, { letGo: ["ns2"] }), report: {} }, ""],
+  [
+    "if only a removed zone has it",
+    {
+      ...deleted(60, { letGo: ["ns2"] }),
+      report: { ns: { zones: [{ ...signed[0]!, cause: "removed" }] } },
+    },
+    "zone-removed ns",
+  ],
   ["if only another token's client lists it", deleted(60, { letGo: ["ns2"] }, "web"), ""],
   [
     "six days after a cancelled deletion",

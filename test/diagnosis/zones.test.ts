@@ -1,15 +1,19 @@
 /** @module The verdict on a zone, on its name server and in status. test/system/monitoring/zones.test.ts has the real signers. */
 import { createHash, generateKeyPairSync, sign } from "node:crypto";
 import { expect } from "chai";
+import { applyRules } from "../../src/diagnosis/cluster/rules/rule.js";
+import { zoneRules } from "../../src/diagnosis/cluster/rules/zones.js";
+import { faultOf } from "../../src/diagnosis/faults.js";
 import { withOwn } from "../../src/diagnosis/cluster/machines.js";
 import { bindZonesIn } from "../../src/diagnosis/host/zones/bind-zones.js";
 import { KnotSettings } from "../../src/knot/settings.js";
 import { zoneFieldsOf } from "../../src/diagnosis/host/zones/zone-lines.js";
-import type { Remote, WatchedZone } from "../../src/diagnosis/host/zones/zone-types.js";
+import type { Remote, Signer, WatchedZone } from "../../src/diagnosis/host/zones/zone-types.js";
 import { excused, judgeZone } from "../../src/diagnosis/host/zones/zone-verdict.js";
 import { failureAfter, parseSignerLog } from "../../src/diagnosis/host/zones/signer-log.js";
 import { judgeTogether } from "../../src/diagnosis/host/zones/zone-agreement.js";
 import { entriesOf } from "../../src/diagnosis/host/zones/zone-entries.js";
+import { judgeRemoval } from "../../src/diagnosis/host/zones/zone-removal.js";
 import { judgeRemote } from "../../src/diagnosis/host/zones/zone-remotes.js";
 import type { ZoneView } from "../../src/diagnosis/zone-views.js";
 import type { Answers } from "../../src/dns/samples.js";
@@ -217,6 +221,7 @@ describe("a name server's health check of a signed zone", () => {
     more: Partial<WatchedZone> = {},
     isInsecure = false,
     isGuessed = false,
+    isMinor = false,
   ): string {
     let known: WatchedZone = {
       ...watched,
@@ -229,10 +234,10 @@ describe("a name server's health check of a signed zone", () => {
       const remotes = known.remotes!.map((last, i) =>
         judgeRemote({ watched: known, own }, last, others[i]!, nowMs),
       );
-      const { cause, cached, hadDs, isDoubted } = judgeTogether(
+      const { cause, cached, hadDs, anchored, isDoubted } = judgeTogether(
         { ...known, remotes },
         own,
-        { isInsecure, isGuessed, maxLagMs: 900_000 },
+        { isInsecure, isGuessed, isMinor, maxLagMs: 900_000 },
         nowMs,
       );
       known = {
@@ -240,6 +245,7 @@ describe("a name server's health check of a signed zone", () => {
         remotes,
         cached,
         hadDs,
+        anchored,
         keys: (isDoubted ? undefined : own.keys) ?? known.keys,
       };
       return cause ?? "ok";
@@ -465,6 +471,81 @@ describe("a name server's health check of a signed zone", () => {
     expect(causes).to.deep.equal(["keys-differ ok", "standby-stale ok", "ok ok"]);
   });
 
+  it("blames the parent of one of many zones only if this side has kept the keys that its DS record matches", () => {
+    const minor = (...rounds: Round[]): string =>
+      causesOf(["parent"], rounds, {}, false, false, true);
+    const start: Round[] = [
+      [0, first, dsOf(ksk)],
+      [2, bothKsks, dsOf(ksk)],
+    ];
+    expect(minor(...start, [4, nextKsk, dsOf(ksk)], [6, nextKsk, dsOf(ksk)])).to.equal(
+      "ok ok ds-mismatch ds-mismatch",
+    );
+    expect(
+      minor(
+        ...start,
+        [4, bothKsks, dsOf(next)],
+        [30, nextKsk, dsOf(next)],
+        [32, nextKsk, dsOf(ksk)],
+      ),
+    ).to.equal("ok ok ok ok parent-fault");
+    expect(minor([0, first, dsOf(next)])).to.equal("parent-fault");
+    expect(minor([0, first, dsOf(ksk)], [0.1, rolled, dsOf(next)])).to.equal("ok too-fast");
+    expect(minor([0, first, silent], [8, first, silent], [999, first, silent])).to.equal(
+      "parent-fault parent-fault expired",
+    );
+  });
+
+  it("notices from the resolver's answers that unnamed secondaries still serve a removed zone", () => {
+    const causes = (signer: Key): string => {
+      let known: WatchedZone = { ...watched, keys: judge(0).keys!, removedMs: day(0) };
+      const records = signed("SOA", [soa], [signer]).map((one) =>
+        Object.assign(one, { ttl: 3600 }),
+      );
+      const answers = { apex: [dsOf(ksk).apex[0], undefined, reply(records)] };
+      const rounds = [0.5, 1, 1.6].map((hours) => {
+        const [last = { kind: "parent", addresses: [] }] = known.remotes ?? [];
+        const nowMs = day(hours * hour);
+        known = {
+          ...known,
+          remotes: [judgeRemote({ watched: known, own: {} }, last, answers, nowMs)],
+        };
+        return judgeRemoval(known, { isInsecure: false, isGuessed: true, maxLagMs: 0 }, nowMs)
+          .cause;
+      });
+      return rounds.join(" ");
+    };
+    expect(causes(zsk)).to.equal("removed removed still-served");
+    expect(causes(zsk2)).to.equal("removed removed removed");
+  });
+
+  it("clears a removed zone's parent by the host's resolver only if that has shown the DS record before", () => {
+    const remotes = [{ kind: "parent", addresses: [], sets: [] } as const];
+    const intent = { isInsecure: false, isGuessed: true, isDropped: true, maxLagMs: 0 };
+    const states = [undefined, judge(0).sets].map(
+      (anchored) => judgeRemoval({ ...watched, remotes, anchored }, intent, 0).states,
+    );
+    expect(states).to.deep.equal([["unchecked"], ["cleared"]]);
+  });
+
+  it("keeps asking the servers that the signer named for a zone that it has dropped, and reports all its keys", () => {
+    const [remotes, listed] = [
+      [{ kind: "secondary", addresses: ["192.0.2.1"] } as const],
+      { id: "aa", role: "ZSK", tag: 1 },
+    ];
+    const listing = { token: "dns", keys: [listed], listedMs: 1 };
+    const keys = [{ mark: "", id: "bb", role: "KSK", tag: 2, signs: true }];
+    const after = (known: WatchedZone, zones: Signer["zones"]): WatchedZone =>
+      entriesOf({}, [{ source: "", isComplete: true, zones }], new Map([[zone, known]]))[0]!
+        .watched;
+    const present = after({ ...watched, keys }, new Map([[zone, { remotes, listing }]]));
+    const dropped = { ...after(present, new Map()), removedMs: 1 };
+    const { zones, zonesTime } = zoneFieldsOf([{ watched: dropped }], new Set());
+    expect(dropped.remotes).to.deep.equal(remotes);
+    expect(zones[0]?.keys.map(({ id }) => id)).to.deep.equal(["aa", "bb"]);
+    expect(Date.parse(zonesTime!), "an old listing excuses destroyed keys").to.be.above(1);
+  });
+
   it("forgets an RRSIG refresh margin that is no longer in the signer's configuration", () => {
     const signer = { source: "", zones: new Map([[zone, {}]]) };
     expect(entriesOf({}, [signer], new Map([[zone, watched]]))[0]?.watched.refreshMs).to.equal(
@@ -641,6 +722,25 @@ describe("the zone check results in thsm status", () => {
         causes(before, { ...before, sinceMs: day(1) + 1000 }),
         "a takeover between two reports",
       ).to.equal("");
+  });
+
+  it("give one ticket for the removed zones of all signers, even of a dead one", () => {
+    const reports = [reportOf("ns", ["removed", "removed"]), reportOf("ns2", ["removed"], old)];
+    const { findings } = applyRules(zoneRules, clusterView({ reports, nowMs: day(1) }));
+    expect(findings.map((one) => [one.code, one.zones, faultOf(one).urgency])).to.deep.equal([
+      ["zone-removed", ["z0", "z1"], "ticket"],
+    ]);
+    expect(findings[0]?.text).to.match(/^on ns, ns2, .* thsm key destroy --zone/);
+  });
+
+  it("page for a removed zone that is still served, unless another signer publishes it", () => {
+    const causes = (["active", "standby", "shadow"] as const).map((role) => {
+      const other = reportOf("ns2", ["ok"], withView(viewOf("13.1", { role })));
+      return zonesAt(day(1), reportOf("ns", ["still-served"]), other)
+        .flatMap(({ cause }) => cause ?? [])
+        .join();
+    });
+    expect(causes).to.deep.equal(["removed", "still-served", "still-served"]);
   });
 
   it("show signatures as late or expired by this host's clock, although the name server reported the zone as healthy", () => {

@@ -65,6 +65,8 @@ export function statusWith(faults: Faults = {}): ClusterStatus {
     expiring: "late",
     unknown: "unchecked",
     pending: "loading",
+    impaired: "parent-fault",
+    removed: "removed",
   };
   const reportOf = (name: string) => ({
     zones: zones.flatMap((one) =>

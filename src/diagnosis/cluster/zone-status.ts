@@ -11,8 +11,10 @@ export interface ZoneStatus {
   /**
    * `failing`: resolvers cannot validate it. `expiring`: it validates, but its RRSIGs or its data are not being renewed. `unknown`:
    * there is no recent check. `pending`: the signer has never served it, and is loading it or awaits its first SKR.
+   * `impaired`: it is not served yet, or one of many zones with a fault at its parent. `removed`: its signer has dropped it, and its
+   * keys remain.
    */
-  readonly state: "valid" | "expiring" | "failing" | "unknown" | "pending";
+  readonly state: "valid" | "expiring" | "failing" | "unknown" | "pending" | "impaired" | "removed";
   /** Why it is not valid, as a code and as words that follow the zone's name. */
   readonly cause?: string;
   readonly text?: string;

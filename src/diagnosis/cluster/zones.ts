@@ -8,6 +8,7 @@ import {
 } from "../../streams/channels/machine-report.js";
 import { neededKeysOf, zoneKeyName, type ZoneKey } from "../key-names.js";
 import {
+  isRemoved,
   isZoneCause,
   urgencyOf,
   wordsOf,
@@ -77,7 +78,8 @@ export const listZones: (view: View) => ZoneStatus[] = oncePerView((view) => {
     for (const reported of report.hasOnlyKeys ? [] : report.zones) {
       const [zone, machine] = [zoneKeyName(reported.zone), report.name];
       const lacksKey = keyless.has(`${machine} ${zone}`);
-      const cause = isFresh ? judgeZone(reported, lacksKey, view.nowMs) : "no-report";
+      const isKnown = isFresh || reported.cause === "removed";
+      const cause = isKnown ? judgeZone(reported, lacksKey, view.nowMs) : "no-report";
       const check = { ...viewIn(reported), reported, machine, checked: report.time, cause };
       // Signers are compared in pairs, so a repeated zone would take quadratic time.
       byZone.getOrInsert(zone, new Map()).getOrInsert(machine, check);
@@ -86,8 +88,13 @@ export const listZones: (view: View) => ZoneStatus[] = oncePerView((view) => {
   const hiding = reports.filter(hidesZones).map(({ name }) => name);
   const zones = [...byZone].flatMap(([zone, checks]) =>
     Array.from(checks.values(), (check) => {
-      const compared = compareSigners(check, [...checks.values()], hiding, view);
-      return describeZone(zone, check, worstOf(check.cause, compared));
+      const all = [...checks.values()];
+      const cause = isRemoved(check)
+        ? all.some(isPublishing)
+          ? "removed"
+          : check.cause
+        : worstOf(check.cause, compareSigners(check, all, hiding, view));
+      return describeZone(zone, check, cause);
     }),
   );
   return zones.toSorted(
@@ -95,6 +102,11 @@ export const listZones: (view: View) => ZoneStatus[] = oncePerView((view) => {
       urgencyOf(a.cause) - urgencyOf(b.cause) || (a.expires ?? "").localeCompare(b.expires ?? ""),
   );
 });
+
+/** A zone that another signer still renews may well be served. */
+function isPublishing({ role = "active", cause, published }: Check): boolean {
+  return role === "active" && cause !== "no-report" && published.length > 0;
+}
 
 /** Whether zones are watched, but no agent passes their reports on. */
 export function isBlind(view: View): boolean {

@@ -12,7 +12,9 @@ export const zoneStates: Readonly<Record<ZoneStatus["state"], Item>> = {
   expiring: { tone: "bad", text: "not renewed" },
   unknown: { tone: "warn", text: "not checked" },
   pending: { tone: "quiet", text: "pending" },
+  impaired: { tone: "warn", text: "impaired" },
   valid: { tone: "good", text: "valid" },
+  removed: { tone: "quiet", text: "removed" },
 };
 
 const serverMarks: Readonly<Record<ZoneServer["state"], Omit<Item, "text">>> = {
@@ -22,10 +24,12 @@ const serverMarks: Readonly<Record<ZoneServer["state"], Omit<Item, "text">>> = {
   behind: { tone: "bad", remark: "has another serial" },
   down: { tone: "bad", remark: "no answer" },
   unchecked: { remark: "not checked" },
+  remains: { remark: "names its keys" },
+  cleared: { remark: "cleared" },
   "no-ds": { remark: "no DS record" },
   valid: { tone: "good" },
 };
-const ofOtherServers = /^(secondary-|ds-|unpublished|unresolved)/;
+const ofOtherServers = /^(secondary-|ds-|unpublished|unresolved|parent-fault)/;
 const mostShown = 10;
 
 /** The check that stands for a zone, and those of all its name servers. */

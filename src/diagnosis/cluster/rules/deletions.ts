@@ -5,6 +5,7 @@ import type { KeyRecord } from "../../../keys/key-record.js";
 import { dayMs, roundedSpan } from "../../../util/durations.js";
 import { listText, titleOf } from "../../../util/key-groups.js";
 import { KeyNames } from "../../key-names.js";
+import { isRemoved } from "../../zone-causes.js";
 import type { View } from "../view.js";
 import { listActive, note, warnOfKeys, type Findings, type Rule } from "./rule.js";
 
@@ -43,7 +44,9 @@ function checkEmptyTokens(view: View): Findings {
 
 /** Keys that an application has deleted, although another client's signer needs them, or has used them since. */
 function* checkDeletedKeys({ cluster, reports, summaries, history, nowMs }: View): Findings {
-  const names = KeyNames.of(reports);
+  const names = KeyNames.of(
+    reports.map(({ name, zones }) => ({ name, zones: zones.filter((one) => !isRemoved(one)) })),
+  );
   for (const { keyId, id, label, state, token, letGo, ends } of summaries) {
     const deleted = history.deleted.get(keyId);
     if (state !== "active" || deleted === undefined) continue;

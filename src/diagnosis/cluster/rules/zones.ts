@@ -13,23 +13,25 @@ const codes = {
   failing: "zone-failing",
   expiring: "zone-expiring",
   unknown: "zone-unchecked",
+  impaired: "zone-impaired",
   valid: "zone-risk",
+  removed: "zone-removed",
 } as const;
 
-/** One finding for each name server and cause. */
+/** One finding for each name server and cause, but only one for all removed zones. */
 function* checkZones(view: View): Findings {
-  for (const [, group] of groupKeys(
-    listZones(view),
-    ({ cause, machine }) => cause && `${machine} ${cause}`,
+  for (const [, group] of groupKeys(listZones(view), ({ cause, machine }) =>
+    cause === "removed" ? cause : cause && `${machine} ${cause}`,
   )) {
     const [{ machine, cause = "", state, text: words }] = group;
-    const zones = group.map(({ zone }) => zone);
+    const zones = [...new Set(group.map(({ zone }) => zone))];
+    const machines = listText([...new Set(group.map((one) => one.machine))]);
     const faulty = group
       .flatMap(({ servers = [] }) => servers)
-      .filter((one) => one.state !== "valid" && one.state !== "no-ds")
+      .filter((one) => !["valid", "no-ds", "cleared"].includes(one.state))
       .map((one) => `${one.kind} ${one.address}: ${one.state}`);
     const servers = faulty.length > 0 ? ` (${listText([...new Set(faulty)], 4)})` : "";
-    const text = `on ${machine}, ${zones.length === 1 ? "the zone" : "each of the zones"} ${listText(zones, mostZones)} ${words}${servers}`;
+    const text = `on ${machines}, ${zones.length === 1 ? "the zone" : "each of the zones"} ${listText(zones, mostZones)} ${words}${servers}`;
     if (state === "pending") yield note(text);
     else
       yield {

@@ -3,6 +3,7 @@ import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { absolute } from "../../../dns/names.js";
 import { AreServers, AreZones, IsDuration, IsServer } from "../../../members/setting-forms.js";
+import { lockDirectory } from "../../../identity/process-lock.js";
 import { isMissing, writeFileDurably } from "../../../identity/secret-file.js";
 import { IsPath, readConfig } from "../../../identity/settings-file.js";
 import { readSmallFile } from "../../../util/small-file.js";
@@ -60,6 +61,12 @@ export class ZoneSettings {
   @IsOptional()
   @IsDuration()
   readonly maxLag?: string;
+
+  @Setting("zones that page for a fault at their parent, also on a signer with many zones", "none")
+  @IsOptional()
+  @IsArray()
+  @AreZones()
+  readonly important?: string[];
 
   @Setting("zones that this host signs without publishing them", "none")
   @IsOptional()
@@ -139,8 +146,21 @@ export async function readWatchedZones(
   }
 }
 
-export async function saveWatchedZones(client: Client, zones: WatchedZone[]): Promise<void> {
-  const file = stateFileOf(client);
-  if (zones.length > 0 || existsSync(file))
-    await writeFileDurably(file, JSON.stringify(zones), 0o644);
+/**
+ * A report and `--forget-zone` may run at the same time, so each changes what the file has now.
+ * @throws HsmError `ERR_CONFLICT` while the other one is writing
+ */
+export async function changeWatchedZones(
+  run: DoctorRun,
+  client: Client,
+  change: (present: ReadonlyMap<string, WatchedZone>) => WatchedZone[],
+): Promise<void> {
+  const release = await lockDirectory(client.stateDirectory, "zones-lock");
+  try {
+    const present = await readWatchedZones(run, client);
+    if (present)
+      await writeFileDurably(stateFileOf(client), JSON.stringify(change(present)), 0o644);
+  } finally {
+    await release();
+  }
 }

@@ -8,7 +8,10 @@ export interface Entry {
   /** Undefined if no signer has named the zone in this run. */
   readonly signer?: Signer;
   readonly told?: SignedZone;
+  /** Its signer has named all its zones in this run, without this one. */
+  readonly isDropped: boolean;
   /** As declared in zones.toml. */
+  readonly isImportant: boolean;
   readonly isInsecure: boolean;
   readonly isLeaving: boolean;
   /** Only the host's resolver stands for the parent. */
@@ -25,25 +28,27 @@ export function entriesOf(
 ): Entry[] {
   const [named, shadow] = [zoneSet(settings.zones), zoneSet(settings.shadow)];
   const [insecure, leaving] = [zoneSet(settings.insecure), zoneSet(settings.leaving)];
-  const remotesOf = remotesIn(settings);
+  const [important, remotesOf] = [zoneSet(settings.important), remotesIn(settings)];
   const refreshMs = 1000 * (secondsIn(settings.refresh ?? "") ?? 0) || undefined;
   const names = new Set([...saved.keys(), ...signers.flatMap(({ zones }) => [...zones.keys()])]);
   return [...names].map((zone): Entry => {
-    const known = saved.get(zone);
     const having = signers.filter(({ zones }) => zones.has(zone));
     const signer = having.find(({ zones }) => zones.get(zone)?.keys === "token") ?? having[0];
-    const told = signer?.zones.get(zone);
+    const [told, last] = [signer?.zones.get(zone), saved.get(zone)];
+    // A returning zone is a new one, unless a DS record still binds it to its former keys.
+    const known = told && last?.removedMs && !last.hadDs ? undefined : last;
+    const isDropped = !told && signers.some((one) => one.source === last?.source && one.isComplete);
     const usesToken = told?.keys === "token" || known?.usesToken === true;
     const isOurs = usesToken || named.has(zone) || known?.isOurs === true;
     // A zone that is no longer signed keeps the margin that it had.
     const margin =
       told === undefined || (known?.isScheduled === true && !told.isScheduled) ? known : told;
-    // Status excuses every key that was destroyed after the oldest listing, so a dropped zone must not keep its own.
-    const mayReturn = signers.some((one) => one.source === known?.source && !one.isComplete);
+    const mayReturn = signers.some((one) => one.source === known?.source);
     const listing = told === undefined && mayReturn ? known?.listing : told?.listing;
     // A forgotten declaration must not hide a zone that has been taken over.
     const role = (told ?? known)?.role ?? (shadow.has(zone) ? "shadow" : undefined);
-    const others = [...(told?.remotes ?? [])];
+    const toldRemotes = told ? told.remotes : known?.toldRemotes;
+    const others = [...(toldRemotes ?? [])];
     const isGuessed =
       resolver !== undefined && !settings.resolver && others.every(({ kind }) => kind !== "parent");
     if (isGuessed) others.push({ kind: "parent", addresses: resolver });
@@ -61,6 +66,8 @@ export function entriesOf(
       isOffline: margin?.isOffline === true,
       listing: leaving.has(zone) ? undefined : listing,
       role,
+      toldRemotes,
+      removedMs: told ? undefined : known?.removedMs,
       // Each provider rolls its own keys.
       rolls: told?.rolls === true && remotes.every(({ kind }) => kind !== "provider"),
       rollovers: told?.rollovers,
@@ -69,12 +76,13 @@ export function entriesOf(
         (remote) => known?.remotes?.find((one) => nameOf(one) === nameOf(remote)) ?? remote,
       ),
     };
-    const [isInsecure, isLeaving] = [insecure.has(zone), leaving.has(zone)];
     return {
       watched,
       verdict: {},
-      isInsecure,
-      isLeaving,
+      isDropped,
+      isImportant: important.has(zone),
+      isInsecure: insecure.has(zone),
+      isLeaving: leaving.has(zone),
       isGuessed,
       ...(signer && told && { signer, told }),
     };
@@ -83,13 +91,12 @@ export function entriesOf(
 
 /** A setting for a zone that does not exist checks nothing. The name may also be a second address, or a port. */
 export function unknownZonesIn(
-  { secondaries = [], providers = [], shadow = [], insecure = [], leaving = [] }: ZoneSettings,
+  { secondaries = [], providers = [], important, shadow, insecure, leaving }: ZoneSettings,
   known: readonly ReadonlyMap<string, unknown>[],
 ): string[] {
   const served = [...secondaries, ...providers].flatMap((entry) => entry.split(/ +/).slice(1));
-  return [...zoneSet([...served, ...shadow, ...insecure, ...leaving])].filter(
-    (zone) => !known.some((zones) => zones.has(zone)),
-  );
+  const named = [served, important, shadow, insecure, leaving].flatMap((names = []) => names);
+  return [...zoneSet(named)].filter((zone) => !known.some((zones) => zones.has(zone)));
 }
 
 const nameOf = ({ kind, addresses }: Remote): string => `${kind} ${addresses.join()}`;

@@ -20,7 +20,10 @@ export function markOf(publicKey: string): string {
   return hash("sha256", publicKey, "base64url").slice(0, 22);
 }
 
-/** A key that was imported or restored again comes after its destroyed copies. @throws HsmError `ERR_BROKER_UNREACHABLE` */
+/**
+ * `marks` may also have the ids of a listing. A key that was imported or restored again comes after its destroyed copies.
+ * @throws HsmError `ERR_BROKER_UNREACHABLE`
+ */
 export async function findZoneKeys(input: {
   readonly configFile: string;
   readonly marks: readonly string[];
@@ -36,7 +39,8 @@ export async function findZoneKeys(input: {
       const mark = markOf(dnskeyNameOf(proposal) ?? "");
       const token = cluster.mayUse(name, proposal.token) ? proposal.token : undefined;
       const isDestroyed = state === "destroyed" || letGo.has(name);
-      if (marks.has(mark)) found.push({ mark, id: id.slice(0, idDigits), token, isDestroyed });
+      const key = { mark, id: id.slice(0, idDigits), token, isDestroyed };
+      if (marks.has(mark) || marks.has(key.id)) found.push(key);
     }
     return found.toSorted((a, b) => Number(b.isDestroyed) - Number(a.isDestroyed));
   } finally {

@@ -19,7 +19,10 @@ export function zoneFieldsOf(
   all: readonly CheckedZone[],
   checked: ReadonlySet<string>,
 ): Pick<MachineReport, "zones" | "zonesTime" | "zoneCount" | "gap"> {
-  const times = all.map(({ watched }) => watched.listing?.listedMs ?? Infinity);
+  // Status excuses every key that was destroyed after the oldest listing, and a removed zone is never listed again.
+  const times = all.flatMap(({ watched }) =>
+    watched.removedMs ? [] : (watched.listing?.listedMs ?? []),
+  );
   // One odd zone must not make the whole report invalid.
   const zones = all.map((one) => zoneOf(one, checked)).filter((one) => isValid(ReportedZone, one));
   return {
@@ -40,7 +43,7 @@ function zoneOf(
   return {
     token,
     cause,
-    role,
+    role: watched.removedMs ? undefined : role,
     rolls: view?.rolls,
     rollovers,
     awaitsDs,
@@ -71,13 +74,24 @@ function withSeenKeys(needed: Zone["keys"], view: WatchedZone["view"]): Reported
 
 /** Knot also knows the keys that a zone will need. Of other signers, only those that sign are known to be needed. */
 function neededKeys(
-  { listing, keys }: WatchedZone,
+  { listing, keys, removedMs }: WatchedZone,
   checked: ReadonlySet<string>,
 ): Omit<Zone, "zone"> {
+  // A removed zone's last listing may be older than its last DNSKEY RRset.
+  if (removedMs) {
+    const byId = new Map(
+      [...(listing?.keys ?? []), ...ownKeysOf(keys)].map((key) => [key.id, key]),
+    );
+    return { token: undefined, keys: [...byId.values()] };
+  }
   // What knot.conf has in place of a token's name may be a PIN.
   if (listing !== undefined)
     return { ...listing, token: checked.has(listing.token ?? "") ? listing.token : undefined };
   const token = keys.find((key) => key.signs && key.token !== undefined)?.token;
   const needed = keys.filter((key) => key.signs && key.token === token);
-  return { token, keys: needed.flatMap(({ id, role, tag }) => (id ? { id, role, tag } : [])) };
+  return { token, keys: ownKeysOf(needed) };
+}
+
+function ownKeysOf(keys: WatchedZone["keys"]): Zone["keys"] {
+  return keys.flatMap(({ id, role, tag }) => (id ? { id, role, tag } : []));
 }

@@ -5,6 +5,7 @@ import { askServer, queryTypes, rcodes, type Answer, type Server } from "../../.
 import { fetchZones, type Answers, type Wanted } from "../../../dns/samples.js";
 import { isAfter } from "../../../knot/serials.js";
 import { groupKeys } from "../../../util/key-groups.js";
+import { namesKey } from "./zone-removal.js";
 import type { Remote, RemoteState, WatchedZone } from "./zone-types.js";
 import { judgeZone, type Judgement } from "./zone-verdict.js";
 
@@ -24,6 +25,7 @@ const [totalMs, judgingMs] = [20_000, 20_000];
 /** One more than a DS record with SHA-384 has, so that a longer one still matches no key. */
 const mostDsBytes = 53;
 const mostDs = 32;
+const rrsigTagAt = 16;
 
 /** Returns each zone's `remotes`. Those that were not asked keep their state. */
 export async function queryRemotes(subjects: readonly Subject[]): Promise<RemoteState[][]> {
@@ -118,7 +120,9 @@ export function judgeRemote(
   // Some signers renew RRSIGs without a new serial.
   const isBehind = serial !== own.serial || (cause === "late" && own.cause !== "late");
   const follows = kind === "secondary" && watched.role !== "standby";
-  if (serial === undefined && last.serial === undefined) return { ...state, cause: "unchecked" };
+  // A server that has never served the zone may only refuse this host.
+  if (serial === undefined && last.serial === undefined && !watched.removedMs)
+    return { ...state, cause: "unchecked" };
   return {
     ...state,
     cause: cause === "late" ? undefined : cause,
@@ -160,9 +164,12 @@ function cachedVersion(
   const serial = serialOf(watched.zone, records);
   const hasOthers =
     watched.role === "standby" || watched.remotes?.some(({ kind }) => kind === "provider");
-  if (hasOthers || serial === undefined || own.serial === undefined || serial === own.serial)
-    return {};
-  const lag = lagOf(last, serial, own.serial, nowMs);
+  // After a removal, any version that the zone's former keys have signed is outdated.
+  const isOutdated = watched.removedMs
+    ? records.some(({ type, data }) => type === "RRSIG" && namesKey(watched, data, rrsigTagAt))
+    : own.serial !== undefined && serial !== own.serial;
+  if (hasOthers || serial === undefined || !isOutdated) return {};
+  const lag = lagOf(last, serial, own.serial ?? serial, nowMs);
   return {
     serial,
     lag: { ...lag, ttlMs: Math.max(lag.ttlMs ?? 0, 1000 * (records[0]?.ttl ?? 0)) },

@@ -146,6 +146,12 @@ export interface WatchedZone extends Omit<SignedZone, "keys" | "hint" | "isRelay
   readonly cached?: readonly CachedSet[];
   /** The parent has had a DS record. */
   readonly hadDs?: boolean;
+  /** The DNSKEY RRsets that last matched the parent's DS records. Absent if none ever has. */
+  readonly anchored?: readonly CachedSet[] | undefined;
+  /** The other servers that its signer has last named. They are still asked after a removal. */
+  readonly toldRemotes?: readonly Remote[] | undefined;
+  /** Since when its signer has neither named nor served it. */
+  readonly removedMs?: number | undefined;
   /** The last check has found a fault. */
   readonly isTroubled?: boolean;
   /** When its signer's log was last read. */
@@ -169,4 +175,25 @@ export interface Verdict {
 
 export interface CheckedZone extends Verdict {
   readonly watched: WatchedZone;
+}
+
+export interface Agreement extends Required<Pick<WatchedZone, "cached" | "hadDs" | "anchored">> {
+  /** Includes that of this host's own server. */
+  readonly cause: ZoneCause | undefined;
+  /** In the order of the zone's `remotes`. */
+  readonly states: readonly ServerState[];
+  /** The zone's keys may be wrong, so they must not replace the remembered ones. */
+  readonly isDoubted: boolean;
+}
+
+export interface Intent {
+  /** The operator is turning DNSSEC off. */
+  readonly isInsecure: boolean;
+  /** No setting names the parent. The host's resolver may have an internal view, so its denial of a DS record proves nothing. */
+  readonly isGuessed: boolean;
+  readonly maxLagMs: number;
+  /** Its signer has named all its zones, without this one. */
+  readonly isDropped?: boolean;
+  /** It is one of many, so a fault that is only its parent's or its owner's need not page. */
+  readonly isMinor?: boolean | undefined;
 }

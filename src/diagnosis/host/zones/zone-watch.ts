@@ -10,7 +10,7 @@ import { publicly } from "../public-text.js";
 import type { Client } from "../roles/client.js";
 import { failureAfter } from "./signer-log.js";
 import type { ZoneSettings } from "./watched-zones.js";
-import { judgeTogether } from "./zone-agreement.js";
+import { judgeAll } from "./zone-agreement.js";
 import { entriesOf, type Entry } from "./zone-entries.js";
 import { fixOf } from "./zone-fixes.js";
 import { queryLocally, type LocalAnswers } from "./zone-queries.js";
@@ -39,13 +39,18 @@ export async function watchZones(
     run.recordCheck(`the apex and a sample of the RRSIGs of ${entries.length} zones`);
   await checkServers(entries, settings, signers);
   const own = client?.cluster && (await compareKeys(run, client, entries));
-  const kept = entries.filter(({ watched: { source, keys, isOurs, comparedMs }, signer }) => {
+  const liveIds = new Set(
+    own?.values().flatMap(({ id, isDestroyed }) => (isDestroyed ? [] : [id])),
+  );
+  const kept = entries.filter(({ watched, signer, isDropped }) => {
+    const { keys, listing, isOurs, comparedMs } = watched;
     if (signer !== undefined) return isOurs || keys.length > 0;
     // Only evidence ends the watch: the signer has answered without the zone, and the cluster has destroyed its keys.
     const isLive = keys.some(({ id, mark }) =>
       id === undefined ? comparedMs === undefined : !own?.get(mark)?.isDestroyed,
     );
-    return isOurs && (isLive || !signers.some((one) => one.source === source && one.isComplete));
+    const isListed = listing?.keys.some(({ id }) => own === undefined || liveIds.has(id));
+    return isOurs && (isLive || isListed || !isDropped);
   });
   const ours = kept
     .filter(({ watched }) => watched.isOurs)
@@ -93,10 +98,14 @@ async function checkServers(
   );
   const subjects = (await Promise.all(asking)).flat();
   const remotes = await queryRemotes(subjects);
-  for (const [i, { entry, own }] of subjects.entries()) {
-    const watched = { ...entry.watched, remotes: remotes[i] ?? [] };
-    const intent = { isInsecure: entry.isInsecure, isGuessed: entry.isGuessed, maxLagMs };
-    const { cause, states, isDoubted, ...memory } = judgeTogether(watched, own, intent, Date.now());
+  const answered = subjects.map(({ entry, own }, i) => ({
+    entry,
+    own,
+    watched: { ...entry.watched, remotes: remotes[i] ?? [] },
+    intent: { ...entry, isMinor: !entry.isImportant, maxLagMs },
+  }));
+  for (const [{ entry, watched, own }, agreement] of judgeAll(answered, Date.now())) {
+    const { cause, states, isDoubted, ...memory } = agreement;
     const keys = (isDoubted ? undefined : own.keys) ?? watched.keys;
     const isNew = keys.some((key) => watched.keys.every(({ mark }) => mark !== key.mark));
     const isPending = own.cause !== undefined && zoneCauses[own.cause][0] === "pending";
@@ -145,8 +154,12 @@ function judgeOwn(
     failure?.isOver === false && (outcome === "rejected" || nowMs - failure.sinceMs >= maxLagMs);
   const signingFailure = failureAfter(watched.signingFailure, signing, serial, false, nowMs);
   const server = (serial === undefined ? undefined : answers.server) ?? watched.server;
+  // A zone that only zones.toml or named.conf has lost may still be signed. It keeps no listing, which would only age.
+  const [isServed, { isDropped }] = [serial !== undefined, entry];
   entry.watched = {
     ...watched,
+    removedMs: isServed ? undefined : (watched.removedMs ?? (isDropped ? nowMs : undefined)),
+    listing: isServed && isDropped ? undefined : watched.listing,
     paths,
     proofs,
     suspect,
@@ -202,13 +215,17 @@ async function compareKeys(
   entries: readonly Entry[],
 ): Promise<Map<string, OwnKey> | undefined> {
   const due = entries.filter(({ watched, signer, verdict }) => {
-    const { keys, isOurs, comparedMs } = watched;
+    const { keys, isOurs, comparedMs, removedMs } = watched;
+    if (removedMs) return isOurs;
     const isInDoubt = signer === undefined || !isSignedByUs(watched);
     const isUrgent = isOurs && (verdict.cause !== undefined || !isSignedByUs(watched));
     const isOld = !run.isLight || Math.abs(Date.now() - (comparedMs ?? 0)) > compareMs;
     return keys.length > 0 && (comparedMs === undefined || (isInDoubt && (isUrgent || isOld)));
   });
-  const marks = due.flatMap(({ watched }) => watched.keys.map(({ mark }) => mark));
+  const marks = due.flatMap(({ watched: { keys, listing } }) => [
+    ...keys.map(({ mark }) => mark),
+    ...(listing?.keys ?? []).map(({ id }) => id),
+  ]);
   const found = await (marks.length === 0
     ? []
     : Promise.race([
@@ -226,7 +243,7 @@ async function compareKeys(
     entry.watched = { ...watched, isOurs: watched.isOurs || isSignedByUs(watched) };
   }
   for (const { watched, told, verdict, isInsecure, isLeaving } of entries) {
-    if (isInsecure || isLeaving) continue;
+    if (isInsecure || isLeaving || watched.removedMs) continue;
     const isOff = watched.usesToken && told?.keys === "elsewhere";
     const lack = watched.comparedMs === undefined ? "keys-unchecked" : "foreign";
     const cause = isSignedByUs(watched) ? (isOff ? "off-token" : undefined) : lack;
@@ -268,8 +285,8 @@ function reportFaults(run: DoctorRun, entries: readonly Entry[]): void {
     const text = publicly`${subject} ${names} ${words}`;
     const code = state === "unknown" ? "UNCHECKED" : watched.isKnot ? "KNOT_ZONE" : "ZONE";
     const fix = fixOf(cause, first);
-    // A report has the zones' states too, so it needs only the urgent findings.
-    if (state === "failing" || state === "expiring")
+    // A report has the zones' states too, so it needs only the urgent findings. Only status sees whether another signer has a removed zone.
+    if ((state === "failing" || state === "expiring") && !watched.removedMs)
       run.add({ code, ...text, fix, zoneCause: cause });
     else if (!run.isLight) run.reportRisk(code, text, fix);
   }

@@ -7,9 +7,9 @@ import { edit } from "../fix-commands.js";
 import type { Client } from "../roles/client.js";
 import { checkSkrs, checkSupply } from "./knot-supply.js";
 import {
+  changeWatchedZones,
   readWatchedZones,
   readZoneSettings,
-  saveWatchedZones,
   settingsFileOf,
   ZoneSettings,
 } from "./watched-zones.js";
@@ -21,8 +21,6 @@ export interface Watch {
   readonly client: Client | undefined;
   readonly settings: ZoneSettings;
   readonly saved: ReadonlyMap<string, WatchedZone>;
-  /** False if the saved zones cannot be read. They must then not be replaced. */
-  readonly maySave: boolean;
 }
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` if `forgotten` is not a watched zone */
@@ -34,22 +32,23 @@ export async function readWatch(
   run: DoctorRun,
 ): Promise<Watch> {
   const settings = (client && (await readZoneSettings(run, client))) ?? new ZoneSettings();
-  const read = client && (await readWatchedZones(run, client));
-  const saved = read ?? new Map<string, WatchedZone>();
+  const saved = (client && (await readWatchedZones(run, client))) ?? new Map<string, WatchedZone>();
   if (forgotten !== undefined) {
     const names = forgotten === "*" ? [...saved.keys()] : [absolute(forgotten, ".")];
     if (client === undefined || names.filter((name) => saved.delete(name)).length === 0) {
       const text = `this host has seen no zone ${forgotten}: run this command as root on the name server, with a name that thsm status shows`;
       throw new HsmError("ERR_INVALID_ARGUMENT", text);
     }
-    await saveWatchedZones(client, [...saved.values()]);
+    await changeWatchedZones(run, client, (present) =>
+      [...present.values()].filter(({ zone }) => !names.includes(zone)),
+    );
     run.note(`forgot ${forgotten}; if its signer or zones.toml still has it, it is watched afresh`);
   }
-  return { client, settings, saved, maySave: read !== undefined };
+  return { client, settings, saved };
 }
 
 export async function checkZones(
-  { client, settings, saved, maySave, asked }: Watch & { readonly asked: readonly Signer[] },
+  { client, settings, saved, asked }: Watch & { readonly asked: readonly Signer[] },
   run: DoctorRun,
 ): Promise<void> {
   const signers = [...asked];
@@ -73,8 +72,13 @@ export async function checkZones(
   // The zones of a development cluster are not delegated.
   const resolver = client?.cluster?.isProduction ? getServers() : undefined;
   const zones = await watchZones(run, client, settings, signers, saved, resolver);
-  if (client?.cluster?.mayDeal === false) checkSupply(run, zones);
-  checkSkrs(run, zones);
+  const signed = zones.filter(({ removedMs }) => !removedMs);
+  if (client?.cluster?.mayDeal === false) checkSupply(run, signed);
+  checkSkrs(run, signed);
   // The doctor changes nothing.
-  if (client && maySave && run.isLight) await saveWatchedZones(client, zones);
+  if (!client || !run.isLight || zones.length + saved.size === 0) return;
+  // A zone that was forgotten during this check must stay so.
+  await changeWatchedZones(run, client, (present) =>
+    zones.filter(({ zone }) => present.has(zone) || !saved.has(zone)),
+  );
 }
