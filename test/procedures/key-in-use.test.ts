@@ -39,6 +39,11 @@ describe("thsm key destroy", () => {
       ["ns"],
     ],
     [
+      "does not wait for a removed zone to be served",
+      { zones: [reportedZone({ cause: "removed", keys: [{ ...ksk, isPublished: false }] })] },
+      [],
+    ],
+    [
       "does not wait for an offline client without zones",
       { zonesTime: before!, zones: [], zoneCount: 0, mayBeOffline: true },
       [],

@@ -1,16 +1,21 @@
 /** @module `thsm key destroy`, `thsm key keep`, and the list of destroyed keys. */
 import type { Command } from "commander";
-import type { DestroyResult, HsmClient } from "../../client/index.js";
+import type { DestroyResult, HsmClient, KeyInfo } from "../../client/index.js";
+import { HsmError } from "../../errors.js";
 import { login, print, type GlobalOptions } from "../context.js";
 import { exitCodes } from "../exit-codes.js";
 import { alignColumns } from "../../util/columns.js";
 import { showProgress } from "../progress.js";
-import { printMessage } from "../../process/terminal.js";
+import { printMessage, prompted } from "../../process/terminal.js";
 import { oneLine } from "../../util/one-line.js";
 import { describeDestruction, warningsAfterDestruction } from "../../reports/key/changes.js";
 import { idToDestroy, chooseDestroyed, destroyedKeys } from "../../procedures/key/select.js";
-import { backupsOf, chooseKey } from "../../procedures/choose-key.js";
-import { requireUnused } from "../../procedures/key/in-use.js";
+import { backupsOf, chooseKey, chooseToken } from "../../procedures/choose-key.js";
+import { readReports, requireUnused } from "../../procedures/key/in-use.js";
+import { namerOf } from "../../procedures/key/names.js";
+import { keysOfRemoved } from "../../procedures/key/removed-zones.js";
+import { keyLines } from "../../reports/key/list.js";
+import { zoneOption } from "./many-keys.js";
 import { configFile, withClient } from "../../procedures/member-config.js";
 import { countOf } from "../spellings.js";
 
@@ -18,9 +23,11 @@ export function addKeyDestroy(key: Command, program: Command): void {
   key
     .command("destroy")
     .description("stop a key from signing; each node erases its share after its deletion delay")
-    .usage("[options] <key>")
+    .usage("[options] <key> | --zone <name>")
     .argument("[key]", "the key's label, id, id prefix or CKA_ID")
     .option("--token <name>", "search only this token")
+    .addOption(zoneOption("destroy all keys of a removed zone instead", ["force", "wait"]))
+    .option("--yes", "with --zone: do not ask for confirmation")
     .option("--force", "destroy it even if a signer still needs it, which stops that zone")
     .option(
       "--wait [duration]",
@@ -46,38 +53,80 @@ Example:
 Exit codes: 0 the destruction is recorded, 1 usage error, 2 failure.`,
     )
     .action(async (named: string | undefined, flags: DestroyFlags, command: Command) => {
-      const { wanted, seconds } = argumentsOf(named, flags, command);
       const options = program.opts<GlobalOptions>();
+      const { zone } = flags;
+      if (zone !== undefined) {
+        if (named !== undefined) command.error("error: specify either a key or --zone");
+        return await withClient(options, (client) => destroyZone(options, client, zone, flags));
+      }
+      const { wanted, seconds } = argumentsOf(named, flags, command);
       await withClient(options, async (client) => {
         await login(options, client);
         const keyId = await idToDestroy(client, flags.token, wanted);
         if (flags.force !== true) await requireUnused(client, configFile(options), keyId);
-        const backups = await backupsOf(client);
-        const hasBackup = backups.some((one) => one.keyId === keyId);
-        const progress = showProgress();
-        const waitMs = seconds === undefined ? {} : { waitMs: seconds * 1000 };
-        const onProgress = (status: DestroyResult): void =>
-          progress.update(describeDestruction(status, hasBackup));
-        let result;
-        try {
-          result = await client.destroyKey(keyId, { ...waitMs, onProgress });
-        } catch (error) {
-          progress.end("no key was destroyed");
-          throw error;
-        }
-        progress.end(describeDestruction(result, hasBackup));
-        print(
-          options,
-          result,
-          `key ${keyId} is destroyed; ${describeDestruction(result, hasBackup)}`,
-        );
-        for (const line of warningsAfterDestruction(keyId, backups)) printMessage(line);
+        print(options, ...(await destroy(client, keyId, seconds)));
       });
     });
 }
 
+/** Returns the result, and its text. */
+async function destroy(
+  client: HsmClient,
+  keyId: string,
+  seconds?: number,
+): Promise<[DestroyResult, string]> {
+  const backups = await backupsOf(client);
+  const hasBackup = backups.some((one) => one.keyId === keyId);
+  const progress = showProgress();
+  const waitMs = seconds === undefined ? {} : { waitMs: seconds * 1000 };
+  const onProgress = (status: DestroyResult): void =>
+    progress.update(describeDestruction(status, hasBackup));
+  let result;
+  try {
+    result = await client.destroyKey(keyId, { ...waitMs, onProgress });
+  } catch (error) {
+    progress.end("the key was not destroyed");
+    throw error;
+  }
+  progress.end(describeDestruction(result, hasBackup));
+  for (const line of warningsAfterDestruction(keyId, backups)) printMessage(line);
+  return [result, `key ${keyId} is destroyed; ${describeDestruction(result, hasBackup)}`];
+}
+
+async function destroyZone(
+  options: GlobalOptions,
+  client: HsmClient,
+  zone: string,
+  flags: DestroyFlags,
+): Promise<void> {
+  await login(options, client);
+  const token = chooseToken(client, flags.token);
+  const select = async (keys: readonly KeyInfo[]): Promise<KeyInfo[]> => {
+    const { reports } = await readReports(configFile(options));
+    return keysOfRemoved(zone, keys, client.clientsOf(token), reports);
+  };
+  let keys = await select(await client.keys(token));
+  if (flags.yes !== true) {
+    printMessage(keyLines(keys, await namerOf(configFile(options))).join("\n"));
+    const question = 'Destroy these keys? Type "yes": ';
+    if (!process.stdin.isTTY || (await prompted(question)).trim() !== "yes")
+      throw new HsmError("ERR_INVALID_ARGUMENT", "no key was destroyed: confirm, or add --yes");
+    // The zone may have returned while the question waited.
+    keys = await select(keys);
+  }
+  const results = [];
+  for (const { keyId } of keys) results.push(await destroy(client, keyId));
+  print(
+    options,
+    results.map(([result]) => result),
+    results.map(([, text]) => text).join("\n"),
+  );
+}
+
 interface DestroyFlags {
   readonly token?: string;
+  readonly zone?: string;
+  readonly yes?: boolean;
   readonly force?: boolean;
   readonly wait?: string | true;
 }

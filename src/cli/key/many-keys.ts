@@ -5,6 +5,7 @@ import { lengthOf } from "../../reports/statement/format.js";
 import { timeOf } from "../../util/time.js";
 import { printMessage } from "../../process/terminal.js";
 import { type GlobalOptions, print } from "../context.js";
+import { parseZone } from "../parse.js";
 import { HsmError } from "../../errors.js";
 import { oneLine } from "../../util/one-line.js";
 
@@ -17,6 +18,9 @@ export const resumeOption = (): Option =>
     "--resume <time>",
     "skip the keys that an interrupted run has finished; the run prints this time",
   ).argParser(timeOf);
+
+export const zoneOption = (description: string, conflicts: string[]): Option =>
+  new Option("--zone <name>", description).argParser(parseZone).conflicts(conflicts);
 
 export function requireKeysOrAll(
   wanted: readonly string[],

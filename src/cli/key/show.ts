@@ -2,17 +2,22 @@
 import { Option, type Command } from "commander";
 import { publicKeyObject } from "../../client/index.js";
 import { dnskeyRecordOf } from "../../dns/dnskey.js";
+import { HsmError } from "../../errors.js";
 import { print, type GlobalOptions } from "../context.js";
 import { exitCodes } from "../exit-codes.js";
 import { parseZone } from "../parse.js";
 import { attributeLines, plain } from "../../reports/key/attributes.js";
 import { scriptDefault, dsRecord, kskOf } from "../../procedures/key/ksk.js";
 import { chooseKey } from "../../procedures/choose-key.js";
-import { withClient } from "../../procedures/member-config.js";
+import { keysOfZone, namerOf } from "../../procedures/key/names.js";
+import { activeKeys } from "../../procedures/key/select.js";
+import { configFile, withClient } from "../../procedures/member-config.js";
+import { zoneOption } from "./many-keys.js";
 import { parseDnssecAlgorithm } from "./kinds.js";
 
 interface ShowFlags {
   readonly token?: string;
+  readonly zone?: string;
   readonly pem?: boolean;
   readonly ds?: string;
   readonly dnskey?: string;
@@ -23,8 +28,9 @@ export function addKeyShow(key: Command, program: Command): void {
   key
     .command("show")
     .description("show a key's attributes, public key, DS record or DNSKEY record")
-    .argument("<key>", "the key's label, id, id prefix, CKA_ID or key tag")
+    .argument("[key]", "the key's label, id, id prefix, CKA_ID or key tag")
     .option("--token <name>", "search only this token")
+    .addOption(zoneOption("show all keys of this zone instead", ["pem", "ds", "dnskey"]))
     .addOption(
       new Option("--pem", "print only the public key, as a PEM SubjectPublicKeyInfo").conflicts(
         "ds",
@@ -61,8 +67,10 @@ Examples:
 
 ${exitCodes}`,
     )
-    .action(async (wanted: string, flags: ShowFlags, command: Command) => {
+    .action(async (wanted: string | undefined, flags: ShowFlags, command: Command) => {
       const { token, pem, ds: zone, algorithm } = flags;
+      if ((wanted === undefined) === (flags.zone === undefined))
+        command.error("error: specify either a key or --zone");
       if (algorithm !== undefined && (zone ?? flags.dnskey) === undefined) {
         command.error(
           "error: option '--algorithm <name>' needs option '--ds <zone>' or '--dnskey <zone>'",
@@ -70,6 +78,14 @@ ${exitCodes}`,
       }
       const options = program.opts<GlobalOptions>();
       await withClient(options, async (client) => {
+        if (wanted === undefined) {
+          const nameOf = await namerOf(configFile(options));
+          const keys = keysOfZone(await activeKeys(client, token), flags.zone, nameOf);
+          if (keys.length === 0)
+            throw new HsmError("ERR_UNKNOWN_KEY", `no active key belongs to ${flags.zone}`);
+          const texts = keys.map((one) => attributeLines(one).join("\n"));
+          return print(options, keys.map(plain), texts.join("\n\n"));
+        }
         const found = await chooseKey(client, token, wanted);
         const chosen = algorithm ?? found.guard?.statement.key.algorithm;
         if (pem === true) {

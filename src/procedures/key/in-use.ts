@@ -1,8 +1,9 @@
 /** @module Keeps `thsm key destroy` from stopping a zone. */
 import type { HsmClient, KeyInfo } from "../../client/index.js";
-import { fetchReports } from "../../diagnosis/cluster/observe.js";
-import { connectViewer, readMachine } from "../../diagnosis/cluster/viewer.js";
+import { fetchReports, type Relayed } from "../../diagnosis/cluster/observe.js";
+import { connectViewer, readMachine, type Machine } from "../../diagnosis/cluster/viewer.js";
 import { KeyNames, neededKeysOf, type AssertedName } from "../../diagnosis/key-names.js";
+import { isRemoved } from "../../diagnosis/zone-causes.js";
 import { keyTagOf } from "../../dns/dnskey.js";
 import { HsmError } from "../../errors.js";
 import {
@@ -16,6 +17,16 @@ import { dnskeysOf } from "./ksk.js";
 
 const connectMs = 10_000;
 
+export async function readReports(configFile: string): Promise<Machine & Relayed> {
+  const machine = await readMachine(configFile);
+  const viewer = await connectViewer(machine, machine.servers, connectMs, true);
+  try {
+    return { ...machine, ...(await fetchReports(viewer, machine.servers.length)) };
+  } finally {
+    await viewer.connection.close();
+  }
+}
+
 /**
  * An old report counts too, because a signer that is down needs its keys when it returns.
  * @throws HsmError `ERR_CONFLICT`
@@ -26,13 +37,8 @@ export async function requireUnused(
   keyId: string,
 ): Promise<void> {
   const key = (await client.keyCatalog()).get(keyId);
-  const machine = await readMachine(configFile);
-  const { cluster, servers, dir } = machine;
   if (key === undefined) return;
-  const viewer = await connectViewer(machine, servers, connectMs, true);
-  const { isAnswered: isCurrent, reports } = await fetchReports(viewer, servers.length).finally(
-    () => viewer.connection.close(),
-  );
+  const { cluster, dir, isAnswered: isCurrent, reports } = await readReports(configFile);
   const names = isCurrent ? KeyNames.of(reports) : await KeyNames.read(dir);
   const clients = client.clientsOf(key.token);
   const own = isCurrent ? reports.filter(({ name }) => clients.includes(name)) : [];
@@ -49,18 +55,23 @@ export async function requireUnused(
     : "and run thsm doctor on the NATS servers, because no agent answers";
   throw new HsmError(
     "ERR_CONFLICT",
-    `key ${keyId} was not destroyed, because ${need}, ${advice}. To destroy it anyway, add --force`,
+    `key ${keyId} was not destroyed, because ${need}, ${advice}. For a removed zone, use --zone. To destroy it anyway, add --force`,
+  );
+}
+
+/** Every `ALGORITHM.TAG` that the key can have in a zone. */
+export function marksOf(key: KeyInfo): string[] {
+  return dnskeysOf(key).flatMap((dnskey) =>
+    [256, 257].map((flags) => `${dnskey.algorithm}.${keyTagOf({ ...dnskey, flags })}`),
   );
 }
 
 /** Signers other than Knot name only the keys that sign. A published successor shows only by its key tag. */
 export function publication(
   key: KeyInfo,
-  reports: readonly MachineReport[],
+  reports: readonly Pick<MachineReport, "name" | "zones">[],
 ): AssertedName | undefined {
-  const marks = dnskeysOf(key).flatMap((dnskey) =>
-    [256, 257].map((flags) => `${dnskey.algorithm}.${keyTagOf({ ...dnskey, flags })}`),
-  );
+  const marks = marksOf(key);
   for (const { name: by, zones } of reports) {
     for (const { zone, keys } of zones) {
       // Among thousands of keys, some have the same tag. One with an id is another key.
@@ -88,6 +99,7 @@ export function unsureClients(
 
 /** A zone has no keys until they were read, and a full list may have been cut. One that does not validate shows no successor. */
 function isListed(zone: ReportedZone): boolean {
+  if (isRemoved(zone)) return true;
   const { length } = neededKeysOf(zone);
   return length > 0 && length < mostZoneKeys && zone.keys.some(({ isPublished }) => isPublished);
 }

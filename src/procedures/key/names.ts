@@ -1,7 +1,8 @@
 /** @module The zone, role and key tag of a client's keys. */
 import { dirname } from "node:path";
 import { type KeyInfo, type HsmClient, readClientConfig } from "../../client/index.js";
-import { KeyNames } from "../../diagnosis/key-names.js";
+import { plainZone } from "../../diagnosis/host/zones/zone-lines.js";
+import { KeyNames, zoneKeyName } from "../../diagnosis/key-names.js";
 import { readCluster } from "../../identity/cluster.js";
 import type { Namer } from "../../reports/key/list.js";
 import { keyText } from "../../util/key-groups.js";
@@ -18,6 +19,12 @@ export async function namerOf(configFile: string): Promise<Namer> {
       guard: guard?.statement,
       isUser: (client) => cluster.mayUse(client, token),
     });
+}
+
+/** Without a zone, all keys. A key that several zones share belongs to the one after which it is named. */
+export function keysOfZone(keys: KeyInfo[], zone: string | undefined, nameOf: Namer): KeyInfo[] {
+  if (zone === undefined) return keys;
+  return keys.filter((key) => nameOf(key)?.split(" ")[0] === zoneKeyName(plainZone(zone)));
 }
 
 /** Returns what messages call the key with an id. A key that is created later is called by that id. */

@@ -14,6 +14,7 @@ import { thsmProgram } from "../../support/commands.js";
 import { bindFiles, SignerProcess, zoneText } from "../../support/signers.js";
 import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
+import { ZoneLab, zoneFile } from "./zone-lab.js";
 
 const signed = (zone: string): string => `  - domain: ${zone}\n    template: signed\n`;
 const catalog = "  - domain: cat\n    catalog-role: interpret\n    catalog-template: signed\n";
@@ -206,33 +207,66 @@ describe("in thsm status, the zones of a name server", function () {
       },
     );
 
-    step(
-      "are still monitored after their removal from Knot, until their keys are destroyed",
-      async () => {
-        await knot.put("cat.zone", members(2));
-        await knot.knotc("-b", "zone-reload", "cat");
-        await until(
-          "the member is gone",
-          async () => !(await knot.knotc("zone-status")).text.includes("m.test"),
-        );
-        expect(await report()).to.deep.equal({ ...healthy, "m.test": "refused" });
-        // The dropped zone must not hide the loss of another zone's key.
-        const [key] = status.zones!.find(({ zone }) => zone === "a.test")!.keys;
-        const { keyId } = status.margins.find(({ name }) => name === `a.test ${key}`)!;
-        const refused = await cluster.thsm("key", "destroy", keyId);
-        expect(refused.text).to.include(`needs it as a.test ${key}`).and.include("ERR_CONFLICT");
-        expect(await report()).to.include({ "a.test": "valid" });
-        await cluster.thsmJson("key", "destroy", keyId, "--force", "--wait");
-        expect(await report()).to.include({ "a.test": "key-lost" });
-        await cluster.thsmJson("key", "keep", keyId);
-        await destroyKeys("m.test");
+    step("give a ticket after their removal from Knot, and keep their keys", async () => {
+      await knot.put("cat.zone", members(2));
+      await knot.knotc("-b", "zone-reload", "cat");
+      await until(
+        "the member is gone",
+        async () => !(await knot.knotc("zone-status")).text.includes("m.test"),
+      );
+      expect(await report()).to.deep.equal({ ...healthy, "m.test": "removed" });
+      expect(status.standing.summary).to.match(/^SIGNING WORKS;/);
+      expect(status.findings.flatMap(({ code, zones }) => (zones ? code : []))).to.deep.equal([
+        "zone-removed",
+      ]);
+      // The dropped zone must not hide the loss of another zone's key.
+      const [key] = status.zones!.find(({ zone }) => zone === "a.test")!.keys;
+      const { keyId } = status.margins.find(({ name }) => name === `a.test ${key}`)!;
+      const refused = await cluster.thsm("key", "destroy", keyId);
+      expect(refused.text).to.include(`needs it as a.test ${key}`).and.include("ERR_CONFLICT");
+      expect(await report()).to.include({ "a.test": "valid" });
+      await cluster.thsmJson("key", "destroy", keyId, "--force", "--wait");
+      expect(await report()).to.include({ "a.test": "key-lost" });
+      await cluster.thsmJson("key", "keep", keyId);
+    });
+
+    step("select their keys, which are destroyed only if the parent has been asked", async () => {
+      const idsOf = async (...words: string[]): Promise<string[]> =>
+        (await cluster.thsmJson<{ keyId: string }[]>("key", ...words)).map(({ keyId }) => keyId);
+      const destroy = async (...words: string[]): Promise<string> =>
+        (await cluster.thsm("key", "destroy", "--zone", ...words)).text;
+      const { keys } = status.zones!.find(({ zone }) => zone === "m.test")!;
+      const { keyId } = status.margins.find(({ name }) => name === `m.test ${keys.join()}`)!;
+      // The zone has lost an earlier key with Knot's database.
+      const listed = await idsOf("list", "--zone", "M.test");
+      expect(listed).to.include(keyId).and.have.lengthOf(2);
+      expect(await idsOf("show", "--zone", "m.test.")).to.deep.equal(listed);
+      const unknown = await cluster.thsm("key", "show", "--zone", "test");
+      expect(unknown.text).to.include("ERR_UNKNOWN_KEY");
+      expect(await destroy("m.test", keyId)).to.include("either a key or --zone");
+      expect(await destroy("m.test", "--yes")).to.include("its parent may still name them");
+
+      const [parent, resolver] = [new ZoneLab(), `127.0.0.1@${await reservePort()}`];
+      try {
+        await parent.put("test.zone", zoneFile(1));
+        await parent.start("parent", resolver, "zone:\n  - domain: test");
+        await configure(`knot = "${knot.at("knot.conf")}"\nresolver = "${resolver}"\n`);
+        await report();
+        expect(await destroy("a.test", "--yes")).to.include("still signed");
+        expect(await destroy("m.test"))
+          .to.include(keyId)
+          .and.include("add --yes");
+        expect(await idsOf("destroy", "--zone", "m.test", "--yes")).to.deep.equal([keyId]);
         expect(await report()).to.deep.equal({ "a.test": "valid" });
-      },
-    );
+      } finally {
+        await parent.close();
+      }
+    });
 
     step(
       "are reported if Knot signs them without the token, unless they are declared as leaving",
       async () => {
+        await configure(`knot = "${knot.at("knot.conf")}"\n`);
         await knot.configureKnot(port, `${signed("a.test")}    dnssec-policy: disk\n`, policy);
         expect(await report()).to.deep.equal({ "a.test": "off-token" });
         await configure(`knot = "${knot.at("knot.conf")}"\nleaving = ["a.test"]\n`);
