@@ -405,7 +405,10 @@ export const faultTable = {
   },
   "zone-foreign": { meaning: "A zone validates, but its keys are not on the token." },
   "zone-impaired": { meaning: "A zone has a fault at its parent, or is not served yet." },
-  "zone-removed": { meaning: "A removed zone still has keys." },
+  "zone-removed": {
+    meaning: "A removed zone still has keys.",
+    command: "thsm key destroy --zone ZONE",
+  },
 
   FILE_MISSING: {
     meaning: "A file that a configuration names does not exist.",

@@ -66,7 +66,7 @@ export function zoneTable(status: ClusterStatus): Table {
       State: ({ state, cause }) => ({
         ...zoneStates[state],
         ...(state === "valid" && cause !== undefined && { tone: "warn" }),
-        remark: cause,
+        remark: cause === state ? undefined : cause,
       }),
       Signers: ({ checks }) =>
         checks.toSorted((a, b) => a.machine.localeCompare(b.machine)).map(signerItem),

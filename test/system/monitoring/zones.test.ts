@@ -216,6 +216,7 @@ describe("in thsm status, the zones of a name server", function () {
       );
       expect(await report()).to.deep.equal({ ...healthy, "m.test": "removed" });
       expect(status.standing.summary).to.match(/^SIGNING WORKS;/);
+      expect(status.standing.next).to.include("(m.test): run thsm key destroy --zone");
       expect(status.findings.flatMap(({ code, zones }) => (zones ? code : []))).to.deep.equal([
         "zone-removed",
       ]);
