@@ -603,7 +603,9 @@ table("zones and their keys", [
     "if only a removed zone has it",
     {
       ...deleted(60, { letGo: ["ns2"] }),
-      report: { ns: { zones: [{ ...signed[0]!, cause: "removed" }] } },
+      report: {
+        ns: { zones: [zoneOf("example.com", { keys: signed[0]!.keys, cause: "removed" })] },
+      },
     },
     "zone-removed ns",
   ],
