@@ -68,7 +68,7 @@ export const zoneCauses = {
   ],
   "still-served": [
     "expiring",
-    "has left its signer, but is still served and has a DS record: add it again, or remove the DS record",
+    "has left its signer, probably by mistake, because it still has a DS record: add it again, or remove the DS record",
   ],
   late: ["expiring", "has RRSIGs that the signer should have renewed by now: read its log"],
   stalled: ["expiring", "is frozen, waits for an open transaction, or has no signing scheduled"],
@@ -77,6 +77,10 @@ export const zoneCauses = {
   "parent-fault": [
     "impaired",
     "has a wrong or lost DS record, a lost delegation, or a parent that does not answer",
+  ],
+  "signer-down": [
+    "impaired",
+    "has one of its two signers down, and the other is active or about to take over",
   ],
   "not-served": ["impaired", "is not served yet: check its source and its secondaries"],
   foreign: ["valid", "is signed with keys that are not on the token"],

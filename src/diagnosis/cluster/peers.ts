@@ -4,7 +4,7 @@ import type { MachineReport, ReportedZone } from "../../streams/channels/machine
 import { ageOf, isCurrent } from "./machines.js";
 import { oncePerView, type View } from "./view.js";
 
-export const isPaired = ({ role }: Pick<ReportedZone, "role">): boolean =>
+const isPaired = ({ role }: Pick<ReportedZone, "role">): boolean =>
   role === "active" || role === "standby";
 
 /** The other clients of its tokens that sign some of its zones, with only those zones. */

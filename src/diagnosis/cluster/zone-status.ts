@@ -11,7 +11,7 @@ export interface ZoneStatus {
   /**
    * `failing`: resolvers cannot validate it. `expiring`: it validates, but its RRSIGs or its data are not being renewed. `unknown`:
    * there is no recent check. `pending`: the signer has never served it, and is loading it or awaits its first SKR.
-   * `impaired`: it is not served yet, or one of many zones with a fault at its parent. `removed`: its signer has dropped it, and its
+   * `impaired`: it is not served yet, lacks one of its two signers, or is one of many with a fault at its parent. `removed`: its signer has dropped it, and its
    * keys remain.
    */
   readonly state: "valid" | "expiring" | "failing" | "unknown" | "pending" | "impaired" | "removed";

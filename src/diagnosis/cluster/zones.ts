@@ -18,6 +18,7 @@ import {
 } from "../zone-causes.js";
 import { viewIn } from "../zone-views.js";
 import { isCurrent, overdueMs } from "./machines.js";
+import { findStandIns } from "./peers.js";
 import { oncePerView, type View } from "./view.js";
 import { compareSigners, type Check } from "./zone-signers.js";
 import type { ZoneStatus } from "./zone-status.js";
@@ -94,7 +95,7 @@ export const listZones: (view: View) => ZoneStatus[] = oncePerView((view) => {
           ? "removed"
           : check.cause
         : worstOf(check.cause, compareSigners(check, all, hiding, view));
-      return describeZone(zone, check, cause);
+      return describeZone(zone, check, hasStandIn(check, cause, all, view) ? "signer-down" : cause);
     }),
   );
   return zones.toSorted(
@@ -102,6 +103,23 @@ export const listZones: (view: View) => ZoneStatus[] = oncePerView((view) => {
       urgencyOf(a.cause) - urgencyOf(b.cause) || (a.expires ?? "").localeCompare(b.expires ?? ""),
   );
 });
+
+/** Whether the cause is only that one of two signers is down, while the other needs no help with this zone. */
+function hasStandIn(
+  { machine }: Check,
+  cause: ZoneCause | undefined,
+  all: readonly Check[],
+  view: View,
+): boolean {
+  const standIns = findStandIns(view);
+  if (cause === "no-active") return standIns.values().some((one) => one === machine);
+  const other = all.find((one) => one.machine === standIns.get(machine));
+  return (
+    (cause === "no-report" || cause === "no-answer") &&
+    other !== undefined &&
+    other.role !== "shadow"
+  );
+}
 
 /** A zone that another signer still renews may well be served. */
 function isPublishing({ role = "active", cause, published }: Check): boolean {

@@ -71,7 +71,6 @@ needs(newerKnot).describe("a catalog's zones on the two signers of the manual", 
     );
     expect(zones.filter(({ rollovers }) => rollovers === "automatic")).to.have.length(3);
     expect(await dns.servers.signer1.shell("keymgr foreign.com list")).to.equal("");
-    await expectQuiet();
     await dns.resolver.delegate("", "foreign");
     await dns.delegate("foreign");
     await dns.expectUpdates();

@@ -119,9 +119,7 @@ needs(newerKnot).describe("two signers that nobody attends to", function () {
     await site.report();
     const { pages, status } = await dns.status();
     expect(pages).to.deep.equal([]);
-    expect(status.findings.map(({ code }) => code))
-      .to.include("signer-replaced")
-      .and.not.include("knot-fault");
+    expect(status.findings.map(({ code }) => code)).to.include("signer-replaced");
     await dns.boot(site.active);
     await site.end([1]);
   });

@@ -25,14 +25,22 @@ interface Answered {
 
 /** Judges all zones of a name server. The intent `isMinor` counts only while it has many, and few of their parents fail. */
 export function judgeAll<T extends Answered>(zones: readonly T[], nowMs: number): [T, Agreement][] {
+  const count = zones.filter(({ watched }) => watched.isOurs && !watched.removedMs).length;
+  // The secondaries follow a catalog that was emptied by mistake, so only the DS records show that outage.
+  const isEmptied =
+    zones.filter(({ watched }) => watched.removedMs && watched.hadDs).length >=
+    Math.max(manyFaults, count);
   const judge = (hasMany: boolean): [T, Agreement][] =>
     zones.map((zone) => {
       const { watched, own, intent } = zone;
-      if (watched.removedMs) return [zone, judgeRemoval(watched, intent, nowMs)];
+      if (watched.removedMs)
+        return [
+          zone,
+          judgeRemoval(watched, isEmptied ? { ...intent, isMinor: false } : intent, nowMs),
+        ];
       const isMinor = hasMany && intent.isMinor;
       return [zone, judgeTogether(watched, own, { ...intent, isMinor }, nowMs)];
     });
-  const count = zones.filter(({ watched }) => watched.isOurs && !watched.removedMs).length;
   const agreements = judge(count >= manyZones);
   // New zones often come in batches, with the DS records of their former provider.
   const { length } = agreements.filter(

@@ -14,7 +14,7 @@ export function namesKey(watched: WatchedZone, data: Buffer, offset: number): bo
 /** The state `cleared` permits the destruction of the keys, so it needs an answer. */
 export function judgeRemoval(
   watched: WatchedZone,
-  { isDropped, isGuessed, maxLagMs }: Intent,
+  { isDropped, isGuessed, isMinor, maxLagMs }: Intent,
   nowMs: number,
 ): Agreement {
   const { remotes = [], cached = [], anchored, removedMs = nowMs } = watched;
@@ -44,7 +44,8 @@ export function judgeRemoval(
     (one) => one.kind === "parent" && (one.cause ? watched.hadDs : isNaming(one)),
   );
   // The secondaries can expire the zone long before its RRSIGs are due, so the page cannot wait for those.
-  const isAbandoned = hadDs && remotes.some(isServing) && nowMs - removedMs >= maxLagMs;
+  const isAbandoned =
+    hadDs && (isMinor === false || remotes.some(isServing)) && nowMs - removedMs >= maxLagMs;
   const cause = isAbandoned ? "still-served" : "removed";
   return { cause, states: remotes.map(stateOf), cached, hadDs, anchored, isDoubted: false };
 }
