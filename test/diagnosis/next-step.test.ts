@@ -76,6 +76,12 @@ const cases: [code: string, what: string, planted: Planted, step: string | undef
     "a name server's daemon does not answer (ns): start ns1 if it is down, or else run thsm doctor there",
   ],
   [
+    "takeover-refused",
+    "the standby that cannot take over by itself",
+    said("ns2", "takeover-refused", "KNOT_ZONE"),
+    "the active signer has failed, and the standby cannot take over by itself (ns2): run thsm knot status on ns2",
+  ],
+  [
     "pin-locked",
     "no takeover on a machine's own word",
     said("n2", "pin-locked", "no-active"),
