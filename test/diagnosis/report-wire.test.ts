@@ -93,6 +93,19 @@ describe("a machine's report, after its way through NATS,", function () {
     expect(causesOn(report).filter((cause) => cause === "no-active")).to.have.lengthOf(5000);
   });
 
+  it("has the addresses of its DNS server, and a loopback address only if there is no other", () => {
+    const addressesOf = (...paths: string[]): MachineReport["addresses"] =>
+      sent(
+        madeBy(
+          "ns",
+          standbys(2).map((one) => ({ ...one, watched: { ...one.watched, paths } })),
+        ),
+      ).addresses;
+    const own = ["127.0.0.1 127.0.0.1@53", "udp 127.0.0.1@53"];
+    expect(addressesOf(...own)).to.deep.equal(["127.0.0.1@53"]);
+    expect(addressesOf(...own, "udp ::1@53", "udp 192.0.2.11@53")).to.deep.equal(["192.0.2.11@53"]);
+  });
+
   it("loses backups before it loses a zone, and then causes a warning", () => {
     const report = sent(madeBy("ns", standbys(500), 90_000));
     expect([report.zones.length, report.hasMoreCopies]).to.deep.equal([500, true]);

@@ -6,6 +6,7 @@ import { formatVersion } from "../../streams/wire/fields.js";
 import {
   copyMark,
   hostForm,
+  mostAddresses,
   mostMoments,
   type MachineReport,
 } from "../../streams/channels/machine-report.js";
@@ -21,6 +22,8 @@ import { bundleName } from "../../deployment/bundle.js";
 import { listText } from "../../util/key-groups.js";
 import { zoneKeyName } from "../key-names.js";
 import { plainZone, zoneFieldsOf } from "./zones/zone-lines.js";
+import { isLoopback } from "./zones/listeners.js";
+import { serverAt } from "./zones/zone-reach.js";
 import type { CheckedZone } from "./zones/zone-types.js";
 import { publicText, type Wording } from "./public-text.js";
 
@@ -142,10 +145,18 @@ export class HostFacts {
       jobs: reported(this.jobs),
       latencies: [],
       zones: [],
-      ...(isClient && zoneFieldsOf(this.zones, checked)),
+      ...(isClient && { ...zoneFieldsOf(this.zones, checked), addresses: addressesOf(this.zones) }),
       ...copiesIn(this.copies.get(name)),
     };
   }
+}
+
+/** Another host cannot use a loopback address, so those count only for a server that has no other. */
+function addressesOf(zones: readonly CheckedZone[]): string[] {
+  const paths = zones.flatMap(({ watched }) => watched.paths ?? []);
+  const all = [...new Set(paths.map((path) => serverAt(path).address))];
+  const outer = all.filter((one) => !isLoopback(one.replace(/@.*/, "")));
+  return (outer.length > 0 ? outer : all).slice(0, mostAddresses);
 }
 
 function copiesIn(listing: Listing | undefined): Pick<MachineReport, "copies" | "hasMoreCopies"> {
