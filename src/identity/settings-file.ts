@@ -4,7 +4,7 @@
  */
 import type { Stats } from "node:fs";
 import { readFile } from "node:fs/promises";
-import { dirname, resolve } from "node:path";
+import { basename, dirname, resolve } from "node:path";
 import { parse, TomlError } from "smol-toml";
 import { HsmError, reasonOf } from "../errors.js";
 import { decodeText, readOpenFile, readSmallFile } from "../util/small-file.js";
@@ -17,8 +17,11 @@ import { requireSafeDirectory, wrongMode, wrongOwner } from "./secret-file.js";
 /** A cluster.toml takes 150 bytes per member, and a plan.toml 1,500. */
 const maxSettingsBytes = 4 << 20;
 const maxReasonLength = 1000;
-/** Settings that a release accepted, and that have no effect now. A file that has one must not stop its service. */
-const retiredSettings: ReadonlySet<string> = new Set(["multiKeyRequests"]);
+/** Settings that a release accepted, and that have no effect now. A file that has one must not stop its service. A name that other files still use follows that of its file. */
+const retiredSettings: ReadonlySet<string> = new Set([
+  "multiKeyRequests",
+  "accounting.toml dealers",
+]);
 
 /**
  * Reads a file that only its owner and root can change. A group-writable file causes only a warning.
@@ -85,7 +88,13 @@ export async function readConfig<T extends object>(
     const all = Object.entries(parseToml(await readSettings(path)));
     const known = new type();
     const own = all.filter(
-      ([field]) => Object.hasOwn(known, field) || !(isShared || retiredSettings.has(field)),
+      ([field]) =>
+        Object.hasOwn(known, field) ||
+        !(
+          isShared ||
+          retiredSettings.has(field) ||
+          retiredSettings.has(`${basename(path)} ${field}`)
+        ),
     );
     const config = validated(type, Object.fromEntries(own), "ERR_INVALID_CONFIG");
     const checks = getMetadataStorage().getTargetValidationMetadatas(type, "", false, false);

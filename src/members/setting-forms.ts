@@ -18,7 +18,7 @@ export function Satisfies(
 export const IsServer = (): PropertyDecorator =>
   Satisfies(isServerAddress, "must be ADDRESS[@PORT]");
 
-const zoneName = /^(?=.{1,254}$)(\.|([\w/-]{1,63}(\.|$))+)$/;
+export const zoneName: RegExp = /^(?=.{1,254}$)(\.|([\w/-]{1,63}(\.|$))+)$/;
 
 export const IsDuration = (): PropertyDecorator =>
   Satisfies((text) => secondsIn(text) !== undefined, 'must be a duration, such as "5m" or "3d"');

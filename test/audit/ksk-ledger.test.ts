@@ -1,15 +1,19 @@
-/** @module The accounting for KSKs, with a recorded log and a DNS server that serves whatever the test says. */
+/** @module The accounting for KSKs, with a recorded log and DNS servers that serve whatever the test says. */
 import { hash } from "node:crypto";
 import { once } from "node:events";
 import { createServer, type AddressInfo } from "node:net";
+import { mock } from "node:test";
 import { expect } from "chai";
 import { KskLedger } from "../../src/audit/accounting/ksk-ledger.js";
 import type { Accounting } from "../../src/audit/accounting/ksk-settings.js";
+import { reportOf } from "../../src/audit/accounting/ksk-report.js";
 import { findingId } from "../../src/audit/index.js";
 import { kskMetrics } from "../../src/reports/metrics-file.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { numberToBytes } from "../../src/scheme/math/bytes.js";
 import type { Entry } from "../../src/streams/access/read.js";
+import { MachineReport, type ReportedZone } from "../../src/streams/channels/machine-report.js";
+import { failure } from "../support/errors.js";
 import { testKey } from "../support/keys.js";
 import { memoryHistory } from "./audited.js";
 import { HistoryBuilder, type Session } from "./history.js";
@@ -19,6 +23,7 @@ import {
   headOf,
   numbers,
   recordsOf,
+  soa,
   tagOf,
   wire,
   ZoneSigner,
@@ -38,47 +43,63 @@ const cdsOf = (key: Buffer): Buffer =>
     hash("sha256", Buffer.concat([wire("example."), key]), "buffer"),
   ]);
 
-describe("the accounting for KSKs", () => {
-  const [ksk, zsk, evil] = [keyWith(257), new ZoneSigner().dnskey, new ZoneSigner().dnskey];
-  const usual = keySet(ksk, zsk);
-  const served = new Map<number, Buffer[]>();
-  let history: HistoryBuilder, session: Session, ledger: KskLedger, settings: Accounting;
-  let acknowledged: Set<string>, reported: string[];
-  const now = (): number => Date.parse(history.time());
-
-  const server = createServer((socket) =>
+/** It gives the same records for every zone. Without any, it refuses. */
+class DnsServer {
+  readonly served = new Map<number, Buffer[]>();
+  /** The number of queries so far. */
+  count = 0;
+  readonly #server = createServer((socket) =>
     socket
       .on("error", () => undefined)
       .on("data", (data: Buffer) => {
         for (let at = 0; at < data.length; at += 2 + data.readUInt16BE(at)) {
           const query = data.subarray(at + 2, at + 2 + data.readUInt16BE(at) - 11);
-          const records = served.get(query.readUInt16BE(query.length - 4)) ?? [];
-          const head = numbers(2, query.readUInt16BE(), 0x84_00, 1, records.length, 0, 0);
+          const records = this.served.get(query.readUInt16BE(query.length - 4)) ?? [];
+          this.count++;
+          const flags = this.served.size === 0 ? 0x80_05 : 0x84_00;
+          const head = numbers(2, query.readUInt16BE(), flags, 1, records.length, 0, 0);
           const reply = Buffer.concat([head, query.subarray(12), ...records]);
           socket.write(Buffer.concat([numbers(2, reply.length), reply]));
         }
       }),
   );
-  before(() => once(server.listen(0, "127.0.0.1"), "listening"));
-  after(() => void server.close());
+
+  constructor() {
+    before(() => once(this.#server.listen(0, "127.0.0.1"), "listening"));
+    beforeEach(() => this.served.clear());
+    after(() => void this.#server.close());
+  }
+
+  get address(): string {
+    return `127.0.0.1@${(this.#server.address() as AddressInfo).port}`;
+  }
+}
+
+describe("the accounting for KSKs", () => {
+  const [ksk, zsk, evil] = [keyWith(257), new ZoneSigner().dnskey, new ZoneSigner().dnskey];
+  const usual = keySet(ksk, zsk);
+  const [signer, secondary, rogue] = [new DnsServer(), new DnsServer(), new DnsServer()];
+  const { served } = signer;
+  let history: HistoryBuilder, session: Session, ledger: KskLedger, settings: Accounting;
+  let acknowledged: Set<string>, reported: string[], reports: MachineReport[], dealers: string[];
+  const now = (): number => Date.parse(history.time());
 
   beforeEach(() => {
     history = new HistoryBuilder();
     history.makeKey((session = history.openSession()));
-    const zones = new Map([["example.", [`127.0.0.1@${(server.address() as AddressInfo).port}`]]]);
+    Object.defineProperty(history.cluster, "dealers", { get: () => dealers });
+    const zones = new Map([["example.", [signer.address]]]);
     settings = {
       zones,
-      dealers: ["knot"],
       ksks: [],
       keys: [zsk.toString("base64", 4)],
       graceMs: 300_000,
       maxValidityMs: 31_000 * day,
     };
-    [acknowledged, reported] = [new Set(), []];
+    [acknowledged, reported, reports, dealers] = [new Set(), [], [], ["knot"]];
     ledger = new KskLedger({ zones: {}, uses: {}, events: [], findings: [] }, now, (text) =>
       reported.push(text),
     );
-    served.clear();
   });
 
   async function entriesOf(stream: "THSM_REQ" | "THSM_KEY"): Promise<Entry[]> {
@@ -107,7 +128,11 @@ describe("the accounting for KSKs", () => {
       },
     };
     await ledger.poll(settings);
-    await ledger.check(settings, history.cluster, { reader, keys: async () => tracker });
+    await ledger.check(settings, history.cluster, {
+      reader,
+      keys: async () => tracker,
+      reports: async () => reports,
+    });
     await ledger.judge(settings, acknowledged);
     return ledger.state.findings.map(({ code }) => code.replace("AUDIT_KSK_", ""));
   }
@@ -123,7 +148,11 @@ describe("the accounting for KSKs", () => {
   }
 
   /** Requests the RRSIG, and returns what publishes it. */
-  function sign(set: Rrset, lifetime: number = 14 * day, key: Buffer = ksk): () => void {
+  function sign(
+    set: Rrset,
+    lifetime: number = 14 * day,
+    key: Buffer = ksk,
+  ): (server?: DnsServer) => void {
     const inception = Math.floor(now() / 1000) - 5400;
     history.request(session, { inputs: [digestOf(key, set, inception, lifetime)] });
     const rrsig = recordsOf(
@@ -131,7 +160,8 @@ describe("the accounting for KSKs", () => {
       46,
     );
     const records = set.rdatas.map((one) => recordsOf({ ...set, rdatas: [one] }));
-    return () => served.set(set.type === "CDS" ? 59 : 48, [...records, rrsig]);
+    return (server = signer) =>
+      server.served.set(set.type === "CDS" ? 59 : 48, [...records, rrsig]);
   }
 
   async function start(set: Rrset = usual): Promise<void> {
@@ -178,8 +208,8 @@ describe("the accounting for KSKs", () => {
     expect(await round()).to.deep.equal([]);
   });
 
-  it("reports a key that a name server has dealt, unless that dealer is declared", async () => {
-    settings = { ...settings, dealers: [] };
+  it("reports a key that a name server has dealt, unless the roster lists that dealer", async () => {
+    dealers = ["bind"];
     sign(usual)();
     expect(await afterGrace()).to.deep.equal(["UNKNOWN_KEY"]);
     expect(ledger.state.findings[0]?.text).to.include("held whole by knot");
@@ -316,6 +346,242 @@ describe("the accounting for KSKs", () => {
     expect(await round()).to.deep.equal([]);
     sign(keySet(ksk, evil));
     expect(await afterGrace()).to.deep.equal(["UNEXPLAINED"]);
+  });
+
+  it("asks a slow server for the remaining zones in the next rounds", async () => {
+    const names = Array.from({ length: 30 }, (_, i) => `z${i}.`);
+    settings = { ...settings, zones: new Map(names.map((name) => [name, [signer.address]])) };
+    const asked = new Set<string>();
+    // Each query takes a second.
+    const clock = mock.method(performance, "now", () => 1000 * signer.count);
+    try {
+      for (let i = 0; i < 6; i++) {
+        await ledger.poll(settings);
+        const silent = names.filter((name) => ledger.state.zones[name]?.silent.length === 1);
+        expect(silent.length, "the zones of one round").to.be.below(names.length);
+        for (const name of silent) asked.add(name);
+      }
+    } finally {
+      clock.mock.restore();
+    }
+    expect(asked.size).to.equal(names.length);
+  });
+
+  function erase(): void {
+    history.clientKeyEvent("destroyed", {});
+    for (const node of history.nodes) history.nodeKeyEvent(node, "erased");
+  }
+
+  it("forgets the requests of a ZSK once it is erased, and reports that key if it is published later", async () => {
+    await start(keySet(zsk));
+    history.request(session);
+    history.clientKeyEvent("destroyed", {});
+    await round();
+    expect(Object.keys(ledger.state.uses), "while it can be brought back").to.have.length(1);
+    erase();
+    await round();
+    expect(ledger.state.uses).to.deep.equal({});
+    served.set(
+      48,
+      usual.rdatas.map((one) => recordsOf(keySet(one))),
+    );
+    expect(await afterGrace()).to.deep.equal(["UNKNOWN_KEY"]);
+  });
+
+  it("keeps the finding of a KSK that is withdrawn and erased, and forgets that key after the acknowledgement", async () => {
+    await start();
+    sign(keySet(ksk, evil));
+    served.set(48, [recordsOf(keySet(zsk))]);
+    erase();
+    for (const _ of [1, 2]) expect(await afterGrace()).to.deep.equal(["UNEXPLAINED"]);
+    acknowledge();
+    await afterGrace();
+    expect([ledger.state.uses, ledger.state.zones["example."]?.keys.length]).to.deep.equal([{}, 1]);
+  });
+
+  it("has one finding for all keys of one origin, whose acknowledgement covers no other key", async () => {
+    const moved = Array.from({ length: 20 }, () => new ZoneSigner().dnskey);
+    dealers = [];
+    sign(keySet(ksk, ...moved))();
+    expect(await afterGrace()).to.deep.equal(["UNKNOWN_KEY", "UNKNOWN_KEY"]);
+    expect(ledger.state.findings[1]?.text).to.match(/is not a key of this cluster: .* and 15 more/);
+    acknowledge();
+    expect(await round()).to.deep.equal([]);
+    sign(keySet(ksk, ...moved, evil))();
+    expect(await afterGrace()).to.deep.equal(["UNKNOWN_KEY"]);
+    expect(ledger.state.findings[0]?.text).to.include(evil.toString("base64", 4));
+  });
+
+  describe("without accounting.toml", () => {
+    /** Makes this the only report. */
+    function report(from: DnsServer, ...zones: Partial<ReportedZone>[]): void {
+      const usually: ReportedZone = {
+        zone: "example.",
+        servers: [{ kind: "secondary", address: secondary.address, state: "ok" }],
+        keys: [{ tag: tagOf(ksk), isPublished: true }],
+        expires: 0,
+        margin: 0,
+        since: 0,
+      };
+      const fields = {
+        name: "knot",
+        addresses: [from.address],
+        zones: zones.map((one) => ({ ...usually, ...one })),
+      };
+      reports = [Object.assign(new MachineReport(), fields)];
+    }
+
+    function signSoaWith(key: Buffer, server: DnsServer): void {
+      const rdatas = [Buffer.concat([headOf(key, soa(1), 0), Buffer.of(0)])];
+      server.served.set(6, [recordsOf({ ...soa(1), rdatas }, 46)]);
+    }
+
+    async function learn(): Promise<void> {
+      report(signer, {});
+      await round();
+      await start();
+    }
+
+    async function strayFindings(): Promise<string[]> {
+      sign(keySet(ksk, evil));
+      await round();
+      return await afterGrace();
+    }
+
+    const shown = (): [string, boolean][] =>
+      reportOf(ledger.state, acknowledged, now()).zones.map((one) => [one.zone, one.isUnaccounted]);
+
+    beforeEach(async () => {
+      const { zones: _, ...rest } = settings;
+      settings = rest;
+      await round();
+    });
+
+    it("takes a zone from a report, and explains a set that only a reported secondary serves", async () => {
+      await learn();
+      sign(keySet(ksk))(secondary);
+      expect([await afterGrace(), shown()]).to.deep.equal([[], [["example.", false]]]);
+      expect(await strayFindings()).to.deep.equal(["UNEXPLAINED"]);
+    });
+
+    it("reports what a KSK signed before its zone was reported", async () => {
+      sign(usual)();
+      expect(await strayFindings()).to.deep.equal([]);
+      report(signer, {});
+      expect(await afterGrace()).to.deep.equal(["UNEXPLAINED"]);
+    });
+
+    it("takes no zone that is removed, is not signed yet, or has an invalid name", async () => {
+      report(
+        signer,
+        { cause: "removed" },
+        { keys: [] },
+        { zone: "a..example" },
+        { zone: "a".repeat(64) },
+      );
+      expect([await afterGrace(), shown()]).to.deep.equal([[], []]);
+    });
+
+    const changes: Record<string, () => void> = {
+      "drops the zone": () => report(signer),
+      "renames the zone": () => report(signer, { zone: "other." }),
+      "calls the zone removed": () => report(signer, { cause: "removed" }),
+      "replaces the servers": () => report(rogue, { servers: [] }),
+      "calls the KSK a CSK, and that key signs the SOA RRset": () => {
+        report(signer, { keys: [{ role: "CSK", tag: tagOf(ksk), isPublished: true }] });
+        signSoaWith(ksk, signer);
+      },
+    };
+    for (const [what, change] of Object.entries(changes)) {
+      it(`still asks the zone's servers, and reports a stray signature, if a report ${what}`, async () => {
+        await learn();
+        change();
+        await afterGrace();
+        sign(keySet(ksk))();
+        const findings = await strayFindings();
+        expect(findings.filter((code) => code !== "UNCHECKED")).to.deep.equal(["UNEXPLAINED"]);
+      });
+    }
+
+    it("reports the key of a forged set that a server from a report serves, also after that server has gone", async () => {
+      await learn();
+      report(rogue, { keys: [{ role: "ZSK", tag: tagOf(evil), isPublished: true }] });
+      sign(keySet(ksk, evil))(rogue);
+      await round();
+      expect(await afterGrace()).to.deep.equal(["UNKNOWN_KEY"]);
+      for (const server of [rogue, signer]) server.served.clear();
+      report(signer);
+      erase();
+      for (const _ of [1, 2]) expect(await afterGrace()).to.deep.equal(["UNKNOWN_KEY"]);
+    });
+
+    it("watches a removed zone's KSK until it is erased, and then forgets the zone", async () => {
+      await learn();
+      report(signer, { cause: "removed" });
+      served.clear();
+      expect(await afterGrace()).to.deep.equal([]);
+      expect(await strayFindings()).to.deep.equal(["UNEXPLAINED"]);
+      acknowledge();
+      erase();
+      expect([await afterGrace(), shown(), ledger.state.uses]).to.deep.equal([[], [], {}]);
+    });
+
+    it("keeps a zone whose removal only a signer confirms", async () => {
+      report(secondary, { servers: [] });
+      await round();
+      await learn();
+      report(signer, { cause: "removed" });
+      served.clear();
+      erase();
+      expect([await afterGrace(), shown()]).to.deep.equal([[], [["example.", false]]]);
+    });
+
+    it("shows a zone with a CSK as unaccounted, until one of its servers shows a separate KSK", async () => {
+      sign(keySet(ksk))();
+      signSoaWith(ksk, signer);
+      dealers = [];
+      report(signer, {});
+      expect([await strayFindings(), shown()]).to.deep.equal([[], [["example.", true]]]);
+      dealers = ["knot"];
+      sign(usual)(secondary);
+      signSoaWith(zsk, secondary);
+      expect(await afterGrace()).to.deep.equal(["UNEXPLAINED"]);
+      secondary.served.clear();
+      expect([await afterGrace(), shown()]).to.deep.equal([["UNEXPLAINED"], [["example.", false]]]);
+    });
+
+    const floods: Record<string, Partial<ReportedZone>[]> = {
+      zones: Array.from({ length: 20_000 }, (_, i) => ({ zone: `z${i}.` })),
+      servers: Array.from({ length: 500 }, (_, i) => ({
+        servers: [{ kind: "secondary", address: `127.0.0.1@${i + 1}`, state: "ok" }],
+      })),
+    };
+    for (const [what, zones] of Object.entries(floods)) {
+      it(`does not count a round as checked if a report has too many ${what}`, async () => {
+        await learn();
+        const { checkedMs } = ledger.state;
+        report(signer, ...zones);
+        history.pause(1000);
+        await failure(round, "ERR_INVALID_MESSAGE");
+        expect(ledger.state.checkedMs).to.equal(checkedMs);
+      });
+    }
+
+    it("discards a zone that is taken off the list, but not one whose list is lost", async () => {
+      const { zones: _, ...unlisted } = settings;
+      settings = { ...unlisted, zones: new Map([["example.", [signer.address]]]) };
+      await start();
+      settings = unlisted;
+      expect(await strayFindings()).to.deep.equal(["UNEXPLAINED"]);
+      settings = { ...unlisted, zones: new Map() };
+      expect([await round(), shown()]).to.deep.equal([[], []]);
+    });
+
+    it("does not report the earlier requests in a state of release 0.6.0, for a zone that it did not list", async () => {
+      await strayFindings();
+      delete ledger.state.sinceMs;
+      await learn();
+    });
   });
 
   const losses: Record<string, (requests: HistoryBuilder["streams"]["THSM_REQ"]) => void> = {

@@ -11,8 +11,8 @@ describe("accounting.toml", () => {
   before(async () => (dir = await mkdtemp(join(tmpdir(), "thsm-accounting-"))));
   after(() => rm(dir, { recursive: true }));
 
-  async function read(line: string, zones: string = '"a.test"'): Promise<Accounting> {
-    const text = `zones = [${zones}]\nservers = ["192.0.2.1"]\n${line}\n`;
+  async function read(line: string): Promise<Accounting> {
+    const text = `zones = ["a.test"]\nservers = ["192.0.2.1"]\n${line}\n`;
     await writeFile(join(dir, "accounting.toml"), text, { mode: 0o644 });
     return await readAccounting(join(dir, "auditor.toml"));
   }
@@ -23,11 +23,18 @@ describe("accounting.toml", () => {
     expect(keys).to.deep.equal([key, digest, key].map((one) => one.replace(" ", "")));
   });
 
-  it("refuses an ambiguous duration, a declaration that can match no key, and an empty list of zones", async () => {
+  it("is optional, and may still have the dealers of release 0.6.0", async () => {
+    expect(await readAccounting(join(dir, "elsewhere/auditor.toml"))).not.to.have.property("zones");
+    expect(await read('dealers = ["ns1"]')).to.deep.include({
+      zones: new Map([["a.test.", []]]),
+      servers: ["192.0.2.1"],
+    });
+  });
+
+  it("refuses an ambiguous duration, and a declaration that can match no key", async () => {
     expect((await read('grace = "5m"')).graceMs).to.equal(300_000);
     const declarations = [`DNSKEY 257 3 13 ${key}`, `13 ${key}`, `1 13 1 ${"A".repeat(40)}`];
     for (const line of ['grace = "5M"', ...declarations.map((one) => `keys = ["${one}"]`)])
       await failure(() => read(line), "ERR_INVALID_CONFIG");
-    await failure(() => read("", ""), "ERR_INVALID_CONFIG");
   });
 });

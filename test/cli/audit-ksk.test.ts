@@ -10,6 +10,11 @@ describe("the text of thsm audit ksk", () => {
 
   it("advises an investigation of an unchecked request, but not of a stopped service", () => {
     expect(lastLine([7])).to.include("docs/repair/incidents.md");
-    expect(lastLine([])).to.equal("1 finding");
+    expect(lastLine([])).to.equal("0 zones, 1 finding");
+  });
+
+  it("names an unaccounted zone", () => {
+    const zones = [{ zone: "example.", isUnaccounted: true, silent: [], keys: [] }];
+    expect(linesOf({ version: 1, findings: [], zones })[0]).to.include("example. is unaccounted");
   });
 });

@@ -10,52 +10,68 @@ import { dayMs } from "../../util/durations.js";
 import { idOfSigned, inceptionOffsets, setPeriod } from "./inputs.js";
 import { publicIdOf, type KeySet, type SeenKey, type Use, type ZoneState } from "./ksk-state.js";
 
-const [dnskeyType, cdsType, cdnskeyType] = [48, 59, 60];
+const [soaType, dnskeyType, cdsType, cdnskeyType] = [6, 48, 59, 60];
 /** A compromised signer can serve other sets in every round. */
 const most = { sets: 32, records: 32, bytes: 1100, periods: 8, flags: 3, keys: 200 };
 /** A key that returns after this long is new again. It may be a retired key that was stolen. */
-const absenceMs = 300_000;
+export const absenceMs = 300_000;
 /** How many seconds a signing run may take to reach the KSK, and how far the clocks may differ. */
 const [slower, skew] = [600, 60];
 
-/** Asks each server once, and records what it serves. */
+/** Asks each server once, and records what it serves. `turns` has the zone at which each server's last round ran out of time. */
 export async function pollZones(
   servers: ReadonlyMap<string, readonly string[]>,
   zones: Readonly<Record<string, ZoneState>>,
+  turns: Map<string, string>,
   now: () => number,
 ): Promise<void> {
   for (const zone of Object.values(zones)) {
-    zone.silent = [];
+    [zone.silent, zone.isDenied] = [[], false];
     for (const key of zone.keys)
       if (key.seenMs <= (zone.seenMs ?? 0) - absenceMs) key.isWithdrawn = true;
   }
   const poll = async (address: string): Promise<void> => {
-    const names = [...servers].flatMap(([name, all]) => (all.includes(address) ? name : []));
-    const questions = names.flatMap((name) =>
-      [...keyRrsetTypes.values()].map((type) => ({ name, type })),
-    );
+    const all = [...servers].flatMap(([name, own]) => (own.includes(address) ? name : []));
+    const later = all.splice(0, all.indexOf(turns.get(address) ?? ""));
+    const questions = [...all, ...later].flatMap((name) => {
+      const mayHaveCsk = zones[name]?.hasCsk ?? zones[name]?.seenMs === undefined;
+      const types = [...keyRrsetTypes.values(), ...(mayHaveCsk ? [soaType] : [])];
+      return types.map((type) => ({ name, type }));
+    });
     const replies = await askServer({ address, mayBeRemote: true }, questions);
+    const next = questions[replies.indexOf(undefined)]?.name ?? "";
+    turns.set(address, next);
     for (const [i, { name, type }] of questions.entries()) {
       const [zone, reply] = [zones[name], replies[i]];
-      if (zone === undefined) continue;
-      const isUsable =
-        typeof reply === "object" && reply.isAuthoritative && reply.rcode === rcodes.noError;
-      const isServed = isUsable && record(name, zone, type, reply.records, now());
-      if (type === dnskeyType && isServed) zone.seenMs = now();
-      else if (type === dnskeyType) zone.silent.push(address);
+      // A zone's answers count only together, so that a CSK is never seen without what it signs.
+      if (zone === undefined || reply === undefined || name === next) continue;
+      const isAnswered = reply !== "silent" && reply.rcode !== rcodes.servfail;
+      const isUsable = isAnswered && reply.isAuthoritative && reply.rcode === rcodes.noError;
+      const records = isUsable ? reply.records : [];
+      if (type === soaType) noteCsk(zone, records);
+      const isServed = type !== soaType && record(name, zone, type, records, now());
+      if (type !== dnskeyType) continue;
+      if (isServed) zone.seenMs = now();
+      else zone.silent.push(address);
+      zone.isDenied ||= isAnswered && !isServed && zone.servers?.[address] === false;
     }
   };
   await Promise.all([...new Set([...servers.values()].flat())].map(poll));
   for (const zone of Object.values(zones)) {
-    const latestMs = zone.seenMs ?? 0;
-    const recent = zone.sets.filter(({ seenMs }) => seenMs > latestMs - dayMs);
+    if (zone.hasCsk) [zone.keys, zone.sets] = [[], []];
+    const recent = zone.sets.filter(({ seenMs }) => seenMs > (zone.seenMs ?? 0) - dayMs);
     zone.sets = recent.toSorted((a, b) => b.seenMs - a.seenMs).slice(0, most.sets);
-    // Only the cluster's own KSKs need watching after their withdrawal.
-    zone.keys = zone.keys.filter(({ isKsk, isForeign, isWithdrawn, origin, seenMs }) => {
-      if (origin === undefined || isWithdrawn !== true) return true;
-      return isForeign !== true && (isKsk || seenMs > latestMs - 90 * dayMs);
-    });
   }
+}
+
+/** One server on which no KSK signs the SOA RRset decides for good, so that no signer can end the accounting by claiming a CSK. */
+function noteCsk(zone: ZoneState, records: readonly WireRecord[]): void {
+  const tags = records.flatMap(({ type, data }) =>
+    type === "RRSIG" && data.length > 18 ? data.readUInt16BE(16) : [],
+  );
+  const ksks = zone.keys.filter(({ isKsk }) => isKsk).flatMap(rdatasOf);
+  if (tags.length > 0 && zone.hasCsk !== false)
+    zone.hasCsk = ksks.some((data) => tags.includes(keyTagOfData(data)));
 }
 
 /** Returns whether the records have such a set. A set explains requests only if all its keys are on record. */

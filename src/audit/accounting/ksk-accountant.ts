@@ -1,12 +1,11 @@
 /** @module Runs the rounds of the accounting for KSKs in the monitoring service, and saves their state. */
 import { existsSync } from "node:fs";
+import type { NatsConnection } from "nats";
 import { codeOf, describeError } from "../../errors.js";
 import { lockDirectory } from "../../identity/process-lock.js";
-import type { Cluster } from "../../identity/cluster.js";
 import { silentLogger } from "../../log.js";
 import { connectMember, type MemberFile } from "../../members/member.js";
 import { mkdir } from "../../process/files.js";
-import { StreamReader } from "../../streams/access/read.js";
 import { readAuditor } from "../auditor.js";
 import { findingId } from "../checks/acknowledged.js";
 import { formatFinding } from "../checks/report.js";
@@ -14,14 +13,11 @@ import { KskLedger } from "./ksk-ledger.js";
 import { acknowledgedIds, reportOf, type KskReport } from "./ksk-report.js";
 import { noteGap, type RequestSources } from "./ksk-requests.js";
 import { readAccounting, type Accounting } from "./ksk-settings.js";
-import { isAccountingOn, StateFile, type KskState } from "./ksk-state.js";
+import { StateFile, type KskState } from "./ksk-state.js";
 
 export interface AccountantOptions {
-  readonly readKeys: (
-    cluster: Cluster,
-    name: string,
-    reader: StreamReader,
-  ) => ReturnType<RequestSources["keys"]>;
+  /** The sources of one round. They come from `diagnosis/`, which this folder may not import. */
+  readonly sourcesOf: (member: MemberFile, connection: NatsConnection) => RequestSources;
   /** Gets a line for each new key, finding and failure. */
   readonly log: (text: string) => void;
 }
@@ -38,17 +34,13 @@ export class KskAccountant {
     [this.#file, this.#options] = [auditorFile, options];
   }
 
-  /** Undefined unless the auditor accounts for KSKs. It never rejects: after a failure, the report grows old. */
-  async round(): Promise<KskReport | undefined> {
-    if (!isAccountingOn(this.#file)) return void (await this.close());
+  /** It never rejects: after a failure, the report grows old. */
+  async round(): Promise<KskReport> {
     let state = this.#ledger?.state;
     try {
       const member = await readAuditor(this.#file);
       const file = new StateFile(this.#file);
-      this.#acknowledged = await acknowledgedIds(this.#file, {
-        cluster: member.cluster,
-        auditor: member.config.name,
-      });
+      this.#acknowledged = await acknowledgedIds(this.#file, member);
       this.#ledger ??= await this.#open(file);
       // Without the lock, another dashboard does the work.
       state = this.#ledger?.state ?? (await file.read());
@@ -99,14 +91,9 @@ export class KskAccountant {
   }
 
   async #check(ledger: KskLedger, settings: Accounting, member: MemberFile): Promise<void> {
-    const { cluster, config } = member;
     const connection = await connectMember(member, silentLogger);
     try {
-      const reader = new StreamReader(connection);
-      let read: ReturnType<RequestSources["keys"]> | undefined;
-      const keys: RequestSources["keys"] = () =>
-        (read ??= this.#options.readKeys(cluster, config.name, reader));
-      await ledger.check(settings, cluster, { reader, keys });
+      await ledger.check(settings, member.cluster, this.#options.sourcesOf(member, connection));
     } finally {
       await connection.close();
     }

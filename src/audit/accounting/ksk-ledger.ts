@@ -2,21 +2,25 @@
  * @module Accounts for each use of a KSK. One signature over an intruder's DNSKEY would let them forge anything without a
  * record. So each request must sign a set that a server has served, and each key in those sets must be expected.
  */
+import { hash } from "node:crypto";
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
+import { groupKeys, listText } from "../../util/key-groups.js";
 import { findingId } from "../checks/acknowledged.js";
 import { toFinding, type Finding, type FindingCode } from "../checks/findings.js";
-import { declarationOf, describeKey, judgeKeys } from "./key-origins.js";
+import { declarationOf, declaredOrigin, describeKey, judgeKeys } from "./key-origins.js";
 import { pollZones, publicIdIn } from "./key-sets.js";
 import { UseSearch, type Ksk } from "./ksk-search.js";
 import { publicIdFor, RequestFollower, type RequestSources } from "./ksk-requests.js";
 import type { Accounting } from "./ksk-settings.js";
 import type { KskState, SeenKey, Use } from "./ksk-state.js";
+import { forget, learnZones, newZone } from "./ksk-zones.js";
 
 /** A replica of THSM_KEY may lag. */
 const newKeyMs = 60_000;
+/** Forgetting unpacks the record of every key. */
+const forgetMs = 3_600_000;
 const mostEvents = 1000;
-const acknowledgedOrigin = "was acknowledged";
 
 export class KskLedger {
   readonly state: KskState;
@@ -24,6 +28,8 @@ export class KskLedger {
   readonly #report: (text: string) => void;
   readonly #follower = new RequestFollower();
   readonly #search = new UseSearch();
+  readonly #turns = new Map<string, string>();
+  #forgottenMs = 0;
 
   /** `report` gets a line for each new key. */
   constructor(state: KskState, now: () => number, report: (text: string) => void) {
@@ -31,73 +37,69 @@ export class KskLedger {
   }
 
   /** Needs no NATS, so that the sets which are served during an outage explain their requests later. */
-  async poll({ zones: servers }: Accounting): Promise<void> {
+  async poll({ zones: listed, servers = [] }: Accounting): Promise<void> {
     const { zones, uses } = this.state;
-    for (const name of Object.keys(zones)) if (!servers.has(name)) delete zones[name];
-    for (const name of servers.keys())
-      zones[name] ??= { sinceMs: this.#now(), silent: [], sets: [], keys: [] };
-    const [unseen, known] = [
-      Object.values(zones).filter(({ seenMs }) => seenMs === undefined),
-      this.#ksks(),
-    ];
-    await pollZones(servers, zones, this.#now);
-    // The accounting for a zone starts when it is listed.
-    for (const [publicId, [{ zone } = { zone: undefined }]] of this.#ksks()) {
-      const own = uses[publicId];
-      if (own === undefined || zone === undefined || !unseen.includes(zone) || known.has(publicId))
-        continue;
-      own.list = own.list.filter(({ noticedMs }) => noticedMs >= zone.sinceMs);
-      if ((own.dropped?.noticedMs ?? 0) < zone.sinceMs) delete own.dropped;
+    if (this.state.sinceMs === undefined) {
+      // Release 0.6.0 kept uses by the KSKs of unlisted zones, but not the sets that explain them.
+      const ksks = this.#ksks();
+      for (const publicId of Object.keys(uses)) if (!ksks.has(publicId)) delete uses[publicId];
+      this.state.sinceMs = this.#now();
     }
+    // Taking a zone off the list discards what is known of it. The loss of the file does not.
+    for (const [name, { isUnlisted }] of Object.entries(zones))
+      if (!isUnlisted && listed?.has(name) === false) delete zones[name];
+    for (const name of listed?.keys() ?? [])
+      delete (zones[name] ??= newZone(this.#now())).isUnlisted;
+    const asked = Object.entries(zones).map(([name, zone]): [string, string[]] => [
+      name,
+      [...Object.keys(zone.servers ?? {}), ...servers, ...(listed?.get(name) ?? [])],
+    ]);
+    await pollZones(new Map(asked), zones, this.#turns, this.#now);
   }
 
-  /** @throws HsmError if NATS fails */
-  async check(
-    settings: Accounting,
-    cluster: Cluster,
-    sources: Omit<RequestSources, "now">,
-  ): Promise<void> {
+  /** @throws HsmError if NATS fails, and as `learnZones` */
+  async check(settings: Accounting, cluster: Cluster, sources: RequestSources): Promise<void> {
     const startMs = this.#now();
-    const isComplete = await this.#follower.follow(this.state, new Set(this.#ksks().keys()), {
-      ...sources,
-      now: this.#now,
-    });
+    const ksks = new Set(this.#ksks().keys());
+    const isComplete = await this.#follower.follow(this.state, ksks, sources, this.#now);
     await this.#judgeKeys(settings, cluster, sources);
-    const named = await Promise.all(
-      settings.ksks.map(async (id) => publicIdFor((await sources.keys()).get(id))),
-    );
-    this.state.named = named.filter((one) => one !== undefined);
-    const unknown = settings.ksks.find((_id, i) => named[i] === undefined);
-    if (unknown !== undefined)
-      throw new HsmError(
-        "ERR_INVALID_CONFIG",
-        `ksks in accounting.toml names ${unknown}, but the cluster has no such key`,
-      );
-    if (isComplete) this.state.checkedMs = startMs;
+    const named: string[] = [];
+    for (const id of settings.ksks) {
+      const publicId = publicIdFor((await sources.keys()).get(id));
+      if (publicId === undefined)
+        throw new HsmError(
+          "ERR_INVALID_CONFIG",
+          `ksks in accounting.toml names ${id}, but the cluster has no such key`,
+        );
+      named.push(publicId);
+    }
+    this.state.named = named;
+    learnZones(this.state, await sources.reports(), startMs);
+    if (!isComplete) return;
+    this.state.checkedMs = startMs;
+    if (Math.abs(startMs - this.#forgottenMs) < forgetMs) return;
+    forget(this.state, (await sources.keys()).table, startMs);
+    this.#forgottenMs = startMs;
   }
 
   async #judgeKeys(
     settings: Accounting,
     cluster: Cluster,
-    { keys }: Pick<RequestSources, "keys">,
+    { keys }: RequestSources,
   ): Promise<void> {
-    const declared = [settings.dealers, settings.keys].join(" ");
-    const isOutdated = (key: SeenKey): boolean =>
-      declared !== this.state.declared &&
-      key.isWithdrawn !== true &&
-      key.origin !== acknowledgedOrigin;
-    const open = this.#keys().filter(([, key]) => key.origin === undefined || isOutdated(key));
-    const verdicts =
-      open.length === 0 ? [] : judgeKeys(open, settings, cluster, (await keys()).table);
+    // A declaration can be taken back.
+    const open = this.#keys().filter(
+      ([, { origin, isWithdrawn }]) =>
+        origin === undefined || (origin === declaredOrigin && !isWithdrawn),
+    );
+    if (open.length === 0) return;
+    const verdicts = judgeKeys(open, settings, cluster, (await keys()).table);
     for (const [i, [name, key]] of open.entries()) {
-      const { isExpected = false, isForeign = false, text = "" } = verdicts[i] ?? {};
-      if ((key.origin ?? key.doubt) !== text)
-        this.#report(`new key: ${describeKey(name, key)} ${text}`);
-      key.isForeign = isForeign;
-      delete key[isExpected ? "doubt" : "origin"];
-      key[isExpected ? "origin" : "doubt"] = text;
+      const { origin, doubt } = verdicts[i] ?? {};
+      if (key.origin !== origin || key.doubt !== doubt)
+        this.#report(`new key: ${describeKey(name, key)} ${origin ?? doubt}`);
+      [key.origin, key.doubt] = [origin, doubt];
     }
-    this.state.declared = declared;
   }
 
   /** Explains what it can, forgets what is acknowledged, and updates `state.findings`. */
@@ -129,26 +131,25 @@ export class KskLedger {
     }
     for (const [name, zone] of Object.entries(state.zones)) {
       if (zone.seenMs !== undefined || !isDue(zone.sinceMs)) continue;
-      const text = `no server in accounting.toml has served the DNSKEY RRset of ${name} since it was listed at ${timeOf(zone.sinceMs)}`;
+      const text = `no server has served the DNSKEY RRset of ${name} to this auditor since ${timeOf(zone.sinceMs)}`;
       findings.push(toFinding({ code: "AUDIT_KSK_UNCHECKED", stream: "THSM_REQ", seq: [], text }));
     }
-    for (const [name, key] of this.#keys()) {
-      if (key.doubt === undefined || !isDue(key.firstMs, newKeyMs)) continue;
-      const [time, value] = [timeOf(key.firstMs), declarationOf(key)];
-      const text = `${describeKey(name, key)}, first served at ${time}, ${key.doubt}: ${value}`;
+    // One finding has all keys of a move, so that a key with another origin stands out.
+    const doubted = groupKeys(this.#keys(), ([, { doubt, firstMs }]) =>
+      isDue(firstMs, newKeyMs) ? doubt : undefined,
+    );
+    for (const [doubt, keys] of doubted) {
+      const names = keys.map(([name, key]) => `${describeKey(name, key)} (${declarationOf(key)})`);
       const finding = toFinding({
         code: "AUDIT_KSK_UNKNOWN_KEY",
         stream: "THSM_KEY",
         seq: [],
-        time,
-        text,
-        basis: `${name} ${value} ${time}`,
+        time: timeOf(keys[0][1].firstMs),
+        text: `each of these keys ${doubt}: ${listText(names, 5)}`,
+        basis: hash("sha256", [names, keys.map(([, key]) => key.firstMs)].join()),
       });
       if (isOpen(finding)) findings.push(finding);
-      else {
-        key.origin = acknowledgedOrigin;
-        delete key.doubt;
-      }
+      else for (const [, key] of keys) [key.origin, key.doubt] = ["was acknowledged", undefined];
     }
     state.events = state.events.filter(isOpen);
     state.findings = [...state.events, ...findings.filter(isOpen)];
@@ -202,10 +203,8 @@ function unexplained(use: Use, ksks: readonly Ksk[]): Finding {
 
 function findingOn(code: FindingCode, use: Use, [ksk]: readonly Ksk[], what: string): Finding {
   const { id, seq, key, client, session, rid, timeMs } = use;
-  const [time, name] = [
-    timeOf(timeMs),
-    ksk === undefined ? `key ${key}` : describeKey(ksk.name, ksk.key),
-  ];
+  const time = timeOf(timeMs);
+  const name = ksk === undefined ? `key ${key}` : describeKey(ksk.name, ksk.key);
   const text = `the signature that client ${client} requested from ${name} at ${time} (session ${session}, request ${rid}) ${what}`;
   return toFinding({
     code,

@@ -1,9 +1,9 @@
 /** @module The last result of the accounting for KSKs, for `thsm audit ksk` and the metrics. */
+import type { MemberFile } from "../../members/member.js";
 import { readAuditor } from "../auditor.js";
 import { findingId } from "../checks/acknowledged.js";
 import { toFinding, type Finding } from "../checks/findings.js";
 import { readAcknowledgements } from "../history/acknowledgements.js";
-import type { Bookkeeper } from "../history/signed-line.js";
 import { describeKey } from "./key-origins.js";
 import { isAccountingOn, StateFile, type KskState } from "./ksk-state.js";
 
@@ -15,6 +15,8 @@ export interface KskReport {
   readonly findings: readonly Finding[];
   readonly zones: readonly {
     readonly zone: string;
+    /** It has a CSK, or no KSK has been seen. */
+    readonly isUnaccounted: boolean;
     /** The servers that did not serve the zone in the last check. */
     readonly silent: readonly string[];
     readonly keys: readonly {
@@ -28,16 +30,11 @@ export interface KskReport {
 /** As in the alert `ThsmKskUnchecked`. */
 const staleMs = 300_000;
 
-/** Undefined unless the auditor accounts for KSKs. @throws HsmError `ERR_INVALID_CONFIG`, and what `node:fs` throws */
+/** Undefined if the service has never run on this auditor. @throws HsmError `ERR_INVALID_CONFIG`, and what `node:fs` throws */
 export async function readKskReport(auditorFile: string): Promise<KskReport | undefined> {
   if (!isAccountingOn(auditorFile)) return undefined;
-  const { config, cluster } = await readAuditor(auditorFile);
-  const state = await new StateFile(auditorFile).read();
-  return reportOf(
-    state,
-    await acknowledgedIds(auditorFile, { cluster, auditor: config.name }),
-    Date.now(),
-  );
+  const acknowledged = await acknowledgedIds(auditorFile, await readAuditor(auditorFile));
+  return reportOf(await new StateFile(auditorFile).read(), acknowledged, Date.now());
 }
 
 /** An outage stops the accounting too, so this finding must not page as a sign of an attack. */
@@ -47,9 +44,9 @@ export function isStopped({ code, basis }: Finding): boolean {
 
 export async function acknowledgedIds(
   auditorFile: string,
-  owner: Bookkeeper,
+  { cluster, config }: MemberFile,
 ): Promise<Set<string>> {
-  const all = await readAcknowledgements(auditorFile, owner);
+  const all = await readAcknowledgements(auditorFile, { cluster, auditor: config.name });
   return new Set(all.flatMap(({ findings }) => findings.map(findingId)));
 }
 
@@ -58,12 +55,9 @@ export function reportOf(
   acknowledged: ReadonlySet<string>,
   nowMs: number,
 ): KskReport {
-  const { checkedMs, findings = [], zones = {} } = state ?? {};
+  const { sinceMs = 0, checkedMs, findings = [], zones = {} } = state ?? {};
   const checked = checkedMs === undefined ? undefined : new Date(checkedMs).toISOString();
-  const text =
-    checked === undefined
-      ? "no request has been checked yet: the service reads a new accounting.toml within a minute. After that, see systemctl status thsm-monitor"
-      : `no request has been checked since ${checked}: see systemctl status thsm-monitor`;
+  const text = `no request has been checked ${checked ? `since ${checked}` : "yet"}: see systemctl status thsm-monitor`;
   const stopped = toFinding({
     code: "AUDIT_KSK_UNCHECKED",
     stream: "THSM_REQ",
@@ -75,11 +69,13 @@ export function reportOf(
     version: 1,
     ...(checked !== undefined && { checked }),
     findings: [
-      ...(Math.abs(nowMs - (checkedMs ?? 0)) > staleMs ? [stopped] : []),
+      // An auditor may join before the NATS servers have started.
+      ...(Math.abs(nowMs - (checkedMs ?? sinceMs)) > staleMs ? [stopped] : []),
       ...findings.filter((one) => !acknowledged.has(findingId(one))),
     ],
     zones: Object.entries(zones).map(([zone, { silent, keys }]) => ({
       zone,
+      isUnaccounted: !keys.some(({ isKsk }) => isKsk),
       silent,
       keys: keys.map((key) => ({
         name: describeKey(zone, key),

@@ -6,6 +6,7 @@ import type { KeyRecord } from "../../keys/key-record.js";
 import type { KeyTracker } from "../../keys/key-tracker.js";
 import { firstDealing } from "../../keys/origin.js";
 import type { Entry, StreamReader } from "../../streams/access/read.js";
+import type { MachineReport } from "../../streams/channels/machine-report.js";
 import { toFinding } from "../checks/findings.js";
 import { idsOf, requestsIn } from "./inputs.js";
 import { publicIdOf, type KskState } from "./ksk-state.js";
@@ -14,7 +15,8 @@ export interface RequestSources {
   readonly reader: Pick<StreamReader, "state" | "replay" | "at">;
   /** Its first call in a round reads THSM_KEY to its end. */
   readonly keys: () => Promise<Pick<KeyTracker, "get" | "table">>;
-  readonly now: () => number;
+  /** The newest report of each machine. */
+  readonly reports: () => Promise<readonly MachineReport[]>;
 }
 
 const stream = "THSM_REQ";
@@ -32,8 +34,9 @@ export class RequestFollower {
     state: KskState,
     ksks: ReadonlySet<string>,
     sources: RequestSources,
+    now: () => number,
   ): Promise<boolean> {
-    const { reader, now } = sources;
+    const { reader } = sources;
     const ends = await reader.state(stream);
     if (ends === undefined) throw new HsmError("ERR_BROKER", `the stream ${stream} does not exist`);
     let position = (state.position ??= { seq: ends.last });
@@ -66,7 +69,7 @@ export class RequestFollower {
       const storedMs = "message" in entry ? Date.parse(entry.message.time) : NaN;
       // After a rollback, the entries that remain have been read before.
       const isRepeated = position.hash === undefined && storedMs <= (position.timeMs ?? -Infinity);
-      if (!isRepeated) await this.#take(state, ksks, entry, sources);
+      if (!isRepeated) await this.#take(state, ksks, entry, sources, now());
       skipTo(entry.seq);
       const read = isRepeated ? {} : { hash: hashOf(entry), timeMs: storedMs || 0 };
       position = state.position = { ...position, seq: entry.seq, ...read };
@@ -81,7 +84,8 @@ export class RequestFollower {
     state: KskState,
     ksks: ReadonlySet<string>,
     entry: Entry,
-    { keys, now }: RequestSources,
+    { keys }: RequestSources,
+    noticedMs: number,
   ): Promise<void> {
     const requests = requestsIn(entry);
     if (requests === undefined || !("message" in entry))
@@ -89,7 +93,7 @@ export class RequestFollower {
         state,
         entry.seq,
         `entry ${entry.seq} of ${stream} is not a valid request`,
-        now(),
+        noticedMs,
       );
     for (const request of requests) {
       const { key, client, session, rid } = request;
@@ -104,7 +108,6 @@ export class RequestFollower {
       this.#publicIds.set(key, publicId);
       const uses = (state.uses[publicId] ??= { list: [] });
       const isKsk = ksks.has(publicId);
-      const noticedMs = now();
       const timeMs = Math.min(Date.parse(entry.message.time) || noticedMs, noticedMs);
       for (const id of idsOf(request)) {
         if (uses.list.some((one) => one.id === id)) continue;

@@ -1,13 +1,14 @@
-/** @module accounting.toml, beside auditor.toml: the zones whose KSKs the auditor accounts for, and what it trusts. */
+/** @module accounting.toml, beside auditor.toml: what the accounting for KSKs needs besides the signers' reports. It is optional. */
+import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { absolute } from "../../dns/names.js";
+import { isServerAddress } from "../../dns/query.js";
 import { AreServers, AreZones, IsDuration, Satisfies } from "../../members/setting-forms.js";
 import { HsmError } from "../../errors.js";
-import { memberName } from "../../identity/names.js";
 import { readConfig } from "../../identity/settings-file.js";
 import { secondsIn } from "../../util/time.js";
 import { Setting } from "../../validation/setting.js";
-import { ArrayMinSize, IsArray, IsOptional, Matches } from "../../validation/validators.js";
+import { IsArray, IsOptional, Matches } from "../../validation/validators.js";
 
 /** The three numbers with which dig begins a DNSKEY or DS record. */
 const head = /^(\d+ ){3}/;
@@ -15,27 +16,20 @@ const head = /^(\d+ ){3}/;
 const keyForm = /^(?=.{43})([\w+/]{16,} )*[\w+/]*={0,2}$/;
 
 export class AccountingSettings {
-  @Setting("the zones whose KSKs the auditor accounts for; leave out zones with a CSK")
+  @Setting("zones to account for, besides those that the signers report", "none")
+  @IsOptional()
   @IsArray()
-  @ArrayMinSize(1)
   @AreZones()
-  readonly zones!: string[];
+  readonly zones?: string[];
 
   @Setting(
-    "all signers and at least one secondary, each as ADDRESS or ADDRESS@PORT, followed by its zones unless it has all",
-  )
-  @IsArray()
-  @AreServers()
-  readonly servers!: string[];
-
-  @Setting(
-    "clients whose dealt and imported keys are expected, besides the cluster's listed dealers",
+    "further servers, each as ADDRESS or ADDRESS@PORT, followed by its zones unless it has all",
     "none",
   )
   @IsOptional()
   @IsArray()
-  @Matches(memberName, { each: true })
-  readonly dealers?: string[];
+  @AreServers()
+  readonly servers?: string[];
 
   @Setting(
     "other keys that are expected, each as the public key of its DNSKEY record or the digest of its DS record",
@@ -71,9 +65,10 @@ export class AccountingSettings {
 }
 
 export interface Accounting {
-  /** The servers of each zone. */
-  readonly zones: ReadonlyMap<string, readonly string[]>;
-  readonly dealers: readonly string[];
+  /** The listed zones, each with the servers that are named only for it. Absent without the file. */
+  readonly zones?: ReadonlyMap<string, readonly string[]>;
+  /** The servers of all zones, also of reported ones. */
+  readonly servers?: readonly string[];
   readonly keys: readonly string[];
   readonly ksks: readonly string[];
   readonly maxValidityMs: number;
@@ -87,23 +82,24 @@ export function settingsFileOf(auditorFile: string): string {
 /** @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE` */
 export async function readAccounting(auditorFile: string): Promise<Accounting> {
   const path = settingsFileOf(auditorFile);
-  const settings = await readConfig(AccountingSettings, path);
-  const { dealers = [], keys = [], ksks = [], maxValidity = "31d", grace = "5m" } = settings;
+  const exists = existsSync(path);
+  const settings = exists ? await readConfig(AccountingSettings, path) : {};
+  const { servers = [], keys = [], ksks = [], maxValidity = "31d", grace = "5m" } = settings;
   const zones = new Map(
-    settings.zones.map((zone): [string, string[]] => [absolute(zone, "."), []]),
+    settings.zones?.map((zone): [string, string[]] => [absolute(zone, "."), []]),
   );
-  for (const [address = "", ...names] of settings.servers.map((entry) => entry.split(/ +/))) {
-    for (const zone of names.length === 0 ? zones.keys() : names) {
-      const servers = zones.get(absolute(zone, "."));
-      if (servers === undefined)
+  for (const [address = "", ...names] of servers.map((entry) => entry.split(/ +/))) {
+    for (const zone of names) {
+      const own = zones.get(absolute(zone, "."));
+      if (own === undefined)
         throw new HsmError("ERR_INVALID_CONFIG", `${path}: servers names ${zone}: add it to zones`);
-      servers.push(address);
+      own.push(address);
     }
   }
   const declared = keys.map((key) => key.replace(head, "").replaceAll(" ", ""));
   return {
-    zones,
-    dealers,
+    ...(exists && { zones }),
+    servers: servers.filter(isServerAddress),
     keys: declared,
     ksks,
     maxValidityMs: msIn(maxValidity),

@@ -26,18 +26,24 @@ export interface SeenKey {
   isKsk: boolean;
   firstMs: number;
   seenMs: number;
-  /** Why it is expected. */
-  origin?: string;
+  /** Why it is expected. It completes a sentence about the key. */
+  origin?: string | undefined;
   /** Why it is not. */
-  doubt?: string;
-  /** THSM_KEY has no record of it. */
-  isForeign?: boolean;
+  doubt?: string | undefined;
   isWithdrawn?: true;
 }
 
 export interface ZoneState {
-  /** When the zone was listed. */
+  /** When the zone was first listed or reported. */
   readonly sinceMs: number;
+  /** accounting.toml has not listed it. */
+  isUnlisted?: true;
+  /** The addresses that reports have named, and whether each is a signer's. */
+  servers?: Record<string, boolean>;
+  /** A key with the SEP flag signs the whole zone. It becomes true only in the round that first sees the zone. */
+  hasCsk?: boolean;
+  /** In the last round, a reported secondary has answered that it does not have the signed zone. */
+  isDenied?: boolean;
   /** When a server last answered with a DNSKEY RRset. */
   seenMs?: number;
   /** The servers that did not answer in the last round. */
@@ -68,12 +74,12 @@ export interface Uses {
 }
 
 export interface KskState {
+  /** When the service first ran with a release that reads the signers' reports. */
+  sinceMs?: number;
   /** The last entry of THSM_REQ that has been read. Undefined before the first connection. */
   position?: { readonly seq: number; readonly hash?: string; readonly timeMs?: number };
   /** When the last round began that read THSM_REQ to its end. */
   checkedMs?: number;
-  /** The dealers and keys that accounting.toml declared when the keys were last judged. */
-  declared?: string;
   /** The `ksks` of accounting.toml, by `publicIdOf`. */
   named?: string[];
   readonly zones: Record<string, ZoneState>;
@@ -100,7 +106,7 @@ export class StateFile {
     const beside = dirname(resolve(auditorFile));
     this.directory =
       beside === "/etc/thsm-auditor" ? "/var/lib/thsm-accounting" : join(beside, "accounting");
-    this.marker = markerOf(auditorFile);
+    this.marker = join(beside, "accounting.started");
     this.#path = join(this.directory, "state");
   }
 
@@ -118,12 +124,9 @@ export class StateFile {
   }
 }
 
+/** Whether the service has run on this auditor, or is expected to. */
 export function isAccountingOn(auditorFile: string): boolean {
-  return existsSync(settingsFileOf(auditorFile)) || existsSync(markerOf(auditorFile));
-}
-
-function markerOf(auditorFile: string): string {
-  return join(dirname(auditorFile), "accounting.started");
+  return existsSync(settingsFileOf(auditorFile)) || existsSync(new StateFile(auditorFile).marker);
 }
 
 function headOf(json: string): string {

@@ -286,12 +286,12 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
     "Find out who ran the redeal and why it ended. If it was not authorised, treat the key as compromised.",
   ),
   AUDIT_KSK_UNEXPLAINED: of(
-    "A client requested a KSK's signature, and none of the named servers has served a DNSKEY, CDS or CDNSKEY RRset that matches the request.",
+    "A client requested a KSK's signature, and none of the zone's servers has served a DNSKEY, CDS or CDNSKEY RRset that matches the request.",
     strayKsk,
   ),
   AUDIT_KSK_UNCHECKED: of(
     "The monitoring service cannot account for a KSK. It has stopped, has never seen the zone, or has not kept the key's earlier requests.",
-    "Read `journalctl -u thsm-monitor`, and check `accounting.toml`. Then run `thsm audit unexplained` for the period that was not checked.",
+    "Read `journalctl -u thsm-monitor`, and check that the auditor reaches the zone's servers over TCP. Then run `thsm audit unexplained` for the period that was not checked.",
   ),
   AUDIT_KSK_VALIDITY: of(
     "A KSK has signed a served RRset for longer than `maxValidity` in `accounting.toml`. An attacker can replay that RRset until the RRSIG expires.",
@@ -302,7 +302,7 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
     "Run `thsm audit verify`, and `thsm audit unexplained` for that period. Then acknowledge the finding.",
   ),
   AUDIT_KSK_UNKNOWN_KEY: of(
-    "A zone's DNSKEY, CDS or CDNSKEY RRset names a key that the nodes did not generate, and that no trusted dealer dealt. Its holder can sign without a record.",
-    `If you expect the key, declare it or its dealer in \`accounting.toml\`. Otherwise: ${strayKsk}`,
+    "A zone's DNSKEY, CDS or CDNSKEY RRset names a key that the nodes did not generate, and that no listed dealer dealt. Its holder can sign without a record.",
+    `If you expect the key, as after a move, acknowledge the finding. Otherwise: ${strayKsk}`,
   ),
 };

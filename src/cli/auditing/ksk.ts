@@ -20,8 +20,8 @@ export function addKskCommand(program: Command, audit: Command): void {
       "after",
       `
 thsm-monitor.service compares each request for a KSK with the DNSKEY, CDS and
-CDNSKEY RRsets that the servers in accounting.toml have served. This command
-prints its last result. See docs/operate/accounting.md.
+CDNSKEY RRsets that the zones' servers have served. This command prints its
+last result. See docs/operate/accounting.md.
 
 Examples:
   thsm audit ksk
@@ -30,13 +30,13 @@ Examples:
 Exit codes:
   0  every use is explained or acknowledged
   1  usage error
-  2  the accounting is not set up, or its state could not be read
+  2  the service has never run, or its state could not be read
   3  there is a finding, or the last check is more than five minutes old`,
     )
     .action(async (flags: Pick<SourceFlags, "as">) => {
       const report = await readKskReport(actingFor(auditorOf(flags).configFile));
       if (report === undefined) {
-        const text = "this auditor has no accounting.toml: follow docs/operate/accounting.md";
+        const text = "the accounting has never run on this auditor: start thsm-monitor.service";
         throw new HsmError("ERR_INVALID_CONFIG", text);
       }
       print(program.opts<GlobalOptions>(), report, linesOf(report).map(oneLine).join("\n"));
@@ -46,7 +46,8 @@ Exit codes:
 
 export function linesOf({ checked, findings, zones }: KskReport): string[] {
   return [
-    ...zones.flatMap(({ zone, silent, keys }) => [
+    ...zones.flatMap(({ zone, isUnaccounted, silent, keys }) => [
+      ...(isUnaccounted ? [`${zone} is unaccounted: it has a CSK, or shows no KSK`] : []),
       ...keys.map(
         ({ name, firstServed, origin = "is not expected" }) =>
           `${name}, first served at ${firstServed}, ${origin}`,
@@ -54,7 +55,7 @@ export function linesOf({ checked, findings, zones }: KskReport): string[] {
       ...(silent.length === 0 ? [] : [`${zone} is not served by ${silent.join(", ")}`]),
     ]),
     ...findings.map((one) => `${shortId(one)} ${formatFinding(one)}`),
-    `${counted(findings.length, "finding")}${checked === undefined ? "" : ` in the requests until ${checked}`}`,
+    `${counted(zones.length, "zone")}, ${counted(findings.length, "finding")}${checked === undefined ? "" : ` in the requests until ${checked}`}`,
     // A stopped service or an unseen zone concerns no request, so there is nothing to investigate.
     ...(findings.every(({ code, seq }) => code === "AUDIT_KSK_UNCHECKED" && seq.length === 0)
       ? []

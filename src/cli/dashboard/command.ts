@@ -6,6 +6,7 @@ import { installedRoleOf } from "../../deployment/layouts.js";
 import { UnseenStatusError } from "../../diagnosis/index.js";
 import { checkOwnHost, statusOnHost } from "../../diagnosis/host-status.js";
 import { findingsIn } from "../../diagnosis/cluster/machines.js";
+import { readMachine } from "../../diagnosis/cluster/viewer.js";
 import { codeOf, describeError } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { becomeUser } from "../../process/users.js";
@@ -57,8 +58,8 @@ host can open it. To see it from elsewhere, forward the port with SSH. With
 --listen, anyone who can reach that address can open it.
 
 Prometheus finds the cluster's metrics at /metrics. thsm-monitor.service runs
-this command. With accounting.toml beside auditor.toml, it also accounts for
-the KSKs' signatures: see 'thsm audit ksk'.
+this command. On an auditor, it also accounts for the KSKs' signatures: see
+'thsm audit ksk'.
 See docs/operate/monitoring.md, “Dashboard”.
 
 Examples:
@@ -97,10 +98,12 @@ async function serve(
   // Root's checks of this host arrive with its reports.
   const user = userFor(file);
   if (user.uid !== process.geteuid?.()) becomeUser(user);
+  const { role } = await readMachine(file);
   const monitor = new Monitor(checksOf(file));
   const url = await serveDashboard(address, port, monitor);
   await monitor.update();
   print(options, { version: 1, url }, `the dashboard is at ${url}; press Ctrl-C to stop it`);
+  if (role !== "auditor") return await monitor.repeat();
   const accounting = accountForKsks(file, printMessage, (report) => (monitor.ksks = report));
   return await Promise.race([monitor.repeat(), accounting]);
 }

@@ -1,7 +1,10 @@
 /** @module The monitoring service's loop that accounts for the KSKs. */
 import { setTimeout as delay } from "node:timers/promises";
 import { KskAccountant, readKskReport, type KskReport } from "../../audit/index.js";
-import { readKeys } from "../../diagnosis/cluster/key-state.js";
+import { readKeys, type KeysRead } from "../../diagnosis/cluster/key-state.js";
+import { fetchReports } from "../../diagnosis/cluster/observe.js";
+import { readMachine } from "../../diagnosis/cluster/viewer.js";
+import { StreamReader } from "../../streams/access/read.js";
 
 const pauseMs = 20_000;
 
@@ -9,8 +12,18 @@ const pauseMs = 20_000;
 export function kskAccountantOf(auditorFile: string, log: (text: string) => void): KskAccountant {
   return new KskAccountant(auditorFile, {
     log,
-    readKeys: async (cluster, name, reader) =>
-      (await readKeys({ cluster, name }, reader, undefined)).tracker,
+    sourcesOf: ({ cluster, config: { name } }, connection) => {
+      const reader = new StreamReader(connection);
+      let read: Promise<KeysRead> | undefined;
+      return {
+        reader,
+        keys: async () => (await (read ??= readKeys({ cluster, name }, reader, undefined))).tracker,
+        reports: async () => {
+          const viewer = { ...(await readMachine(auditorFile)), connection };
+          return (await fetchReports(viewer, cluster.servers.length)).reports;
+        },
+      };
+    },
   });
 }
 
