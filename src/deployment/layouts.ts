@@ -37,7 +37,7 @@ export const layouts: Readonly<Record<HostRole, Layout>> = {
     dir: "/etc/thsm-auditor",
     state: "/var/lib/thsm-archive",
     user: "thsm-auditor",
-    units: ["thsm-archive.timer"],
+    units: ["thsm-archive.timer", "thsm-monitor.service"],
   },
   operator: { dir: "/etc/thsm", state: "", units: [] },
 };

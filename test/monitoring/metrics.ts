@@ -122,7 +122,7 @@ export const programs: Readonly<Record<string, readonly Metric[]>> = {
     ],
   }),
   "thsm audit verify": auditMetrics({ findings: 0, notes: 0, signaturesValid: 0 }),
-  "thsm-monitor with accounting.toml": kskMetrics({
+  "thsm-monitor on an auditor": kskMetrics({
     findings: [
       {
         code: "AUDIT_KSK_UNEXPLAINED",

@@ -235,18 +235,13 @@ needs(...machine).describe("the Debian packages, on simulated hosts with systemd
   });
 
   step("serve the cluster's metrics from the auditor, and account for KSKs there", async () => {
-    await hosts.on(
-      "aud",
-      `printf 'zones = ["example.org"]\\nservers = ["127.0.0.1"]\\ngrace = "1d"\\n' >/etc/thsm-auditor/accounting.toml`,
-    );
-    await hosts.on("aud", "systemctl start thsm-monitor");
+    await hosts.on("aud", "systemctl is-enabled thsm-monitor");
     await hosts.until(
       "aud",
       `exec 3<>/dev/tcp/127.0.0.1/8053 && printf 'GET /metrics HTTP/1.0\\r\\nHost: localhost\\r\\n\\r\\n' >&3 &&
       grep -x 'thsm_cluster_node_up{node="n1"} 1' <&3`,
     );
-    await hosts.until("aud", "thsm audit ksk && test -s /var/lib/thsm-accounting/state");
-    await hosts.on("aud", "systemctl stop thsm-monitor; rm /etc/thsm-auditor/accounting.*");
+    await hosts.until("aud", "thsm audit ksk | grep 'KSK .* of example.com' || ! sleep 5");
   });
 
   step("stop reporting a host's fault as soon as thsm join has corrected it", async () => {

@@ -14,8 +14,6 @@ thsm_recovery_file: /dev/shm/thsm.recovery
 # Whether a new node with a TPM is sealed, and the directory on the controller that gets its recovery passphrase.
 thsm_seal: true
 thsm_recovery_dir: ~/thsm-recovery
-# Whether a new auditor starts thsm-monitor.service.
-thsm_monitor: true
 
 # Set this only if the inventory has the whole cluster. The role then creates the cluster, and nobody compares its code.
 thsm_cluster_name: ""
@@ -35,7 +33,7 @@ thsm_lines_file: "{{ inventory_dir }}/lines.txt"
 thsm_bundle: ""
 thsm_code: ""
 
-# Set this for all hosts to configure the signers of docs/guides/setup.md, and the auditor's accounting.
+# Set this for all hosts to configure the signers of docs/guides/setup.md.
 # inventory.example.yml shows its form.
 thsm_standby: null
 

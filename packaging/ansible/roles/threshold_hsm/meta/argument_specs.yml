@@ -24,9 +24,6 @@ argument_specs:
         type: bool
       thsm_recovery_dir:
         description: The directory on the controller for the nodes' recovery passphrases.
-      thsm_monitor:
-        description: Whether a new auditor starts the monitoring service.
-        type: bool
       thsm_cluster_name:
         description: The name of the cluster that the role creates.
       thsm_custodians:

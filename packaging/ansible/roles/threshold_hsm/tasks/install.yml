@@ -41,6 +41,6 @@
   when: thsm_roles != [] and not ansible_check_mode
 
 # An import would print its skipped tasks after the message NOT JOINED.
-- name: Set up the signers and the accounting
+- name: Set up the signers
   ansible.builtin.include_tasks: standby.yml
   when: thsm_signers != [] and not ansible_check_mode

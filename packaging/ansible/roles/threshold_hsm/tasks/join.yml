@@ -97,13 +97,6 @@
       # A failure here would leave the other hosts pending, although they have joined.
       failed_when: false
 
-    - name: Start the monitoring service
-      ansible.builtin.systemd:
-        name: thsm-monitor
-        enabled: true
-        state: started
-      when: thsm_joined.rc in [0, 3] and 'thsm_auditors' in group_names and thsm_monitor | bool
-
     - name: Move a sealed node's recovery passphrase to the controller
       ansible.builtin.import_tasks: recovery.yml
       when: thsm_joined.rc in [0, 3] and thsm_seals

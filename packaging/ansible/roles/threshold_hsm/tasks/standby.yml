@@ -1,7 +1,7 @@
 # Follows docs/guides/setup.md. It replaces no file that an operator has written, and leaves the activation to the operator.
 - name: Find the hosts that have joined
   ansible.builtin.stat:
-    path: "{{ '/etc/thsm' if thsm_fixed.host in thsm_signers else '/etc/thsm-auditor' }}/cluster.toml"
+    path: /etc/thsm/cluster.toml
     get_checksum: false
   register: thsm_member
 
@@ -35,13 +35,3 @@
     - name: Write Knot's files
       ansible.builtin.import_tasks: signer.yml
       when: thsm_both is all
-
-- name: Let the auditor account for the KSKs
-  ansible.builtin.copy:
-    content: |
-      zones = {{ thsm_fixed.standby.zones | to_json }}
-      servers = {{ (thsm_fixed.standby.signers | map(attribute='address') | list + thsm_fixed.standby.secondaries) | to_json }}
-    dest: /etc/thsm-auditor/accounting.toml
-    mode: "0644"
-    force: false
-  when: "'thsm_auditors' in group_names and thsm_member.stat.exists"
