@@ -415,7 +415,7 @@ describe("the accounting for KSKs", () => {
   describe("without accounting.toml", () => {
     /** Makes this the only report. */
     function report(from: DnsServer, ...zones: Partial<ReportedZone>[]): void {
-      const usually: ReportedZone = {
+      const usually = {
         zone: "example.",
         servers: [{ kind: "secondary", address: secondary.address, state: "ok" }],
         keys: [{ tag: tagOf(ksk), isPublished: true }],
@@ -480,6 +480,14 @@ describe("the accounting for KSKs", () => {
         { zone: "a".repeat(64) },
       );
       expect([await afterGrace(), shown()]).to.deep.equal([[], []]);
+    });
+
+    it("shows a zone without a server as unaccounted, and reports one whose servers do not serve it", async () => {
+      report(signer, { servers: [] });
+      Object.assign(reports[0]!, { addresses: [] });
+      expect([await afterGrace(), shown()]).to.deep.equal([[], [["example.", true]]]);
+      report(signer, { servers: [] });
+      expect(await afterGrace()).to.deep.equal(["UNCHECKED"]);
     });
 
     const changes: Record<string, () => void> = {

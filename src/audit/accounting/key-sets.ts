@@ -34,7 +34,7 @@ export async function pollZones(
     const all = [...servers].flatMap(([name, own]) => (own.includes(address) ? name : []));
     const later = all.splice(0, all.indexOf(turns.get(address) ?? ""));
     const questions = [...all, ...later].flatMap((name) => {
-      const mayHaveCsk = zones[name]?.hasCsk ?? zones[name]?.seenMs === undefined;
+      const mayHaveCsk = zones[name]?.hasCsk ?? !zones[name]?.seenMs;
       const types = [...keyRrsetTypes.values(), ...(mayHaveCsk ? [soaType] : [])];
       return types.map((type) => ({ name, type }));
     });

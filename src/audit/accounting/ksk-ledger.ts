@@ -131,6 +131,8 @@ export class KskLedger {
     }
     for (const [name, zone] of Object.entries(state.zones)) {
       if (zone.seenMs !== undefined || !isDue(zone.sinceMs)) continue;
+      // A signer that answers no queries, as during its setup, only shows as unaccounted.
+      if (zone.isUnlisted && zone.silent.length === 0) continue;
       const text = `no server has served the DNSKEY RRset of ${name} to this auditor since ${timeOf(zone.sinceMs)}`;
       findings.push(toFinding({ code: "AUDIT_KSK_UNCHECKED", stream: "THSM_REQ", seq: [], text }));
     }

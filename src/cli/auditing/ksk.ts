@@ -47,7 +47,7 @@ Exit codes:
 export function linesOf({ checked, findings, zones }: KskReport): string[] {
   return [
     ...zones.flatMap(({ zone, isUnaccounted, silent, keys }) => [
-      ...(isUnaccounted ? [`${zone} is unaccounted: it has a CSK, or shows no KSK`] : []),
+      ...(isUnaccounted ? [`${zone} is unaccounted: no server shows a separate KSK`] : []),
       ...keys.map(
         ({ name, firstServed, origin = "is not expected" }) =>
           `${name}, first served at ${firstServed}, ${origin}`,

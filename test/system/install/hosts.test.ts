@@ -241,7 +241,8 @@ needs(...machine).describe("the Debian packages, on simulated hosts with systemd
       `exec 3<>/dev/tcp/127.0.0.1/8053 && printf 'GET /metrics HTTP/1.0\\r\\nHost: localhost\\r\\n\\r\\n' >&3 &&
       grep -x 'thsm_cluster_node_up{node="n1"} 1' <&3`,
     );
-    await hosts.until("aud", "thsm audit ksk | grep 'KSK .* of example.com' || ! sleep 5");
+    // This Knot does not listen yet.
+    await hosts.until("aud", "thsm audit ksk | grep 'example.com. is unaccounted' || ! sleep 5");
   });
 
   step("stop reporting a host's fault as soon as thsm join has corrected it", async () => {
