@@ -36,7 +36,7 @@ Exit codes:
     .action(async (flags: Pick<SourceFlags, "as">) => {
       const report = await readKskReport(actingFor(auditorOf(flags).configFile));
       if (report === undefined) {
-        const text = "the accounting has never run on this auditor: start thsm-monitor.service";
+        const text = "the accounting has never run here: start thsm-monitor.service";
         throw new HsmError("ERR_INVALID_CONFIG", text);
       }
       print(program.opts<GlobalOptions>(), report, linesOf(report).map(oneLine).join("\n"));
