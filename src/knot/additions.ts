@@ -8,20 +8,23 @@ import { delegationsOf, type Delegation } from "./versions.js";
 /** Only `added` lets Knot generate keys for a zone that has none. */
 export type Addition = "added" | "foreign-ds" | "ds-unknown";
 
-/**
- * A returning zone has lists of keys, which may be the other signer's. They count for nothing if `isConfirmed`: the secondaries
- * show that this signer is still the active one.
- */
+/** `roles` are this signer's for the zones that the secondaries serve. */
 export async function judgeAdditions(
-  { state, copies, served, published }: Survey,
+  { setup, state, copies, served, published, sourceSerials }: Survey,
   zones: readonly Zone[],
-  isConfirmed: boolean,
+  roles: ReadonlySet<string>,
 ): Promise<Map<string, Addition>> {
-  const isKnown = (name: string): boolean => state.lists.has(name) || copies.has(name);
+  // The secondaries show that this signer is still the active one, so the other's list of a returning zone is outdated.
+  const isConfirmed = setup.pair === undefined || roles.has("active");
+  // Until they serve a zone, both signers can have taken over. The first one then prevails.
+  const hasRival =
+    roles.has("standby") || (setup.parity === 1 && sourceSerials.has(setup.pair?.peerZone ?? ""));
+  if (!state.isActive || (hasRival && !isConfirmed)) return new Map();
+  const isKnown = (name: string): boolean =>
+    state.claims.has(name) || state.lists.has(name) || copies.has(name);
   const unserved = zones.filter(
-    ({ name }) =>
-      state.isActive &&
-      (state.claims.has(name) ? !served.has(name) : isConfirmed || !isKnown(name)) &&
+    ({ name, isFed }) =>
+      (state.claims.has(name) ? !served.has(name) || !isFed : isConfirmed || !isKnown(name)) &&
       published(name).isAnswered &&
       published(name).versions.length === 0,
   );

@@ -1,41 +1,70 @@
-/** @module Applies a round's permissions and the catalogs' members to the running Knot, in one transaction. */
-import { readMembers, storeMembers, type Members } from "./catalog.js";
-import { failureOf, type Problem } from "./problems.js";
-import { changesFor, type Permissions } from "./running.js";
+/** @module Applies a round's permissions, and the members of the catalogs, to the running Knot. */
+import { readMembers, storeMembers } from "./catalog.js";
+import { memberChanges, permissionChanges, type Change, type Permissions } from "./running.js";
+import type { Zone } from "./setup.js";
 import type { Signer, Survey } from "./signer.js";
 
-/** Returns whether anything has changed. A faulty catalog becomes one of `problems`, and keeps its members. */
-export async function apply(
+/** Returns whether anything has changed. @throws HsmError `ERR_NAME_SERVER` */
+export async function applyPermissions(
   signer: Signer,
-  { setup, control, transactions, served }: Survey,
+  survey: Survey,
   wanted: ReadonlyMap<string, Permissions>,
-  problems: Problem[],
 ): Promise<boolean> {
-  const { settings, zones, catalogs } = setup;
-  let members: Members | undefined;
-  if (catalogs.length > 0 || zones.some(({ isMember }) => isMember))
-    members = await readMembers(control, setup)
-      .then((found) => storeMembers(setup, found).then(() => found))
-      .catch((error: unknown) => void problems.push(failureOf(error, "catalog")));
-  const changes = changesFor(settings, wanted, members);
-  if (changes.length === 0) return false;
-  await transactions.configure(changes).finally(() => signer.repeatLostReload());
-
-  const tell = async (command: string, names: readonly string[]): Promise<unknown> =>
-    names.length > 0 && (await control.attempt(command, ...names));
-  const namesOf = (some: typeof zones): string[] => some.map(({ name }) => name);
+  const { settings, zones } = survey.setup;
+  if (!(await configure(signer, survey, permissionChanges(settings, wanted)))) return false;
   await tell(
+    survey,
     "zone-notify",
-    namesOf(zones.filter(({ name, isFed }) => wanted.get(name)?.feeds && !isFed)),
+    zones.filter(({ name, isFed }) => wanted.get(name)?.feeds && !isFed),
   );
   // Knot generates a zone's first keys only when it loads the zone.
-  const keyless = zones.filter(({ name }) => wanted.get(name)?.rolls && !served.has(name));
-  await tell("zone-refresh", namesOf(keyless.filter(({ sources }) => sources.length > 0)));
-  await tell("zone-reload", namesOf(keyless.filter(({ sources }) => sources.length === 0)));
-  // A member with a new id may have new data under a lower serial than the journal's (RFC 9432, section 5.4).
-  const renewed = [...(members ?? [])].flatMap(([name, { comment }]) =>
-    settings.get("zone", "comment", name) === comment ? [] : name,
+  const keyless = zones.filter(({ name }) => wanted.get(name)?.rolls && !survey.served.has(name));
+  await tell(
+    survey,
+    "zone-refresh",
+    keyless.filter(({ sources }) => sources.length > 0),
   );
-  await tell("zone-retransfer", renewed);
+  await tell(
+    survey,
+    "zone-reload",
+    keyless.filter(({ sources }) => sources.length === 0),
+  );
   return true;
+}
+
+/** Returns whether anything has changed. @throws HsmError if a catalog is faulty, which then keeps its members */
+export async function applyMembers(signer: Signer, survey: Survey): Promise<boolean> {
+  const { setup, control, state, kasp } = survey;
+  if (setup.catalogs.length === 0) return false;
+  const members = await readMembers(control, setup);
+  // A member with a new id may have another owner's data, under a lower serial than the journal's (RFC 9432, section 5.4).
+  const renewed = [...members].flatMap(([name, { comment }]) =>
+    state.lists.has(name) && setup.settings.get("zone", "comment", name) !== comment
+      ? { name }
+      : [],
+  );
+  for (const { name } of renewed) await kasp.forgetSourceSerial(name);
+  await storeMembers(setup, members);
+  const hasChanged = await configure(signer, survey, memberChanges(setup.settings, members));
+  await tell(survey, "zone-retransfer", renewed);
+  return hasChanged;
+}
+
+async function configure(
+  signer: Signer,
+  { transactions }: Survey,
+  changes: readonly Change[],
+): Promise<boolean> {
+  if (changes.length > 0)
+    await transactions.configure(changes).finally(() => signer.repeatLostReload());
+  return changes.length > 0;
+}
+
+/** Knot would do each of these by itself, but later. */
+async function tell(
+  { control }: Survey,
+  command: string,
+  zones: readonly Pick<Zone, "name">[],
+): Promise<void> {
+  if (zones.length > 0) await control.attempt(command, ...zones.map(({ name }) => name));
 }

@@ -18,11 +18,12 @@ export type Members = ReadonlyMap<string, { readonly template: string; readonly 
 /** @throws HsmError unless every catalog is loaded and valid */
 export async function readMembers(
   control: Control,
-  { settings, catalogs }: Setup,
+  { settings, catalogs, zones }: Setup,
 ): Promise<Members> {
   const members = new Map<string, { template: string; comment: string }>();
+  const policies = new Set(zones.map(({ policy }) => policy.id));
   const usual = signerTemplateIn(settings) ?? "default";
-  for (const catalog of catalogs) {
+  for (const { name: catalog } of catalogs) {
     for (const { zone, id, group } of membersIn(
       catalog,
       await control.read("zone-read", catalog),
@@ -31,6 +32,13 @@ export async function readMembers(
       // A zone that the operator has listed keeps its settings.
       if (listed !== undefined && !isMember(listed)) continue;
       const template = settings.get("template", "dnssec-signing", group) === "on" ? group : usual;
+      // The service turns `manual` off only for a policy in use.
+      const policy = settings.get("template", "dnssec-policy", template) ?? "";
+      if (settings.get("policy", "manual", policy) !== "on" && !policies.has(policy))
+        throw new HsmError(
+          "ERR_INVALID_CONFIG",
+          `template ${template} needs a policy with manual: on`,
+        );
       members.getOrInsert(zone, { template, comment: marks.member + id });
     }
   }

@@ -26,8 +26,9 @@ export async function runTool(
   const env = input === undefined ? {} : { HOME: "/dev/null" };
   const result = await runProgram(program, args, env, seconds, input);
   const { code, out: text, error, unfinished } = result;
-  // Other lines may have a TSIG key or a PIN.
-  const errors = `${text}\n${error}`.match(/(?<=^error: ).*/gim) ?? [];
+  // Other lines, and a value that Knot quotes, may have a TSIG key or a PIN.
+  const errors =
+    `${text}\n${error}`.replaceAll(/, value '.*'/g, "").match(/(?<=^error: ).*/gim) ?? [];
   if (code === 0 || (code !== null && errors.length > 0)) return { text, errors };
   return { text, errors: [unfinished ?? `ended with ${code ?? "a crash"}`] };
 }
@@ -68,11 +69,14 @@ export class Control {
     return textOf(`knotc ${command[0]}`, await this.attempt(...command));
   }
 
-  /** Runs all commands in one process, also those after a failure. Knot escapes any quote in a name. @throws HsmError `ERR_NAME_SERVER` */
+  /** Runs all commands in one process, also those after a failure. @throws HsmError `ERR_NAME_SERVER` */
   async runAll(commands: readonly (readonly string[])[]): Promise<string> {
-    const input = commands.map((words) => `'${words.join("' '")}'\n`).join("");
+    const quoted = (word: string): string => `'${word.replaceAll("'", String.raw`'\''`)}'`;
+    const input = commands.map((words) => `${words.map(quoted).join(" ")}\n`).join("");
     const output = await runTool("knotc", ["-s", this.#socket, "-t", "0"], signingSeconds, input);
-    return textOf(`knotc ${commands[0]?.[0]}`, output);
+    const text = textOf(`knotc ${commands[0]?.[0]}`, output);
+    // knotc skips a line that it cannot parse, without an error.
+    return unlessDropped(text.trim().split("\n").length < commands.length ? "" : text);
   }
 
   /** While a reload holds its lock, Knot drops a command without an error. */

@@ -42,6 +42,16 @@ export class Flow {
     return problemOf("secondary-stuck", `${stuck.join(", and ")}: see its log`);
   }
 
+  catalogStalls({ setup, sourceSerials, served }: Survey): Problem[] {
+    return setup.catalogs
+      .filter(({ name }) =>
+        this.#isStuck(name, served.get(name)?.serial, sourceSerials.get(name) ?? -1),
+      )
+      .map(({ name }) =>
+        problemOf("catalog", `Knot does not get the source's version of ${name}: see Knot's log`),
+      );
+  }
+
   /** A busy zone's servers are always a little behind, but they advance. */
   #isStuck(key: string, serial: number | undefined, wanted: number): boolean {
     const hasStayed = this.#behind.has(key) && this.#behind.get(key) === serial;

@@ -78,7 +78,7 @@ export class Kasp {
           one.id === key.id && one.dnskey === key.dnskey && one.isPublicOnly === key.isPublicOnly,
       );
     const [first] = present;
-    if (first === undefined) await this.#awaitTransfer(zone);
+    if (first === undefined) await this.forgetSourceSerial(zone);
     // Knot times a step by the TTLs that it saved at its own last change of keys. After this, it uses the zone's present ones.
     else {
       // keymgr checks the timers even if none changes, and needs those of `list` for a removed KSK.
@@ -102,22 +102,11 @@ export class Kasp {
     return true;
   }
 
-  /** Forgets the zone's keys if the token has lost one, so that Knot can generate new ones. */
-  async forgetIfDestroyed(zone: string): Promise<void> {
-    const keys = await this.list(zone);
-    for (const key of keys.filter(({ isPublicOnly, remove }) => !isPublicOnly && remove === 0)) {
-      // An import of a present key changes nothing.
-      const { errors } = await this.#importFromToken(zone, key);
-      if (errors.some((one) => /not (exists|found)/.test(one)))
-        return void (await this.replace(zone, keys, []));
-    }
-  }
-
   /**
    * Stores a serial far before the source's, so that Knot's next refresh transfers the whole zone. With a new database, even
    * a failed load makes Knot store its journal's signed serial as the source's. Knot would then miss every update.
    */
-  async #awaitTransfer(zone: string): Promise<void> {
+  async forgetSourceSerial(zone: string): Promise<void> {
     const offered = this.#offered.get(zone);
     const earlier = offered === undefined ? unknownSerial : (offered - 2 ** 30) >>> 0;
     await this.#keymgr(zone, "master-serial", String(earlier));
@@ -131,7 +120,13 @@ export class Kasp {
       const [id] = (await this.#keymgr(zone, "import-pub", file)).split("\n");
       return void (await this.#keymgr(zone, "set", `id=${id}`, ...attributesOf(key)));
     }
-    const output = await this.#importFromToken(zone, key);
+    const command = [
+      "import-pkcs11",
+      key.id,
+      `algorithm=${dnskey.algorithm}`,
+      ...attributesOf(key),
+    ];
+    const output = await runTool("keymgr", ["-c", this.#configFile, keymgrZone(zone), ...command]);
     // A key that has left the zone may have left the token too.
     if (output.errors.length > 0 && key.remove > 0 && 1000 * key.remove <= Date.now()) return;
     textOf(`the import of key ${tagOf(key.dnskey)} from the token`, output);
@@ -139,12 +134,6 @@ export class Kasp {
     await this.#forget(zone, key.id);
     const text = `this signer's token has another key with the id ${key.id}: both signers must use one token`;
     throw new HsmError("ERR_NAME_SERVER", text);
-  }
-
-  #importFromToken(zone: string, key: ListedKey): Promise<Output> {
-    const { algorithm } = dnskeyIn(Buffer.from(key.dnskey, "base64"));
-    const command = ["import-pkcs11", key.id, `algorithm=${algorithm}`, ...attributesOf(key)];
-    return runTool("keymgr", ["-c", this.#configFile, keymgrZone(zone), ...command]);
   }
 
   /**

@@ -30,7 +30,9 @@ export async function openKeyFiles(control: Control): Promise<KeyFiles> {
   const rolling = [...statesIn(await control.read("zone-status"))].flatMap(([name, state]) => {
     const zone = settings.zone(name, state.get("catalog"));
     const policy = settings.policyOf(zone);
-    const isSettled = policy.has("keystore") || policy.get("manual") === "on";
+    const isSettled =
+      settings.get("keystore", "backend", policy.get("keystore")) === "pkcs11" ||
+      policy.get("manual") === "on";
     return zone.get("dnssec-signing") === "on" && !isSettled ? name : [];
   });
   const kasp = settings.database("kasp");

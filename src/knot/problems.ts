@@ -16,6 +16,9 @@ export const pairCauses = {
   "state-lost":
     "no signer publishes updates, because this signer's state.json was lost or damaged: run thsm knot takeover on this signer",
   "not-loaded": "Knot has not loaded the zone: see Knot's log",
+  "not-returned":
+    "Knot has not loaded this returning zone: see Knot's log, and if its keys were destroyed, docs/guides/setup.md, “Use a catalog”",
+  "former-data": "the source has not sent this returning zone's data yet",
   "foreign-ds":
     "the parent has a DS record for keys that this signer lacks: have it removed, or import those keys",
   "ds-unknown": "the zone gets no keys until its parent answers the query for its DS record",

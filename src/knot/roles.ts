@@ -7,7 +7,7 @@
 import { dnskeyIn, dsOf } from "../dns/dnskey.js";
 import { stampOf } from "../util/file-stamp.js";
 import { judgeAdditions, type Addition } from "./additions.js";
-import { apply } from "./apply.js";
+import { applyMembers, applyPermissions } from "./apply.js";
 import { isAuthentic, misfitOf, signersOf, withRestartedWaits } from "./fit.js";
 import { Flow } from "./flow.js";
 import { follow } from "./follow.js";
@@ -15,7 +15,14 @@ import { isSame, submittedKsk, type ListedKey } from "./key-lists.js";
 import { failureOf, problemOf, type PairCause, type Problem } from "./problems.js";
 import type { Report, ZoneReport } from "./report.js";
 import type { Permissions } from "./running.js";
-import { hasReached, isAfter, latestOf, serialAfter, takeoverLead } from "./serials.js";
+import {
+  hasReached,
+  isAfter,
+  latestOf,
+  serialAfter,
+  takeoverLead,
+  unknownSerial,
+} from "./serials.js";
 import type { Zone } from "./setup.js";
 import type { Signer, Survey } from "./signer.js";
 import { newestOf, type Version } from "./versions.js";
@@ -83,8 +90,11 @@ export class Roles {
       "unsent",
       state.save().then(() => this.#signer.send(survey)),
     );
+    // A faulty member must not hold up a change of the role, so the members have a transaction of their own.
     const hasChanged =
-      (await attempt("unconfigured", apply(this.#signer, survey, wanted, problems))) === true;
+      (await attempt("unconfigured", applyPermissions(this.#signer, survey, wanted))) === true ||
+      (await attempt("catalog", applyMembers(this.#signer, survey))) === true;
+    problems.push(...this.flow.catalogStalls(survey));
     const zones = Array.from(verdicts, ([{ name, policy }, { role, problem }]): ZoneReport => {
       const rollovers = wanted.get(name)?.rolls ? "automatic" : "paused";
       const keys = role === "active" ? state.lists.get(name)?.keys : undefined;
@@ -137,9 +147,9 @@ export class Roles {
     for (const zone of published) await decide(zone);
     if (state.claims.size < claimed && !published.some(({ name }) => state.claims.has(name)))
       state.claims.clear();
-    const isConfirmed = !setup.pair || verdicts.values().some(({ role }) => role === "active");
+    const roles = new Set(verdicts.values().map(({ role }) => role));
     const others = setup.zones.filter((zone) => !verdicts.has(zone));
-    const additions = await judgeAdditions(survey, others, isConfirmed);
+    const additions = await judgeAdditions(survey, others, roles);
     for (const zone of others) await decide(zone, additions.get(zone.name));
     return verdicts;
   }
@@ -149,10 +159,19 @@ export class Roles {
     const { name } = zone;
     const { versions, isAnswered } = survey.published(name);
     const [served, newest] = [survey.served.get(name), newestOf(versions)];
-    if (addition === "added" && served === undefined) {
-      if (state.lists.has(name)) await survey.kasp.forgetIfDestroyed(name);
-      return { role: "new", feeds: false, problem: problemOf("not-loaded") };
-    }
+    if (addition === "added" && served === undefined)
+      return {
+        role: "new",
+        feeds: false,
+        problem: problemOf(state.lists.has(name) ? "not-returned" : "not-loaded"),
+      };
+    if (
+      addition === "foreign-ds" &&
+      served &&
+      state.claims.has(name) &&
+      !this.#forced.includes(name)
+    )
+      return { role: "waiting", feeds: false, problem: problemOf(addition) };
     if (served && (addition === "added" || setup.secondaries.length === 0))
       claimAdded(survey, name, served.serial);
     const claim = state.claims.get(name);
@@ -223,6 +242,8 @@ export class Roles {
     if (served === undefined) return waiting("not-loaded");
     // Knot would generate a KSK that the parent does not name.
     if (keys.length === 0) return waiting("keys-lost");
+    if (zone.isMember && newest === undefined && (await hasFormerData(survey, name)))
+      return { ...waiting("former-data"), feeds: false };
     let least: number | undefined;
     if (!isFed) {
       if (misfit && !this.#forced.includes(name))
@@ -297,12 +318,22 @@ async function hasCaughtUp(
   return false;
 }
 
+/** Whether a returning member is still waiting for its first transfer. */
+async function hasFormerData({ kasp, sourceSerials }: Survey, zone: string): Promise<boolean> {
+  return (
+    (await kasp.sourceSerial(zone)) === unknownSerial && sourceSerials.get(zone) !== unknownSerial
+  );
+}
+
 /** The claim must be newer than any list from before the zone's removal. A single signer needs no lead over another. */
 function claimAdded({ setup, state, copies }: Survey, zone: string, serial: number): void {
   const earlier = [state.lists.get(zone), copies.get(zone)].flatMap((list) => list?.since ?? []);
   const claim = state.claims.get(zone);
   if (setup.pair)
-    state.claims.set(zone, serialAfter(latestOf(serial, ...earlier), takeoverLead, setup.parity));
+    state.claims.set(
+      zone,
+      claim ?? serialAfter(latestOf(serial, ...earlier), takeoverLead, setup.parity),
+    );
   else if (claim === undefined || isAfter(claim, serial))
     state.claims.set(zone, serial - (serial % 2));
 }

@@ -3,7 +3,7 @@
  * the templates and policies, with exceptions for single zones, so that a transaction stays short with any number of zones.
  */
 import type { Members } from "./catalog.js";
-import { isMember, paused, secondariesGroup, unpaused } from "./marks.js";
+import { isMember, marks, paused, secondariesGroup, unpaused } from "./marks.js";
 import type { KnotSettings } from "./settings.js";
 
 export type Change = readonly string[];
@@ -14,25 +14,15 @@ export interface Permissions {
   readonly rolls: boolean;
 }
 
-/** A signed zone that `wanted` lacks gets no permission. `members` is undefined if they are unknown. */
-export function changesFor(
-  settings: KnotSettings,
-  wanted: ReadonlyMap<string, Permissions>,
-  members: Members | undefined,
-): Change[] {
-  const changes = [
-    ...permissionChanges(settings, wanted),
-    ...(members ? memberChanges(settings, members) : []),
-  ];
-  return [...pausedCopies(settings, changes), ...changes];
-}
-
-function permissionChanges(
+/** A signed zone that `wanted` lacks gets no permission. */
+export function permissionChanges(
   settings: KnotSettings,
   wanted: ReadonlyMap<string, Permissions>,
 ): Change[] {
   const changes: Change[] = [];
   const [templates, policies] = [new Map<string, boolean>(), new Map<string, boolean>()];
+  for (const [id, policy] of settings.section("policy"))
+    if (policy.get("comment") === marks.automatic) policies.set(id, false);
   const policyOf = (zone: string): string => settings.zone(zone).get("dnssec-policy") ?? "";
   for (const [zone, { feeds, rolls }] of wanted) {
     const [template, policy] = [settings.templateIdOf(zone), unpaused(policyOf(zone))];
@@ -68,11 +58,11 @@ function permissionChanges(
         rolls ? unpaused(policy) : paused(policy),
       ]);
   }
-  return changes;
+  return [...pausedCopies(settings, changes), ...changes];
 }
 
 /** A member starts in its template without any permission. */
-function memberChanges(settings: KnotSettings, members: Members): Change[] {
+export function memberChanges(settings: KnotSettings, members: Members): Change[] {
   const changes: Change[] = [];
   for (const [zone, entry] of settings.section("zone"))
     if (isMember(entry) && !members.has(zone)) changes.push(["conf-unset", `zone[${zone}]`]);
@@ -94,7 +84,7 @@ function memberChanges(settings: KnotSettings, members: Members): Change[] {
     for (const [item, value] of Object.entries(items))
       changes.push(["conf-set", `zone[${zone}].${item}`, value]);
   }
-  return changes;
+  return [...pausedCopies(settings, changes), ...changes];
 }
 
 /** Creates the policies that `changes` needs. */

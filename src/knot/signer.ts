@@ -49,7 +49,7 @@ export class Signer {
   /** Known from the first lock on. */
   directory: string | undefined;
   readonly #without: readonly string[];
-  /** The stored configuration for which this process has last reloaded Knot. */
+  /** The stored configuration for which this process has just reloaded Knot. If that has not helped, it must not loop. */
   #reloaded = "";
   readonly #versions = new Versions();
   readonly #lists = new Map<string, { serial: number; lists: Map<string, KeyList> }>();
@@ -77,11 +77,11 @@ export class Signer {
   /** Knot drops a reload during a transaction, and systemd cannot tell. So after each, Knot gets any change of its files. */
   async repeatLostReload(): Promise<void> {
     // Knot would have refused an invalid file.
-    const stored = await this.#stored().then(withoutPermissions, () => this.#reloaded);
-    if (stored === this.#reloaded || stored === withoutPermissions(await this.control.settings()))
-      return;
-    await this.control.run("reload");
-    this.#reloaded = stored;
+    const stored = await this.#stored().then(withoutPermissions, () => undefined);
+    if (stored === undefined) return;
+    const differs = stored !== withoutPermissions(await this.control.settings());
+    if (differs && stored !== this.#reloaded) await this.control.run("reload");
+    this.#reloaded = differs ? stored : "";
   }
 
   async #stored(): Promise<KnotSettings> {
@@ -96,7 +96,7 @@ export class Signer {
   /** Needs the lock. */
   async survey(): Promise<Survey> {
     const [{ control }, setup] = [this, await this.setup()];
-    const { directory, pair, zones, secondaries } = setup;
+    const { directory, pair, zones, catalogs, secondaries } = setup;
     const state = await State.read(directory, setup.parity);
     state.isActive ||= pair === undefined;
     const transactions = new Transactions(control, directory);
@@ -108,12 +108,15 @@ export class Signer {
       this.#versions.published(secondaries.filter(isAsked), names),
       serialsOf([
         ...(pair ? [{ name: pair.peerZone, sources: pair.peers }] : []),
-        ...zones.map(({ name, sources }) => ({ name, sources: sources.filter(isAsked) })),
+        ...[...zones, ...catalogs].map(({ name, sources }) => ({
+          name,
+          sources: sources.filter(isAsked),
+        })),
       ]),
     ]);
     // In this order, an update cannot make a secondary seem ahead of its signer.
     const read = (): Promise<Survey["served"]> =>
-      this.#versions.served(control, [...names, ...keyZones]);
+      this.#versions.served(control, [...names, ...keyZones, ...catalogs.map(({ name }) => name)]);
     let served = await read();
     const problems: Problem[] = [];
     let copies: Map<string, KeyList> | undefined;

@@ -7,6 +7,7 @@ import { dsRecordsOf } from "./additions.js";
 import { signingSeconds, textOf, zoneIn } from "./control.js";
 import { adoptedKeys, isAuthentic, type TokenKey } from "./fit.js";
 import { follow } from "./follow.js";
+import { isSame } from "./key-lists.js";
 import { force, keyObstacle, readLog, unloadedObstacle, type Obstacle } from "./obstacles.js";
 import { readReport, watchUnit, writeReport } from "./report.js";
 import { Roles } from "./roles.js";
@@ -199,14 +200,25 @@ export class Takeover {
 
   async #compare(survey: Survey, failures: ReadonlyMap<string, Obstacle>): Promise<void> {
     const delegations = await delegationsOf(this.#zones, this.#options.without);
-    // A member that nobody serves may have to wait for its parent, which must not hold up the other zones.
-    this.#zones = this.#zones.filter(
-      ({ name, isMember }) =>
-        !isMember ||
-        survey.published(name).versions.length > 0 ||
-        !survey.published(name).isAnswered ||
-        dsRecordsOf(delegations.get(name))?.length === 0,
-    );
+    // A member that nobody serves may have to wait for its source or its parent, which must not hold up the other zones.
+    this.#zones = this.#zones.filter(({ name, isMember }) => {
+      const { versions, isAnswered } = survey.published(name);
+      const isFree =
+        survey.sourceSerials.has(name) && dsRecordsOf(delegations.get(name))?.length === 0;
+      return !isMember || isFree || versions.length > 0 || !isAnswered;
+    });
+    const { pair, parity } = survey.setup;
+    const isSigned = ({ name }: Zone): boolean =>
+      survey.served.has(name) || survey.published(name).versions.length > 0;
+    if (
+      parity === 1 &&
+      survey.sourceSerials.has(pair?.peerZone ?? "") &&
+      !this.#zones.some(isSigned)
+    )
+      this.#obstacles.push({
+        reason: "no zone has keys yet",
+        remedy: "Run this command on the first signer.",
+      });
     // keymgr needs a process for each zone and question, so several fill the caches at once.
     const waiting = this.#zones.values();
     const fill = async (): Promise<void> => {
@@ -251,6 +263,16 @@ export class Takeover {
     const asked = zone.sources.filter(({ id }) => !this.#options.without.includes(id));
     const offered = sourceSerials.get(zone.name);
     if (asked.length === 0) return undefined;
+    if (
+      offered === undefined &&
+      this.#zones.some(
+        (other) => sourceSerials.has(other.name) && isSame(other.sources, zone.sources),
+      )
+    )
+      return {
+        reason: "the source does not serve the zone",
+        remedy: "Repair the source. --except ZONE leaves a zone out.",
+      };
     if (offered === undefined) {
       const flag = asked.map(({ id }) => `--without ${id}`).join(" ");
       const remedy = `Add ${flag}. Updates that this signer has missed then disappear until the source returns.`;
@@ -341,7 +363,8 @@ export class Takeover {
         ...pending,
         ...problems
           .filter(
-            ({ zone, cause }) => !zone && cause !== "peer-silent" && cause !== "active-silent",
+            ({ zone, cause }) =>
+              !zone && !["peer-silent", "active-silent", "catalog"].includes(cause),
           )
           .map(({ text }) => ({ reason: text, remedy: readLog })),
       ];

@@ -70,6 +70,18 @@ describe("the standby's view of the other signer", () => {
     expect(viewWith(ns)).to.deep.equal([0, undefined]);
   });
 
+  it("does not call it broken for a fault that this host reports too", () => {
+    const view = viewOf({
+      report: { ns: { zones: zonesOf(down) }, ns2: { zones: zonesOf({ ...down, ...standby }) } },
+    });
+    expect(
+      viewPeer(
+        view.reports.find(({ name }) => name === "ns2")!,
+        view,
+      ),
+    ).to.include({ brokenMs: undefined });
+  });
+
   it("calls it broken only by a current report of its daemon or of all zones", () => {
     expect(viewWith({ zones: zonesOf(down, down) })).to.deep.equal([0, 20_000]);
     expect(viewWith({ zones: zonesOf(active), findings: found("daemon-away") })).to.deep.equal([

@@ -6,12 +6,13 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { expect } from "chai";
-import { runTool, textOf } from "../../src/knot/control.js";
+import { Control, runTool, textOf } from "../../src/knot/control.js";
 import { Kasp } from "../../src/knot/kasp.js";
 import { keyWith } from "../../src/knot/key-lists.js";
 import { KnotSettings } from "../../src/knot/settings.js";
 import type { Setup } from "../../src/knot/setup.js";
 import { startFaults } from "../../src/knot/supported.js";
+import { Transactions } from "../../src/knot/transactions.js";
 import { findProgram } from "../../src/process/find-program.js";
 import { eventually } from "../support/eventually.js";
 import { need, needs } from "../support/needs.js";
@@ -84,6 +85,33 @@ zone:\n  - domain: a\n    dnssec-signing: on\n    dnssec-policy: p`;
     expect(keys[0]?.remove).to.be.above(0);
     await kasp.replace("a.", keys, keys.slice(1));
     expect(await kasp.list("a.")).to.deep.equal(keys.slice(1));
+  });
+
+  it("take a new serial although the SOA record has an apostrophe", async () => {
+    await writeFile(join(dir, "a.zone"), "@ 1 SOA . o\\'brien 1 9 9 9 1\n@ 1 NS .\n");
+    await configure("zone:\n  - domain: a");
+    const [knotd, control] = [
+      spawn(findProgram("knotd")!, ["-c", file], { stdio: "ignore" }),
+      new Control(join(dir, "knot.sock")),
+    ];
+    try {
+      await eventually("Knot has loaded the zone", async () =>
+        (await control.attempt("zone-read", "a")).text.includes(" SOA "),
+      );
+      await new Transactions(control, dir).raiseSerials(new Map([["a.", 2 ** 31 + 50]]));
+      expect(await control.run("zone-read", "a", "@", "SOA")).to.include(
+        `brien.a. ${2 ** 31 + 50} `,
+      );
+    } finally {
+      if (knotd.kill()) await once(knotd, "exit");
+    }
+  });
+
+  it("stay out of an error that quotes a mistyped secret", async () => {
+    await configure("key:\n  - id: k\n    algorithm: hmac-sha256\n    secret: hidden!");
+    expect((await runTool("knotc", ["-c", file, "conf-export"])).errors.join())
+      .to.include("secret")
+      .and.not.include("hidden");
   });
 
   it("prevent the takeover while they have a catalog's members, or cannot be read", async () => {

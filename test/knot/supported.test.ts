@@ -1,9 +1,11 @@
 /** @module Which of Knot's settings a signer accepts, how it reads a catalog, and what it changes in the running configuration. */
 import { expect } from "chai";
-import { membersIn } from "../../src/knot/catalog.js";
-import { changesFor, withoutPermissions } from "../../src/knot/running.js";
+import { membersIn, readMembers } from "../../src/knot/catalog.js";
+import type { Control } from "../../src/knot/control.js";
+import { memberChanges, permissionChanges, withoutPermissions } from "../../src/knot/running.js";
 import { KnotSettings } from "../../src/knot/settings.js";
 import { setupIn } from "../../src/knot/setup.js";
+import { failure } from "../support/errors.js";
 
 const single = `server.automatic-acl = on
 remote[secondary].address = 192.0.2.1
@@ -87,12 +89,10 @@ describe("the settings of two signers", () => {
 
 describe("the changes of Knot's running configuration", () => {
   const all = { feeds: true, rolls: true };
-  const changes = (text: string, wanted: Record<string, typeof all>, members?: object): string[] =>
-    changesFor(
-      KnotSettings.running(text),
-      new Map(Object.entries(wanted)),
-      members && new Map(Object.entries(members)),
-    ).map((one) => one.join(" "));
+  const changes = (text: string, wanted: Record<string, typeof all>): string[] =>
+    permissionChanges(KnotSettings.running(text), new Map(Object.entries(wanted))).map((one) =>
+      one.join(" "),
+    );
   const active = `${single}template[default].notify = secondaries\npolicy[p].manual = off\n`;
 
   it("are two after a reload, for any number of zones", () => {
@@ -123,17 +123,13 @@ describe("the changes of Knot's running configuration", () => {
 
   it("add a member without permissions, and remove only members", () => {
     const text = `${active}zone[b.].comment = thsm-member 1`;
-    const made = changes(
-      text,
-      { "a.": all, "b.": all },
-      { "c.": { template: "default", comment: "thsm-member 2" } },
-    );
+    const members = new Map([["c.", { template: "default", comment: "thsm-member 2" }]]);
+    const made = memberChanges(KnotSettings.running(text), members).map((one) => one.join(" "));
     expect(made).to.include.members([
       "conf-set zone[c.].notify ",
       "conf-set zone[c.].dnssec-policy p-thsm-manual",
     ]);
     expect(made.filter((one) => one.includes("unset"))).to.deep.equal(["conf-unset zone[b.]"]);
-    expect(changes(text, { "a.": all, "b.": all })).to.deep.equal([]);
   });
 
   it("do not count as a difference from the stored configuration, but any other change does", () => {
@@ -160,6 +156,23 @@ describe("a catalog zone", () => {
     expect(read('version TXT "2"', ...records)).to.deep.equal([
       { zone: "a.example.", id: "a", group: "large" },
     ]);
+  });
+
+  it("is refused if a group would give a member a policy that generates keys unasked", async () => {
+    const records = [
+      'version.cat. 0 TXT "2"',
+      "a.zones.cat. 0 PTR c.",
+      'group.a.zones.cat. 0 TXT "g"',
+    ];
+    const control = {
+      read: async () => records.map((one) => `[cat.] ${one}\n`).join(""),
+    } as unknown as Control;
+    const text = `${single}zone[cat.].comment = thsm-catalog\ntemplate[g].dnssec-signing = on\n`;
+    const members = (more: string) =>
+      readMembers(control, setupIn(KnotSettings.running(text + more)));
+    expect((await members("template[g].dnssec-policy = p")).get("c.")?.template).to.equal("g");
+    for (const more of ["", "template[g].dnssec-policy = q\npolicy[q].nsec3 = on"])
+      await failure(() => members(more), "ERR_INVALID_CONFIG");
   });
 
   it("is refused without its version, or with two zones under one id", () => {

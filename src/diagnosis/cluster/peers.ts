@@ -22,16 +22,21 @@ function findPeers(
   return peers;
 }
 
+function callsBroken({ findings }: MachineReport, zones: readonly ReportedZone[]): boolean {
+  return (
+    findings.some(({ code }) => code === "daemon-away") ||
+    zones.every(({ cause }) => cause === "no-answer" || cause === "servfail")
+  );
+}
+
 /** If several clients claim the zones of `own`, all must have failed. */
 export function viewPeer(own: MachineReport, view: View): PeerView | undefined {
   const peers = [...findPeers(own, view)];
   if (peers.length === 0) return undefined;
-  const isBroken = peers.every(
-    ([report, zones]) =>
-      isCurrent(report, view) &&
-      (report.findings.some(({ code }) => code === "daemon-away") ||
-        zones.every(({ cause }) => cause === "no-answer" || cause === "servfail")),
-  );
+  // If this host looks the same, the fault is a common one, and the signers would take turns.
+  const isBroken =
+    !callsBroken(own, own.zones.filter(isPaired)) &&
+    peers.every(([report, zones]) => isCurrent(report, view) && callsBroken(report, zones));
   return {
     checkedMs: view.nowMs,
     silentMs: Math.min(...peers.map(([{ name }]) => view.silences.get(name) ?? 0)),

@@ -131,7 +131,7 @@ needs(newerKnot).describe("a catalog's zones on the two signers of the manual", 
     await dns.expectUpdates();
   });
 
-  step("get new keys if theirs were destroyed before they return", async () => {
+  step("get new keys as the manual says, if theirs were destroyed before they return", async () => {
     const [old] = await dns.tags("new", "KSK");
     await dns.remove("new");
     await dns.resolver.delegate("", "new");
@@ -144,6 +144,11 @@ needs(newerKnot).describe("a catalog's zones on the two signers of the manual", 
         (await cluster.pkcs11Tool("--delete-object", "--type", "privkey", "--id", id)).code,
       ).to.equal(0);
     await dns.add("new");
+    await dns.reportOf("signer1", ({ zones }) =>
+      zones.some(({ problem }) => problem?.includes("this returning zone")),
+    );
+    for (const id of ids.split("\n"))
+      await dns.servers.signer1.attempt(`keymgr new.com delete ${id}`);
     await dns.delegate("new");
     expect(await dns.tags("new", "KSK"))
       .to.have.length(1)
