@@ -71,7 +71,6 @@ export class Control {
 
   /** Runs all commands in one process, also those after a failure. @throws HsmError `ERR_NAME_SERVER` */
   async runAll(commands: readonly (readonly string[])[]): Promise<string> {
-    const quoted = (word: string): string => `'${word.replaceAll("'", String.raw`'\''`)}'`;
     const input = commands.map((words) => `${words.map(quoted).join(" ")}\n`).join("");
     const output = await runTool("knotc", ["-s", this.#socket, "-t", "0"], signingSeconds, input);
     const text = textOf(`knotc ${commands[0]?.[0]}`, output);
@@ -92,6 +91,10 @@ export class Control {
   async settings(): Promise<KnotSettings> {
     return KnotSettings.running(await this.read("conf-read"));
   }
+}
+
+function quoted(word: string): string {
+  return `'${word.replaceAll("'", String.raw`'\''`)}'`;
 }
 
 export function unlessDropped(text: string): string {

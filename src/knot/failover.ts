@@ -107,8 +107,8 @@ export class Failover {
   #refuse(obstacles: readonly Obstacle[]): void {
     const flags = new Set(obstacles.flatMap(({ flag }) => flag ?? []));
     const advised = [command, ...(flags.size <= 5 ? flags : [])].join(" ");
-    const [{ zone = "", reason = "" } = {}] = obstacles;
-    const text = `this signer cannot take over by itself (${`${zone} ${reason}`.trim()}): run ${advised}`;
+    const why = [obstacles[0]?.zone, obstacles[0]?.reason].join(" ").trim();
+    const text = `this signer cannot take over by itself (${why}): run ${advised}`;
     this.#refusal = {
       problem: problemOf("refused", text),
       command: advised,
