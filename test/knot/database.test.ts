@@ -13,9 +13,11 @@ import { KnotSettings } from "../../src/knot/settings.js";
 import type { Setup } from "../../src/knot/setup.js";
 import { startFaults } from "../../src/knot/supported.js";
 import { Transactions } from "../../src/knot/transactions.js";
+import { serialsOf } from "../../src/knot/versions.js";
 import { findProgram } from "../../src/process/find-program.js";
 import { eventually } from "../support/eventually.js";
 import { need, needs } from "../support/needs.js";
+import { reservePort } from "../support/ports.js";
 
 /** Two signers need Knot 3.4. */
 const newerKnot = need(existsSync(".tools/knot/knotd"), "bin/setup --with-knot");
@@ -102,6 +104,20 @@ zone:\n  - domain: a\n    dnssec-signing: on\n    dnssec-policy: p`;
       expect(await control.run("zone-read", "a", "@", "SOA")).to.include(
         `brien.a. ${2 ** 31 + 50} `,
       );
+    } finally {
+      if (knotd.kill()) await once(knotd, "exit");
+    }
+  });
+
+  it("are compared with a secondary that answers only over TLS", async () => {
+    const address = `127.0.0.1@${await reservePort()}`;
+    await configure(`server:\n  listen-tls: ${address}\nzone:\n  - domain: a`);
+    const knotd = spawn(findProgram("knotd")!, ["-c", file], { stdio: "ignore" });
+    const serialAt = async (one: string) =>
+      (await serialsOf([{ name: "a.", sources: [{ id: "s", addresses: [one] }] }])).get("a.");
+    try {
+      expect(await eventually("Knot answers", () => serialAt(`${address}@tls`))).to.equal(1);
+      expect(await serialAt(address)).to.equal(undefined);
     } finally {
       if (knotd.kill()) await once(knotd, "exit");
     }
