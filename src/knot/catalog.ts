@@ -23,7 +23,7 @@ export async function readMembers(
   const members = new Map<string, { template: string; comment: string }>();
   const policies = new Set(zones.map(({ policy }) => policy.id));
   const usual = signerTemplateIn(settings) ?? "default";
-  for (const { name: catalog } of catalogs) {
+  for (const catalog of catalogs) {
     for (const { zone, id, group } of membersIn(
       catalog,
       await control.read("zone-read", catalog),

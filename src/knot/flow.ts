@@ -1,9 +1,13 @@
 /** @module Notices that updates have stopped on their way from the source to a secondary. */
+import { zoneIn } from "./control.js";
 import { problemOf, type Problem } from "./problems.js";
 import type { Zone } from "./setup.js";
 import type { Survey } from "./signer.js";
 
+const catalogSeconds = 60;
+
 export class Flow {
+  #catalogs = { time: 0, failed: [] as string[] };
   /** The serial of each server that was behind in the last round, by zone and server. */
   readonly #behind = new Map<string, number | undefined>();
   readonly #signed = new Map<string, number | undefined>();
@@ -42,13 +46,20 @@ export class Flow {
     return problemOf("secondary-stuck", `${stuck.join(", and ")}: see its log`);
   }
 
-  catalogStalls({ setup, sourceSerials, served }: Survey): Problem[] {
-    return setup.catalogs
-      .filter(({ name }) =>
-        this.#isStuck(name, served.get(name)?.serial, sourceSerials.get(name) ?? -1),
-      )
-      .map(({ name }) =>
-        problemOf("catalog", `Knot does not get the source's version of ${name}: see Knot's log`),
+  /** Knot answers no plain query for a catalog, so only its own refresh shows whether the source is reachable. */
+  async catalogStalls({ setup, control, time }: Survey): Promise<Problem[]> {
+    if (setup.catalogs.length > 0 && Math.abs(time - this.#catalogs.time) >= catalogSeconds) {
+      const { errors } = await control.complete(
+        catalogSeconds / 2,
+        "zone-refresh",
+        ...setup.catalogs,
+      );
+      this.#catalogs = { time, failed: errors.flatMap((one) => zoneIn(one) ?? []) };
+    }
+    return this.#catalogs.failed
+      .filter((name) => setup.catalogs.includes(name))
+      .map((name) =>
+        problemOf("catalog", `Knot cannot transfer ${name} from the source: see Knot's log`),
       );
   }
 

@@ -94,7 +94,7 @@ export class Roles {
     const hasChanged =
       (await attempt("unconfigured", applyPermissions(this.#signer, survey, wanted))) === true ||
       (await attempt("catalog", applyMembers(this.#signer, survey))) === true;
-    problems.push(...this.flow.catalogStalls(survey));
+    problems.push(...(await this.flow.catalogStalls(survey)));
     const zones = Array.from(verdicts, ([{ name, policy }, { role, problem }]): ZoneReport => {
       const rollovers = wanted.get(name)?.rolls ? "automatic" : "paused";
       const keys = role === "active" ? state.lists.get(name)?.keys : undefined;

@@ -46,7 +46,7 @@ export interface Setup {
   readonly directory: string;
   readonly kasp: string;
   readonly zones: readonly Zone[];
-  readonly catalogs: readonly Pick<Zone, "name" | "sources">[];
+  readonly catalogs: readonly string[];
   /** None if a single signer serves its zones itself. */
   readonly secondaries: readonly Remote[];
   /** These prevent a takeover, and pause the rollovers. An active signer still publishes, because stopping would do more harm. */
@@ -82,19 +82,14 @@ export function setupIn(settings: KnotSettings): Setup {
   const directory = directoryIn(settings.storage);
   const secondaries = settings.remotesIn(settings.get("remotes", "remote", secondariesGroup));
   const policies = new Map<string, Policy>();
-  const [zones, catalogs, faults] = [
-    [] as Zone[],
-    [] as Pick<Zone, "name" | "sources">[],
-    [] as string[],
-  ];
+  const [zones, catalogs, faults] = [[] as Zone[], [] as string[], [] as string[]];
   for (const name of settings.section("zone").keys()) {
     const entry = settings.zone(name);
-    const sources = settings.remotesIn(entry.get("master"));
     if (entry.get("catalog-role") === "interpret")
       faults.push(
         `Knot would erase the keys of ${name}'s members: see docs/guides/setup.md, “Use a catalog”`,
       );
-    else if (entry.get("comment") === marks.catalog) catalogs.push({ name, sources });
+    else if (entry.get("comment") === marks.catalog) catalogs.push(name);
     else if (entry.get("dnssec-signing") !== "on") {
       if (pair && !entry.get("notify") && name !== pair.peerZone)
         faults.push(`${name} reaches no secondary: it needs dnssec-signing or a notify setting`);
@@ -105,7 +100,7 @@ export function setupIn(settings: KnotSettings): Setup {
       zones.push({
         name,
         policy: policies.getOrInsertComputed(id, () => policyIn(settings, id)),
-        sources,
+        sources: settings.remotesIn(entry.get("master")),
         isFed:
           secondaries.length === 0 ||
           settings.listIn(entry.get("notify")).includes(secondariesGroup),

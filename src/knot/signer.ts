@@ -96,7 +96,7 @@ export class Signer {
   /** Needs the lock. */
   async survey(): Promise<Survey> {
     const [{ control }, setup] = [this, await this.setup()];
-    const { directory, pair, zones, catalogs, secondaries } = setup;
+    const { directory, pair, zones, secondaries } = setup;
     const state = await State.read(directory, setup.parity);
     state.isActive ||= pair === undefined;
     const transactions = new Transactions(control, directory);
@@ -108,7 +108,7 @@ export class Signer {
       this.#versions.published(secondaries.filter(isAsked), names),
       serialsOf([
         ...(pair ? [{ name: pair.peerZone, sources: pair.peers }] : []),
-        ...[...zones, ...catalogs].map(({ name, sources }) => ({
+        ...zones.map(({ name, sources }) => ({
           name,
           sources: sources.filter(isAsked),
         })),
@@ -116,7 +116,7 @@ export class Signer {
     ]);
     // In this order, an update cannot make a secondary seem ahead of its signer.
     const read = (): Promise<Survey["served"]> =>
-      this.#versions.served(control, [...names, ...keyZones, ...catalogs.map(({ name }) => name)]);
+      this.#versions.served(control, [...names, ...keyZones]);
     let served = await read();
     const problems: Problem[] = [];
     let copies: Map<string, KeyList> | undefined;

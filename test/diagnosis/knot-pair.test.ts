@@ -51,7 +51,9 @@ describe("the findings that other machines get from one of two signers", () => {
     const causes = Object.keys(pairCauses) as PairCause[];
     const troublesOf = (minutes: number): Trouble[] =>
       causes.map((cause) => ({ cause, zone: "a.test.", sinceMs: Date.now() - 60_000 * minutes }));
-    expect(await warningsAfter(0, troublesOf(9))).to.deep.equal([]);
+    expect(await warningsAfter(0, troublesOf(9)))
+      .to.have.lengthOf(1)
+      .and.match(/fault in Knot's setup/);
     const texts = await warningsAfter(0, troublesOf(11));
     expect(texts).to.have.lengthOf(causes.length);
     for (const text of texts)

@@ -48,7 +48,9 @@ export function keysOfRemoved(
     throw new HsmError("ERR_UNKNOWN_KEY", `no signer reports an active key of ${zone}`);
   const servers = checks.flatMap((one) => one.servers);
   const open = servers.find(({ state }) => state !== "cleared");
-  if (open || servers.every(({ kind }) => kind !== "parent")) {
+  // Each signer compares the DS records only with its own keys.
+  const isUnasked = checks.some((one) => one.servers.every(({ kind }) => kind !== "parent"));
+  if (open || isUnasked) {
     const server = open ? `its ${open.kind} ${open.address}` : "its parent";
     throw refusal(`${server} may still name them: see docs/operate/zones.md, “Remove a zone”`);
   }

@@ -154,6 +154,15 @@ needs(newerKnot).describe("two signers that nobody attends to", function () {
     expect(await dns.activeRoles()).to.deep.equal([site.standby]);
   });
 
+  it("name a catalog that they cannot transfer", async () => {
+    dns.cut(site.standby, "source");
+    await dns.reportOf(site.standby, ({ problems }) =>
+      problems.join().includes("cannot transfer catalog.invalid"),
+    );
+    dns.cut(site.standby, "source", false);
+    await site.end([0]);
+  });
+
   it("do not take over after the runbook has turned that off", async () => {
     await dns.servers[site.standby].guide("standby").follow("Turn the automatic takeover off");
     await killActive();

@@ -39,13 +39,16 @@ export async function checkPair(
     run.reportRisk("KNOT_ZONE", text, `systemctl status ${watchUnit}`);
   }
   if (report !== undefined) reportTakeover(run, report, signer);
-  const lasting = report?.troubles?.filter(({ sinceMs }) => Date.now() - sinceMs >= patienceMs);
+  // A fault in the setup does not pass by itself.
+  const lasting = report?.troubles?.filter(
+    ({ cause, sinceMs }) => cause === "setup" || Date.now() - sinceMs >= patienceMs,
+  );
   for (const [, same] of groupKeys(lasting ?? [], ({ cause }) => cause)) {
     const words = pairCauses[same[0]?.cause ?? "failed"].replaceAll("this signer", signer);
     const zones = same.flatMap(({ zone }) => zone ?? []);
     const scope = zones.length > 0 ? ` (${run.facts.named(zones)})` : "";
     run.facts.checked.add(words).add(scope);
-    const text = publicly`thsm knot status on ${signer} has shown this for ten minutes or more: ${words}${scope}`;
+    const text = publicly`thsm knot status on ${signer} shows a lasting problem: ${words}${scope}`;
     run.reportRisk("KNOT_ZONE", text, "thsm knot status");
   }
   // Knot starts the rollover by itself, and only its log asks for the DS record.
@@ -99,7 +102,8 @@ export function pairedZone(
   report: ZoneReport | undefined,
   known: WatchedZone | undefined,
 ): SignedZone {
-  if (!entry.has("serial-modulo")) return {};
+  // A zone that has lost that setting must still be compared with its secondaries.
+  if (!entry.has("serial-modulo") && known?.role === undefined) return {};
   const remotesOf = (kind: Remote["kind"], ids: string | undefined): Remote[] =>
     settings
       .remotesIn(ids)

@@ -35,7 +35,7 @@ export function judgeRemoval(
     if (isNaming(one) || isServing(one)) return "remains";
     const isKnown =
       one.kind === "parent"
-        ? one.cause === undefined && (!isGuessed || anchored !== undefined)
+        ? one.cause === undefined && one.lag === undefined && (!isGuessed || anchored !== undefined)
         : [undefined, "refused", "unsigned"].includes(one.cause);
     // A signer that has not named its zones may have this one again.
     return isKnown && isDropped ? "cleared" : "unchecked";
