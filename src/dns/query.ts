@@ -103,6 +103,11 @@ function exchange(
   const socket = tls
     ? connectTls({ ...target, ALPNProtocols: ["dot"], rejectUnauthorized: false })
     : connect(target);
+  let written: Promise<unknown> = Promise.resolve();
+  // Knot answers only the first query of a TLS record.
+  const writeAlone = (query: Buffer): void => {
+    written = written.then(() => new Promise((resolve) => socket.write(query, resolve)));
+  };
   const send = (): void => {
     const queries = [];
     while (open.size < mostOpen && performance.now() < endMs) {
@@ -114,6 +119,7 @@ function exchange(
     }
     isUnasked = open.size === 0 && count === 0;
     if (open.size === 0) socket.destroy();
+    else if (tls) for (const query of queries) writeAlone(query);
     else if (queries.length > 0) socket.write(Buffer.concat(queries));
   };
   // Bytes that complete no reply do not extend the wait.

@@ -6,6 +6,7 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { expect } from "chai";
+import { askServer, queryTypes } from "../../src/dns/query.js";
 import { Control, runTool, textOf } from "../../src/knot/control.js";
 import { Kasp } from "../../src/knot/kasp.js";
 import { keyWith } from "../../src/knot/key-lists.js";
@@ -13,7 +14,6 @@ import { KnotSettings } from "../../src/knot/settings.js";
 import type { Setup } from "../../src/knot/setup.js";
 import { startFaults } from "../../src/knot/supported.js";
 import { Transactions } from "../../src/knot/transactions.js";
-import { serialsOf } from "../../src/knot/versions.js";
 import { findProgram } from "../../src/process/find-program.js";
 import { eventually } from "../support/eventually.js";
 import { need, needs } from "../support/needs.js";
@@ -113,11 +113,16 @@ zone:\n  - domain: a\n    dnssec-signing: on\n    dnssec-policy: p`;
     const address = `127.0.0.1@${await reservePort()}`;
     await configure(`server:\n  listen-tls: ${address}\nzone:\n  - domain: a`);
     const knotd = spawn(findProgram("knotd")!, ["-c", file], { stdio: "ignore" });
-    const serialAt = async (one: string) =>
-      (await serialsOf([{ name: "a.", sources: [{ id: "s", addresses: [one] }] }])).get("a.");
+    const answers = async (at: string): Promise<number> => {
+      const questions = Array.from({ length: 50 }, () => ({ name: "a.", type: queryTypes.soa }));
+      const replies = await askServer({ address: at }, questions);
+      return replies.filter((one) => one instanceof Object && one.isAuthoritative).length;
+    };
     try {
-      expect(await eventually("Knot answers", () => serialAt(`${address}@tls`))).to.equal(1);
-      expect(await serialAt(address)).to.equal(undefined);
+      await eventually("Knot has loaded the zone", async () =>
+        (await runTool("knotc", ["-c", file, "zone-read", "a"])).text.includes(" SOA "),
+      );
+      expect([await answers(`${address}@tls`), await answers(address)]).to.deep.equal([50, 0]);
     } finally {
       if (knotd.kill()) await once(knotd, "exit");
     }

@@ -67,6 +67,11 @@ describe("thsm key destroy --zone", () => {
     ["has only old listings", standby([live("b.")], { zonesTime: ago(999) }), "ns2 has no current"],
     ["could check no zone", standby([]), "ns2 has no current"],
     ["still has the zone", standby([live("a.")]), "still signed"],
+    [
+      "has not asked the parent",
+      standby([Object.assign(removed(), { servers: [] })]),
+      "its parent",
+    ],
     ["sees a DS record", standby([removed("cleared", "remains")]), "its parent"],
     ["gets no answer from the parent", standby([removed("cleared", "unchecked")]), "its parent"],
     ["sees the zone on a secondary", standby([removed("remains")]), "its secondary"],
