@@ -24,16 +24,13 @@ export interface Layout {
 /** Undefined leaves an item out. */
 type Entry = Readonly<Record<string, string | false | undefined>>;
 
-/** `knot` is the installed release, such as 30406. `isOff` tells which marks the operator has turned off. */
-export function signerConfig(
-  layout: Layout,
-  knot: number,
-  isOff: (mark: string) => boolean,
-): string {
+/** `knot` is the installed release, such as 30406. `former` is the text that this one replaces. */
+export function signerConfig(layout: Layout, knot: number, former: string = ""): string {
   const { listen, peer, source, secondary, parent, catalog, storage } = layout;
   const [parity, hasSource] = [layout.second ? 1 : 0, source.length > 0];
   const hasRemotes = hasSource || secondary.length > 0;
-  const marked = (mark: string): string => (isOff(mark) ? offMarks.get(mark) : undefined) ?? mark;
+  // Only the operator turns takeovers on for an existing pair.
+  const isManual = former.includes("id: peer") && !former.includes(`comment: ${marks.takeover}`);
   const ownHost = listen?.split("@")[0];
   const keyed = (key: string, remote: Entry): Entry => ({
     ...remote,
@@ -54,7 +51,7 @@ export function signerConfig(
     "expire-min-interval": "3650d",
   };
   return [
-    "# thsm knot setup has written this file, and replaces it when you run it again.\n",
+    "# thsm knot setup has written this file. When you run it again, it keeps only the policy.\n",
     hasRemotes ? "include: *.tsig\n" : "",
     section("server", {
       [listen?.endsWith("@tls") ? "listen-tls" : "listen"]: listen?.replace(/@tls$/, ""),
@@ -72,7 +69,7 @@ export function signerConfig(
       // With EDNS, the source could shorten expire-min-interval.
       ...sources.map((one) => keyed("source", { ...one, "no-edns": "on" })),
       ...remotes("peer", peer ? [peer] : []).map((one) =>
-        keyed("signers", { ...one, comment: marked(marks.takeover) }),
+        keyed("signers", { ...one, comment: isManual ? "thsm-no-takeover" : marks.takeover }),
       ),
       ...secondaries.map((one) => keyed("secondaries", one)),
       ...parents,
@@ -89,24 +86,7 @@ export function signerConfig(
     section("submission", [
       { id: "parent", parent: idsOf(parents), "check-interval": "10m", "parent-delay": "1h" },
     ]),
-    section("policy", [
-      {
-        id: "threshold",
-        comment: marked(marks.automatic),
-        manual: "on",
-        keystore: "hsm",
-        algorithm: "ecdsap256sha256",
-        // Earlier releases make one signature at a time, and in an outage each thread waits for its own timeout.
-        "signing-threads": knot >= 30_302 && "32",
-        "zsk-lifetime": "30d",
-        "propagation-delay": "1h",
-        "dnskey-ttl": "1h",
-        "rrsig-refresh": "7d",
-        "delete-delay": "14d",
-        "ksk-submission": "parent",
-        ...layout.policy,
-      },
-    ]),
+    section("policy", [{ id: "threshold", ...policyFor(knot, former), ...layout.policy }]),
     section("template", [
       {
         id: "threshold",
@@ -151,11 +131,28 @@ export function signerConfig(
   ].join("");
 }
 
-/** What the operator writes in place of a mark to turn it off. */
-export const offMarks: ReadonlyMap<string, string> = new Map([
-  [marks.automatic, "thsm-paused"],
-  [marks.takeover, "thsm-no-takeover"],
-]);
+/** A former policy stays, because a forgotten flag must not change the algorithm or end a pause. */
+export function policyFor(knot: number, former: string = ""): Entry {
+  const [, kept] = /^policy:\n.*\n((?: .*\n)+)/m.exec(former) ?? [];
+  return {
+    // Earlier releases make one signature at a time, and in an outage each thread waits for its own timeout.
+    "signing-threads": knot >= 30_302 && "32",
+    ...(kept
+      ? Object.fromEntries(kept.matchAll(/^ +([\w-]+): (.*)/gm).map((line) => line.slice(1)))
+      : {
+          comment: marks.automatic,
+          manual: "on",
+          keystore: "hsm",
+          algorithm: "ecdsap256sha256",
+          "zsk-lifetime": "30d",
+          "propagation-delay": "1h",
+          "dnskey-ttl": "1h",
+          "rrsig-refresh": "7d",
+          "delete-delay": "14d",
+          "ksk-submission": "parent",
+        }),
+  };
+}
 
 export function sourceConfig(layout: Layout): string {
   const signers = signersOf(layout, "source");

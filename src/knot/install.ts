@@ -6,7 +6,7 @@ import { readIfPresent, writeFileDurably } from "../identity/secret-file.js";
 import { byDirectoryOwner, chown, mkdir, rm } from "../process/files.js";
 import { currentUser, userNamed } from "../process/users.js";
 import { runTool, textOf } from "./control.js";
-import { offMarks, signerConfig, type Layout } from "./generate.js";
+import { signerConfig, type Layout } from "./generate.js";
 import { KnotSettings } from "./settings.js";
 import { directoryIn, setupIn } from "./setup.js";
 import { startFaults } from "./supported.js";
@@ -36,8 +36,7 @@ export async function installSigner(layout: Layout, configFile: string): Promise
       "ERR_INVALID_CONFIG",
       `this is the ${layout.second ? "first signer: remove" : "second signer: add"} --second`,
     );
-  const isOff = (mark: string): boolean => own?.includes(`comment: ${offMarks.get(mark)}`) === true;
-  const text = signerConfig(layout, await checkedRelease(layout), isOff);
+  const text = signerConfig(layout, await checkedRelease(layout), own);
   const keys = await createKeys(layout, dirname(configFile));
   await byDirectoryOwner(directoryIn(layout.storage), (path) =>
     mkdir(path, { recursive: true, mode: 0o750 }).then(() => undefined),
