@@ -40,7 +40,8 @@ export class Kasp {
         (key) => key.id === id && tagOf(key.dnskey) === Number(fields.get("tag")),
       );
       const key = keyWith(
-        Object.fromEntries(timerNames.map((name) => [name, Number(fields.get(name))])),
+        // Knot 3.2 does not list `created`.
+        Object.fromEntries(timerNames.map((name) => [name, Number(fields.get(name) ?? 0)])),
         {
           id,
           dnskey: same?.dnskey ?? (await this.#dnskey(zone, id)),
