@@ -101,15 +101,15 @@ async function setUp(options: GlobalOptions, flags: Flags): Promise<void> {
     for (const other of flag in flags ? others.split(" ") : [])
       if (!(other in flags))
         throw new HsmError("ERR_INVALID_ARGUMENT", `--${flag} needs --${other}`);
-  const { file, hasChanged, keys } = await installSigner(layout, flags.knotConfig);
+  const { file, hasChanged } = await installSigner(layout, flags.knotConfig);
   const source = flags.source && sourceConfig(layout);
   const secondary = flags.secondary && secondaryConfig(layout);
   const lines = [
     hasChanged ? `Wrote ${file}. Run systemctl restart knot.` : `${file} is up to date.`,
     source &&
-      `# On the source, copy ${keys[0]} beside knot.conf, and add this:\n${source.trimEnd()}`,
+      `# On the source, copy source.tsig beside knot.conf, and add this:\n${source.trimEnd()}`,
     secondary &&
-      `# On each secondary, copy ${keys[2]} beside knot.conf, and add this:\n${secondary.trimEnd()}`,
+      `# On each secondary, copy secondaries.tsig beside knot.conf, and add this:\n${secondary.trimEnd()}`,
   ];
   print(
     options,

@@ -20,8 +20,6 @@ const firstConfig = "server:\n  rundir: /run/knot\nlog:\n  - target: syslog\n   
 export interface Installation {
   readonly file: string;
   readonly hasChanged: boolean;
-  /** The files of the TSIG keys. */
-  readonly keys: readonly string[];
 }
 
 /** @throws HsmError `ERR_INVALID_CONFIG`, `ERR_NAME_SERVER` */
@@ -37,7 +35,7 @@ export async function installSigner(layout: Layout, configFile: string): Promise
       `this is the ${layout.second ? "first signer: remove" : "second signer: add"} --second`,
     );
   const text = signerConfig(layout, await checkedRelease(layout), own);
-  const keys = await createKeys(layout, dirname(configFile));
+  await createKeys(layout, dirname(configFile));
   await byDirectoryOwner(directoryIn(layout.storage), (path) =>
     mkdir(path, { recursive: true, mode: 0o750 }).then(() => undefined),
   );
@@ -61,7 +59,7 @@ export async function installSigner(layout: Layout, configFile: string): Promise
       await (before === undefined ? rm(path, { force: true }) : writeForKnot(path, before));
     throw error;
   }
-  return { file, hasChanged: files.length > 0, keys };
+  return { file, hasChanged: files.length > 0 };
 }
 
 /** Returns it as a number, such as 30406. */
@@ -78,25 +76,18 @@ async function checkedRelease({ source, secondary }: Layout): Promise<number> {
   return release;
 }
 
-async function createKeys(
-  { source, secondary, second }: Layout,
-  directory: string,
-): Promise<string[]> {
-  const names = source.length + secondary.length > 0 ? ["source", "signers", "secondaries"] : [];
-  const files = names.map((name) => join(directory, `${name}.tsig`));
-  for (const [index, file] of files.entries()) {
+async function createKeys({ source, secondary, second }: Layout, directory: string): Promise<void> {
+  if (source.length + secondary.length === 0) return;
+  for (const name of ["source", "signers", "secondaries"]) {
+    const file = join(directory, `${name}.tsig`);
     if (existsSync(file)) continue;
     if (second)
       throw new HsmError(
         "ERR_INVALID_CONFIG",
         `copy ${file} from the first signer, with its group and mode`,
       );
-    await writeForKnot(
-      file,
-      textOf("keymgr -t", await runTool("keymgr", ["-t", names[index] ?? ""])),
-    );
+    await writeForKnot(file, textOf("keymgr -t", await runTool("keymgr", ["-t", name])));
   }
-  return files;
 }
 
 /** Any of these files may have a secret. */
