@@ -64,7 +64,6 @@ endif
 	install -D -m 644 packaging/knot-dropin.conf "$(DESTDIR)$(UNITDIR)/knot.service.d/threshold-hsm.conf"
 	install -D -m 644 packaging/sysusers.conf "$(DESTDIR)$(PREFIX)/lib/sysusers.d/threshold-hsm.conf"
 	install -D -m 644 -t "$(DESTDIR)$(DOC)/examples" packaging/examples/pkcs11d.toml examples/*
-	install -D -m 644 -t "$(DESTDIR)$(DOC)/examples/knot" packaging/examples/knot/*
 	install -D -m 644 -t "$(DESTDIR)$(DOC)/monitoring" packaging/monitoring/*
 	install -D -m 644 -t "$(DESTDIR)$(PREFIX)/share/man/man1" dist/share/man/man1/*
 	install -D -m 644 -t "$(DESTDIR)$(PREFIX)/share/man/man5" dist/share/man/man5/*

@@ -17,7 +17,7 @@ all:
     #   source: 192.0.2.10
     #   secondaries: [198.51.100.1, 198.51.100.2]
     #   parents: [203.0.113.1]
-    #   zones: [example.com]
+    #   catalogs: [catalog.invalid] # or zones: [example.com]
   children:
     thsm_nodes:
       hosts:

@@ -31,6 +31,15 @@ const extraPackages: Record<string, string> = {
 };
 const custodians = ["anna", "bert", "carla"];
 const zoneFile = "/var/lib/knot/example.com.zone";
+/** A script that starts another Knot in /srv/NAME, with settings such as those that `thsm knot setup` prints. */
+export function startKnot(name: string, listen: string, settings: string): string {
+  const dir = `/srv/${name}`;
+  const own = settings.replaceAll(/^ {2}- id: (to-sign|signed)$/gm, `$&\n    storage: ${dir}`);
+  return `cat >${dir}/knot.conf <<'END'
+server:\n  rundir: ${dir}\n  listen: ${listen}\ndatabase:\n  storage: ${dir}\n${own}\nEND
+    systemd-run knotd -c ${dir}/knot.conf`;
+}
+
 const knotConf = `keystore:
   - id: hsm
     backend: pkcs11

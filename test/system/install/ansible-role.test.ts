@@ -1,4 +1,4 @@
-/** @module The parts of the Ansible role that need no host: its style, its checks of the inventory, and its knot.conf. */
+/** @module The parts of the Ansible role that need no host: its style, its checks of the inventory, and its flags for Knot. */
 import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -88,22 +88,17 @@ describe("the Ansible role", function () {
   });
 
   needs(installed("ansible-playbook")).describe("on the controller", () => {
-    it("writes the packaged example of knot.conf for the example's addresses", async () => {
-      const template = {
-        src: join(role, "templates/signer.conf.j2"),
-        dest: `${dir}/{{ thsm_name }}`,
-      };
-      const thsm_module = "/usr/lib/x86_64-linux-gnu/pkcs11/libthsm-pkcs11.so";
-      const vars = { thsm_standby: standby, thsm_module };
-      const { code, text } = await play(vars, [part("settings"), { template }], "thsm_clients");
+    it("gives the second signer the odd serials, and needs no zone beside a catalog", async () => {
+      const copy = { content: "{{ thsm_setup_flags }}", dest: `${dir}/{{ thsm_name }}` };
+      const vars = { thsm_standby: { ...standby, zones: undefined, catalogs: ["a.invalid"] } };
+      const { code, text } = await play(vars, [part("settings"), { copy }], "thsm_clients");
       expect(code, text).to.equal(0);
-      const example = readFileSync(join(folder, "../examples/knot/signer.conf"), "utf8");
-      expect(readFileSync(join(dir, "ns1"), "utf8")).to.equal(
-        example.replaceAll(/ # signer2: .*/g, ""),
-      );
-      expect(readFileSync(join(dir, "ns2"), "utf8")).to.equal(
-        example.replaceAll(/\S+ # signer2: /g, ""),
-      );
+      const common =
+        "--source 192.0.2.10 --secondary 198.51.100.1 --secondary 198.51.100.2 --parent 203.0.113.1 --catalog a.invalid";
+      expect(["ns1", "ns2"].map((host) => readFileSync(join(dir, host), "utf8"))).to.deep.equal([
+        `--token dns --listen 192.0.2.11 --peer 192.0.2.12 ${common}`,
+        `--token dns --listen 192.0.2.12 --peer 192.0.2.11 --second ${common}`,
+      ]);
     });
 
     for (const [mistake, change] of Object.entries({
@@ -112,6 +107,7 @@ describe("the Ansible role", function () {
       },
       "a host name in place of an address": { source: "source.example.net" },
       "no secondary": { secondaries: [] },
+      "neither a zone nor a catalog": { zones: undefined },
     }))
       it(`refuses a standby with ${mistake}`, async () => {
         const vars = { thsm_standby: { ...standby, ...change } };

@@ -1,6 +1,6 @@
 /** @module The machines of the example inventory as simulated hosts, with a controller that also has the repository and a resolver. */
 import { succeed } from "../../support/run.js";
-import { Hosts } from "../../support/hosts.js";
+import { Hosts, startKnot } from "../../support/hosts.js";
 
 export const nodes: readonly string[] = ["n1", "n2", "n3", "n4"];
 const nameServers: readonly string[] = ["ns1", "ns2"];
@@ -106,7 +106,7 @@ export class AnsibleSite extends Hosts {
   }
 
   /** `own` is a user's playbook that gathers facts, and has none of the keywords of our install.yml. */
-  async play(playbook: "install" | "update" | "own", flags = ""): Promise<PlaybookRun> {
+  async play(playbook: "install" | "update" | "own" | "former", flags = ""): Promise<PlaybookRun> {
     const output = await this.on(
       "ctl",
       `ansible-playbook -i inventory.yml packaging/ansible/${playbook}.yml ${flags} </dev/null 2>&1 | cat
@@ -124,25 +124,24 @@ export class AnsibleSite extends Hosts {
     return this.on("ctl", `echo ${address(host)}`);
   }
 
-  /** The source, a secondary and the parent run on the controller, at the ports 5301 to 5303, with the packaged examples. */
+  /** The source, a secondary and the parent run on the controller, at the ports 5301 to 5303, with the settings that the role has printed. */
   async serveAroundSigners(): Promise<void> {
     await this.on("ctl", "apt-get install -y knot; mkdir /srv/{source,secondary,parent}");
-    for (const name of ["source", "secondaries"])
-      await this.tool("copy", `ns1:/etc/knot/${name}.tsig`, "ctl:/etc/knot");
+    await this.tool("copy", "ns1:/etc/knot/source.tsig", "ctl:/srv/source");
+    await this.tool("copy", "ns1:/etc/knot/secondaries.tsig", "ctl:/srv/secondary");
+    const log = await this.on("ctl", "cat ansible.log");
+    const printed = (name: string): string => {
+      const [, lines = ""] = new RegExp(`"${name}": (\\[\\n[^]*?\\n +\\])`).exec(log) ?? [];
+      return (JSON.parse(lines) as string[]).join("\n");
+    };
     await this.on(
       "ctl",
-      String.raw`example() {
-        sed -E "s/listen: .*/listen: 0.0.0.0@$2/; s,/(run|var/lib)/knot,/srv/$3,
-          s/192.0.2.11$/${address("ns1")}/; t; s/192.0.2.12$/${address("ns2")}/" /usr/share/doc/threshold-hsm/examples/knot/$1.conf
-      }
-      example source 5301 source >/srv/source/knot.conf
-      example secondary 5302 secondary >/srv/secondary/knot.conf
-      example source 5303 parent | sed '/notify/d; s/example.com/com/' >/srv/parent/knot.conf
-      printf '@ SOA ns1.example.net. root 1 1h 15m 1w 1h
-@ NS ns1.example.net.
-' | tee /srv/source/example.com.zone >/srv/parent/com.zone
+      String.raw`printf '@ SOA ns1.example.net. root 1 1h 15m 1w 1h\n@ NS ns1.example.net.\n' |
+        tee /srv/source/example.com.zone >/srv/parent/com.zone
       echo 'example NS ns1.example.net.' >>/srv/parent/com.zone
-      for name in source secondary parent; do systemd-run knotd -c /srv/$name/knot.conf; done`,
+      ${startKnot("source", "0.0.0.0@5301", printed("source"))}
+      ${startKnot("secondary", "0.0.0.0@5302", printed("secondary"))}
+      ${startKnot("parent", "0.0.0.0@5303", "zone:\n  - domain: com\n    storage: /srv/parent")}`,
     );
   }
 

@@ -8,6 +8,7 @@ import {
   Hosts,
   nodes,
   renewalUnit,
+  startKnot,
 } from "../../support/hosts.js";
 import { installed, needs, releasedBuild, slow } from "../../support/needs.js";
 import { procedure, type Step } from "../../support/steps.js";
@@ -297,27 +298,31 @@ needs(...machine).describe("the Debian packages, on simulated hosts with systemd
   );
 
   step(
-    "let root resume signing with a zone's published keys after Knot's database is lost, using the packaged example configurations",
+    "let root resume signing with a zone's published keys after Knot's database is lost, with the configuration of thsm knot setup",
     async () => {
       // The source and the secondary run beside the signer, whose database is lost.
-      const script = String.raw`knotc -b zone-flush example.com +outdir /var/lib/knot/out
+      const script = String.raw`knotc -b zone-flush example.com +outdir /var/lib/knot/out >/dev/null
       systemctl stop knot; mkdir /srv/{lost,source,secondary}; mv /var/lib/knot/* /srv/lost
       cp /srv/lost/out/*.zone /srv/secondary/example.com.zone
       printf '@ SOA ns1 root 1 1h 15m 1w 1h\n@ NS ns1\nns1 A 192.0.2.1\n' >/srv/source/example.com.zone
-      for name in source signers secondaries; do keymgr -t $name >/etc/knot/$name.tsig; done
-      example() {
-        sed -E 's/(192.0.2|198.51.100|203.0.113)\.([0-9]+)/127.0.0.1@530\2/; s/-automatic/-paused/' \
-          /usr/share/doc/threshold-hsm/examples/knot/$1.conf
-      }
-      for name in source secondary; do
-        example $name | sed -E "s,/(run|var/lib)/knot,/srv/$name," >/srv/$name/knot.conf
-        systemd-run knotd -c /srv/$name/knot.conf
-      done
-      example signer >/etc/knot/knot.conf; systemctl start knot`;
-      await hosts.on("ns", script);
+      rm /etc/knot/knot.conf
+      thsm --json knot setup --listen 127.0.0.1@53011 --peer 127.0.0.1@53012 --source 127.0.0.1@53010 \
+        --secondary 127.0.0.1@5301 --secondary 127.0.0.1@5302 --parent 127.0.0.1@5303 --zone example.com \
+        --policy comment=thsm-paused`;
+      const printed = JSON.parse(await hosts.on("ns", script)) as Record<
+        "source" | "secondary",
+        string
+      >;
+      await hosts.on(
+        "ns",
+        `cp /etc/knot/source.tsig /srv/source; cp /etc/knot/secondaries.tsig /srv/secondary
+        ${startKnot("source", "127.0.0.1@53010", printed.source)}
+        ${startKnot("secondary", "127.0.0.1@5301", printed.secondary)}
+        systemctl start knot`,
+      );
       await hosts.until("ns", "knotc -s /srv/source/knot.sock zone-read example.com @ SOA");
       await hosts.until("ns", "{ thsm knot status || :; } | grep -E 'shadow +- +[0-9]'");
-      const flags = "--adopt-keys --without secondary2 --without parent1 --wait 120";
+      const flags = "--adopt-keys --without secondary2 --without parent --wait 120";
       expect(await hosts.on("ns", `thsm knot takeover ${flags}`)).to.include("has adopted");
       expect(await hosts.on("ns", "find /var/lib/knot ! -user knot")).to.equal("");
       // The report's sandbox must let it find Knot's sockets.

@@ -81,7 +81,10 @@ argument_specs:
             description: The zones to sign.
             type: list
             elements: str
-            required: true
+          catalogs:
+            description: The source's catalog zones, whose members are signed too.
+            type: list
+            elements: str
   update:
     short_description: Update one machine
     options:

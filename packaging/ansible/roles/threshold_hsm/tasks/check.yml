@@ -56,15 +56,16 @@
         that:
           - thsm_signers | length == 2 and thsm_signers | intersect(groups.get('thsm_clients', [])) | length == 2
           - thsm_dns.signers | map(attribute='address') | unique | list | length == 2
-          - thsm_dns.secondaries | length > 0 and thsm_dns.parents | length > 0 and thsm_dns.zones | length > 0
+          - thsm_dns.secondaries | length > 0 and thsm_dns.parents | length > 0 and thsm_dns_names | length > 0
           - thsm_dns_addresses | reject('match', '([0-9]+([.][0-9]+){3}|[0-9a-fA-F]*:[0-9a-fA-F:.]+)(@[0-9]+)?$') | list == []
-          - thsm_dns.zones | reject('match', '[A-Za-z0-9_./-]+$') | list == []
+          - thsm_dns_names | reject('match', '[A-Za-z0-9_./-]+$') | list == []
         fail_msg: >-
-          Correct thsm_standby. It needs two hosts of thsm_clients as signers, and at least one secondary, parent and zone.
+          Correct thsm_standby. It needs two hosts of thsm_clients as signers, and at least one secondary, parent, and zone or catalog.
           Write each address as ADDRESS or ADDRESS@PORT, and each zone in ASCII.
         quiet: true
       vars:
         thsm_dns: "{{ thsm_fixed.standby }}"
+        thsm_dns_names: "{{ thsm_dns.zones + thsm_dns.catalogs }}"
         thsm_dns_addresses: "{{ thsm_dns.signers | map(attribute='address') | list + [thsm_dns.source] + thsm_dns.secondaries + thsm_dns.parents }}"
 
     - name: Look for Knot

@@ -29,7 +29,7 @@
       lines_file: "{{ thsm_lines_file }}"
       recovery_dir: "{{ thsm_recovery_dir }}"
       bundle: "{{ thsm_bundle }}"
-      standby: "{{ thsm_standby }}"
+      standby: "{{ thsm_standby and {'zones': [], 'catalogs': []} | combine(thsm_standby) }}"
     # Other hosts read these.
     thsm_names: "{{ thsm_all_roles | selectattr('group', 'in', group_names) | map(attribute='enroll.1') | map('string') | list }}"
     thsm_is_new: false

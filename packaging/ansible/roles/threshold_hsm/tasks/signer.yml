@@ -52,42 +52,44 @@
     groups: thsm
     append: true
 
-- name: Find the PKCS#11 module
-  ansible.builtin.command: dpkg-query --listfiles threshold-hsm-module
-  register: thsm_module_files
-  changed_when: false
-
-- name: Write the proposed configuration
-  ansible.builtin.template:
-    src: signer.conf.j2
-    dest: /etc/knot/knot.conf.thsm
-    group: knot
-    mode: "0640"
-    validate: knotc -c %s conf-check
-  vars:
-    thsm_module: "{{ thsm_module_files.stdout_lines | select('match', '.*/pkcs11/libthsm-pkcs11[.]so$') | first }}"
-
-# Knot may have zones although knot.conf is the package's: it prefers a configuration database, and can be given another file.
-- name: Use it if Knot has never been configured
+- name: Set up the signer, unless an operator has configured Knot
   ansible.builtin.shell:
     cmd: |
       set -e -o pipefail
-      if cmp -s knot.conf knot.conf.thsm; then exit 0; fi
-      packaged=$(dpkg-query -W -f '${Conffiles}' knot)
-      [ ! -e knot.conf ] || [[ $packaged == *" /etc/knot/knot.conf $(md5sum <knot.conf | cut -c 1-32)"* ]] || exit 4
-      [ ! -e /var/lib/knot/confdb ] && [ -z "$(knotc zone-status 2>/dev/null)" ] || exit 4
-      install -m 640 -g knot knot.conf.thsm knot.conf
-      systemctl restart knot || exit 1
-      exit 3
+      if [ -e thsm.conf ]; then
+        :
+      elif cmp -s knot.conf knot.conf.thsm; then
+        # The role of 0.6.0 wrote both. From thsm.conf, the command takes the policy, and checks the parity of the serials.
+        mv knot.conf thsm.conf
+        trap 'mv thsm.conf knot.conf' ERR
+      else
+        packaged=$(dpkg-query -W -f '${Conffiles}' knot)
+        [ ! -e knot.conf ] || [[ $packaged == *" /etc/knot/knot.conf $(md5sum <knot.conf | cut -c 1-32)"* ]] || exit 100
+        # Knot may still have zones: it prefers a configuration database, and can be given another file.
+        [ ! -e /var/lib/knot/confdb ] && [ -z "$(knotc zone-status 2>/dev/null)" ] || exit 100
+      fi
+      thsm --json knot setup {{ thsm_setup_flags }}
     executable: /bin/bash
     chdir: /etc/knot
-  register: thsm_applied
-  changed_when: thsm_applied.rc == 3
-  failed_when: thsm_applied.rc not in [0, 3, 4]
+  register: thsm_setup
+  changed_when: thsm_setup.rc == 0 and (thsm_setup.stdout | from_json).hasChanged
+  failed_when: thsm_setup.rc not in [0, 100]
 
-- name: Name the operator's next step
+- name: Show why Knot is left alone
   ansible.builtin.debug:
-    msg: >-
-      {{ 'KEPT your configuration of Knot, which differs from the proposal in /etc/knot/knot.conf.thsm.' if thsm_applied.rc == 4 else
-         'Knot is configured. Set up the source and the secondaries, and activate one signer. See docs/guides/setup.md.' }}
-  when: thsm_applied.rc != 0
+    msg: KEPT your configuration of Knot. The inventory stands for thsm knot setup {{ thsm_setup_flags }}
+  when: thsm_setup.rc == 100
+
+- name: Use the new configuration
+  when: thsm_setup.rc == 0 and (thsm_setup.stdout | from_json).hasChanged
+  block:
+    - name: Restart Knot
+      ansible.builtin.systemd:
+        name: knot
+        state: restarted
+
+    - name: Show what the source and the secondaries need, as in docs/guides/setup.md
+      ansible.builtin.debug:
+        msg:
+          source: "{{ (thsm_setup.stdout | from_json).source.splitlines() }}"
+          secondary: "{{ (thsm_setup.stdout | from_json).secondary.splitlines() }}"

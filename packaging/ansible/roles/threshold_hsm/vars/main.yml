@@ -26,4 +26,10 @@ thsm_members: >-
 # Has the bundle and its code until the host has joined, so that the next run can finish an interrupted one.
 thsm_pending: /var/lib/thsm-ansible
 thsm_signers: "{{ (thsm_fixed.standby or {}).signers | default([]) | map(attribute='host') | list }}"
+thsm_setup_flags: >-
+  {% set dns = thsm_fixed.standby %}{% set own = thsm_signers.index(thsm_fixed.host) -%}
+  --token {{ thsm_token | quote }} --listen {{ dns.signers[own].address | quote }} --peer {{ dns.signers[1 - own].address | quote }}
+  {{- ' --second' if own == 1 else '' }} --source {{ dns.source | quote }}
+  {%- for flag, key in [('secondary', 'secondaries'), ('parent', 'parents'), ('catalog', 'catalogs'), ('zone', 'zones')] -%}
+  {% for value in dns[key] %} --{{ flag }} {{ value | quote }}{% endfor %}{% endfor %}
 thsm_units: [thsm-nats, thsm-agent, thsm-node@node, thsm-pkcs11d, thsm-monitor]
