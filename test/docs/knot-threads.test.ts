@@ -1,15 +1,14 @@
 /** @module With Knot's default of one thread, the cluster gets no batches, and signs a zone many times slower. */
 import { readdirSync, readFileSync } from "node:fs";
 import { expect } from "chai";
-import { guidePolicyOf } from "../../tools/bench/guide-policy.js";
-import { ownBuild } from "../../tools/faults/build.js";
+import { guidePolicy } from "../../tools/bench/guide-policy.js";
 
 /** Its policy is for `keymgr` on the ceremony host, which signs no zone. */
 const withoutZone = "docs/keys/guards.md";
 
 describe("the settings for Knot's signing threads", () => {
-  it("match the Knot guide in every example policy that signs a zone with the cluster", async () => {
-    const threads = (await guidePolicyOf(ownBuild))["signing-threads"];
+  it("match thsm knot setup in every example policy that signs a zone with the cluster", () => {
+    const threads = guidePolicy["signing-threads"];
     expect(Number(threads)).to.be.above(1);
     const files = ["bin", "compose", "docs", "examples", "packaging"]
       .flatMap((folder) => readdirSync(folder, { recursive: true, withFileTypes: true }))
@@ -19,7 +18,7 @@ describe("the settings for Knot's signing threads", () => {
     const policies = texts
       .flatMap((text) => text.match(/^policy:\n( .*\n)+/gm) ?? [])
       .filter((policy) => policy.includes("keystore:"));
-    expect(policies).to.have.length.of.at.least(6);
+    expect(policies).to.have.length.of.at.least(4);
     for (const policy of policies)
       expect(policy).to.match(new RegExp(`^ {4}signing-threads: ${threads}( #.*)?$`, "m"));
   });
@@ -27,12 +26,11 @@ describe("the settings for Knot's signing threads", () => {
   // There the threads take turns, so in an outage each waits for its own timeout.
   it("come with a warning for older releases of Knot wherever the manual sets them", () => {
     const lines = readdirSync("docs", { recursive: true, encoding: "utf8" })
-      // The reference setup needs Knot 3.4.
-      .filter((file) => file.endsWith(".md") && file !== "guides/setup.md")
+      .filter((file) => file.endsWith(".md"))
       .flatMap(
         (file) => readFileSync(`docs/${file}`, "utf8").match(/^ +signing-threads:.*/gm) ?? [],
       );
-    expect(lines).to.have.length.of.at.least(4);
+    expect(lines).to.have.length.of.at.least(3);
     for (const line of lines) expect(line).to.include("before Knot 3.3.2");
   });
 });

@@ -9,7 +9,7 @@ import { BenchCluster, processKinds } from "./bench-cluster.js";
 import { buildOf } from "./builds.js";
 import { note, readFlags, tableOf } from "./command-line.js";
 import { extrapolate } from "./extrapolation.js";
-import { guidePolicyOf, type Policy } from "./guide-policy.js";
+import { guidePolicy, type Policy } from "./guide-policy.js";
 import { countSignatures } from "./long-run.js";
 import { secureEvery, writeTldZone } from "./tld-zone.js";
 import { growthPer, type KindUsage } from "./usage.js";
@@ -40,7 +40,7 @@ const usage = `npm run bench -- zone [--delegations 1000] [--keys 1024,2048] [--
   --limit SECONDS   stops a run after this time if it would take over ${patience} times as long, and extrapolates its total.
                     The default is 120 with --compare, and otherwise 0, which lets every run finish
 
-Knot has the policy of each build's docs/guides/knot.md, except for what these flags set.
+Knot has the policy of thsm knot setup, except for what these flags set.
 It runs the knotd in PATH. On Debian 12, it first builds Debian 13's, which signs in parallel.`;
 
 const threshold = 3;
@@ -124,7 +124,7 @@ async function measure({ delegations, limit }: Options, run: Run): Promise<Row> 
   );
   const build = await buildOf(run.build);
   const policy: Policy = {
-    ...(await guidePolicyOf(build)),
+    ...guidePolicy,
     ...algorithms[key],
     ...denials[denial],
     ...(threads !== "" && { "signing-threads": threads }),

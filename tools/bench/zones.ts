@@ -10,7 +10,7 @@ import { Knot } from "../../test/support/knot.js";
 import { BenchCluster } from "./bench-cluster.js";
 import { buildOf } from "./builds.js";
 import { note, readFlags, tableOf } from "./command-line.js";
-import { guidePolicyOf } from "./guide-policy.js";
+import { guidePolicy } from "./guide-policy.js";
 import { totalOf } from "./key-calls.js";
 import { ManyZones } from "./many-zones.js";
 import { processorMs } from "./measure.js";
@@ -23,7 +23,7 @@ const usage = `npm run bench -- zones [--zones 500] [--only ${parts.join()}] [--
 
   --zones N    each has a KSK and a ZSK of its own
   --only LIST  what follows the signing: the rollover with the replacement of a node, and the comparison with SoftHSM2; or "none"
-  --threads N  Knot's signing-threads with the cluster; by default as in docs/guides/knot.md. SoftHSM2 gets one
+  --threads N  Knot's signing-threads with the cluster; by default as in thsm knot setup. SoftHSM2 gets one
   --workers N  Knot's background-workers with the cluster; by default one for each core
 
 It runs the knotd in PATH. On Debian 12, it first builds Debian 13's.
@@ -63,7 +63,7 @@ if (options !== undefined) await measure(options);
 
 async function measure({ zones, only, workers, ...given }: Options): Promise<void> {
   const build = await buildOf();
-  const threads = given.threads || Number((await guidePolicyOf(build))["signing-threads"] ?? 1);
+  const threads = given.threads || Number(guidePolicy["signing-threads"]);
   const cluster = await BenchCluster.start(build, {
     signatures: zones * signaturesPerZone,
     keyBytes: developmentLimits.keys + zones * keyBytesPerZone,
