@@ -11,7 +11,7 @@ import { findNatsServer } from "../../../src/procedures/dev/programs.js";
 import { readClientConfig } from "../../../src/client/index.js";
 import { packageFolder } from "../../../src/package.js";
 import { programOf } from "../../support/agents.js";
-import { TestCluster } from "../../support/dev-cluster.js";
+import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { need, needs, slow } from "../../support/needs.js";
 import { reservePort } from "../../support/ports.js";
 import type { Outcome } from "../../support/run.js";
@@ -153,16 +153,17 @@ describe("after a power cut", function () {
     before(async () => {
       await machine.succeed("mkdir", ["-p", "/run/knot", "/var/lib/knot"]);
       await machine.succeed("mount", ["-t", "tmpfs", "tmpfs", "/var/lib/knot"]);
-      knot = guide("knot", {});
+      await machine.succeed("mount", ["-t", "tmpfs", "tmpfs", "/etc/knot"]);
+      await write("/etc/knot/knot.conf", "server:\n  rundir: /run/knot\n  background-workers: 2\n");
+      knot = guide("knot", {
+        "thsm knot setup": `${process.execPath} ${thsmProgram} knot setup --zone ${due} --listen 127.0.0.1@${port}`,
+        "203.0.113.1": `127.0.0.1@${port}`,
+      });
       await knot.follow("Configure");
       await knot.follow("Create a zone");
-      const { text: conf } = await machine.succeed("cat", ["/etc/knot/knot.conf"]);
-      const second = conf.slice(conf.indexOf("\nzone:")).replaceAll(stored, due);
-      await write(
-        "/etc/knot/knot.conf",
-        `${second}server:\n  background-workers: 2\n  listen: 127.0.0.1@${port}\n`,
-        "-a",
-      );
+      for (const zone of [stored, due])
+        for (const role of ["ksk", "zsk"])
+          await machine.succeed("keymgr", [zone, "generate", `${role}=yes`]);
       await write(`/var/lib/knot/${due}.zone`, zoneText(serial));
       start(...knotd);
       await served(`ns1.${due}`);

@@ -123,7 +123,7 @@ export class Site {
     return / DS (.*)/.exec(await readFile(guide.path(`${label}.ds`), "utf8"))?.[1] ?? "";
   }
 
-  /** With `ksk` "online", Knot signs the zone by itself, as in docs/guides/knot.md. */
+  /** With `ksk` "online", Knot signs the zone by itself, with a handwritten configuration. */
   async startZone(
     program: Program,
     algorithm: Algorithm,
@@ -164,7 +164,9 @@ export class Site {
     );
     await guide("knot").follow("Create a zone");
     await host.succeed("sh", ["-euc", installation[program], "sh", tools]);
-    await guide(page).follow("Configure");
+    await (program === "BIND"
+      ? guide("bind").follow("Configure")
+      : guide("handwritten").follow("Configure a single signer"));
     if (ksk === "offline") await guide(offlinePage).follow("Configure the name server");
     const start = async (): Promise<Running> => {
       const started = await guide(page).start("Start");
@@ -263,6 +265,10 @@ function serverChanges(algorithm: Algorithm, port: number, controlPort: number):
     // The Knot in .tools has other default paths.
     "keymgr example": "keymgr -c /etc/knot/knot.conf example",
     "knotc -b": "knotc -c /etc/knot/knot.conf -b",
+    // As docs/guides/knot.md asks for a handwritten configuration.
+    "knot/thsm.conf": "knot/knot.conf",
+    "s/thsm-automatic/thsm-paused/": String.raw`/id: threshold/a\    manual: on`,
+    "s/thsm-paused/thsm-automatic/": "/manual: on/d",
     "chgrp bind": "chgrp root",
     "recursion no;": "recursion no; notify no;",
     // The indentation leaves the commands that change an algorithm alone.

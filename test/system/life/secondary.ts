@@ -16,8 +16,9 @@ export interface Secondary {
 export async function startSecondary(
   cluster: TestCluster,
   primaryPort: number,
+  reserved?: number,
 ): Promise<Secondary> {
-  const port = await reservePort();
+  const port = reserved ?? (await reservePort());
   const dir = cluster.path(`secondary-${port}`);
   const conf = join(dir, "knot.conf");
   await mkdir(dir);

@@ -1,4 +1,4 @@
-/** @module The KSK rollover, an outage and a restore of the single signer in docs/guides/knot.md, with a caching resolver as the judge. */
+/** @module The single signer of docs/guides/knot.md and its service, with a caching resolver as the judge. */
 import { expect } from "chai";
 import { compile } from "../../support/compile.js";
 import { TestCluster } from "../../support/dev-cluster.js";
@@ -72,23 +72,17 @@ describe("a zone behind a secondary and a caching resolver", function () {
           async () => pattern.test((await active.log()).slice(length)),
           400_000,
         );
-      const watch = active.watch();
+      await cluster.kill("n1");
       try {
-        await logs(/zone-status[^]*zone-status/);
-        await cluster.kill("n1");
-        try {
-          clock.advanceTo(clock.now + 97 * hour);
-          await logs(/'re-sign' failed([^]*?zone-status){2}/);
-        } finally {
-          await cluster.startNode("n1");
-        }
-        // Knot itself would wait for an hour.
-        clock.advanceTo(clock.now + 300);
-        await logs(/zone-keys-load[^]*successfully signed/);
-        await active.settle();
+        clock.advanceTo(clock.now + 97 * hour);
+        await logs(/'re-sign' failed([^]*?zone-status){2}/);
       } finally {
-        watch.kill();
+        await cluster.startNode("n1");
       }
+      // Knot itself would wait for an hour.
+      clock.advanceTo(clock.now + 300);
+      await logs(/zone-keys-load[^]*successfully signed/);
+      await active.settle();
       expect(await rrsigOf("www")).not.to.equal(due);
       expect(await rrsigOf("update0")).to.equal(valid);
       await zone.check();
@@ -99,13 +93,113 @@ describe("a zone behind a secondary and a caching resolver", function () {
       await zone.update();
       await active.guide("knot").follow("Back up a single signer");
       await active.stop();
-      await active.shell(`cd /var/lib/knot; rm -rf keys journal timers *.zone
-        sed -i '/id: threshold/a\\    manual: on' /etc/knot/knot.conf`);
+      await active.shell(`cd /var/lib/knot; rm -rf keys journal timers thsm *.zone
+        sed -i s/thsm-automatic/thsm-paused/ /etc/knot/thsm.conf`);
       await active.start();
       await active.guide("knot").follow("Restore a single signer");
+      await active.guide("setup").follow("Resume the rollovers");
       await active.settle();
       await zone.update();
       expect((await active.guide("knot").attempt("Restore a single signer")).code).to.equal(1);
+    });
+
+    it("keeps the old ZSK for a whole wait after an outage in its rollover", async () => {
+      const { active, clock } = zone;
+      const [old] = await zone.tags("ZSK");
+      await active.guide("knot").follow("Roll the ZSK");
+      await zone.check();
+      const signer = async (): Promise<string | undefined> =>
+        / RRSIG A(?: \d+){5} (\d+)/.exec(
+          await active.shell("knotc zone-read example.com www"),
+        )?.[1];
+      await cluster.kill("n1");
+      try {
+        // Knot switches to the new ZSK in its database, and its wait for the old signatures then ends.
+        for (const seconds of [rolloverStep, hour, hour, hour]) {
+          clock.advanceTo(clock.now + seconds);
+          await active.settle();
+          await active.round();
+        }
+        expect(await signer(), "the signer during the outage").to.equal(old);
+      } finally {
+        await cluster.startNode("n1");
+      }
+      clock.advanceTo(clock.now + 300);
+      await until("the new ZSK signs", async () => (await signer()) !== old, 120_000);
+      await zone.check();
+      expect(await zone.tags("ZSK"))
+        .to.have.length(2)
+        .and.include(old);
+      await zone.wait(rolloverStep);
+      expect(await zone.tags("ZSK"))
+        .to.have.length(1)
+        .and.not.include(old);
+    });
+
+    it("gets no keys after the loss of Knot's database until the parent's DS record is gone", async () => {
+      const { active } = zone;
+      const keys = (): Promise<string> => active.shell("keymgr example.com list");
+      for (const lost of ["keys", "keys journal timers thsm"]) {
+        await active.stop();
+        await active.shell(`cd /var/lib/knot; rm -rf ${lost}`);
+        await active.start();
+        await active.round();
+        await active.shell("knotc -b zone-reload example.com || :");
+        expect((await active.round()).zones[0], lost).to.include({ rollovers: "paused" });
+        expect(await keys(), lost).to.equal("");
+      }
+      await zone.delegate("");
+      await active.settle();
+      expect(await keys()).to.include("KSK");
+    });
+
+    needs(slow).it("stays valid while its algorithm changes", async () => {
+      const { active } = zone;
+      const flags = { "--parent": "--policy algorithm=ecdsap384sha384 --parent" };
+      await active.guide("knot", flags).follow("Configure");
+      await active.shell("knotc reload");
+      for (const seconds of [0, rolloverStep, rolloverStep]) await zone.wait(seconds);
+      await zone.replaceDs();
+      for (const seconds of [dsCheck, 25 * hour + 60, rolloverStep]) await zone.wait(seconds);
+      const algorithms = await active.shell("knotc zone-read example.com @ DNSKEY");
+      expect(algorithms.match(/(?<=DNSKEY 25\d 3 )\d+/g)).to.deep.equal(["14", "14"]);
+    });
+
+    needs(slow).it("stays valid while it leaves the cluster, and then rolls its ZSK", async () => {
+      const { active } = zone;
+      const follow = async (title: string): Promise<void> => {
+        await active.guide("move").follow(title);
+        await zone.check();
+      };
+      const dsIn = (command: string): Promise<string> =>
+        active.shell(`${command} | sed 's/.* DS //'`);
+      const old = await dsIn("keymgr example.com ds");
+      await follow("Stop automatic rollovers");
+      await follow("Publish the new keys");
+      const ds = await dsIn("cat new-ksk.ds");
+      await zone.delegate(`${old}\n${ds}`);
+      await zone.wait(25 * hour);
+      await follow("Switch to the new keys");
+      await zone.wait(rolloverStep);
+      await zone.delegate(ds);
+      await follow("Remove the old keys");
+      await zone.wait(31 * 24 * hour);
+      expect(await zone.tags("ZSK")).to.have.length(2);
+      expect(await active.shell("ls /var/lib/knot/keys/keys | wc -l")).to.equal("3");
+    });
+
+    needs(slow).it("stays valid while its KSK goes offline", async () => {
+      const { active } = zone;
+      const flags = { "--parent": "--policy zone-max-ttl=1h --parent" };
+      await active.guide("knot", flags).follow("Configure");
+      await active.guide("existing-zones").follow("Prepare Knot");
+      await active.shell("keymgr -c /etc/knot/offline.conf example.com sign-ksr q1.ksr >q1.skr");
+      await active.guide("existing-zones").follow("Switch Knot");
+      await active.guide("knot").follow("Configure");
+      await active.shell("knotc reload");
+      await zone.wait(8 * 24 * hour);
+      expect(await active.shell("keymgr example.com list")).not.to.include("KSK");
+      expect((await active.round()).zones[0]).to.include({ rollovers: "manual" });
     });
   }
 

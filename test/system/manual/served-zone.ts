@@ -1,9 +1,12 @@
 /** @module The zone of docs/guides/knot.md as the public sees it: through a secondary, a signed parent and a caching Unbound. */
 import type { ChildProcess } from "node:child_process";
+import { once } from "node:events";
 import { readFile } from "node:fs/promises";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
+import type { Report } from "../../../src/knot/report.js";
 import { thsmProgram, type TestCluster } from "../../support/dev-cluster.js";
+import { eventually } from "../../support/eventually.js";
 import { reservePort } from "../../support/ports.js";
 import { until } from "../../support/until.js";
 import { Clock } from "../ceremony/clock.js";
@@ -24,38 +27,35 @@ export interface Signer {
   /** Runs a script in the guides' working directory. */
   readonly shell: (script: string) => Promise<string>;
   readonly log: () => Promise<string>;
-  /** Starts what thsm-knot-watch.service runs. */
-  readonly watch: () => ChildProcess;
+  /** Also starts what thsm-knot-watch.service runs. */
   readonly start: () => Promise<void>;
   readonly stop: () => Promise<void>;
+  /** The report of the service's next round. */
+  readonly round: () => Promise<Report>;
   /** Waits until Knot has loaded the zone, and has done what is due. */
   readonly settle: () => Promise<void>;
 }
 
-/** Configures a name server, without starting it. `env` selects its clock. */
+/** Configures a name server, without starting it. */
 async function createSigner(
   cluster: TestCluster,
   program: Program,
-  env: NodeJS.ProcessEnv,
+  clock: Clock,
   parentPort: number,
 ): Promise<Signer> {
   const port = await reservePort();
   const name = `signer-${port}`;
   const log = cluster.path(`${name}.log`);
-  const host = await Machine.start(cluster.path(name), { ...cluster.env, ...env }, (child) =>
+  const host = await Machine.start(cluster.path(name), { ...cluster.env, ...clock.env }, (child) =>
     cluster.adopt(child),
   );
   const changes = {
-    "/usr/lib/x86_64-linux-gnu/pkcs11/libthsm-pkcs11.so": cluster.module,
+    // The zone needs an ACL, and so goes into knot.conf.
+    "thsm knot setup --zone example.com": `${process.execPath} ${thsmProgram} knot setup --listen 127.0.0.1@${port}`,
     "203.0.113.1": `127.0.0.1@${parentPort}`,
-    "parent: resolver": "parent: resolver",
-    "signing-threads: 32": "",
     // Here knotd runs as root, and drops the capability to read the files of other users.
     "knot:knot": "root:root",
     "runuser -u knot -- ": "",
-    "# listen:": `listen: 127.0.0.1@${port} #`,
-    "\nzone:": `\nlog:\n  - target: ${log}\n    any: debug\nacl:\n  - id: secondary\n    address: 127.0.0.1\n    action: transfer\nzone:`,
-    "dnssec-signing: on": "dnssec-signing: on\n    acl: secondary",
   };
   const guide: Signer["guide"] = (page, more) =>
     new Guide(page, cluster, host, { ...changes, ...more }, name);
@@ -63,23 +63,39 @@ async function createSigner(
     (
       await host.succeed("sh", ["-euc", `cd "$1"; ${script}`, "sh", guide("knot").path()])
     ).text.trim();
-  await shell(`mkdir -p /run/knot /var/lib/knot; mount -t tmpfs tmpfs /var/lib/knot; : >${log}`);
+  await shell(`mkdir -p /run/knot /var/lib/knot; : >${log}
+    for dir in /var/lib/knot /etc/knot; do mount -t tmpfs tmpfs $dir; done
+    cat >/etc/knot/knot.conf <<END
+server:\n  rundir: /run/knot
+log:\n  - target: ${log}\n    any: debug
+acl:\n  - id: secondary\n    address: 127.0.0.1\n    action: transfer
+zone:\n  - domain: example.com\n    template: threshold\n    acl: secondary
+END`);
   // That build looks for its configuration in /usr/local/etc.
   if (program === "Knot 3.4")
     await shell(
       `cd "${newerKnot}"; cp knotd knotc keymgr /usr/sbin; cp kzonecheck /usr/bin; ln -s /etc/knot /usr/local/etc/`,
     );
   await guide("knot").follow("Configure");
-  let server: Running | undefined;
+  let server: Running | undefined, watch: ChildProcess | undefined;
+  const round = (): Promise<Report> => {
+    const sinceMs = Date.now() + 1000 * (clock.now - Math.floor(Date.now() / 1000));
+    return eventually(
+      "a round of the service",
+      async () => {
+        const text = await shell("cat /var/lib/knot/thsm/status.json 2>/dev/null || echo {}");
+        const report = JSON.parse(text) as Report;
+        return report.timeMs >= sinceMs ? report : undefined;
+      },
+      120_000,
+    );
+  };
   return {
     port,
     guide,
     shell,
     log: () => readFile(log, "utf8"),
-    watch: () =>
-      cluster.adopt(
-        host.start(process.execPath, [thsmProgram, "knot", "watch", "--interval", "0.5"]),
-      ),
+    round,
     async start() {
       const { length } = await readFile(log, "utf8");
       server = await guide("knot").start("Start");
@@ -92,12 +108,18 @@ async function createSigner(
         "Knot takes commands",
         async () => (await host.run("knotc", ["status"])).code === 0,
       );
+      const service = [thsmProgram, "knot", "watch", "--interval", "0.5"];
+      watch = cluster.adopt(host.start(process.execPath, service));
     },
-    stop: async () => await server?.stop(),
+    async stop() {
+      if (watch?.kill()) await once(watch, "exit");
+      await server?.stop();
+    },
     settle: () =>
       until("Knot has done what is due", async () => {
+        const { zones } = await round();
         const status = await shell("knotc zone-status example.com");
-        return /serial: \d/.test(status) && !/pending|running/.test(status);
+        return zones[0]?.role === "active" && !/pending|running/.test(status);
       }),
   };
 }
@@ -120,16 +142,14 @@ export class ServedZone {
   static async start(cluster: TestCluster, program: Program): Promise<ServedZone> {
     const clock = new Clock(cluster.path("clock.so"), cluster.path(`${crypto.randomUUID()}.clock`));
     const parent = { port: await reservePort(), ttl: 86_400 };
-    const primary = await createSigner(cluster, program, clock.env, parent.port);
+    const port = await reservePort();
+    const resolver = await startResolver(cluster, clock, port, parent);
+    const primary = await createSigner(cluster, program, clock, parent.port);
     await primary.guide("knot").follow("Create a zone");
     await primary.start();
-    const secondary = await startSecondary(cluster, primary.port);
-    const zone = new ServedZone(
-      primary,
-      clock,
-      secondary,
-      await startResolver(cluster, clock, secondary.port, parent),
-    );
+    await primary.settle();
+    const secondary = await startSecondary(cluster, primary.port, port);
+    const zone = new ServedZone(primary, clock, secondary, resolver);
     await zone.replaceDs();
     await zone.wait(dsCheck);
     return zone;
@@ -140,7 +160,12 @@ export class ServedZone {
     const [, ds] =
       /\sIN\s+CDS\s+(\d.*)/.exec(await dig(this.secondary.port, "example.com CDS")) ?? [];
     if (ds === undefined) throw new Error("the zone has no CDS record");
-    await this.#resolver.delegate(ds);
+    await this.delegate(ds);
+  }
+
+  /** Each line is the RDATA of a DS record. */
+  delegate(ds: string): Promise<void> {
+    return this.#resolver.delegate(ds);
   }
 
   /** The tags of the keys that the secondary publishes. */

@@ -1,5 +1,6 @@
 /** @module Installs a cluster, and adds hosts to it. The name server is alice, the auditor aud, and the NATS server nats1. */
 import { expect } from "chai";
+import { startKnot } from "../../support/hosts.js";
 import { approveChange, yes } from "./approvals.js";
 import { workstation, type Site } from "./site.js";
 import type { Replies, Terminal } from "./terminal.js";
@@ -116,12 +117,19 @@ export async function install(site: Site, nodes: readonly string[]): Promise<voi
   await createCustodians(site, ["anna", "bert", "carla"]);
   await createCluster(site, nodes);
   // Unlike a P-256 key, an Ed25519 key of three nodes survives the loss of one.
-  const changes = { ecdsap256sha256: "ed25519", "parent: resolver": "" };
+  const changes = { "203.0.113.1": "127.0.0.1@5303 --policy algorithm=ed25519" };
+  await site.hosts.on(
+    "alice",
+    `mkdir /srv/parent; printf '@ SOA ns root 1 1h 15m 1w 1h\n@ NS ns.example.net.\n' >/srv/parent/com.zone
+    ${startKnot("parent", "127.0.0.1@5303", "zone:\n  - domain: com\n    storage: /srv/parent")}`,
+  );
   await site.run("alice", site.section("guides/knot", "Configure").script(changes));
   await site.run("alice", site.section("guides/knot", "Create a zone").script());
   const start = site.section("guides/knot", "Start");
   await site.run("alice", start.command("systemctl restart knot"));
   await site.expectValidZone();
+  await site.hosts.until("alice", start.skip("thsm knot watch").command("thsm knot status"));
+  await site.hosts.on("alice", "knotc -c /srv/parent/knot.conf stop");
   expect(await site.run("alice", start.command("thsm key list"))).to.match(/ed25519[^]*ed25519/i);
   expect(await site.hosts.on("alice", "ps -o user= -C knotd")).to.equal("knot");
 }

@@ -239,10 +239,7 @@ describeSite("the manual's procedures for keys", (step) => {
     const published = (): Promise<string> =>
       site.hosts.on("alice", "knotc zone-read example.com @ DNSKEY");
     const before = (await published()).split("\n");
-    await site.run(
-      "alice",
-      String.raw`sed -i '/keystore: hsm/a\    manual: on' /etc/knot/knot.conf && knotc reload`,
-    );
+    await site.run("alice", site.section("guides/setup", "Pause the rollovers").script());
     const noWait = { 7200: "0" };
     await site.run(
       "alice",

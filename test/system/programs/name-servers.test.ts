@@ -1,4 +1,5 @@
 /** @module Name servers and zone signers of Debian follow docs/guides, like the programs of programs.test.ts. */
+import type { ChildProcess } from "node:child_process";
 import { existsSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
@@ -33,10 +34,12 @@ describe("Debian's name servers, set up with the cluster as the guides describe:
   /** Hides the zones and keys that an earlier suite has left with Knot. */
   async function resetKnot(): Promise<void> {
     await machine.succeed("mkdir", ["-p", "/run/knot", "/var/lib/knot"]);
-    await machine.succeed("mount", ["-t", "tmpfs", "tmpfs", "/var/lib/knot"]);
+    for (const dir of ["/var/lib/knot", "/etc/knot"])
+      await machine.succeed("mount", ["-t", "tmpfs", "tmpfs", dir]);
   }
 
-  describe("Knot DNS", () => {
+  // The service would refuse these timers. manual/knot-procedures.test.ts runs it with a fast clock.
+  describe("Knot DNS with a handwritten configuration", () => {
     const knot = version(/version ([\d.]+)/, "knotd", "--version");
     const rsa = "algorithm: rsasha256\n    ksk-size: 1024\n    zsk-size: 1024";
     const fast = { "algorithm: ecdsap256sha256": rsa, " 1h": " 1s", "delete-delay: 14d": "" };
@@ -60,8 +63,8 @@ describe("Debian's name servers, set up with the cluster as the guides describe:
         ": 30d": ": 6s",
         "id: parent": "id: parent\n    timeout: 1s",
       };
-      const rolling = guide("knot", { ...fast, ...soon });
-      await rolling.follow("Configure");
+      const rolling = guide("knot", fast);
+      await guide("handwritten", { ...fast, ...soon }).follow("Configure a single signer");
       await rolling.follow("Create a zone");
       server = await rolling.start("Start");
       await until("Knot has signed", () => server.said.includes("successfully signed"), 120_000);
@@ -79,8 +82,8 @@ describe("Debian's name servers, set up with the cluster as the guides describe:
       await checkZone();
     });
     step("Knot DNS", knot, "rolls keys with zone-key-rollover and zone-ksk-submitted", async () => {
-      const told = guide("knot", { ...fast, ": 1h": ": 1s" });
-      await told.follow("Configure");
+      const told = guide("knot");
+      await guide("handwritten", fast).follow("Configure a single signer");
       await machine.succeed("knotc", ["-b", "reload"]);
       await quiet();
       for (const title of ["Roll the ZSK", "Roll the KSK"]) {
@@ -142,33 +145,19 @@ describe("Debian's name servers, set up with the cluster as the guides describe:
     }
   });
 
-  describe("A zone that migrates to the cluster", () => {
-    const knot = version(/version ([\d.]+)/, "knotd", "--version");
-    const records = "$TTL 1\n@ SOA ns1 hostmaster 2 1h 15m 1w 1\n@ NS ns1\nns1 A 192.0.2.1";
+  const records = "$TTL 1\n@ SOA ns1 hostmaster 2 1h 15m 1w 1\n@ NS ns1\nns1 A 192.0.2.1";
+
+  describe("A zone that Knot has signed with key files", () => {
     let server: Running;
 
     before(async () => {
       await resetKnot();
-      const own = guide("knot");
-      await own.follow("Configure");
-      await own.follow("Create a zone");
-      await machine.succeed("mkdir", ["-p", "/etc/bind/keys"]);
-      server = await own.start("Start");
+      await guide("handwritten").follow("Configure a single signer");
+      await guide("knot").follow("Create a zone");
+      server = await guide("knot").start("Start");
       await until("Knot has signed", () => server.said.includes("successfully signed"), 120_000);
     });
     after(() => server?.stop());
-
-    /** Signatures last 14 days. */
-    async function expectTimeToRepair(zone: string): Promise<void> {
-      const days = await eventually("Knot has planned its next signing", async () => {
-        const { text } = await machine.succeed("knotc", ["zone-status", zone]);
-        return /re-sign: \+(\d+)D/.exec(text)?.[1];
-      });
-      expect(Number(days)).to.be.at.most(7);
-    }
-
-    it("can be added to a Knot that renews its signatures a week before they expire", () =>
-      expectTimeToRepair("example.com"));
 
     for (const algorithm of ["rsasha256", "ecdsap256sha256"]) {
       it(`can stay on the same Knot that has signed it with ${algorithm} key files`, async () => {
@@ -206,6 +195,44 @@ describe("Debian's name servers, set up with the cluster as the guides describe:
         expect(server.said).not.to.contain(`error: [${zone}.]`);
       });
     }
+  });
+
+  describe("A zone that migrates to the cluster", () => {
+    const knot = version(/version ([\d.]+)/, "knotd", "--version");
+    let server: Running, watch: ChildProcess;
+
+    before(async () => {
+      await resetKnot();
+      // This Knot also serves the root zone, as the parent of all others.
+      const address = `127.0.0.1@${await reservePort()}`;
+      await machine.succeed("sh", [
+        "-euc",
+        `mkdir -p /etc/bind/keys; printf '${records}\n' >/var/lib/knot/root.zone
+        printf 'server:\n  rundir: /run/knot\nzone:\n  - domain: .\n    file: root.zone\n' >/etc/knot/knot.conf`,
+      ]);
+      const own = guide("knot", { "203.0.113.1": `${address} --listen ${address}` });
+      await own.follow("Configure");
+      await own.follow("Create a zone");
+      server = await own.start("Start");
+      watch = cluster.adopt(machine.start("thsm", ["knot", "watch", "--interval", "1"]));
+      await until("Knot has signed", () => server.said.includes("successfully signed"), 120_000);
+    });
+    after(async () => {
+      watch?.kill();
+      await server?.stop();
+    });
+
+    /** Signatures last 14 days. */
+    async function expectTimeToRepair(zone: string): Promise<void> {
+      const days = await eventually("Knot has planned its next signing", async () => {
+        const { text } = await machine.succeed("knotc", ["zone-status", zone]);
+        return /re-sign: \+(\d+)D/.exec(text)?.[1];
+      });
+      expect(Number(days)).to.be.at.most(7);
+    }
+
+    it("can be added to a Knot that renews its signatures a week before they expire", () =>
+      expectTimeToRepair("example.com"));
 
     /** Follows the guide, and then has Knot replace the ZSK, or the zone's only key. */
     async function moveAndRoll(algorithm: number, zone: string, hasOneKey = false): Promise<void> {
@@ -259,6 +286,9 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
       expect(shown.text).to.equal(parent);
 
       await move.follow("Let Knot roll the keys");
+      await until("the service allows rollovers", async () =>
+        (await machine.run("knotc", ["conf-read", `policy[${zone}].manual`])).text.includes("off"),
+      );
       await knotc("zone-sign", zone);
       expect(logged()).not.to.match(/rollover/);
       if (hasOneKey) {
@@ -266,11 +296,10 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
         await until("Knot waits for the parent", () => /waiting for conf/.test(logged()), 120_000);
       } else if (runsAll || algorithm === 13) {
         await knotc("zone-key-rollover", zone, "zsk");
-        const keys = async (): Promise<string> =>
-          (await machine.succeed("keymgr", [zone, "list"])).text;
+        const isRemoved = new RegExp(`^0${zsk} .* remove=[1-9]`, "m");
         await until(
-          "the imported ZSK is gone",
-          async () => !(await keys()).includes(`0${zsk} `),
+          "the imported ZSK has left the zone",
+          async () => isRemoved.test((await machine.succeed("keymgr", [zone, "list"])).text),
           120_000,
         );
         await knotc("zone-sign", zone);

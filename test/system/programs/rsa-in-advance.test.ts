@@ -17,6 +17,7 @@ import { failure } from "../../support/errors.js";
 import { need, needs, slow } from "../../support/needs.js";
 import { startServing } from "../../support/new-nodes.js";
 import { addSecondClient, writeSecondConfig } from "../../support/second-client.js";
+import { reservePort } from "../../support/ports.js";
 import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
 import { Guide, type Running } from "./guide.js";
@@ -179,11 +180,11 @@ describe("the dealing of a name server's RSA keys in advance, with thsm key preg
   });
 
   needs(slow).it("schedules no ZSK within the period of an imported SKR", async () => {
-    await setUpHost("offline", "manual: on\n    offline-ksk: on");
+    await setUpHost("offline", "offline-ksk=on", "zone-max-ttl=1s");
     const oneZsk = { "--manual": "--manual --ksks 0 --zsks 1" };
     await supply("Schedule the rollovers", "signed", oneZsk);
     await onHost(`cd /var/lib/knot; mkdir ksk
-      sed '/keystore: hsm/d; s,storage: .*,&/ksk,' /etc/knot/knot.conf >ksk.conf
+      sed '/keystore: hsm/d; s,/var/lib/knot,&/ksk,' /etc/knot/thsm.conf >ksk.conf
       keymgr -c ksk.conf example.com generate ksk=yes
       keymgr example.com generate-ksr +0 +120d >ksr
       keymgr -c ksk.conf example.com sign-ksr ksr >skr
@@ -201,7 +202,7 @@ describe("the dealing of a name server's RSA keys in advance, with thsm key preg
   describe("with a manual key policy in Knot", () => {
     const step = procedure();
     const fast = { "--lifetime 30d --overlap 3d": "--lifetime 1s --overlap 1s --zsks 1" };
-    before(() => setUpHost("manual", "manual: on"));
+    before(() => setUpHost("manual"));
     after(() => knot?.stop());
 
     step("lets Knot sign and roll an RSA zone, although its client may not deal", async () => {
@@ -272,7 +273,11 @@ describe("the dealing of a name server's RSA keys in advance, with thsm key preg
   needs(forLater).describe("with keys that Knot imports as for-later", () => {
     const step = procedure();
     const roll = "knotc zone-key-rollover example.com zsk";
-    before(() => setUpHost("automatic", "manual: off"));
+    before(async () => {
+      await setUpHost("automatic");
+      // Unlike the service, this lets Knot delete a key without a day's delay.
+      await onHost("sed -i '/manual: on/d' /etc/knot/thsm.conf");
+    });
     after(() => knot?.stop());
 
     step(
@@ -304,16 +309,17 @@ describe("the dealing of a name server's RSA keys in advance, with thsm key preg
     );
   });
 
-  async function setUpHost(name: string, setting: string): Promise<void> {
+  async function setUpHost(name: string, ...settings: string[]): Promise<void> {
     const env = { ...cluster.env, PATH: `${cluster.path("bin")}:${process.env["PATH"]}` };
     host = await Machine.start(cluster.path(name), env, (child) => cluster.adopt(child));
     await onHost(`mkdir -p /run/knot /var/lib/knot; mount -t tmpfs tmpfs /var/lib/knot
+      mount -t tmpfs tmpfs /etc/knot; printf 'server:\n  rundir: /run/knot\n' >/etc/knot/knot.conf
       cp -aT ${at("client")} /etc/thsm`);
+    const policy =
+      "algorithm=rsasha256 ksk-size=1024 zsk-size=1024 propagation-delay=1s dnskey-ttl=1s comment= delete-delay=";
+    const flags = [...policy.split(" "), ...settings].map((one) => `--policy ${one}`);
     knotGuide = new Guide("knot", cluster, host, {
-      "/usr/lib/x86_64-linux-gnu/pkcs11/libthsm-pkcs11.so": cluster.module,
-      "async-start: on": "user: root",
-      "delete-delay: 14d": "",
-      "algorithm: ecdsap256sha256": `algorithm: rsasha256\n    ksk-size: 1024\n    zsk-size: 1024\n    ${setting}`,
+      "203.0.113.1": `127.0.0.1@${await reservePort()} ${flags.join(" ")}`,
       " 1h": " 1s",
     });
     await knotGuide.follow("Configure");
