@@ -46,9 +46,9 @@ async function createSigner(
   const port = await reservePort();
   const name = `signer-${port}`;
   const log = cluster.path(`${name}.log`);
-  const host = await Machine.start(cluster.path(name), { ...cluster.env, ...clock.env }, (child) =>
-    cluster.adopt(child),
-  );
+  // In an outage, each of Knot's attempts takes this long.
+  const env = { ...cluster.env, ...clock.env, THSM_PKCS11_TIMEOUT: "12" };
+  const host = await Machine.start(cluster.path(name), env, (child) => cluster.adopt(child));
   const changes = {
     // The zone needs an ACL, and so goes into knot.conf.
     "thsm knot setup --zone example.com": `${process.execPath} ${thsmProgram} knot setup --listen 127.0.0.1@${port}`,
