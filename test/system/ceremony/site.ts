@@ -266,7 +266,7 @@ function serverChanges(algorithm: Algorithm, port: number, controlPort: number):
     "keymgr example": "keymgr -c /etc/knot/knot.conf example",
     "knotc -b": "knotc -c /etc/knot/knot.conf -b",
     // As docs/guides/knot.md asks for a handwritten configuration.
-    "knot/thsm.conf": "knot/knot.conf",
+    "/thsm.conf": "/knot.conf",
     "s/thsm-automatic/thsm-paused/": String.raw`/id: threshold/a\    manual: on`,
     "s/thsm-paused/thsm-automatic/": "/manual: on/d",
     "chgrp bind": "chgrp root",

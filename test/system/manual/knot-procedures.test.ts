@@ -193,7 +193,9 @@ describe("a zone behind a secondary and a caching resolver", function () {
       const flags = { "--parent": "--policy zone-max-ttl=1h --parent" };
       await active.guide("knot", flags).follow("Configure");
       await active.guide("existing-zones").follow("Prepare Knot");
-      await active.shell("keymgr -c /etc/knot/offline.conf example.com sign-ksr q1.ksr >q1.skr");
+      await active.shell(
+        "keymgr -c /etc/knot.offline/knot.conf example.com sign-ksr q1.ksr >q1.skr",
+      );
       await active.guide("existing-zones").follow("Switch Knot");
       await active.guide("knot").follow("Configure");
       await active.shell("knotc reload");
