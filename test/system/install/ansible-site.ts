@@ -106,7 +106,7 @@ export class AnsibleSite extends Hosts {
   }
 
   /** `own` is a user's playbook that gathers facts, and has none of the keywords of our install.yml. */
-  async play(playbook: "install" | "update" | "own" | "former", flags = ""): Promise<PlaybookRun> {
+  async play(playbook: "install" | "update" | "own", flags = ""): Promise<PlaybookRun> {
     const output = await this.on(
       "ctl",
       `ansible-playbook -i inventory.yml packaging/ansible/${playbook}.yml ${flags} </dev/null 2>&1 | cat

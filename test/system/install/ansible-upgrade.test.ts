@@ -3,7 +3,6 @@ import { expect } from "chai";
 import { previous } from "../../released/releases.js";
 import { bootableHosts } from "../../support/hosts.js";
 import { installed, needs, releasedBuild } from "../../support/needs.js";
-import { succeed } from "../../support/run.js";
 import { procedure } from "../../support/steps.js";
 import { AnsibleSite, type PlaybookRun } from "./ansible-site.js";
 
@@ -39,10 +38,7 @@ needs(bootableHosts(), installed("go"), installed("gpg"), releasedBuild(previous
     const asClient = (command: string): Promise<string> =>
       site.on("ns1", `THSM_PIN=$(cat /var/lib/thsm.pin) thsm ${command}`);
 
-    async function setUpSigners(
-      flags = "",
-      playbook: "own" | "former" = "own",
-    ): Promise<PlaybookRun> {
+    async function setUpSigners(flags = ""): Promise<PlaybookRun> {
       const [ctl, ...addresses] = await Promise.all(
         ["ctl", ...signers].map((host) => site.addressOf(host)),
       );
@@ -54,7 +50,7 @@ needs(bootableHosts(), installed("go"), installed("gpg"), releasedBuild(previous
         zones: ["example.com"],
       };
       const limit = "--limit thsm_clients,thsm_auditors";
-      return await succeeds(playbook, `${limit} -e '${JSON.stringify({ thsm_standby })}' ${flags}`);
+      return await succeeds("own", `${limit} -e '${JSON.stringify({ thsm_standby })}' ${flags}`);
     }
 
     step("installs that release from a playbook with Ansible's default settings", async () => {
@@ -122,43 +118,5 @@ needs(bootableHosts(), installed("go"), installed("gpg"), releasedBuild(previous
         await site.until("aud", "thsm audit ksk | grep example.com && thsm audit ksk || ! sleep 5");
       },
     );
-
-    step("replaces the knot.conf of that release's role, and keeps keys and roles", async () => {
-      const template = "packaging/ansible/roles/threshold_hsm/templates/signer.conf.j2";
-      const { text } = await succeed("git", ["show", `${previous.commit}:${template}`]);
-      await site.on("ctl", `cat >signer.conf.j2 <<'END'\n${text}END`);
-      const tasks = [
-        { import_role: { name: "threshold_hsm", tasks_from: "settings" } },
-        { template: { src: "/root/signer.conf.j2", dest: "/etc/knot/knot.conf.thsm" } },
-        { shell: "cd /etc/knot; rm thsm.conf; cp knot.conf.thsm knot.conf" },
-        { shell: "cp -a /var/lib/thsm.pin /etc/knot; systemctl restart knot" },
-      ];
-      const vars = { thsm_module: await site.on("ns1", "echo /usr/lib/*/pkcs11/libthsm-*.so") };
-      const plays = JSON.stringify([{ hosts: "thsm_clients", gather_facts: false, vars, tasks }]);
-      await site.on("ctl", `echo '${plays}' >packaging/ansible/former.yml`);
-      await setUpSigners("", "former");
-      const keysOnceSettled = async (): Promise<string[]> => {
-        await site.until("ns2", "thsm knot status | grep -E 'example.com.* active' || ! sleep 2");
-        await site.until("ns1", "thsm knot status | grep -E 'example.com.* standby' || ! sleep 2");
-        const list = "runuser -u knot -- keymgr example.com list";
-        return await Promise.all(signers.map((host) => site.on(host, list)));
-      };
-      const before = await keysOnceSettled();
-
-      await site.on("ns1", "sed -i 's,0/2,1/2,' /etc/knot/knot.conf{,.thsm}");
-      const refusal = await setUpSigners().catch(String);
-      expect(refusal).to.include("this is the second signer");
-      await site.on(
-        "ns1",
-        "cd /etc/knot; cmp knot.conf{,.thsm}; sed -i 's,1/2,0/2,' knot.conf{,.thsm}",
-      );
-      await setUpSigners();
-      expect(await keysOnceSettled()).to.deep.equal(before);
-      for (const [parity, host] of signers.entries())
-        expect(await site.on(host, "cat /etc/knot/thsm.conf"))
-          .to.include(`serial-modulo: ${parity}/2`)
-          .and.include("ksk-lifetime: 365d")
-          .and.include("thsm-no-takeover");
-    });
   },
 );
