@@ -93,7 +93,8 @@ services:
   knot:
     <<: *hardened
     image: ${THSM_IMAGE_PREFIX:-localhost/threshold-hsm-}knot:latest
-    command: [knotd, -c, /etc/knot/knot.conf]
+    command:
+      [bash, -c, "thsm knot watch --socket /tmp/knot.sock & exec knotd -c /etc/knot/knot.conf"]
     environment: { THSM_PKCS11_CONF: /etc/knot/pkcs11.conf }
     depends_on: [pkcs11d]
     networks: [dns]

@@ -65,6 +65,7 @@ resolve "${ds%????}0000"
 grep -q 'status: SERVFAIL' "$work/answer" || fail "the resolver accepts whatever it gets"
 validate
 say "$signatures signatures, accepted by a validating resolver on another host"
+logged podman exec "$(container knot)" thsm knot status --socket /tmp/knot.sock
 
 for service in nats-1 nats-2 nats-3 n1 n2 n3 n4 n5 pkcs11d knot; do
   logged podman healthcheck run "$(container "$service")"

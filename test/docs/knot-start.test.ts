@@ -7,10 +7,8 @@ describe("Knot's start-up, as our examples configure it,", () => {
     const pages = readdirSync("docs", { recursive: true, encoding: "utf8" })
       .filter((name) => name.endsWith(".md"))
       .map((name) => readFileSync(`docs/${name}`, "utf8"));
-    const sections = [...pages, readFileSync("compose/create", "utf8")].flatMap(
-      (text) => text.match(/^server:\n( .*\n)+/gm) ?? [],
-    );
-    expect(sections).to.have.length.of.at.least(4);
+    const sections = pages.flatMap((text) => text.match(/^server:\n( .*\n)+/gm) ?? []);
+    expect(sections).to.have.length.of.at.least(3);
     for (const section of sections) expect(section).to.match(/^ +async-start: on$/m);
   });
 

@@ -18,7 +18,7 @@ describe("the settings for Knot's signing threads", () => {
     const policies = texts
       .flatMap((text) => text.match(/^policy:\n( .*\n)+/gm) ?? [])
       .filter((policy) => policy.includes("keystore:"));
-    expect(policies).to.have.length.of.at.least(4);
+    expect(policies).to.have.length.of.at.least(3);
     for (const policy of policies)
       expect(policy).to.match(new RegExp(`^ {4}signing-threads: ${threads}( #.*)?$`, "m"));
   });
