@@ -133,12 +133,12 @@ export function signerConfig(layout: Layout, knot: number, former: string = ""):
 
 /** A former policy stays, because a forgotten flag must not change the algorithm or end a pause. */
 export function policyFor(knot: number, former: string = ""): Entry {
-  const [, kept] = /^policy:\n.*\n((?: .*\n)+)/m.exec(former) ?? [];
+  const [, kept] = /^policy:\n.*\n([^]*?)^(?: +-|\w)/m.exec(former) ?? [];
   return {
     // Earlier releases make one signature at a time, and in an outage each thread waits for its own timeout.
     "signing-threads": knot >= 30_302 && "32",
     ...(kept
-      ? Object.fromEntries(kept.matchAll(/^ +([\w-]+): (.*)/gm).map((line) => line.slice(1)))
+      ? Object.fromEntries(kept.matchAll(/^ +([\w-]+): *(.*)/gm).map((line) => line.slice(1)))
       : {
           comment: marks.automatic,
           manual: "on",

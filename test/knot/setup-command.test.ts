@@ -115,7 +115,7 @@ needs(installed("keymgr")).describe("thsm knot setup", () => {
 
   it("keeps the policy, including a pause, when a zone is added", async () => {
     await setUp(`${single} --policy algorithm=ed25519 --policy nsec3=on --policy dnskey-ttl=`);
-    await edit("thsm-automatic", "thsm-paused");
+    await edit("thsm-automatic", "thsm-paused\n\n# The operator's remark");
     await setUp(`${single} --zone example.org --policy nsec3=`);
     expect(await own())
       .to.include("domain: example.org")
