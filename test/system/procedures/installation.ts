@@ -130,6 +130,7 @@ export async function install(site: Site, nodes: readonly string[]): Promise<voi
   await site.expectValidZone();
   await site.hosts.until("alice", start.skip("thsm knot watch").command("thsm knot status"));
   await site.hosts.on("alice", "knotc -c /srv/parent/knot.conf stop");
+  await site.hosts.until("alice", "! pgrep -u root -x knotd");
   expect(await site.run("alice", start.command("thsm key list"))).to.match(/ed25519[^]*ed25519/i);
   expect(await site.hosts.on("alice", "ps -o user= -C knotd")).to.equal("knot");
 }
