@@ -162,7 +162,8 @@ describeSite("the manual's procedures for keys", (step) => {
 
   step("unlock a locked PIN", async (site) => {
     const section = site.section("operate/credentials", "Unlock a locked PIN");
-    await site.hosts.on("alice", "apt-get install -y opensc");
+    // Knot logs in when its service allows rollovers again, which would reset the count.
+    await site.hosts.on("alice", "systemctl stop knot; apt-get install -y opensc");
     const logIn = "pkcs11-tool --module /usr/lib/*/pkcs11/libthsm-pkcs11.so --login -O --pin";
     const attempts = `for pin in wrong-pin-{1..10} ${otherPin}; do ${logIn} $pin; done`;
     expect(await site.start("alice", attempts).ends(1)).to.include(
@@ -171,6 +172,7 @@ describeSite("the manual's procedures for keys", (step) => {
     await site.run("alice", section.command("journalctl"));
     await site.run("alice", section.command("thsm pin unlock"));
     await site.run("alice", `${logIn} ${otherPin}`);
+    await site.hosts.on("alice", "systemctl start knot");
     await site.expectValidZone();
   });
 
