@@ -68,7 +68,8 @@ export function addSetupCommand(group: Command): void {
       "after",
       `
 Writes thsm.conf and any missing TSIG keys beside knot.conf, which then includes
-them. To change something, run it again with all flags. See docs/guides/setup.md.
+them. To change something, run it again with all flags. Only the policy keeps its
+earlier settings. See docs/guides/setup.md.
 
 Example:
   thsm knot setup --listen 192.0.2.11 --source 192.0.2.10 \\
@@ -100,15 +101,15 @@ async function setUp(options: GlobalOptions, flags: Flags): Promise<void> {
     for (const other of flag in flags ? others.split(" ") : [])
       if (!(other in flags))
         throw new HsmError("ERR_INVALID_ARGUMENT", `--${flag} needs --${other}`);
-  const { file, hasChanged, keys } = await installSigner(layout, flags.knotConfig);
+  const { file, hasChanged } = await installSigner(layout, flags.knotConfig);
   const source = flags.source && sourceConfig(layout);
   const secondary = flags.secondary && secondaryConfig(layout);
   const lines = [
     hasChanged ? `Wrote ${file}. Run systemctl restart knot.` : `${file} is up to date.`,
     source &&
-      `# On the source, copy ${keys[0]} beside knot.conf, and add this:\n${source.trimEnd()}`,
+      `# On the source, copy source.tsig beside knot.conf, and add this:\n${source.trimEnd()}`,
     secondary &&
-      `# On each secondary, copy ${keys[2]} beside knot.conf, and add this:\n${secondary.trimEnd()}`,
+      `# On each secondary, copy secondaries.tsig beside knot.conf, and add this:\n${secondary.trimEnd()}`,
   ];
   print(
     options,

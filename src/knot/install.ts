@@ -6,7 +6,7 @@ import { readIfPresent, writeFileDurably } from "../identity/secret-file.js";
 import { byDirectoryOwner, chown, mkdir, rm } from "../process/files.js";
 import { currentUser, userNamed } from "../process/users.js";
 import { runTool, textOf } from "./control.js";
-import { offMarks, signerConfig, type Layout } from "./generate.js";
+import { signerConfig, type Layout } from "./generate.js";
 import { KnotSettings } from "./settings.js";
 import { directoryIn, setupIn } from "./setup.js";
 import { startFaults } from "./supported.js";
@@ -20,8 +20,6 @@ const firstConfig = "server:\n  rundir: /run/knot\nlog:\n  - target: syslog\n   
 export interface Installation {
   readonly file: string;
   readonly hasChanged: boolean;
-  /** The files of the TSIG keys. */
-  readonly keys: readonly string[];
 }
 
 /** @throws HsmError `ERR_INVALID_CONFIG`, `ERR_NAME_SERVER` */
@@ -36,9 +34,8 @@ export async function installSigner(layout: Layout, configFile: string): Promise
       "ERR_INVALID_CONFIG",
       `this is the ${layout.second ? "first signer: remove" : "second signer: add"} --second`,
     );
-  const isOff = (mark: string): boolean => own?.includes(`comment: ${offMarks.get(mark)}`) === true;
-  const text = signerConfig(layout, await checkedRelease(layout), isOff);
-  const keys = await createKeys(layout, dirname(configFile));
+  const text = signerConfig(layout, await checkedRelease(layout), own);
+  await createKeys(layout, dirname(configFile));
   await byDirectoryOwner(directoryIn(layout.storage), (path) =>
     mkdir(path, { recursive: true, mode: 0o750 }).then(() => undefined),
   );
@@ -62,7 +59,7 @@ export async function installSigner(layout: Layout, configFile: string): Promise
       await (before === undefined ? rm(path, { force: true }) : writeForKnot(path, before));
     throw error;
   }
-  return { file, hasChanged: files.length > 0, keys };
+  return { file, hasChanged: files.length > 0 };
 }
 
 /** Returns it as a number, such as 30406. */
@@ -79,25 +76,18 @@ async function checkedRelease({ source, secondary }: Layout): Promise<number> {
   return release;
 }
 
-async function createKeys(
-  { source, secondary, second }: Layout,
-  directory: string,
-): Promise<string[]> {
-  const names = source.length + secondary.length > 0 ? ["source", "signers", "secondaries"] : [];
-  const files = names.map((name) => join(directory, `${name}.tsig`));
-  for (const [index, file] of files.entries()) {
+async function createKeys({ source, secondary, second }: Layout, directory: string): Promise<void> {
+  if (source.length + secondary.length === 0) return;
+  for (const name of ["source", "signers", "secondaries"]) {
+    const file = join(directory, `${name}.tsig`);
     if (existsSync(file)) continue;
     if (second)
       throw new HsmError(
         "ERR_INVALID_CONFIG",
         `copy ${file} from the first signer, with its group and mode`,
       );
-    await writeForKnot(
-      file,
-      textOf("keymgr -t", await runTool("keymgr", ["-t", names[index] ?? ""])),
-    );
+    await writeForKnot(file, textOf("keymgr -t", await runTool("keymgr", ["-t", name])));
   }
-  return files;
 }
 
 /** Any of these files may have a secret. */
@@ -110,8 +100,7 @@ async function writeForKnot(path: string, text: string): Promise<void> {
 async function check(configFile: string): Promise<void> {
   const { text, errors } = await runTool("knotc", ["-c", configFile, "conf-export"]);
   const stored = KnotSettings.exported(text);
-  // Knot quotes the value, which may be a secret.
-  const faults = errors.slice(0, 1).map((one) => one.replace(/, value '.*'/, ""));
+  const faults = errors.slice(0, 1);
   if (faults.length === 0) {
     const setup = setupIn(stored);
     faults.push(

@@ -89,7 +89,7 @@ needs(bootableHosts(), installed("go"), installed("gpg"), releasedBuild(previous
       );
       await setUpSigners("-vvv");
       expect(await site.on("ns2", own)).to.equal(before);
-      await site.on("ns1", "cmp /etc/knot/knot.conf{,.thsm}");
+      await site.on("ns1", "grep thsm.conf /etc/knot/knot.conf");
       const secrets = "sed -n 's/.*secret: //p' /etc/knot/*.tsig";
       const keys = await site.on("ns1", secrets);
       expect(await site.on("ns2", secrets)).to.equal(keys);

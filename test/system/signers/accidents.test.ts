@@ -256,7 +256,7 @@ needs(newerKnot).describe("an active and a standby Knot signer", function () {
     const single = active.guide("knot", {
       "hostmaster 1": `hostmaster ${serial}`,
     });
-    await single.follow("Configure");
+    await active.guide("handwritten").follow("Configure a single signer");
     await single.follow("Create a zone");
     await active.start();
     await active.shell("knotc -b zone-reload example.com");
