@@ -70,7 +70,7 @@ async function configure(cluster: TestCluster, count: number, usesCluster: boole
       `${sourceConfig(layout)}  - domain: example\n    file: ${cluster.path("source", "z")}\n`,
     ),
     secondary: own(secondary, cluster.path("secondary"), secondaryConfig(layout)),
-    signer: signerConfig(layout, 30_406, () => false),
+    signer: signerConfig(layout, 30_406, undefined),
   };
   for (const [name, text] of Object.entries(texts)) {
     const dir = cluster.path(name);
