@@ -8,6 +8,7 @@ import { KskLedger } from "../../src/audit/accounting/ksk-ledger.js";
 import type { Accounting } from "../../src/audit/accounting/ksk-settings.js";
 import { reportOf } from "../../src/audit/accounting/ksk-report.js";
 import { findingId } from "../../src/audit/index.js";
+import { linesOf } from "../../src/cli/auditing/ksk.js";
 import { kskMetrics } from "../../src/reports/metrics-file.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { numberToBytes } from "../../src/scheme/math/bytes.js";
@@ -92,6 +93,7 @@ describe("the accounting for KSKs", () => {
     settings = {
       zones,
       ksks: [],
+      discard: [],
       keys: [zsk.toString("base64", 4)],
       graceMs: 300_000,
       maxValidityMs: 31_000 * day,
@@ -452,8 +454,7 @@ describe("the accounting for KSKs", () => {
       reportOf(ledger.state, acknowledged, now()).zones.map((one) => [one.zone, one.isUnaccounted]);
 
     beforeEach(async () => {
-      const { zones: _, ...rest } = settings;
-      settings = rest;
+      settings = { ...settings, zones: new Map() };
       await round();
     });
 
@@ -471,14 +472,8 @@ describe("the accounting for KSKs", () => {
       expect(await afterGrace()).to.deep.equal(["UNEXPLAINED"]);
     });
 
-    it("takes no zone that is removed, is not signed yet, or has an invalid name", async () => {
-      report(
-        signer,
-        { cause: "removed" },
-        { keys: [] },
-        { zone: "a..example" },
-        { zone: "a".repeat(64) },
-      );
+    it("takes no zone that is removed or has an invalid name", async () => {
+      report(signer, { cause: "removed" }, { zone: "a..example" }, { zone: "a".repeat(64) });
       expect([await afterGrace(), shown()]).to.deep.equal([[], []]);
     });
 
@@ -575,14 +570,154 @@ describe("the accounting for KSKs", () => {
       });
     }
 
-    it("discards a zone that is taken off the list, but not one whose list is lost", async () => {
-      const { zones: _, ...unlisted } = settings;
-      settings = { ...unlisted, zones: new Map([["example.", [signer.address]]]) };
-      await start();
-      settings = unlisted;
+    /** Serves a DNSKEY RRset without a request. */
+    function serve(server: DnsServer, ...keys: Buffer[]): void {
+      server.served.set(
+        48,
+        keys.map((one) => recordsOf(keySet(one))),
+      );
+    }
+
+    async function afterDays(days: number): Promise<string[]> {
+      history.pause(1000 * days * day);
+      await round();
+      return await afterGrace();
+    }
+
+    /** All servers serve the key `evil`, which is acknowledged as if it had been imported. */
+    async function learnImported(): Promise<void> {
+      await learn();
+      report(rogue, {});
+      await round();
+      for (const server of [signer, secondary, rogue]) serve(server, ksk, zsk, evil);
+      expect(await afterGrace()).to.deep.equal(["UNKNOWN_KEY"]);
+      acknowledge();
+      expect(await round()).to.deep.equal([]);
+    }
+
+    it("lets a server lag with an acknowledged key for 30 days, and then reports that key once more", async () => {
+      await learnImported();
+      for (const server of [signer, secondary]) serve(server, ksk, zsk);
+      expect(await afterDays(29)).to.deep.equal([]);
+      sign(keySet(ksk, zsk, evil))(rogue);
+      expect(await afterGrace(), "a standby that is cut off").to.deep.equal([]);
+      expect(await afterDays(1)).to.deep.equal(["UNKNOWN_KEY"]);
+      acknowledge();
+      expect(await afterDays(31)).to.deep.equal([]);
+    });
+
+    it("does not report an acknowledged key again for a dead server, or for one that never served it", async () => {
+      await learnImported();
+      rogue.served.clear();
+      serve(secondary, ksk, zsk, evil, new ZoneSigner().dnskey);
+      await afterGrace();
+      acknowledge();
+      expect(await afterDays(31)).to.deep.equal([]);
+    });
+
+    it("shows who has named each server, and drops the servers that only a retired client has named", async () => {
+      const lines = (): string => linesOf(reportOf(ledger.state, acknowledged, now())).join("\n");
+      const find = history.cluster.find.bind(history.cluster);
+      let retired = false;
+      history.cluster.find = (role, name) =>
+        name === "standby" ? { ...find(role, "knot")!, name, retired } : find(role, name);
+      sign(usual)(secondary);
+      report(rogue, {});
+      const other = Object.assign(reports[0]!, { name: "standby" });
+      await round();
+      await learn();
+      reports.push(other);
+      expect(lines()).to.include(`${secondary.address} (standby)`);
+      expect(lines()).to.include(`${rogue.address} (standby)`);
+      retired = true;
+      await afterGrace();
+      expect(lines()).to.include(`${secondary.address} (knot)`).and.not.include(rogue.address);
+      sign(keySet(ksk))(rogue);
+      expect(await afterGrace()).to.deep.equal(["UNEXPLAINED"]);
+    });
+
+    it("takes no CSK from a CDNSKEY record that names the ZSK", async () => {
+      report(rogue, { servers: [] });
+      await round();
+      serve(rogue, ksk, zsk);
+      rogue.served.set(60, [recordsOf({ ...keySet(zsk), type: "CDNSKEY" })]);
+      signSoaWith(zsk, rogue);
+      expect([await strayFindings(), shown()]).to.deep.equal([
+        ["UNEXPLAINED"],
+        [["example.", false]],
+      ]);
+    });
+
+    it("reports a zone whose KSK it cannot record because other keys fill the limit", async () => {
+      report(rogue, {});
+      await round();
+      const others = Array.from({ length: 200 }, (_, i) => numbers(2, 257, 0x03_fd, i));
+      settings = { ...settings, keys: others.map((one) => one.toString("base64", 4)) };
+      for (let i = 0; i < others.length; i += 25) {
+        serve(rogue, ...others.slice(i, i + 25));
+        expect(await round()).to.deep.equal([]);
+      }
+      sign(usual)(secondary);
+      expect(await round()).to.deep.equal(["UNCHECKED"]);
+      acknowledge();
+      expect(await afterGrace(), "while it lasts").to.deep.equal(["UNCHECKED"]);
+      secondary.served.clear();
+      expect(await round(), "until it is acknowledged").to.deep.equal(["UNCHECKED"]);
+      acknowledge();
+      expect(await round()).to.deep.equal([]);
+    });
+
+    it("watches a zone that only a standby without keys reports", async () => {
+      report(signer, { keys: [] });
+      sign(usual)(secondary);
       expect(await strayFindings()).to.deep.equal(["UNEXPLAINED"]);
-      settings = { ...unlisted, zones: new Map() };
+    });
+
+    it("expects a server to serve a zone only from the report of its first published key", async () => {
+      report(signer, { keys: [], servers: [] });
+      expect([await afterGrace(), shown()]).to.deep.equal([[], [["example.", true]]]);
+      report(signer, { servers: [] });
+      expect(await round()).to.deep.equal([]);
+      expect(await afterGrace()).to.deep.equal(["UNCHECKED"]);
+    });
+
+    it("does not report the acknowledged ZSK of a zone that returns, and forgets it once it is erased", async () => {
+      dealers = [];
+      report(signer, {});
+      await round();
+      serve(signer, keyWith(256));
+      expect(await afterGrace()).to.deep.equal(["UNKNOWN_KEY"]);
+      acknowledge();
+      served.clear();
+      await afterGrace();
+      serve(signer, keyWith(256));
+      await round();
+      expect(await afterGrace()).to.deep.equal([]);
+      report(signer);
+      served.clear();
+      erase();
+      expect([await afterGrace(), shown()]).to.deep.equal([[], []]);
+    });
+
+    it("does not report a zone that is removed before any server has served it", async () => {
+      report(signer, {});
+      await round();
+      history.pause(settings.graceMs);
+      // A whole round would also forget the zone, which the service does only once an hour.
+      await ledger.poll(settings);
+      await ledger.judge(settings, acknowledged);
+      expect(ledger.state.findings).to.deep.equal([]);
+    });
+
+    it("keeps a zone that is taken off the list, and discards it once on request", async () => {
+      settings = { ...settings, zones: new Map([["example.", [signer.address]]]) };
+      await start();
+      settings = { ...settings, zones: new Map() };
+      expect(await strayFindings()).to.deep.equal(["UNEXPLAINED"]);
+      settings = { ...settings, discard: ["example."] };
       expect([await round(), shown()]).to.deep.equal([[], []]);
+      report(signer, {});
+      expect(await strayFindings(), "with the line left in the file").to.include("UNEXPLAINED");
     });
 
     it("does not report the earlier requests in a state of release 0.6.0, for a zone that it did not list", async () => {

@@ -24,11 +24,15 @@ describe("accounting.toml", () => {
   });
 
   it("is optional, and may still have the dealers of release 0.6.0", async () => {
-    expect(await readAccounting(join(dir, "elsewhere/auditor.toml"))).not.to.have.property("zones");
+    expect((await readAccounting(join(dir, "elsewhere/auditor.toml"))).zones.size).to.equal(0);
     expect(await read('dealers = ["ns1"]')).to.deep.include({
       zones: new Map([["a.test.", []]]),
       servers: ["192.0.2.1"],
     });
+  });
+
+  it("takes the zones to discard in any spelling", async () => {
+    expect((await read('discard = ["B.test"]')).discard).to.deep.equal(["b.test."]);
   });
 
   it("refuses an ambiguous duration, and a declaration that can match no key", async () => {

@@ -14,7 +14,7 @@ describe("the text of thsm audit ksk", () => {
   });
 
   it("names an unaccounted zone", () => {
-    const zones = [{ zone: "example.", isUnaccounted: true, silent: [], keys: [] }];
+    const zones = [{ zone: "example.", isUnaccounted: true, servers: [], silent: [], keys: [] }];
     expect(linesOf({ version: 1, findings: [], zones })[0]).to.include("example. is unaccounted");
   });
 });

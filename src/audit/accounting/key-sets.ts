@@ -15,6 +15,8 @@ const [soaType, dnskeyType, cdsType, cdnskeyType] = [6, 48, 59, 60];
 const most = { sets: 32, records: 32, bytes: 1100, periods: 8, flags: 3, keys: 200 };
 /** A key that returns after this long is new again. It may be a retired key that was stolen. */
 export const absenceMs = 300_000;
+/** How long other servers may keep a key that one has withdrawn. A standby that is cut off looks like an intruder who does so. */
+const lagMs = 30 * dayMs;
 /** How many seconds a signing run may take to reach the KSK, and how far the clocks may differ. */
 const [slower, skew] = [600, 60];
 
@@ -41,19 +43,27 @@ export async function pollZones(
     const replies = await askServer({ address, mayBeRemote: true }, questions);
     const next = questions[replies.indexOf(undefined)]?.name ?? "";
     turns.set(address, next);
+    let dnskeys: Buffer[] = [];
     for (const [i, { name, type }] of questions.entries()) {
       const [zone, reply] = [zones[name], replies[i]];
       // A zone's answers count only together, so that a CSK is never seen without what it signs.
       if (zone === undefined || reply === undefined || name === next) continue;
       const isAnswered = reply !== "silent" && reply.rcode !== rcodes.servfail;
       const isUsable = isAnswered && reply.isAuthoritative && reply.rcode === rcodes.noError;
-      const records = isUsable ? reply.records : [];
-      if (type === soaType) noteCsk(zone, records);
-      const isServed = type !== soaType && record(name, zone, type, records, now());
+      const own = isUsable ? reply.records.filter(({ owner }) => owner === name) : [];
+      if (type === soaType) {
+        noteCsk(zone, dnskeys, own);
+        continue;
+      }
+      const datas = own.filter((one) => typeNumber(one.type) === type).map(({ data }) => data);
+      const isServed = datas.length > 0;
+      if (isServed && !record(name, zone, type, datas, own, address, now()))
+        zone.rejectedMs ??= now();
       if (type !== dnskeyType) continue;
-      if (isServed) zone.seenMs = now();
+      dnskeys = datas;
+      if (isServed) noteServed(zone, address, now());
       else zone.silent.push(address);
-      zone.isDenied ||= isAnswered && !isServed && zone.servers?.[address] === false;
+      zone.isDenied ||= isAnswered && !isServed && zone.servers?.[address]?.isSigner === false;
     }
   };
   await Promise.all([...new Set([...servers.values()].flat())].map(poll));
@@ -64,29 +74,43 @@ export async function pollZones(
   }
 }
 
-/** One server on which no KSK signs the SOA RRset decides for good, so that no signer can end the accounting by claiming a CSK. */
-function noteCsk(zone: ZoneState, records: readonly WireRecord[]): void {
+/** One server withdraws a key for all, because a compromised signer can name any number of servers that keep it. */
+function noteServed(zone: ZoneState, address: string, nowMs: number): void {
+  zone.seenMs = nowMs;
+  for (const key of zone.keys)
+    if (nowMs - (key.servedMs?.[address] ?? nowMs) >= lagMs)
+      [key.isWithdrawn, key.servedMs] = [true, {}];
+}
+
+/**
+ * One server on which no KSK signs the SOA RRset decides for good, so that no signer can end the accounting by claiming a CSK.
+ * Only that server's own `dnskeys` count, because another server can make any key a KSK.
+ */
+function noteCsk(
+  zone: ZoneState,
+  dnskeys: readonly Buffer[],
+  records: readonly WireRecord[],
+): void {
   const tags = records.flatMap(({ type, data }) =>
     type === "RRSIG" && data.length > 18 ? data.readUInt16BE(16) : [],
   );
-  const ksks = zone.keys.filter(({ isKsk }) => isKsk).flatMap(rdatasOf);
-  if (tags.length > 0 && zone.hasCsk !== false)
-    zone.hasCsk = ksks.some((data) => tags.includes(keyTagOfData(data)));
+  if (tags.length > 0 && dnskeys.length > 0 && zone.hasCsk !== false)
+    zone.hasCsk = dnskeys.some((data) => data[1] === 1 && tags.includes(keyTagOfData(data)));
 }
 
-/** Returns whether the records have such a set. A set explains requests only if all its keys are on record. */
+/** Returns false at a limit. A set explains requests only if all its keys are on record. */
 function record(
   name: string,
   zone: ZoneState,
   type: number,
-  records: readonly WireRecord[],
+  datas: readonly Buffer[],
+  own: readonly WireRecord[],
+  address: string,
   nowMs: number,
 ): boolean {
-  const own = records.filter(({ owner }) => owner === name);
-  const datas = own.filter((one) => typeNumber(one.type) === type).map(({ data }) => data);
-  if (datas.length === 0 || datas.length > most.records) return false;
+  if (datas.length > most.records) return false;
   if (datas.some(({ length }) => length < 5 || length > most.bytes)) return false;
-  if (!datas.every((data) => recordKey(name, zone, type, data, nowMs))) return false;
+  if (!datas.every((data) => recordKey(name, zone, type, data, address, nowMs))) return false;
   const periods: KeySet["periods"] = [];
   for (const { type: kind, data } of own) {
     if (kind !== "RRSIG" || data.length < 18 || data.readUInt16BE() !== type) continue;
@@ -121,6 +145,7 @@ function recordKey(
   zone: ZoneState,
   type: number,
   data: Buffer,
+  address: string,
   nowMs: number,
 ): boolean {
   const [text, hex] = [data.toString("base64"), data.toString("hex")];
@@ -154,6 +179,7 @@ function recordKey(
   // The parent makes a DS record from a CDS or CDNSKEY record, whatever the key's flags.
   key.isKsk ||= type !== dnskeyType || (data.readUInt16BE() & 1) === 1;
   key.seenMs = nowMs;
+  (key.servedMs ??= {})[address] = nowMs;
   if (key.isWithdrawn === true && key.origin !== undefined) {
     key.firstMs = nowMs;
     delete key.origin;

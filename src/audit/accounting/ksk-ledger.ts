@@ -10,6 +10,7 @@ import { findingId } from "../checks/acknowledged.js";
 import { toFinding, type Finding, type FindingCode } from "../checks/findings.js";
 import { declarationOf, declaredOrigin, describeKey, judgeKeys } from "./key-origins.js";
 import { pollZones, publicIdIn } from "./key-sets.js";
+import { unchecked } from "./ksk-report.js";
 import { UseSearch, type Ksk } from "./ksk-search.js";
 import { publicIdFor, RequestFollower, type RequestSources } from "./ksk-requests.js";
 import type { Accounting } from "./ksk-settings.js";
@@ -37,22 +38,21 @@ export class KskLedger {
   }
 
   /** Needs no NATS, so that the sets which are served during an outage explain their requests later. */
-  async poll({ zones: listed, servers = [] }: Accounting): Promise<void> {
-    const { zones, uses } = this.state;
+  async poll({ zones: listed, discard, servers = [] }: Accounting): Promise<void> {
+    const { zones, uses, discarded } = this.state;
     if (this.state.sinceMs === undefined) {
       // Release 0.6.0 kept uses by the KSKs of unlisted zones, but not the sets that explain them.
       const ksks = this.#ksks();
       for (const publicId of Object.keys(uses)) if (!ksks.has(publicId)) delete uses[publicId];
       this.state.sinceMs = this.#now();
     }
-    // Taking a zone off the list discards what is known of it. The loss of the file does not.
-    for (const [name, { isUnlisted }] of Object.entries(zones))
-      if (!isUnlisted && listed?.has(name) === false) delete zones[name];
-    for (const name of listed?.keys() ?? [])
-      delete (zones[name] ??= newZone(this.#now())).isUnlisted;
+    // An entry that is left in the file must not keep its zone out of the accounting.
+    for (const name of discard) if (!discarded?.includes(name)) delete zones[name];
+    this.state.discarded = discard;
+    for (const name of listed.keys()) zones[name] ??= newZone(this.#now());
     const asked = Object.entries(zones).map(([name, zone]): [string, string[]] => [
       name,
-      [...Object.keys(zone.servers ?? {}), ...servers, ...(listed?.get(name) ?? [])],
+      [...Object.keys(zone.servers ?? {}), ...servers, ...(listed.get(name) ?? [])],
     ]);
     await pollZones(new Map(asked), zones, this.#turns, this.#now);
   }
@@ -60,8 +60,7 @@ export class KskLedger {
   /** @throws HsmError if NATS fails, and as `learnZones` */
   async check(settings: Accounting, cluster: Cluster, sources: RequestSources): Promise<void> {
     const startMs = this.#now();
-    const ksks = new Set(this.#ksks().keys());
-    const isComplete = await this.#follower.follow(this.state, ksks, sources, this.#now);
+    const isComplete = await this.#follower.follow(this.state, this.#ksks(), sources, this.#now);
     await this.#judgeKeys(settings, cluster, sources);
     const named: string[] = [];
     for (const id of settings.ksks) {
@@ -74,7 +73,7 @@ export class KskLedger {
       named.push(publicId);
     }
     this.state.named = named;
-    learnZones(this.state, await sources.reports(), startMs);
+    learnZones(this.state, cluster, await sources.reports(), startMs);
     if (!isComplete) return;
     this.state.checkedMs = startMs;
     if (Math.abs(startMs - this.#forgottenMs) < forgetMs) return;
@@ -107,7 +106,7 @@ export class KskLedger {
     const { state } = this;
     const ksks = this.#ksks();
     const isOpen = (finding: Finding): boolean => !acknowledged.has(findingId(finding));
-    const isDue = (sinceMs: number, waitMs: number = settings.graceMs): boolean =>
+    const isDue = (sinceMs: number, waitMs = Infinity): boolean =>
       // A clock that was set back must not postpone a finding.
       Math.abs(this.#now() - sinceMs) >= Math.min(waitMs, settings.graceMs);
     const findings: Finding[] = [];
@@ -130,11 +129,22 @@ export class KskLedger {
       else delete uses.dropped;
     }
     for (const [name, zone] of Object.entries(state.zones)) {
-      if (zone.seenMs !== undefined || !isDue(zone.sinceMs)) continue;
-      // A signer that answers no queries, as during its setup, only shows as unaccounted.
-      if (zone.isUnlisted && zone.silent.length === 0) continue;
-      const text = `no server has served the DNSKEY RRset of ${name} to this auditor since ${timeOf(zone.sinceMs)}`;
-      findings.push(toFinding({ code: "AUDIT_KSK_UNCHECKED", stream: "THSM_REQ", seq: [], text }));
+      if (zone.rejectedMs !== undefined) {
+        const finding = unchecked(
+          `a key set of ${name} exceeded a limit at ${timeOf(zone.rejectedMs)}, so a KSK may be unwatched`,
+        );
+        if (isOpen(finding)) findings.push(finding);
+        else delete zone.rejectedMs;
+      }
+      // A zone that is removed again, or whose signer answers no queries, as during its setup, only shows as unaccounted.
+      const reportedMs = zone.isDenied || zone.silent.length === 0 ? undefined : zone.publishedMs;
+      const sinceMs = settings.zones.has(name) ? zone.sinceMs : reportedMs;
+      if (zone.seenMs !== undefined || sinceMs === undefined || !isDue(sinceMs)) continue;
+      findings.push(
+        unchecked(
+          `no server has served the DNSKEY RRset of ${name} to this auditor since ${timeOf(sinceMs)}`,
+        ),
+      );
     }
     // One finding has all keys of a move, so that a key with another origin stands out.
     const doubted = groupKeys(this.#keys(), ([, { doubt, firstMs }]) =>

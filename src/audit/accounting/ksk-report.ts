@@ -17,6 +17,8 @@ export interface KskReport {
     readonly zone: string;
     /** It has a CSK, or no KSK has been seen. */
     readonly isUnaccounted: boolean;
+    /** The reported servers, each as `ADDRESS (CLIENT)`. */
+    readonly servers: readonly string[];
     /** The servers that did not serve the zone in the last check. */
     readonly silent: readonly string[];
     readonly keys: readonly {
@@ -35,6 +37,10 @@ export async function readKskReport(auditorFile: string): Promise<KskReport | un
   if (!isAccountingOn(auditorFile)) return undefined;
   const acknowledged = await acknowledgedIds(auditorFile, await readAuditor(auditorFile));
   return reportOf(await new StateFile(auditorFile).read(), acknowledged, Date.now());
+}
+
+export function unchecked(text: string, basis: string = text): Finding {
+  return toFinding({ code: "AUDIT_KSK_UNCHECKED", stream: "THSM_REQ", seq: [], text, basis });
 }
 
 /** An outage stops the accounting too, so this finding must not page as a sign of an attack. */
@@ -58,24 +64,18 @@ export function reportOf(
   const { sinceMs = 0, checkedMs, findings = [], zones = {} } = state ?? {};
   const checked = checkedMs === undefined ? undefined : new Date(checkedMs).toISOString();
   const text = `no request has been checked ${checked ? `since ${checked}` : "yet"}: see systemctl status thsm-monitor`;
-  const stopped = toFinding({
-    code: "AUDIT_KSK_UNCHECKED",
-    stream: "THSM_REQ",
-    seq: [],
-    text,
-    basis: "stopped",
-  });
   return {
     version: 1,
     ...(checked !== undefined && { checked }),
     findings: [
       // An auditor may join before the NATS servers have started.
-      ...(Math.abs(nowMs - (checkedMs ?? sinceMs)) > staleMs ? [stopped] : []),
+      ...(Math.abs(nowMs - (checkedMs ?? sinceMs)) > staleMs ? [unchecked(text, "stopped")] : []),
       ...findings.filter((one) => !acknowledged.has(findingId(one))),
     ],
-    zones: Object.entries(zones).map(([zone, { silent, keys }]) => ({
+    zones: Object.entries(zones).map(([zone, { servers = {}, silent, keys }]) => ({
       zone,
       isUnaccounted: !keys.some(({ isKsk }) => isKsk),
+      servers: Object.entries(servers).map(([one, { client }]) => `${one} (${client})`),
       silent,
       keys: keys.map((key) => ({
         name: describeKey(zone, key),

@@ -32,7 +32,7 @@ export class RequestFollower {
   /** Returns whether it has reached the end of the stream. @throws HsmError if NATS fails */
   async follow(
     state: KskState,
-    ksks: ReadonlySet<string>,
+    ksks: ReadonlySetLike<string>,
     sources: RequestSources,
     now: () => number,
   ): Promise<boolean> {
@@ -82,7 +82,7 @@ export class RequestFollower {
 
   async #take(
     state: KskState,
-    ksks: ReadonlySet<string>,
+    ksks: ReadonlySetLike<string>,
     entry: Entry,
     { keys }: RequestSources,
     noticedMs: number,

@@ -22,6 +22,12 @@ export class AccountingSettings {
   @AreZones()
   readonly zones?: string[];
 
+  @Setting("zones whose state is discarded, once per new entry", "none")
+  @IsOptional()
+  @IsArray()
+  @AreZones()
+  readonly discard?: string[];
+
   @Setting(
     "further servers, each as ADDRESS or ADDRESS@PORT, followed by its zones unless it has all",
     "none",
@@ -65,8 +71,9 @@ export class AccountingSettings {
 }
 
 export interface Accounting {
-  /** The listed zones, each with the servers that are named only for it. Absent without the file. */
-  readonly zones?: ReadonlyMap<string, readonly string[]>;
+  /** The listed zones, each with the servers that are named only for it. */
+  readonly zones: ReadonlyMap<string, readonly string[]>;
+  readonly discard: readonly string[];
   /** The servers of all zones, also of reported ones. */
   readonly servers?: readonly string[];
   readonly keys: readonly string[];
@@ -82,8 +89,7 @@ export function settingsFileOf(auditorFile: string): string {
 /** @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE` */
 export async function readAccounting(auditorFile: string): Promise<Accounting> {
   const path = settingsFileOf(auditorFile);
-  const exists = existsSync(path);
-  const settings = exists ? await readConfig(AccountingSettings, path) : {};
+  const settings = existsSync(path) ? await readConfig(AccountingSettings, path) : {};
   const { servers = [], keys = [], ksks = [], maxValidity = "31d", grace = "5m" } = settings;
   const zones = new Map(
     settings.zones?.map((zone): [string, string[]] => [absolute(zone, "."), []]),
@@ -98,7 +104,8 @@ export async function readAccounting(auditorFile: string): Promise<Accounting> {
   }
   const declared = keys.map((key) => key.replace(head, "").replaceAll(" ", ""));
   return {
-    ...(exists && { zones }),
+    zones,
+    discard: settings.discard?.map((zone) => absolute(zone, ".")) ?? [],
     servers: servers.filter(isServerAddress),
     keys: declared,
     ksks,

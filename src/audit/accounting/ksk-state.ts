@@ -26,6 +26,8 @@ export interface SeenKey {
   isKsk: boolean;
   firstMs: number;
   seenMs: number;
+  /** When each server last served it. */
+  servedMs?: Record<string, number>;
   /** Why it is expected. It completes a sentence about the key. */
   origin?: string | undefined;
   /** Why it is not. */
@@ -36,10 +38,12 @@ export interface SeenKey {
 export interface ZoneState {
   /** When the zone was first listed or reported. */
   readonly sinceMs: number;
-  /** accounting.toml has not listed it. */
-  isUnlisted?: true;
-  /** The addresses that reports have named, and whether each is a signer's. */
-  servers?: Record<string, boolean>;
+  /** When a report first showed a published key. */
+  publishedMs?: number;
+  /** The addresses that reports have named, each with the first client that did. */
+  servers?: Record<string, { readonly client: string; isSigner?: boolean }>;
+  /** When a set first exceeded a limit, since the last acknowledgement. */
+  rejectedMs?: number;
   /** A key with the SEP flag signs the whole zone. It becomes true only in the round that first sees the zone. */
   hasCsk?: boolean;
   /** In the last round, a reported secondary has answered that it does not have the signed zone. */
@@ -82,6 +86,8 @@ export interface KskState {
   checkedMs?: number;
   /** The `ksks` of accounting.toml, by `publicIdOf`. */
   named?: string[];
+  /** The `discard` of accounting.toml in the last round. */
+  discarded?: readonly string[];
   readonly zones: Record<string, ZoneState>;
   /** By `publicIdOf`. A new KSK signs before any server shows it, so the first uses of every key are kept. */
   readonly uses: Record<string, Uses>;

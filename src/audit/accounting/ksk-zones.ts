@@ -1,10 +1,11 @@
 /**
  * @module Which zones and servers the accounting knows, and when it forgets them. A compromised signer writes its own report,
- * so a report only ever adds to them.
+ * so a report only ever adds to them. Its servers go when the roster retires it.
  */
 import { absolute } from "../../dns/names.js";
 import { isServerAddress } from "../../dns/query.js";
 import { HsmError } from "../../errors.js";
+import type { Cluster } from "../../identity/cluster.js";
 import type { KeyTable } from "../../keys/key-table.js";
 import { zoneName } from "../../members/setting-forms.js";
 import { mostZones, type MachineReport } from "../../streams/channels/machine-report.js";
@@ -22,24 +23,32 @@ export function newZone(sinceMs: number): ZoneState {
 /** @throws HsmError `ERR_INVALID_MESSAGE` at a limit, because a flood of reports must not keep a real zone out unnoticed */
 export function learnZones(
   { zones }: KskState,
+  cluster: Cluster,
   reports: readonly MachineReport[],
   nowMs: number,
 ): void {
+  const isRetired = (client: string): boolean => cluster.find("client", client)?.retired ?? true;
+  // Another signer's report adds the shared servers again, before the next poll.
+  for (const { servers = {} } of Object.values(zones))
+    for (const [one, { client }] of Object.entries(servers))
+      if (isRetired(client)) delete servers[one];
   const names = new Set(Object.keys(zones));
   const known = new Set(Object.values(zones).flatMap(({ servers = {} }) => Object.keys(servers)));
-  for (const { name: signer, addresses = [], zones: reported } of reports) {
+  for (const { name: client, addresses = [], zones: reported } of reports) {
+    if (isRetired(client)) continue;
     for (const { zone, cause, keys, servers } of reported) {
-      // No server has a zone that its signer has yet to sign.
-      if (cause === "removed" || !zoneName.test(zone) || !keys.some((key) => key.isPublished))
-        continue;
+      if (cause === "removed" || !zoneName.test(zone)) continue;
       const name = absolute(zone, ".");
       const others = servers.flatMap(({ kind, address }) => (kind === "secondary" ? address : []));
       const all = [...addresses, ...others].filter(isServerAddress);
       for (const one of all) known.add(one);
       if (names.add(name).size > mostZones || known.size > mostServers)
-        throw new HsmError("ERR_INVALID_MESSAGE", `${signer} reports too many zones or servers`);
-      const own = ((zones[name] ??= { ...newZone(nowMs), isUnlisted: true }).servers ??= {});
-      for (const one of all) own[one] ||= addresses.includes(one);
+        throw new HsmError("ERR_INVALID_MESSAGE", `${client} reports too many zones or servers`);
+      // A zone without keys counts too: the active signer may withhold them from the standby, and omit the zone.
+      const state = (zones[name] ??= newZone(nowMs));
+      if (keys.some((key) => key.isPublished)) state.publishedMs ??= nowMs;
+      const own = (state.servers ??= {});
+      for (const one of all) (own[one] ??= { client }).isSigner ||= addresses.includes(one);
     }
   }
 }
@@ -61,7 +70,10 @@ export function forget(
     zone.keys = zone.keys.filter((key) => {
       const publicId = publicIdIn(key) ?? "";
       const own = uses[publicId];
-      const isNeeded = key.isKsk && (kept.has(publicId) || own?.list.length || own?.dropped);
+      // A zone that returns gets its former keys.
+      const isNeeded = key.isKsk
+        ? kept.has(publicId) || own?.list.length || own?.dropped
+        : kept.has(publicId) && !key.isWithdrawn;
       const isGone = (hasEnded || key.isWithdrawn) && key.origin !== undefined && !isNeeded;
       if (!isGone) kept.add(publicId);
       return !isGone;

@@ -290,7 +290,7 @@ export const adviceFor: Readonly<Record<FindingCode, Advice>> = {
     strayKsk,
   ),
   AUDIT_KSK_UNCHECKED: of(
-    "The monitoring service cannot account for a KSK. It has stopped, has never seen the zone, or has not kept the key's earlier requests.",
+    "The monitoring service cannot account for a KSK. It has stopped, has never seen the zone, or has not kept all its keys or earlier requests.",
     "Read `journalctl -u thsm-monitor`, and check that the auditor reaches the zone's servers over TCP. Then run `thsm audit unexplained` for the period that was not checked.",
   ),
   AUDIT_KSK_VALIDITY: of(

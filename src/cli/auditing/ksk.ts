@@ -46,12 +46,13 @@ Exit codes:
 
 export function linesOf({ checked, findings, zones }: KskReport): string[] {
   return [
-    ...zones.flatMap(({ zone, isUnaccounted, silent, keys }) => [
+    ...zones.flatMap(({ zone, isUnaccounted, servers, silent, keys }) => [
       ...(isUnaccounted ? [`${zone} is unaccounted: no server shows a separate KSK`] : []),
       ...keys.map(
         ({ name, firstServed, origin = "is not expected" }) =>
           `${name}, first served at ${firstServed}, ${origin}`,
       ),
+      ...(servers.length === 0 ? [] : [`${zone} has the reported servers ${servers.join(", ")}`]),
       ...(silent.length === 0 ? [] : [`${zone} is not served by ${silent.join(", ")}`]),
     ]),
     ...findings.map((one) => `${shortId(one)} ${formatFinding(one)}`),
