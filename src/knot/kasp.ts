@@ -9,6 +9,7 @@ import { keymgrZone } from "../dns/names.js";
 import { HsmError } from "../errors.js";
 import { open, writeFile } from "../process/files.js";
 import { runTool, textOf, type Output } from "./control.js";
+import { keyLinesIn } from "./key-lines.js";
 import { isSame, keyWith, timerNames, type ListedKey } from "./key-lists.js";
 import { unknownSerial } from "./serials.js";
 import type { Setup } from "./setup.js";
@@ -33,24 +34,9 @@ export class Kasp {
   async list(zone: string, known: readonly ListedKey[] = []): Promise<ListedKey[]> {
     if (!existsSync(join(this.#setup.kasp, "data.mdb"))) return [];
     const keys: ListedKey[] = [];
-    for (const line of (await this.#keymgr(zone, "list")).match(/^\w+ ksk=.*/gm) ?? []) {
-      const [id = "", ...pairs] = line.replaceAll("-", "_").split(/ +/);
-      const fields = new Map(pairs.map((pair) => [pair.split("=")[0], pair.split("=")[1]]));
-      const same = known.find(
-        (key) => key.id === id && tagOf(key.dnskey) === Number(fields.get("tag")),
-      );
-      const key = keyWith(
-        // Knot 3.2 does not list `created`.
-        Object.fromEntries(timerNames.map((name) => [name, Number(fields.get(name) ?? 0)])),
-        {
-          id,
-          dnskey: same?.dnskey ?? (await this.#dnskey(zone, id)),
-          ksk: fields.get("ksk") === "yes",
-          zsk: fields.get("zsk") === "yes",
-          isPublicOnly: fields.get("public_only") === "yes",
-          isForLater: fields.get("for_later") === "yes",
-        },
-      );
+    for (const { tag, algorithm: _, ...line } of keyLinesIn(await this.#keymgr(zone, "list"))) {
+      const same = known.find(({ id, dnskey }) => id === line.id && tagOf(dnskey) === tag);
+      const key = keyWith(line, { dnskey: same?.dnskey ?? (await this.#dnskey(zone, line.id)) });
       // Knot removes a KSK without retiring it, but keymgr accepts only this equivalent.
       if (key.post_active === 0) key.retire ||= key.remove;
       keys.push(key);
@@ -158,7 +144,7 @@ zone:\n  - domain: "${zone}"\n    dnssec-policy: forget\n`,
   async #forget(zone: string, id: string): Promise<void> {
     // It reports that the keystore lacks the key.
     const output = await this.#detached(zone, "delete", `id=${id}`);
-    if ((await this.#keymgr(zone, "list")).split("\n").some((line) => line.startsWith(`${id} `)))
+    if (keyLinesIn(await this.#keymgr(zone, "list")).some((key) => key.id === id))
       textOf("keymgr delete", output);
   }
 

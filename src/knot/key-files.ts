@@ -6,6 +6,7 @@ import { keymgrZone } from "../dns/names.js";
 import { HsmError } from "../errors.js";
 import { open } from "../process/files.js";
 import { runTool, statesIn, textOf, type Control } from "./control.js";
+import { keyLinesIn } from "./key-lines.js";
 
 export interface KnotKey {
   readonly id: string;
@@ -41,14 +42,12 @@ export async function openKeyFiles(control: Control): Promise<KeyFiles> {
   const keys = new Map<string, KnotKey>();
   for (const zone of (await keymgr("-l")).match(/\S+/g) ?? []) {
     const list = await keymgr(keymgrZone(zone), "list");
-    for (const [line, id = "", tag, algorithm] of list.matchAll(
-      /^(\w+) .* tag=(\d+) +algorithm=(\d+).*/gm,
-    )) {
-      if (keys.has(id) || line.includes("public-only=yes")) continue;
+    for (const { id, tag, algorithm, isPublicOnly } of keyLinesIn(list)) {
+      if (keys.has(id) || isPublicOnly) continue;
       const path = join(kasp, "keys", `${id}.pem`);
       // Without O_NONBLOCK, opening a FIFO would wait for a writer.
       const file = existsSync(path) ? await open(path, constants.O_NONBLOCK) : undefined;
-      keys.set(id, { id, zone, tag: Number(tag), algorithm: Number(algorithm), path, file });
+      keys.set(id, { id, zone, tag, algorithm: Number(algorithm), path, file });
     }
   }
   if (keys.size === 0) throw new HsmError("ERR_NAME_SERVER", `Knot has no private key in ${kasp}`);

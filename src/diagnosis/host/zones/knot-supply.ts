@@ -1,4 +1,5 @@
 /** @module How long the RSA keys and the SKR last that Knot was given in advance. Only Knot's policy and key database show that. */
+import { keyLinesIn, roleOf, type KeyLine } from "../../../knot/key-lines.js";
 import { dayMs } from "../../../util/durations.js";
 import { groupKeys, listText } from "../../../util/key-groups.js";
 import { secondsIn } from "../../../util/time.js";
@@ -17,7 +18,8 @@ const mostNamed = 5;
 /** When a rollover is due for which `keymgr list` shows no key. Undefined if the policy rolls no RSA key. */
 export function supplyEndOf(list: string, policy: KnotEntry): number | undefined {
   const algorithm = policy.get("algorithm")?.toUpperCase().replaceAll("-", "_") ?? "";
-  if (!algorithm.startsWith("RSA")) return undefined;
+  // Knot 3.1 lacks the short form, which names the algorithm.
+  if (!algorithm.startsWith("RSA") || list.includes("ksk=")) return undefined;
   const isManual = policy.get("manual") === "on";
   const roles = policy.get("single-type-signing") === "on" ? ["CSK"] : ["KSK", "ZSK"];
   const ends = roles.flatMap((role) => {
@@ -26,13 +28,11 @@ export function supplyEndOf(list: string, policy: KnotEntry): number | undefined
     // A manual policy shows only by an explicit lifetime that its ZSK is meant to roll.
     const text = policy.get(`${kind}-lifetime`) ?? (kind === "zsk" && !isManual ? "30d" : "0");
     const lifetime = secondsIn(text) ?? Number(text);
-    const keys = list
-      .split("\n")
-      .filter((line) => line.includes(` ${role} `) && !line.includes(" public-only"));
+    const keys = keyLinesIn(list).filter((key) => roleOf(key) === role && !key.isPublicOnly);
     // Knot ignores a spare key of another algorithm or size.
-    const fitting = ` ${algorithm}/${policy.get(`${kind}-size`) ?? 2048} for-later`;
-    const spare = keys.filter((line) => line.includes(fitting)).length;
-    const starts = keys.flatMap((line) => startOf(line, kind === "ksk", isManual) ?? []);
+    const fitting = `${algorithm}/${policy.get(`${kind}-size`) ?? 2048}`;
+    const spare = keys.filter((key) => key.isForLater && key.algorithm === fitting).length;
+    const starts = keys.flatMap((key) => startOf(key, isManual) ?? []);
     const gaps = isManual ? gapsIn(keys) : [];
     if (gaps.length > 0) return gaps;
     return lifetime > 0 && starts.length > 0 ? Math.max(...starts) + (spare + 1) * lifetime : [];
@@ -41,28 +41,19 @@ export function supplyEndOf(list: string, policy: KnotEntry): number | undefined
 }
 
 /** When a key retires without a successor, as after the deletion of scheduled keys. Gaps that have ended do not count. */
-function gapsIn(keys: readonly string[]): number[] {
+function gapsIn(keys: readonly KeyLine[]): number[] {
   const signsAt = (time: number): boolean =>
-    keys.some(
-      (line) =>
-        (timerOf(line, "active") ?? Infinity) <= time &&
-        time < (timerOf(line, "retire") ?? Infinity),
-    );
-  const ends = keys.flatMap((line) => timerOf(line, "retire") ?? []);
+    keys.some(({ active, retire }) => (active || Infinity) <= time && time < (retire || Infinity));
+  const ends = keys.flatMap(({ retire }) => retire || []);
   return ends.filter((end) => !signsAt(Math.max(end, Date.now() / 1000)));
 }
 
 /** The time from which Knot counts a key's lifetime, or a little earlier during its rollover. */
-function startOf(line: string, isKsk: boolean, isManual: boolean): number | undefined {
-  const timer = (name: string): number | undefined => timerOf(line, name);
-  const start = timer("active") ?? timer("publish") ?? timer("pre-active");
+function startOf(key: KeyLine, isManual: boolean): number | undefined {
+  const start = key.active || key.publish || key.pre_active;
   // An automatic policy does not follow a schedule.
-  if (start === undefined || (!isManual && 1000 * start > Date.now())) return undefined;
-  return isKsk ? (timer("created") ?? start) : start;
-}
-
-function timerOf(line: string, name: string): number | undefined {
-  return Number(new RegExp(` ${name}=(\\d+)`).exec(line)?.[1]) || undefined;
+  if (start === 0 || (!isManual && 1000 * start > Date.now())) return undefined;
+  return key.ksk ? key.created || start : start;
 }
 
 /** The first time at which a ZSK signs that the key set of that time lacks. `skr` is the output of `keymgr show-offline`. */
@@ -73,12 +64,11 @@ export function skrEndOf(
 ): number | undefined {
   // Knot keeps the last key set indefinitely.
   const sets = skr.split(";; Offline records for ").slice(1);
-  const ends = (list.match(/^.* ZSK .*/gm) ?? []).flatMap((line) => {
-    const [, tag] = line.split(/ +/);
-    const timer = (name: string): number => timerOf(line, name) ?? Infinity;
-    const end = Math.min(...["retire", "post-active", "remove"].map(timer));
+  const ends = keyLinesIn(list).flatMap(({ ksk, tag, active, retire, post_active, remove }) => {
+    if (ksk) return [];
+    const end = Math.min(...[retire, post_active, remove].filter((time) => time > 0));
     return sets.flatMap((set, i) => {
-      const from = Math.max(parseInt(set, 10), timer("active"));
+      const from = Math.max(parseInt(set, 10), active || Infinity);
       const until = Math.min(parseInt(sets[i + 1] ?? "", 10) || Infinity, end);
       return Math.max(from, now) < until && !set.includes(`id = ${tag}\n`) ? from : [];
     });

@@ -5,6 +5,7 @@ import { apexRecordsIn } from "../../../dns/apex.js";
 import type { WireRecord } from "../../../dns/query.js";
 import { codeOf } from "../../../errors.js";
 import { statesIn, type ZoneStatus } from "../../../knot/control.js";
+import { keyLinesIn, roleOf, type KeyLine } from "../../../knot/key-lines.js";
 import type { KnotEntry } from "../../../knot/settings.js";
 import { open } from "../../../process/files.js";
 import { statOf } from "../../../process/trust.js";
@@ -103,8 +104,8 @@ async function askKnot(
     const skr = isOffline ? await keymgr(keymgrZone(name), "show-offline") : undefined;
     const skrEndMs = skrEndOf(list, skr);
     listings.set(name, { ...listingOf(knot, zone, list), skrEndMs, listedMs });
-    const hasFile = (id: string): boolean => statOf(join(keyFiles, `${id}.pem`)) !== undefined;
-    if (zone.isOnToken && list.match(/^[0-9a-f]+(?= )/gm)?.some(hasFile)) withFiles.push(name);
+    const hasFile = ({ id }: KeyLine): boolean => statOf(join(keyFiles, `${id}.pem`)) !== undefined;
+    if (zone.isOnToken && keyLinesIn(list).some(hasFile)) withFiles.push(name);
     const isNew = !isLoaded(zone) && (saved.get(name)?.keys.length ?? 0) === 0;
     if (isNew && skr?.trim() === "")
       waiting.set(name, isFirstCeremony(list) ? "KNOT_NO_SKR" : "KNOT_ZONE");
@@ -248,10 +249,7 @@ function reportWaiting(
  * and one with older keys may have lost its key sets.
  */
 export function isFirstCeremony(list: string, nowMs: number = Date.now()): boolean {
-  const starts = Array.from(
-    list.matchAll(/ active=([1-9]\d*)/g),
-    ([, time]) => 1000 * Number(time),
-  );
+  const starts = keyLinesIn(list).flatMap(({ active }) => 1000 * active || []);
   const isRecent = Math.abs(nowMs - Math.min(...starts)) < firstCeremonyMs;
   return isRecent && privateKeysOf(list, 0).every(({ role }) => role === "ZSK");
 }
@@ -271,21 +269,21 @@ async function checkDatabase(run: DoctorRun, path: string): Promise<void> {
 
 /** The keys that `keymgr list` shows, except those whose private part is elsewhere, or that have left the zone. Future keys come last. */
 export function privateKeysOf(list: string, now: number = Date.now() / 1000): ZoneKey[] {
-  const isRemoved = (line: string): boolean => Number(/ remove=([1-9]\d*)/.exec(line)?.[1]) <= now;
-  const neededAt = (line: string): number =>
-    Math.max(now, Number(/[ -](?:publish|active)=([1-9]\d*)/.exec(line)?.[1] ?? Number.MAX_VALUE));
-  const lines = list
-    .split("\n")
-    .filter((line) => !/public-only(=yes| |$)/.test(line) && !isRemoved(line))
-    .toSorted((a, b) => neededAt(a) - neededAt(b));
-  return lines.flatMap((line) => {
-    const [, id] = /^([0-9a-f]+) /.exec(line) ?? [];
-    // Knot 3.1 prints `ksk=yes zsk=no tag=…`.
-    const [, tag] = / tag=(\d+)/.exec(line) ?? /^\S+ +(\d+) /.exec(line) ?? [];
-    const [isKsk, isZsk] = [/ ([KC]SK |ksk=yes)/.test(line), / ([ZC]SK |zsk=yes)/.test(line)];
-    const role = isKsk ? (isZsk ? "CSK" : "KSK") : "ZSK";
-    return id === undefined || tag === undefined
-      ? []
-      : { id: id.slice(0, idDigits), role, tag: Number(tag) };
-  });
+  const neededAt = (key: KeyLine): number =>
+    Math.max(
+      now,
+      key.pre_active ||
+        key.publish ||
+        key.active ||
+        key.retire_active ||
+        key.post_active ||
+        Number.MAX_VALUE,
+    );
+  return keyLinesIn(list)
+    .filter(
+      ({ id, isPublicOnly, remove }) =>
+        /^[0-9a-f]+$/.test(id) && !isPublicOnly && (remove || Infinity) > now,
+    )
+    .toSorted((a, b) => neededAt(a) - neededAt(b))
+    .map((key) => ({ id: key.id.slice(0, idDigits), role: roleOf(key), tag: key.tag }));
 }
