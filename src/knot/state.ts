@@ -1,9 +1,8 @@
 /** @module What a signer remembers across reboots, and the lock that keeps its service and a takeover apart. */
-import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { HsmError, unlessRefused } from "../errors.js";
-import { isMissing, writeFileDurably } from "../identity/secret-file.js";
+import { readIfPresent, writeFileDurably } from "../identity/secret-file.js";
 import { tryLock } from "../native/kernel.js";
 import { mkdir, open, rename } from "../process/files.js";
 import { parseJson, validated } from "../validation/validate.js";
@@ -50,9 +49,7 @@ export class State {
   /** A signer without a usable file is a standby. A damaged file is kept under another name. */
   static async read(directory: string, parity: number): Promise<State> {
     const state = new State(join(directory, "state.json"));
-    const bytes = await readFile(state.#file).catch((error: unknown) => {
-      if (!isMissing(error)) throw error;
-    });
+    const bytes = await readIfPresent(state.#file);
     if (bytes !== undefined && unlessRefused(() => state.#load(bytes, parity)) === undefined)
       await rename(state.#file, `${state.#file}.damaged-${Date.now()}`);
     return state;
