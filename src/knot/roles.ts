@@ -174,6 +174,10 @@ export class Roles {
       return { role: "waiting", feeds: false, problem: problemOf(addition) };
     if (served && (addition === "added" || setup.secondaries.length === 0))
       claimAdded(survey, name, served.serial);
+    const [stored, since] = [state.claims.get(name), survey.copies.get(name)?.since];
+    // After a restore, the standby knows of a later takeover by this signer, and would ignore the lists of an earlier one.
+    if (stored !== undefined && since !== undefined && since % 2 === setup.parity)
+      state.claims.set(name, latestOf(stored, since));
     const claim = state.claims.get(name);
     const verdict = claim === undefined ? undefined : await this.#lead(survey, zone, claim);
     if (verdict !== undefined) return verdict;

@@ -62,6 +62,25 @@ describe("the active signer of a pair", () => {
     expect(await rollsWith([])).to.equal(false);
   });
 
+  it("resumes its latest takeover after a restore, so that the standby accepts its lists", async () => {
+    const state = { claims: new Map([["a.", 2]]), lists: new Map(), save: () => Promise.resolve() };
+    const survey = {
+      setup: setupIn(KnotSettings.running(reference)),
+      state,
+      served: new Map([["a.", { serial: 3_000_010 }]]),
+      published: () => ({ versions: [], silent: [], isAnswered: true }),
+      copies: new Map([["a.", { since: 3_000_004 }]]),
+      sourceSerials: new Map(),
+      problems: [],
+      kasp: { list: () => keys },
+      control: { attempt: () => "" },
+      transactions: idle,
+    };
+    const signer = { socket: "", survey: () => survey, send: () => undefined };
+    await new Roles(signer as unknown as Signer).round();
+    expect(state.lists.get("a.").since).to.equal(3_000_004);
+  });
+
   it("names a lost state.json and the takeover, if the secondaries still serve its serials", async () => {
     const causeWith = async (serial: number): Promise<unknown> => {
       const version = { serial, keys: [], zoneSigners: [], keySigners: [] };

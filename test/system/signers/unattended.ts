@@ -40,7 +40,7 @@ export class Unattended {
     await Promise.all(online.map((one) => this.#dns.publishReport(one)));
   }
 
-  /** Lets the reports and the updates go on, until `isOver` and at least for the time of a takeover. */
+  /** Lets updates arrive for the time of a takeover, and the reports go on until `isOver`. */
   async endure(
     isOver: () => Promise<boolean> = async () => true,
     mostMs: number = 180_000,
@@ -48,7 +48,8 @@ export class Unattended {
     const startMs = Date.now();
     while (Date.now() < startMs + faultMs || !(await isOver())) {
       expect(Date.now() - startMs, "the fault's duration").to.be.below(mostMs);
-      await Promise.all([this.report(), this.#dns.update(), sleep(3000)]);
+      const isUpdated = Date.now() < startMs + faultMs;
+      await Promise.all([this.report(), isUpdated && this.#dns.update(), sleep(3000)]);
     }
   }
 
