@@ -67,9 +67,9 @@ export function addSetupCommand(group: Command): void {
     .addHelpText(
       "after",
       `
-Writes thsm.conf and any missing TSIG keys beside knot.conf, which then includes
-them. To change something, run it again with all flags. Only the policy keeps its
-earlier settings. See docs/guides/setup.md.
+Writes thsm.conf and any missing TSIG keys beside knot.conf, which then
+includes them. To change something, run it again with all flags. Only the
+policy keeps its earlier settings. See docs/guides/setup.md.
 
 Example:
   thsm knot setup --listen 192.0.2.11 --source 192.0.2.10 \\
