@@ -2,6 +2,7 @@
 import { spawn, type ChildProcess } from "node:child_process";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Control } from "../../src/knot/control.js";
 import {
   secondaryConfig,
@@ -20,7 +21,7 @@ const usage = `npm run bench -- signers [--zones 500,5000] [--keys files] [--aga
 
   --zones LIST    the numbers of zones, each with its own P-256 keys
   --keys KIND     files, or cluster for a development cluster of three nodes
-  --against FILE  another build's thsm.js, whose takeover is timed too
+  --against FILE  also time a takeover, by this build and by that thsm.js
 
 The source, one secondary and the signer run on loopback. The other signer is dead.`;
 
@@ -70,7 +71,8 @@ async function configure(cluster: TestCluster, count: number, usesCluster: boole
       `${sourceConfig(layout)}  - domain: example\n    file: ${cluster.path("source", "z")}\n`,
     ),
     secondary: own(secondary, cluster.path("secondary"), secondaryConfig(layout)),
-    signer: signerConfig(layout, 30_406, undefined),
+    // Key files need no protection from Knot's crash with several workers.
+    signer: signerConfig(layout, usesCluster ? 30_406 : 30_508, undefined),
   };
   for (const [name, text] of Object.entries(texts)) {
     const dir = cluster.path(name);
@@ -113,14 +115,28 @@ async function measure(
     const { text } = await control.attempt("zone-status");
     return text !== "" && !/running|pending/.test(text);
   };
-  for (const name of ["source", "secondary", "signer"])
-    start("knotd", "-c", cluster.path(name, "knot.conf"));
-  await until("Knot has started", isIdle, longestMs);
+  // Knot generates the keys by itself, which is the quickest way to a signer in service.
+  const config = await readFile(join(dir, "knot.conf"), "utf8");
+  await writeFile(join(dir, "knot.conf"), config.replace("manual: on", "manual: off"));
+  for (const name of ["source", "signer"]) start("knotd", "-c", cluster.path(name, "knot.conf"));
   note(`signing ${count} zones`);
-  await takeOver(thsmProgram);
+  const loaded = async (): Promise<string[]> => {
+    const { text } = await control.attempt("zone-status", "+serial");
+    return text.match(/(?<=^\[)z\d+\.example\.(?=\] serial: \d)/gm) ?? [];
+  };
+  while ((await loaded()).length < count) await sleep(2000);
+  await writeFile(join(dir, "knot.conf"), config);
+  await control.run("reload");
+  const claims = (await loaded()).map((zone) => ({ zone, serial: 0 }));
+  await writeFile(
+    join(dir, "thsm/state.json"),
+    JSON.stringify({ version: 1, isActive: true, claims, lists: [] }),
+  );
+  start("knotd", "-c", cluster.path("secondary", "knot.conf"));
 
   const takeovers = [];
-  for (const program of [thsmProgram, ...(against ? [against] : [])]) {
+  if (against) await takeOver(thsmProgram);
+  for (const program of against ? [thsmProgram, against] : []) {
     // This makes it a standby again.
     const file = join(dir, "thsm/state.json");
     const { lists } = JSON.parse(await readFile(file, "utf8"));
@@ -162,6 +178,7 @@ async function measure(
         );
       }),
     );
+    note(`transfers paused for ${pauses.at(-1)} s`);
     await nextRound();
   }
   const [, peak] = /VmHWM:\s+(\d+)/.exec(await readFile(`/proc/${pid}/status`, "utf8")) ?? [];
