@@ -96,7 +96,7 @@ describe("thsm's zone check and BIND's delv both", function () {
       `127.0.0.1@${port}`,
       `zone:${zones.map((zone) => `\n  - domain: ${zone}`).join("")}`,
     );
-    causes = await lab.check({ zones, resolver });
+    causes = await lab.check({ zones, resolver, important: zones });
   });
   after(() => lab?.close());
 
