@@ -26,6 +26,7 @@ needs(bootableHosts()).describe("the source on Debian 13", function () {
       directory,
       ...source,
       "dist/programs",
+      "dist/src",
       "node_modules/node-api-headers",
       node,
     );
