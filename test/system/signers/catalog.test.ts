@@ -95,6 +95,8 @@ needs(newerKnot).describe("a catalog's zones on the two signers of the manual", 
     await dns.inStep();
     await dns.servers.signer1.shell("knotc -b zone-key-rollover a.com zsk");
     await until("the new ZSK is published", async () => (await dns.tags("a", "ZSK")).length === 2);
+    // The steps take seconds here. If the signer died just after one, the standby would rightly refuse.
+    await dns.servers.signer1.guide("setup").follow("Pause the rollovers");
     await expectTakeover("signer1", "signer2");
     await until("the old ZSK has left", async () => !(await dns.tags("a", "ZSK")).includes(old!));
     await dns.expectUpdates();
@@ -118,6 +120,7 @@ needs(newerKnot).describe("a catalog's zones on the two signers of the manual", 
 
   step("stay valid when the other signer dies during a KSK rollover", async () => {
     await dns.boot("signer1");
+    await dns.servers.signer1.guide("setup").follow("Resume the rollovers");
     await dns.inStep();
     expect(await dns.activeRoles()).to.deep.equal(["signer2"]);
     await dns.servers.signer2.shell("knotc -b zone-key-rollover b.com ksk");
