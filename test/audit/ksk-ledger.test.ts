@@ -595,7 +595,7 @@ describe("the accounting for KSKs", () => {
       expect(await round()).to.deep.equal([]);
     }
 
-    it("lets a server lag with an acknowledged key for 30 days, and then reports that key once more", async () => {
+    it("accepts an acknowledged key on an outdated server for 30 days, and then reports that key again", async () => {
       await learnImported();
       for (const server of [signer, secondary]) serve(server, ksk, zsk);
       expect(await afterDays(29)).to.deep.equal([]);
