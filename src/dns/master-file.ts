@@ -309,8 +309,8 @@ export function exactNameOf(text: string, origin: string, line: number): string 
   // Without a limit, each relative $ORIGIN would make all later names longer.
   if (name.length > maxNameCharacters) throw malformed(line, "a name is longer than 255 bytes");
   return name.replaceAll(/(?<![^.])[^.]*\P{ASCII}[^.]*/gu, (label) => {
-    // domainToASCII would drop what follows a delimiter of URLs.
-    const ascii = /[\\/?#%]/.test(label) ? "" : domainToASCII(label);
+    // domainToASCII would keep most punctuation, and drop what follows a delimiter of URLs.
+    const ascii = /[^\w\P{ASCII}-]/u.test(label) ? "" : domainToASCII(label);
     if (ascii.startsWith("xn--")) return ascii;
     const advice = "write it with xn--, as dig +noidnout and kdig +noidn do";
     throw malformed(line, `an internationalised name is invalid: ${advice}`);

@@ -157,7 +157,7 @@ describe("thsm backup export", function () {
         .and.match(/CSK|ZSK=YES/);
     }
     await writeFile(file, records[0]!.replace("ü", "ü!"));
-    expect((await exporting(["--dnskeys", file]).start()).text).to.include("line 1 has an invalid");
+    expect((await exporting(["--dnskeys", file]).start()).text).to.match(/line 1.*name is invalid/);
   });
 
   it("writes no key file among files that travel", async () => {
