@@ -40,12 +40,13 @@ describe(`the PKCS#11 module and the daemon, on a token with ${keyCount} keys,`,
 
   const cacheFile = (): SavedObjects => new SavedObjects(bench.path("cache"), "own", silentLogger);
 
-  /** Runs the scenario "searches" of module-test.c. */
+  /** Runs such a scenario of module-test.c. */
   async function withSearches(
     steps: (search: (label: string) => Promise<string>) => Promise<void>,
+    scenario = ["searches"],
   ): Promise<void> {
     await pauseClock(bench);
-    const child = bench.spawnScenario("searches");
+    const child = bench.spawnScenario(...scenario);
     const outcome = finished(child);
     await steps(async (label) => {
       child.stdin?.write(`${label}\n`);
@@ -85,6 +86,27 @@ describe(`the PKCS#11 module and the daemon, on a token with ${keyCount} keys,`,
       expect(await search("key 9")).to.equal("0x0 1, 0x82");
       expect(await search("*")).to.equal(`0x0 ${keyCount - 1}, 0x82`);
     });
+  });
+
+  it("repeat a search for a private key without the daemon, but only for 50 ms, and not after the application's own change", async () => {
+    const [first = "", second = ""] = (await client.keys("dns")).map(({ keyId }) => keyId);
+    const name = (keyId: string, id: string) => client.relabelKey(keyId, { id: Buffer.from(id) });
+    await withSearches(
+      async (command) => {
+        expect(await command("find")).to.equal("0");
+        await name(first, "ksk");
+        expect(await command("find"), "an empty answer is not repeated").to.equal("1");
+        await name(first, "other");
+        expect(await command("find")).to.equal("1");
+        await command("wait");
+        expect(await command("find")).to.equal("0");
+        await name(second, "ksk");
+        expect(await command("find")).to.equal("1");
+        await command("destroy");
+        expect(await command("find")).to.equal("0");
+      },
+      ["repeated-searches", "ksk"],
+    );
   });
 
   it("drop a key from the module's cache once a later search no longer finds the key", async () => {

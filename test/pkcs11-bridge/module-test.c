@@ -6,6 +6,7 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <pthread.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -663,6 +664,30 @@ static void test_late_key(void)
   EXPECT(p11->C_Finalize(NULL), CKR_OK);
 }
 
+/* Each line of input is a command for the private key with this id: "find" prints how many a search finds, "destroy" destroys
+   the last one found, and "wait" lets 50 ms pass. */
+static void test_repeated_searches(const char *id)
+{
+  CK_ATTRIBUTE wanted[] = {{CKA_CLASS, &private_class, sizeof private_class}, {CKA_ID, (char *)id, strlen(id)}};
+  CK_OBJECT_HANDLE found[2] = {0};
+  EXPECT(p11->C_Initialize(NULL), CKR_OK);
+  CK_SESSION_HANDLE session = open_session(CKF_RW_SESSION);
+  EXPECT(login(session), CKR_OK);
+  for (char line[80]; fgets(line, sizeof line, stdin) != NULL;) {
+    CK_ULONG count = 0;
+    if (line[0] == 'w') poll(NULL, 0, 50);
+    if (line[0] == 'd') EXPECT(p11->C_DestroyObject(session, found[0]), CKR_OK);
+    if (line[0] == 'f') {
+      EXPECT(p11->C_FindObjectsInit(session, wanted, 2), CKR_OK);
+      EXPECT(p11->C_FindObjects(session, found, 2, &count), CKR_OK);
+      EXPECT(p11->C_FindObjectsFinal(session), CKR_OK);
+    }
+    printf("%lu\n", count);
+    fflush(stdout);
+  }
+  EXPECT(p11->C_Finalize(NULL), CKR_OK);
+}
+
 /* For each line of input, searches by that label or, for "*", for everything. Prints the result and the count, and then
    the result of reading the label of the first object that it ever found. */
 static void test_searches(void)
@@ -1032,6 +1057,7 @@ int main(int count, char **arguments)
   else if (strcmp(scenario, "new-keys") == 0) test_new_keys();
   else if (strcmp(scenario, "late-key") == 0) test_late_key();
   else if (strcmp(scenario, "searches") == 0) test_searches();
+  else if (strcmp(scenario, "repeated-searches") == 0) test_repeated_searches(argument);
   else if (strcmp(scenario, "two-lists") == 0) test_two_lists();
   else if (strcmp(scenario, "closed-descriptors") == 0) test_closed_descriptors();
   else if (strcmp(scenario, "search-while-signing") == 0) test_search_while_signing();

@@ -1,5 +1,6 @@
 /* C_FindObjects*: PKCS#11 v2.40 section 5.7. */
 #include <stdlib.h>
+#include <string.h>
 
 #include "keys.h"
 #include "module.h"
@@ -83,6 +84,19 @@ static CK_RV search(CK_SESSION_HANDLE handle, const struct target *target, const
   return search(handle, target, template, count, accepts == ACCEPTS_CACHED ? ACCEPTS_SAVED : ACCEPTS_NOTHING);
 }
 
+/* Knot repeats its search for a private key for each signing thread, whenever it touches a zone. Returns the request whose
+   objects answer such a repetition, or 0. */
+static uint64_t repeated_request(const struct token *token, const CK_ATTRIBUTE *template, CK_ULONG count)
+{
+  const CK_OBJECT_CLASS private_key = CKO_PRIVATE_KEY;
+  const CK_ATTRIBUTE *class = template_find(template, count, CKA_CLASS);
+  struct selector selector = selector_of(template, count);
+  if (selector.by != BY_ID || class == NULL || class->ulValueLen != sizeof private_key) return 0;
+  if (memcmp(class->pValue, &private_key, sizeof private_key) != 0) return 0;
+  uint64_t request = keys_recent(token, &selector);
+  return request > 0 && has_match(&token->keys, request, template, count) ? request : 0;
+}
+
 CK_RV C_FindObjectsInit(CK_SESSION_HANDLE handle, CK_ATTRIBUTE_PTR template, CK_ULONG count)
 {
   struct session *session;
@@ -91,6 +105,9 @@ CK_RV C_FindObjectsInit(CK_SESSION_HANDLE handle, CK_ATTRIBUTE_PTR template, CK_
   result = template_check(template, count);
   if (result != CKR_OK) return module_leave_with(result);
   if (session->find.active) return module_leave_with(search_active());
+  const struct token *token = &module.tokens[session->slot];
+  uint64_t since = repeated_request(token, template, count);
+  if (since > 0) return module_leave_with(start(&session->find, token, &token->keys, since, template, count));
   struct target target = module_target(session->slot);
   module_leave();
   return search(handle, &target, template, count, ACCEPTS_CACHED);

@@ -9,6 +9,8 @@
 enum { REFRESH_MS = 2000 };
 /* If a fetch makes no progress for this long, a second thread asks, because the first connection may hang. */
 enum { STALLED_MS = 1000, READERS_MAX = 2 };
+/* How long a request counts as recent, at most. */
+enum { RECENT_MS = 50 };
 /* No object has a longer label or id. */
 enum { SELECTOR_MAX = 2048 };
 /* The size limit of one list, about 400,000 key pairs, so that the peer cannot exhaust the application's memory. */
@@ -206,6 +208,10 @@ static CK_RV store_list(struct refresh *refresh, struct token *token)
 static CK_RV fetch_and_store(struct refresh *refresh, struct token *token)
 {
   uint64_t number = refresh->number = ++token->asked;
+  if (clock_now() >= token->recent_until) {
+    token->recent = number;
+    token->recent_until = clock_now() + RECENT_MS;
+  }
   bool is_reader = refresh->selector.by == BY_NOTHING;
   if (refresh->accepts_saved) memcpy(refresh->known, saved_prefix, sizeof saved_prefix);
   if (is_reader) {
@@ -261,6 +267,12 @@ CK_RV keys_fetch(const struct target *target, const struct selector *selector, e
     module_leave();
   }
   return refresh.accepts_cached && is_unanswered(result) ? CKR_OK : result;
+}
+
+uint64_t keys_recent(const struct token *token, const struct selector *selector)
+{
+  uint64_t request = list_request(&token->searches, hash_of(selector));
+  return clock_now() < token->recent_until && request >= token->recent && request >= token->needed ? request : 0;
 }
 
 CK_RV keys_refresh(const struct target *target, CK_OBJECT_HANDLE handle, enum accepts accepts)

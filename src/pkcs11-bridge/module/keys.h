@@ -29,6 +29,8 @@ struct fetched {
  * application's own change, until the daemon has answered once. */
 CK_RV keys_fetch(const struct target *target, const struct selector *selector, enum accepts accepts,
                  struct fetched *fetched);
+/* The request by which the cluster has just answered this search by name, or 0. Only this function needs the lock. */
+uint64_t keys_recent(const struct token *token, const struct selector *selector);
 /* Updates the cache for one handle. */
 CK_RV keys_refresh(const struct target *target, CK_OBJECT_HANDLE handle, enum accepts accepts);
 /* Records that this application has created, changed or destroyed an object. */

@@ -30,6 +30,8 @@ struct token {
   uint64_t listed; /* the newest request that the whole list answered */
   uint64_t unanswered; /* the newest unanswered request for the whole list; threads with a cache need not repeat it */
   uint64_t needed; /* older requests predate this application's latest change */
+  uint64_t recent; /* this request and all later ones count as recent until `recent_until` */
+  int64_t recent_until;
   unsigned readers; /* threads that are reading the whole list */
   int64_t progress_at; /* when the latest page arrived, or the latest fetch began */
   uint8_t revision[REVISION_SIZE];
