@@ -48,7 +48,7 @@ Example:
 async function moveIn(options: GlobalOptions, flags: Flags): Promise<void> {
   // Root opens the files as Knot's user, and then becomes the client's. Only the dealer processes read them.
   const { keys, rolling } = await asUserFor(flags.socket, [], () =>
-    openKeyFiles(new Control(flags.socket)),
+    openKeyFiles(Control.atSocket(flags.socket)),
   );
   const problems = await withClient(options, async (client) => {
     await login(options, client);

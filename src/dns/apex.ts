@@ -3,7 +3,7 @@ import { createHash } from "node:crypto";
 import { keyTagOfData } from "./dnskey.js";
 import { keyRdataOf, rrsigHeadOf, rrsigOf, zoneRecords } from "./master-file.js";
 import { typeNumber, wireOf } from "./names.js";
-import { rcodes, type Reply, type WireRecord } from "./query.js";
+import { rcodes, type Answer, type WireRecord } from "./query.js";
 import { Validator, type ApexKey, type CheckedRrset } from "./validator.js";
 
 export interface Apex {
@@ -46,7 +46,9 @@ export function nameServersIn(zone: string, records: readonly WireRecord[]): str
 }
 
 /** Undefined if the reply does not show whether the parent has a DS record, as a referral or an answer from the zone itself. */
-export function dsRecordsIn({ rcode, records }: Reply, zone: string): WireRecord[] | undefined {
+export function dsRecordsIn(answer: Answer, zone: string): WireRecord[] | undefined {
+  if (!(answer instanceof Object)) return undefined;
+  const { rcode, records } = answer;
   if (rcode !== rcodes.noError && rcode !== rcodes.nxdomain) return undefined;
   const ds = records.filter(({ owner, type }) => owner === zone && type === "DS");
   const isDenied = records.some(

@@ -2,8 +2,8 @@
 import { randomInt } from "node:crypto";
 import { denialsIn } from "./denial.js";
 import { absolute, labelsIn, typeNumber, typeOf } from "./names.js";
-import { askServer, queryTypes, rcodes } from "./query.js";
-import type { Answer, Question, Reply, Server } from "./query.js";
+import type { Observer } from "./observer.js";
+import { queryTypes, rcodes, type Answer, type Question, type Reply } from "./query.js";
 import type { CheckedRrset, Validator } from "./validator.js";
 
 export interface Sample {
@@ -38,22 +38,15 @@ const longestZone = 240;
 const mostRrsets = 16;
 
 /** First asks for random names, and then for RRsets that the NSEC or NSEC3 records in those answers reveal. */
-export async function fetchZones(
-  server: Server,
-  zones: readonly Wanted[],
-  totalMs: number,
-): Promise<Answers[]> {
-  const endMs = performance.now() + totalMs;
+export async function fetchZones(observer: Observer, zones: readonly Wanted[]): Promise<Answers[]> {
   const count = Math.min(
     mostNames,
     Math.ceil(namesInAll / zones.filter((one) => one.isSampled).length),
   );
   const ask = async (lists: Question[][]): Promise<{ all: Answer[]; samples: Sample[] }[]> => {
-    const replies = (
-      await askServer(server, lists.flat(), { totalMs: endMs - performance.now() })
-    ).values();
-    return lists.map((questions) => {
-      const all = questions.map(() => replies.next().value);
+    const answers = await observer.ask(lists);
+    return lists.map((questions, at) => {
+      const all = answers[at] ?? [];
       const samples = questions.flatMap((question, i) => {
         const reply = all[i];
         return reply instanceof Object && question.type !== soa && question.type !== dnskey

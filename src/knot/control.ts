@@ -1,13 +1,18 @@
 /** @module Runs Knot's own tools against a running server. */
+import { apexRecordsIn } from "../dns/apex.js";
+import type { WireRecord } from "../dns/query.js";
 import { HsmError } from "../errors.js";
 import { findProgram } from "../process/find-program.js";
 import { runProgram } from "../process/run-program.js";
+import { statOf } from "../process/trust.js";
 import { KnotSettings } from "./settings.js";
 
 export interface Output {
   readonly text: string;
   /** One line for each failure. knotc continues with the other zones. */
   readonly errors: readonly string[];
+  /** The tool gave no verdict, so the error says nothing about Knot. */
+  readonly isUnfinished?: boolean;
 }
 
 const usualSeconds = 60;
@@ -30,7 +35,11 @@ export async function runTool(
   const errors =
     `${text}\n${error}`.replaceAll(/, value '.*'/g, "").match(/(?<=^error: ).*/gim) ?? [];
   if (code === 0 || (code !== null && errors.length > 0)) return { text, errors };
-  return { text, errors: [unfinished ?? `ended with ${code ?? "a crash"}`] };
+  return {
+    text,
+    errors: [unfinished ?? `ended with ${code ?? "a crash"}`],
+    isUnfinished: unfinished !== undefined,
+  };
 }
 
 /** @throws HsmError `ERR_NAME_SERVER` */
@@ -47,21 +56,35 @@ export function zoneIn(error: string): string | undefined {
 /** A zone's line of `knotc zone-status`, by field. */
 export type ZoneStatus = ReadonlyMap<string, string>;
 
+/** Selects a configuration file, or the directory of a configuration database. */
+export function configFlag(path: string): string {
+  return statOf(path)?.isDirectory() === true ? "-C" : "-c";
+}
+
 export class Control {
-  readonly #socket: string;
+  readonly #flags: readonly string[];
+
+  protected constructor(...flags: string[]) {
+    this.#flags = flags;
+  }
 
   /** The socket works even while the configuration file has an error. */
-  constructor(socket: string) {
-    this.#socket = socket;
+  static atSocket(socket: string): Control {
+    return new Control("-s", socket, "-t", "0");
+  }
+
+  /** For a caller that cannot wait long. knotc loads the modules that the configuration names, so it must run as Knot's user. */
+  static ofConfig(path: string): Control {
+    return new Control(configFlag(path), path, "-t", "5");
   }
 
   attempt(...command: string[]): Promise<Output> {
-    return runTool("knotc", ["-s", this.#socket, "-t", "0", "--", ...command]);
+    return runTool("knotc", [...this.#flags, "--", ...command]);
   }
 
   /** Waits until Knot has done the work. */
   complete(seconds: number, ...command: string[]): Promise<Output> {
-    return runTool("knotc", ["-s", this.#socket, "-t", "0", "-b", "--", ...command], seconds);
+    return runTool("knotc", [...this.#flags, "-b", "--", ...command], seconds);
   }
 
   /** @throws HsmError `ERR_NAME_SERVER` */
@@ -72,7 +95,7 @@ export class Control {
   /** Runs all commands in one process, also those after a failure. @throws HsmError `ERR_NAME_SERVER` */
   async runAll(commands: readonly (readonly string[])[]): Promise<string> {
     const input = commands.map((words) => `${words.map(quoted).join(" ")}\n`).join("");
-    const output = await runTool("knotc", ["-s", this.#socket, "-t", "0"], signingSeconds, input);
+    const output = await runTool("knotc", this.#flags, signingSeconds, input);
     const text = textOf(`knotc ${commands[0]?.[0]}`, output);
     // knotc skips a line that it cannot parse, without an error.
     return unlessDropped(text.trim().split("\n").length < commands.length ? "" : text);
@@ -88,6 +111,17 @@ export class Control {
     return statesIn(await this.run("zone-status"));
   }
 
+  /** The SOA and DNSKEY RRsets of all loaded zones, with their RRSIGs. That another zone is not loaded is no error. */
+  async apexes(): Promise<Output & { readonly records: WireRecord[] }> {
+    const output = await this.attempt("zone-read", "--", "@");
+    const { text, errors } = output;
+    if (errors.length === 0 && text.trim() === "")
+      return { text, errors: [busy], isUnfinished: true, records: [] };
+    const lines = text.match(/(?<=^\[\S+\] )\S+ \d+ (RRSIG )?(SOA|DNSKEY) .*/gm) ?? [];
+    const records = await apexRecordsIn(lines);
+    return { ...output, errors: errors.filter((one) => !/^[[(]/.test(one)), records };
+  }
+
   async settings(): Promise<KnotSettings> {
     return KnotSettings.running(await this.read("conf-read"));
   }
@@ -97,9 +131,11 @@ function quoted(word: string): string {
   return `'${word.replaceAll("'", String.raw`'\''`)}'`;
 }
 
-export function unlessDropped(text: string): string {
+const busy = "Knot is busy with a reload: try again later";
+
+function unlessDropped(text: string): string {
   if (text.trim() !== "") return text;
-  throw new HsmError("ERR_NAME_SERVER", "Knot is busy with a reload: try again later");
+  throw new HsmError("ERR_NAME_SERVER", busy);
 }
 
 /** Parses the output of `knotc zone-status`. */

@@ -5,7 +5,7 @@ import { HsmError } from "../errors.js";
 import { readIfPresent, writeFileDurably } from "../identity/secret-file.js";
 import { byDirectoryOwner, chown, mkdir, rm } from "../process/files.js";
 import { currentUser, userNamed } from "../process/users.js";
-import { runTool, textOf } from "./control.js";
+import { Control, runTool, textOf } from "./control.js";
 import { signerConfig, type Layout } from "./generate.js";
 import { KnotSettings } from "./settings.js";
 import { directoryIn, setupIn } from "./setup.js";
@@ -98,7 +98,7 @@ async function writeForKnot(path: string, text: string): Promise<void> {
 }
 
 async function check(configFile: string): Promise<void> {
-  const { text, errors } = await runTool("knotc", ["-c", configFile, "conf-export"]);
+  const { text, errors } = await Control.ofConfig(configFile).attempt("conf-export");
   const stored = KnotSettings.exported(text);
   const faults = errors.slice(0, 1);
   if (faults.length === 0) {

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { writeFileDurably } from "../identity/secret-file.js";
 import { stampOf } from "../util/file-stamp.js";
-import { Control, runTool, textOf } from "./control.js";
+import { Control } from "./control.js";
 import { Kasp } from "./kasp.js";
 import { isSame, listsInZone, zoneFileOf, type KeyList } from "./key-lists.js";
 import { failureOf, type Problem } from "./problems.js";
@@ -56,7 +56,7 @@ export class Signer {
 
   /** `without` names servers that are not asked. */
   constructor({ socket, knotConfig }: KnotPaths, without: readonly string[] = []) {
-    this.control = new Control(socket);
+    this.control = Control.atSocket(socket);
     this.socket = socket;
     this.configFile = knotConfig;
     this.#without = without;
@@ -85,8 +85,7 @@ export class Signer {
   }
 
   async #stored(): Promise<KnotSettings> {
-    const output = await runTool("knotc", ["-c", this.configFile, "conf-export"]);
-    return KnotSettings.exported(textOf("knotc conf-export", output));
+    return KnotSettings.exported(await Control.ofConfig(this.configFile).run("conf-export"));
   }
 
   async exclusively<T>(action: () => Promise<T>): Promise<T> {

@@ -1,9 +1,10 @@
 /** @module Asks this signer, the secondaries and the parents what they serve. */
 import { hash } from "node:crypto";
-import { apexRecordsIn, dsRecordsIn, serialOf, validateApex } from "../dns/apex.js";
+import { dsRecordsIn, serialOf, validateApex } from "../dns/apex.js";
 import { absolute } from "../dns/names.js";
-import { askServer, queryTypes, type Reply, type WireRecord } from "../dns/query.js";
-import { textOf, unlessDropped, type Control } from "./control.js";
+import { asParent, Observer, readApex, readVersion } from "../dns/observer.js";
+import { queryTypes, type Answer, type WireRecord } from "../dns/query.js";
+import { textOf, type Control } from "./control.js";
 import { isAfter } from "./serials.js";
 import type { Remote } from "./settings.js";
 import type { Zone } from "./setup.js";
@@ -43,15 +44,12 @@ export class Versions {
 
   /** Omits the zones that Knot has not loaded. */
   async served(control: Control, zones: readonly string[]): Promise<Map<string, Version>> {
-    const { text, errors } = await control.attempt("zone-read", "--", "@");
-    textOf("knotc zone-read", { text, errors: errors.filter((one) => !/^[[(]/.test(one)) });
-    if (errors.length === 0) unlessDropped(text);
-    const lines = new Map(zones.map((zone) => [zone, [] as string[]]));
-    const pattern = /^\[(\S+)\] (\S+ \d+ (?:RRSIG )?(?:SOA|DNSKEY) .*)/gm;
-    for (const [, zone = "", line = ""] of text.matchAll(pattern)) lines.get(zone)?.push(line);
+    const output = await control.apexes();
+    textOf("knotc zone-read", output);
+    const byOwner = Map.groupBy(output.records, ({ owner }) => owner);
     const versions = new Map<string, Version>();
-    for (const [zone, own] of lines) {
-      const version = this.#versionIn("this signer", zone, await apexRecordsIn(own));
+    for (const zone of zones) {
+      const version = this.#versionIn("this signer", zone, byOwner.get(absolute(zone, ".")) ?? []);
       if (version !== undefined) versions.set(zone, version);
     }
     return versions;
@@ -62,17 +60,21 @@ export class Versions {
     zones: readonly string[],
   ): Promise<Map<string, Published>> {
     const types = [queryTypes.soa, queryTypes.dnskey];
-    const replies = await Promise.all(secondaries.map((one) => ask(one, zones, types, false)));
+    const answers = await Promise.all(secondaries.map((one) => ask(one, zones, types)));
     return new Map(
       zones.map((zone, index) => {
+        const versions: Version[] = [];
         const silent: string[] = [];
-        const versions = secondaries.flatMap(({ id }, at) => {
-          const [soa, keys] = replies[at]?.slice(2 * index, 2 * index + 2) ?? [];
-          if (soa === undefined || keys === undefined || soa.rcode !== keys.rcode) silent.push(id);
-          else if (soa.isAuthoritative)
-            return this.#versionIn(id, zone, [...soa.records, ...keys.records]) ?? [];
-          return [];
-        });
+        for (const [at, { id }] of secondaries.entries()) {
+          const both = answers[at]?.[index] ?? [];
+          const found = readVersion(absolute(zone, "."), both);
+          const version = typeof found === "string" ? undefined : this.#versionIn(id, zone, found);
+          // A server that loads the zone between the two questions has not shown that it lacks the zone.
+          const [soa, keys] = both;
+          if (version !== undefined) versions.push(version);
+          else if (!(soa instanceof Object && keys instanceof Object && soa.rcode === keys.rcode))
+            silent.push(id);
+        }
         return [zone, { versions, silent, isAnswered: silent.length < secondaries.length }];
       }),
     );
@@ -119,10 +121,9 @@ export async function serialsOf(
   const serials = new Map<string, number>();
   const answers = await askEach(zones, ({ sources }) => sources, queryTypes.soa);
   for (const [zone, replies] of answers) {
-    const records = [...replies.values()].flatMap((one) =>
-      one?.isAuthoritative ? one.records : [],
-    );
-    const serial = serialOf(absolute(zone, "."), records);
+    const name = absolute(zone, ".");
+    const found = Array.from(replies.values(), (reply) => readApex(name, reply));
+    const serial = serialOf(name, found.filter((one) => typeof one === "object").flat());
     if (serial !== undefined) serials.set(zone, serial);
   }
   return serials;
@@ -143,7 +144,7 @@ export async function delegationsOf(
       new Map(
         Array.from(replies, ([id, reply]) => [
           id,
-          reply && dsRecordsIn(reply, absolute(zone, "."))?.map(({ data }) => data),
+          dsRecordsIn(reply, absolute(zone, "."))?.map(({ data }) => data),
         ]),
       ),
     ]),
@@ -155,38 +156,30 @@ async function askEach<T extends { readonly name: string }>(
   zones: readonly T[],
   remotesOf: (zone: T) => readonly Remote[],
   type: number,
-): Promise<Map<string, Map<string, Reply | undefined>>> {
+): Promise<Map<string, Map<string, Answer>>> {
   const answers = new Map(
     zones.map((zone) => [
       zone.name,
-      new Map<string, Reply | undefined>(remotesOf(zone).map(({ id }) => [id, undefined])),
+      new Map<string, Answer>(remotesOf(zone).map(({ id }) => [id, undefined])),
     ]),
   );
   const remotes = new Map(zones.flatMap(remotesOf).map((one) => [one.id, one]));
   await Promise.all(
     Array.from(remotes, async ([id, remote]) => {
       const names = [...answers].flatMap(([zone, replies]) => (replies.has(id) ? zone : []));
-      // A resolver may stand for the parent.
-      const replies = await ask(remote, names, [type], type === queryTypes.ds);
-      for (const [index, zone] of names.entries()) answers.get(zone)?.set(id, replies[index]);
+      const replies = await ask(remote, names, [type]);
+      for (const [index, zone] of names.entries()) answers.get(zone)?.set(id, replies[index]?.[0]);
     }),
   );
   return answers;
 }
 
-/** Uses the first address that answers. */
-async function ask(
+function ask(
   { addresses }: Remote,
   zones: readonly string[],
   types: readonly number[],
-  isResolver: boolean,
-): Promise<(Reply | undefined)[]> {
-  const questions = zones.flatMap((name) => types.map((type) => ({ name, type })));
-  const limits = { totalMs: 25_000 + 20 * questions.length };
-  for (const address of addresses) {
-    const replies = await askServer({ address, mayBeRemote: true, isResolver }, questions, limits);
-    if (replies.some((one) => typeof one === "object"))
-      return replies.map((one) => (one === "silent" ? undefined : one));
-  }
-  return [];
+): Promise<Answer[][]> {
+  const totalMs = 25_000 + 20 * zones.length * types.length;
+  const how = types.includes(queryTypes.ds) ? asParent : undefined;
+  return new Observer(addresses, totalMs, how).askApexes(zones, types);
 }

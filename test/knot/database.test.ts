@@ -94,7 +94,7 @@ zone:\n  - domain: a\n    dnssec-signing: on\n    dnssec-policy: p`;
     await configure("zone:\n  - domain: a");
     const [knotd, control] = [
       spawn(findProgram("knotd")!, ["-c", file], { stdio: "ignore" }),
-      new Control(join(dir, "knot.sock")),
+      Control.atSocket(join(dir, "knot.sock")),
     ];
     try {
       await eventually("Knot has loaded the zone", async () =>

@@ -23,7 +23,7 @@ class DroppingKnot extends Control {
   #dropped: string | undefined;
 
   constructor(dropped: string) {
-    super("");
+    super();
     this.#dropped = dropped;
   }
 

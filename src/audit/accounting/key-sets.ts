@@ -3,7 +3,8 @@ import { isAnchored, usableDs } from "../../dns/apex.js";
 import { dnskeyIn, dsDigestOf, keyTagOfData } from "../../dns/dnskey.js";
 import { zoneKeyIn } from "../../dns/master-file.js";
 import { labelsIn, typeNumber, wireOf } from "../../dns/names.js";
-import { askServer, rcodes, type WireRecord } from "../../dns/query.js";
+import { Observer, readApex } from "../../dns/observer.js";
+import type { WireRecord } from "../../dns/query.js";
 import { keyRrsetTypes, signedData } from "../../dns/verify-rrsig.js";
 import { unlessRefused } from "../../errors.js";
 import { dayMs } from "../../util/durations.js";
@@ -13,6 +14,7 @@ import { publicIdOf, type KeySet, type SeenKey, type Use, type ZoneState } from 
 const [soaType, dnskeyType, cdsType, cdnskeyType] = [6, 48, 59, 60];
 /** A compromised signer can serve other sets in every round. */
 const most = { sets: 32, records: 32, bytes: 1100, periods: 8, flags: 3, keys: 200 };
+const totalMs = 25_000;
 /** A key that returns after this long is new again. It may be a retired key that was stolen. */
 export const absenceMs = 300_000;
 /** How long other servers may keep a key that one has withdrawn. A standby that is cut off looks like an intruder who does so. */
@@ -35,35 +37,37 @@ export async function pollZones(
   const poll = async (address: string): Promise<void> => {
     const all = [...servers].flatMap(([name, own]) => (own.includes(address) ? name : []));
     const later = all.splice(0, all.indexOf(turns.get(address) ?? ""));
-    const questions = [...all, ...later].flatMap((name) => {
+    const names = [...all, ...later];
+    const lists = names.map((name) => {
       const mayHaveCsk = zones[name]?.hasCsk ?? !zones[name]?.seenMs;
       const types = [...keyRrsetTypes.values(), ...(mayHaveCsk ? [soaType] : [])];
       return types.map((type) => ({ name, type }));
     });
-    const replies = await askServer({ address, mayBeRemote: true }, questions);
-    const next = questions[replies.indexOf(undefined)]?.name ?? "";
-    turns.set(address, next);
-    let dnskeys: Buffer[] = [];
-    for (const [i, { name, type }] of questions.entries()) {
-      const [zone, reply] = [zones[name], replies[i]];
+    const answers = await new Observer([address], totalMs).ask(lists);
+    turns.set(address, names.find((_, i) => answers[i]?.includes(undefined)) ?? "");
+    for (const [i, name] of names.entries()) {
+      const [zone, replies = []] = [zones[name], answers[i]];
       // A zone's answers count only together, so that a CSK is never seen without what it signs.
-      if (zone === undefined || reply === undefined || name === next) continue;
-      const isAnswered = reply !== "silent" && reply.rcode !== rcodes.servfail;
-      const isUsable = isAnswered && reply.isAuthoritative && reply.rcode === rcodes.noError;
-      const own = isUsable ? reply.records.filter(({ owner }) => owner === name) : [];
-      if (type === soaType) {
-        noteCsk(zone, dnskeys, own);
-        continue;
+      if (zone === undefined || replies.includes(undefined)) continue;
+      let dnskeys: Buffer[] = [];
+      for (const [at, { type }] of lists[i]?.entries() ?? []) {
+        const found = readApex(name, replies[at]);
+        const own = typeof found === "string" ? [] : found;
+        const isAnswered = found !== "no-answer" && found !== "servfail";
+        if (type === soaType) {
+          noteCsk(zone, dnskeys, own);
+          continue;
+        }
+        const datas = own.filter((one) => typeNumber(one.type) === type).map(({ data }) => data);
+        const isServed = datas.length > 0;
+        if (isServed && !record(name, zone, type, datas, own, address, now()))
+          zone.rejectedMs ??= now();
+        if (type !== dnskeyType) continue;
+        dnskeys = datas;
+        if (isServed) noteServed(zone, address, now());
+        else zone.silent.push(address);
+        zone.isDenied ||= isAnswered && !isServed && zone.servers?.[address]?.isSigner === false;
       }
-      const datas = own.filter((one) => typeNumber(one.type) === type).map(({ data }) => data);
-      const isServed = datas.length > 0;
-      if (isServed && !record(name, zone, type, datas, own, address, now()))
-        zone.rejectedMs ??= now();
-      if (type !== dnskeyType) continue;
-      dnskeys = datas;
-      if (isServed) noteServed(zone, address, now());
-      else zone.silent.push(address);
-      zone.isDenied ||= isAnswered && !isServed && zone.servers?.[address]?.isSigner === false;
     }
   };
   await Promise.all([...new Set([...servers.values()].flat())].map(poll));

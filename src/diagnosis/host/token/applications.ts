@@ -3,11 +3,11 @@ import { existsSync } from "node:fs";
 import { basename } from "node:path";
 import { unescape } from "node:querystring";
 import { readText } from "../../../identity/settings-file.js";
+import { configFlag } from "../../../knot/control.js";
 import { KnotSettings } from "../../../knot/settings.js";
 import type { DoctorRun } from "../doctor-run.js";
 import { edit, restartUnits, runAs, shellQuote, type Restart } from "../fix-commands.js";
 import { publicly } from "../public-text.js";
-import { configFlag } from "./knot-settings.js";
 import type { Pin } from "./pin.js";
 
 export interface Application {

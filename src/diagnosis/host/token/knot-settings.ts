@@ -1,7 +1,6 @@
 /** @module Asks Knot's own tools for its configuration, so that included files, catalogs and its database count as they do for Knot. */
+import { configFlag, Control } from "../../../knot/control.js";
 import type { KnotSettings } from "../../../knot/settings.js";
-import { findProgram } from "../../../process/find-program.js";
-import { runProgram, type ProgramResult } from "../../../process/run-program.js";
 import { statOf } from "../../../process/trust.js";
 import { userNamed } from "../../../process/users.js";
 import type { DoctorRun } from "../doctor-run.js";
@@ -24,27 +23,14 @@ export async function installedKnotConfig(): Promise<string> {
   );
 }
 
-export function configFlag(path: string): string {
-  return statOf(path)?.isDirectory() === true ? "-C" : "-c";
-}
-
-/** Knot's tools load the modules that their configuration names, so they must run as Knot's user. */
-export function runKnotTool(tool: string, ...args: string[]): Promise<ProgramResult> {
-  return runProgram(findProgram(tool) ?? tool, args);
-}
-
-export function knotc(path: string, ...command: string[]): Promise<ProgramResult> {
-  return runKnotTool("knotc", configFlag(path), path, "-t", "5", ...command);
-}
-
 /** Undefined if Knot could not be asked. */
 export async function exportSettings(path: string, run: DoctorRun): Promise<string | undefined> {
-  const { code, out, error } = await knotc(path, "conf-export");
-  if (code === 0) return out;
-  // The first line names the included file, but quotes a value, which may be a PIN or a TSIG key.
-  const [why = ""] = error.replace(/, value '.*'/, "").split("\n");
+  const { text, errors } = await Control.ofConfig(path).attempt("conf-export");
+  // The first error names the included file.
+  const [why] = errors;
+  if (why === undefined) return text;
   const check = `${runAs()}knotc ${configFlag(path)} ${shellQuote(path)} conf-check`;
-  if (why.startsWith("error: config"))
+  if (why.startsWith("config"))
     run.report(
       "SETTING_WRONG",
       publicly`Knot rejects ${path}: ${why}`,

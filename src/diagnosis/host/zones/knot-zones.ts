@@ -1,10 +1,9 @@
 /** @module Asks Knot for its zones, what it is doing with each, and their keys. */
 import { join } from "node:path";
 import { absolute, keymgrZone } from "../../../dns/names.js";
-import { apexRecordsIn } from "../../../dns/apex.js";
 import type { WireRecord } from "../../../dns/query.js";
 import { codeOf } from "../../../errors.js";
-import { statesIn, type ZoneStatus } from "../../../knot/control.js";
+import { Control, runTool, statesIn, type ZoneStatus } from "../../../knot/control.js";
 import { keyLinesIn, roleOf, type KeyLine } from "../../../knot/key-lines.js";
 import type { KnotEntry } from "../../../knot/settings.js";
 import { open } from "../../../process/files.js";
@@ -17,7 +16,7 @@ import type { DoctorRun } from "../doctor-run.js";
 import { publicly } from "../public-text.js";
 import { chown, inspect, runAs } from "../fix-commands.js";
 import { checkPair, pairedZone } from "./knot-pair.js";
-import { findLog, knotc, runKnotTool } from "../token/knot-settings.js";
+import { findLog } from "../token/knot-settings.js";
 import { skrEndOf, supplyEndOf } from "./knot-supply.js";
 import { zoneSet } from "./watched-zones.js";
 import type { Watch } from "./zones.js";
@@ -58,16 +57,17 @@ async function askKnot(
 ): Promise<AskedSigner> {
   const { configFile, isRunning, restart, settings, isInstalled } = knot;
   const [database, journal] = [settings.database("kasp"), settings.database("journal")];
-  const status = isRunning ? await knotc(configFile, "zone-status") : undefined;
-  const zones = zonesOf(knot, status?.out ?? "");
+  const status = isRunning ? await Control.ofConfig(configFile).attempt("zone-status") : undefined;
+  const zones = zonesOf(knot, status?.text ?? "");
   const ours = zones.filter(({ keystores }) => keystores.length > 0);
   const signed = ours.filter(({ isSigned }) => isSigned);
   // keymgr would create the database.
   const hasKeys = statOf(join(database, "data.mdb")) !== undefined;
   const keymgr = async (...args: string[]): Promise<string | undefined> => {
-    const result = hasKeys ? await runKnotTool("keymgr", "-D", database, ...args) : undefined;
-    if (result === undefined || result.code === 0) return result?.out;
-    const text = publicly`could not read Knot's keys with keymgr: ${result.unfinished ?? result.error}`;
+    if (!hasKeys) return undefined;
+    const { text: out, errors } = await runTool("keymgr", ["-D", database, ...args]);
+    if (errors.length === 0) return out;
+    const text = publicly`could not read Knot's keys with keymgr: ${errors[0]}`;
     run.report("UNCHECKED", text, `${runAs()}keymgr -l`, database);
     return undefined;
   };
@@ -78,8 +78,12 @@ async function askKnot(
       const text = publicly`Knot is not running; to start it, run: ${restart.command}`;
       run.note(text, { warning: "knot-fault", code: "KNOT_ZONE" });
     }
-    if (status !== undefined && status.code !== 0)
-      run.report("UNCHECKED", publicly`could not ask Knot for its zones: ${status.error}`, restart);
+    if (status?.errors.length)
+      run.report(
+        "UNCHECKED",
+        publicly`could not ask Knot for its zones: ${status.errors[0]}`,
+        restart,
+      );
     if (!hasKeys && signed.some(isLoaded)) {
       const text = publicly`Knot's key database in ${database} is gone. Do not restart Knot, which would generate keys that match no DS record: put the directory back`;
       run.add({ code: "KNOT_ZONE", ...text, fix: inspect(database), blocksRestart: true });
@@ -153,7 +157,7 @@ async function askKnot(
   return {
     source: configFile,
     isKnot: true,
-    isComplete: status?.code === 0,
+    isComplete: status?.errors.length === 0,
     logFiles: file === undefined ? [] : [file],
     logsEndOf: logsSuccess ? ["rejected", "untransferred"] : [],
     zones: new Map(told),
@@ -220,12 +224,10 @@ function listingOf(knot: Knot, zone: KnotZone, list: string): Omit<Listing, "lis
   };
 }
 
-/** The command fails if a zone is not loaded, but prints the others. */
 export async function readApexes(configFile: string): Promise<WireRecord[] | "silent" | undefined> {
-  const { code, out, error, unfinished } = await knotc(configFile, "zone-read", "--", "@");
-  if (unfinished !== undefined) return undefined;
-  if (code !== 0 && !/^error: [[(]/m.test(out + error)) return "silent";
-  return await apexRecordsIn(out.match(/(?<=^\[\S+\] )\S+ \d+ (SOA|DNSKEY|RRSIG) .*/gm) ?? []);
+  const { records, errors, isUnfinished } = await Control.ofConfig(configFile).apexes();
+  if (isUnfinished) return undefined;
+  return errors.length > 0 ? "silent" : records;
 }
 
 function reportWaiting(

@@ -1,4 +1,5 @@
 /** @module Queries this host's DNS server for its zones, on the path where each answers best. */
+import { Observer } from "../../../dns/observer.js";
 import { rcodes, type WireRecord } from "../../../dns/query.js";
 import { fetchZones, type Answers } from "../../../dns/samples.js";
 import { groupKeys } from "../../../util/key-groups.js";
@@ -36,9 +37,10 @@ export async function queryLocally(
   const reachOf = new Map(probed.map((zone, i) => [zone, found[i]]));
   const usual = bestOf(found.flatMap((one) => Array.from(one)));
   const pathOf = (zone: WatchedZone): string => {
-    const [path = "", reach = "silent"] = bestOf([...(reachOf.get(zone) ?? [])]) ?? usual ?? [];
+    const [path = "", reach = "no-answer"] = bestOf([...(reachOf.get(zone) ?? [])]) ?? usual ?? [];
     // Knot's control socket stands in only for paths that have never been open. A Knot that has stopped listening must fail.
-    const isClosed = (reach === "silent" || reach === "refused") && (zone.paths ?? []).length === 0;
+    const isClosed =
+      (reach === "no-answer" || reach === "refused") && (zone.paths ?? []).length === 0;
     return isClosed && signer?.read !== undefined ? "" : path;
   };
   const answers = new Map<WatchedZone, Answers & Pick<LocalAnswers, "server">>();
@@ -47,7 +49,7 @@ export async function queryLocally(
     const wanted = group.map(({ zone, isOurs, suspect }) => ({ zone, isSampled: isOurs, suspect }));
     const all = await (path === ""
       ? readInstead(group, signer)
-      : fetchZones(server, wanted, totalMs));
+      : fetchZones(new Observer([server.address], totalMs, server), wanted));
     for (const [i, zone] of group.entries())
       answers.set(zone, { apex: [], ...all[i], server: server.address || undefined });
   });

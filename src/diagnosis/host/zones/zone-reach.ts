@@ -2,12 +2,14 @@
  * @module How a zone answers at each address of its DNS server. An access list or a lost listener can shut out every
  * other host while the loopback address works. A hidden primary does that on purpose, so only a change counts.
  */
-import { answersUdp, askServer, queryTypes, rcodes } from "../../../dns/query.js";
+import { serialOf } from "../../../dns/apex.js";
+import { readApex } from "../../../dns/observer.js";
+import { answersUdp, askServer, queryTypes } from "../../../dns/query.js";
 import type { Answer, Question, Server } from "../../../dns/query.js";
 import { isLoopback, ownAddresses } from "./listeners.js";
 
 /** The better answers come last. */
-export const reaches = ["silent", "refused", "unloaded", "unsigned", "signed"] as const;
+export const reaches = ["no-answer", "refused", "servfail", "unsigned", "signed"] as const;
 export type Reach = (typeof reaches)[number];
 
 /** No interface has this loopback address, so BIND's list `localhost` lacks it. */
@@ -63,17 +65,16 @@ async function tryPath(
 ): Promise<(Reach | undefined)[]> {
   if (path.source === udp) {
     const isOpen = questions[0] && (await answersUdp(path.address, questions[0]));
-    return questions.map(() => (isOpen === true ? "signed" : "silent"));
+    return questions.map(() => (isOpen === true ? "signed" : "no-answer"));
   }
   const answers = await askServer(path, questions, { totalMs });
   return questions.map(({ name }, i) => reachOf(name, answers[i]));
 }
 
 function reachOf(zone: string, answer: Answer): Reach | undefined {
-  if (!(answer instanceof Object)) return answer;
-  if (answer.rcode === rcodes.servfail) return "unloaded";
-  const has = (wanted: string): boolean =>
-    answer.records.some(({ owner, type }) => owner === zone && type === wanted);
-  if (!answer.isAuthoritative || !has("SOA")) return "refused";
-  return has("RRSIG") ? "signed" : "unsigned";
+  const records = readApex(zone, answer);
+  if (records === "unchecked") return undefined;
+  if (typeof records === "string") return records;
+  if (serialOf(zone, records) === undefined) return "refused";
+  return records.some(({ type }) => type === "RRSIG") ? "signed" : "unsigned";
 }

@@ -1,8 +1,9 @@
 /** @module Queries the other servers of zones: their secondaries, a second provider's servers, and their parents. */
 import { dsRecordsIn, nameServersIn, serialOf, usableDs } from "../../../dns/apex.js";
 import { longestTtlMs, type CachedSet } from "../../../dns/caches.js";
-import { askServer, queryTypes, rcodes, type Answer, type Server } from "../../../dns/query.js";
-import { fetchZones, type Answers, type Wanted } from "../../../dns/samples.js";
+import { asParent, Observer } from "../../../dns/observer.js";
+import { queryTypes, rcodes, type Answer } from "../../../dns/query.js";
+import { fetchZones, type Answers } from "../../../dns/samples.js";
 import { isAfter } from "../../../knot/serials.js";
 import { groupKeys } from "../../../util/key-groups.js";
 import { namesKey } from "./zone-removal.js";
@@ -61,7 +62,7 @@ function ageOf({ checkedMs = 0 }: RemoteState, nowMs: number = Date.now()): numb
   return Math.abs(nowMs - checkedMs);
 }
 
-/** Uses the first address that answers. */
+/** For a parent, `apex` has the answers for DS, NS and SOA. */
 async function ask(due: readonly { subject: Subject; state: RemoteState }[]): Promise<Answers[]> {
   const { kind, addresses = [] }: Partial<Remote> = due[0]?.state ?? {};
   const wanted = due.map(({ subject, state: { suspect } }) => ({
@@ -69,32 +70,15 @@ async function ask(due: readonly { subject: Subject; state: RemoteState }[]): Pr
     isSampled: true,
     suspect,
   }));
-  const endMs = performance.now() + totalMs;
-  let answers: Answers[] = [];
-  for (const address of addresses) {
-    // A resolver may stand for the parent.
-    const server = { address, mayBeRemote: true, isResolver: kind === "parent" };
-    const leftMs = endMs - performance.now();
-    if (leftMs <= 0 || answers.some(({ apex }) => apex[0] instanceof Object)) break;
-    answers = await (server.isResolver ? askParent : fetchZones)(server, wanted, leftMs);
-  }
-  return answers;
-}
-
-/** `apex` has the answers for DS, NS and SOA. A resolver is slow to give up on a dead delegation, so each type has its own connection. */
-async function askParent(
-  server: Server,
-  zones: readonly Wanted[],
-  leftMs: number,
-): Promise<Answers[]> {
-  const askFor = (type: number): Promise<Answer[]> =>
-    askServer(
-      server,
-      zones.map(({ zone }) => ({ name: zone, type })),
-      { totalMs: leftMs },
-    );
-  const all = await Promise.all([queryTypes.ds, queryTypes.ns, queryTypes.soa].map(askFor));
-  return zones.map((_, i) => ({ apex: all.map((ones) => ones[i]) }));
+  if (kind !== "parent") return await fetchZones(new Observer(addresses, totalMs), wanted);
+  const zones = wanted.map(({ zone }) => zone);
+  // A resolver is slow to give up on a dead delegation, so each type has its own connection.
+  const all = await Promise.all(
+    [queryTypes.ds, queryTypes.ns, queryTypes.soa].map((type) =>
+      new Observer(addresses, totalMs, asParent).askApexes(zones, [type]),
+    ),
+  );
+  return zones.map((_, i) => ({ apex: all.map((answers) => answers[i]?.[0]) }));
 }
 
 export function judgeRemote(
@@ -196,7 +180,7 @@ function judgeParent(
   answer: Answer,
   nowMs: number,
 ): Pick<RemoteState, "cause" | "sets"> {
-  const records = answer instanceof Object ? dsRecordsIn(answer, zone) : undefined;
+  const records = dsRecordsIn(answer, zone);
   if (records === undefined) return { cause: "unchecked" };
   const members = usableDs(records.map(({ data }) => data)).map((ds) =>
     ds.toString("base64", 0, mostDsBytes),

@@ -1,7 +1,8 @@
 /** @module Judges what one DNS server answers for one zone. Pure. */
 import { nameServersIn, serialOf, validateApex } from "../../../dns/apex.js";
 import { longestTtlMs, merged, type CachedSet } from "../../../dns/caches.js";
-import { rcodes, type Answer, type Question, type Reply } from "../../../dns/query.js";
+import { readVersion } from "../../../dns/observer.js";
+import type { Question } from "../../../dns/query.js";
 import { checkSample, type Answers } from "../../../dns/samples.js";
 import {
   isCurrent,
@@ -45,10 +46,8 @@ export function judgeZone(
   suspect?: Question,
 ): Judgement {
   const { zone } = watched;
-  const replies = apex.flatMap((one) => (one instanceof Object ? one : []));
-  const records = replies.flatMap((one) => one.records);
-  const lack = lackIn(zone, apex, replies);
-  if (lack !== undefined) return { cause: lack, suspect };
+  const records = readVersion(zone, apex);
+  if (typeof records === "string") return { cause: records, suspect };
   const { validator, keys, rrsets } = validateApex(zone, records, nowMs, watched.proofs);
   const [[dnskey, soa], serial] = [rrsets, serialOf(zone, records)];
   const isTooLarge = Math.max(keys.length, validator.published.length) > mostKeys;
@@ -142,15 +141,6 @@ function marginOf({ refreshMs, isScheduled, isOffline }: WatchedZone, rrsig: Val
   );
   const marginMs = refreshMs ?? unstatedMs;
   return isOffline === true && rrsig.covered === "DNSKEY" ? Math.min(marginMs, partMs) : marginMs;
-}
-
-function lackIn(zone: string, apex: readonly Answer[], replies: Reply[]): ZoneCause | undefined {
-  if (apex.includes("silent")) return "no-answer";
-  if (replies.length < 2) return "unchecked";
-  if (replies.some(({ rcode }) => rcode === rcodes.servfail)) return "servfail";
-  // A parent zone or a resolver at the same address answers too.
-  const hasSoa = serialOf(zone, replies[0]?.records ?? []) !== undefined;
-  return hasSoa && replies.every((one) => one.isAuthoritative) ? undefined : "refused";
 }
 
 function isKskNew(
