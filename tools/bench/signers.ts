@@ -1,7 +1,8 @@
 /** @module `npm run bench -- signers` measures what a reload and a takeover cost on one of two signers with many zones. */
 import { spawn, type ChildProcess } from "node:child_process";
+import { once } from "node:events";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Control } from "../../src/knot/control.js";
 import {
@@ -17,11 +18,12 @@ import { succeed } from "../../test/support/run.js";
 import { until } from "../../test/support/until.js";
 import { note, readFlags, tableOf } from "./command-line.js";
 
-const usage = `npm run bench -- signers [--zones 500,5000] [--keys files] [--against FILE]
+const usage = `npm run bench -- signers [--zones 500,5000] [--keys files] [--against DIR]
 
   --zones LIST    the numbers of zones, each with its own P-256 keys
   --keys KIND     files, or cluster for a development cluster of three nodes
-  --against FILE  also time a takeover, by this build and by that thsm.js
+  --against DIR   also time a takeover with this build's command and module,
+                  and one with those of the checkout in DIR
 
 The source, one secondary and the signer run on loopback. The other signer is dead.`;
 
@@ -91,7 +93,10 @@ async function measure(
 ): Promise<unknown[]> {
   const start = (program: string, ...args: string[]): ChildProcess =>
     cluster.adopt(spawn(program, args, { env: cluster.env, stdio: "ignore" }));
-  const [dir, control] = [cluster.path("signer"), new Control(cluster.path("signer", "knot.sock"))];
+  const [dir, control] = [
+    cluster.path("signer"),
+    Control.atSocket(cluster.path("signer", "knot.sock")),
+  ];
   const paths = ["--socket", join(dir, "knot.sock"), "--knot-config", join(dir, "knot.conf")];
   const takeOver = (program: string): Promise<unknown> =>
     // Without its service, the command ends with 3.
@@ -118,13 +123,17 @@ async function measure(
   // Knot generates the keys by itself, which is the quickest way to a signer in service.
   const config = await readFile(join(dir, "knot.conf"), "utf8");
   await writeFile(join(dir, "knot.conf"), config.replace("manual: on", "manual: off"));
-  for (const name of ["source", "signer"]) start("knotd", "-c", cluster.path(name, "knot.conf"));
+  start("knotd", "-c", cluster.path("source", "knot.conf"));
+  const knotd = start("knotd", "-c", join(dir, "knot.conf"));
   note(`signing ${count} zones`);
   const loaded = async (): Promise<string[]> => {
     const { text } = await control.attempt("zone-status", "+serial");
     return text.match(/(?<=^\[)z\d+\.example\.(?=\] serial: \d)/gm) ?? [];
   };
-  while ((await loaded()).length < count) await sleep(2000);
+  const awaitZones = async (): Promise<void> => {
+    while ((await loaded()).length < count) await sleep(2000);
+  };
+  await awaitZones();
   await writeFile(join(dir, "knot.conf"), config);
   await control.run("reload");
   const claims = (await loaded()).map((zone) => ({ zone, serial: 0 }));
@@ -134,20 +143,8 @@ async function measure(
   );
   start("knotd", "-c", cluster.path("secondary", "knot.conf"));
 
-  const takeovers = [];
-  if (against) await takeOver(thsmProgram);
-  for (const program of against ? [thsmProgram, against] : []) {
-    // This makes it a standby again.
-    const file = join(dir, "thsm/state.json");
-    const { lists } = JSON.parse(await readFile(file, "utf8"));
-    await writeFile(file, JSON.stringify({ version: 1, isActive: false, claims: [], lists }));
-    await control.run("reload");
-    await until("Knot has reloaded", isIdle, longestMs);
-    takeovers.push(await secondsOf(() => takeOver(program)));
-    note(`the takeover took ${takeovers.at(-1)} s`);
-  }
-
-  const { pid } = start(process.execPath, thsmProgram, "knot", "watch", ...paths);
+  const service = start(process.execPath, thsmProgram, "knot", "watch", ...paths);
+  const { pid } = service;
   const nextRound = async (): Promise<void> => {
     const sinceMs = Date.now();
     await until(
@@ -161,7 +158,8 @@ async function measure(
       .split(" ")
       .slice(13, 17)
       .reduce((sum, one) => sum + Number(one), 0);
-  for (const _ of [1, 2]) await nextRound();
+  note(`the service's first round took ${await secondsOf(nextRound)} s`);
+  await nextRound();
   const before = await ticks();
   await nextRound();
   const round = ((await ticks()) - before) / 100;
@@ -182,13 +180,36 @@ async function measure(
     await nextRound();
   }
   const [, peak] = /VmHWM:\s+(\d+)/.exec(await readFile(`/proc/${pid}/status`, "utf8")) ?? [];
-  return [
-    count,
-    pauses.join(", "),
-    round,
-    Math.round(Number(peak) / 1024),
-    takeovers.join(" against "),
-  ];
+  await stop(service);
+
+  const timeTakeover = async (program: string): Promise<string> => {
+    // This makes it a standby again.
+    const file = join(dir, "thsm/state.json");
+    const { lists } = JSON.parse(await readFile(file, "utf8"));
+    await writeFile(file, JSON.stringify({ version: 1, isActive: false, claims: [], lists }));
+    await control.run("reload");
+    await until("Knot has reloaded", isIdle, longestMs);
+    const seconds = await secondsOf(() => takeOver(program));
+    note(`the takeover took ${seconds} s`);
+    return seconds;
+  };
+  const takeovers = [];
+  if (against !== undefined) {
+    takeovers.push(await timeTakeover(thsmProgram));
+    await stop(knotd);
+    const module = resolve(against, "dist/module/libthsm-pkcs11.so");
+    await writeFile(join(dir, "knot.conf"), config.replace(cluster.module, module));
+    start("knotd", "-c", join(dir, "knot.conf"));
+    await awaitZones();
+    takeovers.push(await timeTakeover(resolve(against, "dist/programs/thsm.js")));
+  }
+  const memory = Math.round(Number(peak) / 1024);
+  return [count, pauses.join(", "), round, memory, takeovers.join(" against ")];
+}
+
+async function stop(child: ChildProcess): Promise<void> {
+  child.kill();
+  await once(child, "exit");
 }
 
 if (options !== undefined) {
