@@ -66,12 +66,16 @@ needs(newerKnot).describe("two signers that nobody attends to", function () {
     it(`keep the zones valid if the active signer dies when ${title}`, async () => {
       const old = await roll(role);
       await reach(old);
+      // The steps take seconds here. If the signer died just after the next one, the standby would rightly refuse.
+      const guide = dns.servers[site.active].guide("setup");
+      await guide.follow("Pause the rollovers");
       await dns.inStep();
       await killActive();
       await site.endure(hasTakenOver);
       if (/KSK is/.test(title)) await untilReady().then(() => dns.delegate("a"));
       await until("the old key has left", async () => !(await dns.tags("a", role)).includes(old));
       await dns.boot(site.active);
+      await guide.follow("Resume the rollovers");
       await site.end([1]);
     });
   }
