@@ -2,9 +2,10 @@
  * @module Holds the client's identity key in memory between unlock and lock. Each unlock reads the file again,
  * because another process may have changed the PIN.
  */
+import { createHmac, randomBytes } from "node:crypto";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { HsmError } from "../errors.js";
+import { HsmError, unlessRefused } from "../errors.js";
 import { readIdentityFile, type IdentityFile } from "../identity/identity-file.js";
 import type { IdentityKey } from "../identity/identity-key.js";
 import { PinAttempts, type PinState } from "../identity/pin-attempts.js";
@@ -27,6 +28,8 @@ export class IdentityLock {
   /** The tail of the queue of recovery passphrase checks. */
   #recoveryQueue: Promise<unknown> = Promise.resolve();
   #key: IdentityKey | undefined;
+  /** The ticket of the last right PIN, masked by that PIN. Memory so holds neither of them. */
+  #remembered: { readonly salt: Buffer; readonly masked: Buffer } | undefined;
   #collecting: NodeJS.Timeout | undefined;
 
   private constructor(options: IdentityLockOptions, file: IdentityFile) {
@@ -67,11 +70,32 @@ export class IdentityLock {
    * @throws HsmError `ERR_PIN_LOCKED`, `ERR_ABORTED`; WrongPinError
    */
   async open(pin: string | Uint8Array, signal?: AbortSignal): Promise<Uint8Array> {
-    return await this.#attempts.count(async (tried) => {
+    const attempt = async (tried: (key: Uint8Array) => void): Promise<Uint8Array> => {
       const { key, ticket } = await (await this.#read()).open(pin, tried);
+      const salt = randomBytes(32);
       this.#key = key;
+      this.#forgetPin();
+      this.#remembered = { salt, masked: mask(ticket, pin, salt) };
       return ticket;
-    }, signal);
+    };
+    return await this.#attempts.count(attempt, signal, this.#key && (() => this.#reopen(pin)));
+  }
+
+  /** Knot logs in for each event of a zone, so the PIN that has opened the identity needs no second key derivation. */
+  async #reopen(pin: string | Uint8Array): Promise<Uint8Array | undefined> {
+    const file = await this.#read();
+    if (this.#remembered === undefined) return undefined;
+    const ticket = mask(this.#remembered.masked, pin, this.#remembered.salt);
+    if (unlessRefused(() => file.openWithTicket(ticket)) !== undefined) return ticket;
+    ticket.fill(0);
+    // If the attempt cannot be counted, no further guess may pass this way.
+    this.#forgetPin();
+    return undefined;
+  }
+
+  #forgetPin(): void {
+    this.#remembered?.masked.fill(0);
+    this.#remembered = undefined;
   }
 
   /**
@@ -119,6 +143,7 @@ export class IdentityLock {
   close(): void {
     if (!this.#file.pinProtected || this.#key === undefined) return;
     this.#key = undefined;
+    this.#forgetPin();
     // OpenSSL and libsodium erase the key when V8 collects it, which could take hours in an idle process.
     clearTimeout(this.#collecting);
     this.#collecting = setTimeout(collectGarbage, collectionDelayMs).unref();
@@ -143,6 +168,13 @@ export class IdentityLock {
       `${this.#path} now contains a different identity than when this process started: restart the process`,
     );
   }
+}
+
+/** Combines a ticket with a keyed hash of the PIN. A second call undoes that. */
+function mask(ticket: Uint8Array, pin: string | Uint8Array, salt: Buffer): Buffer {
+  const bytes = createHmac("sha256", salt).update(pin).digest();
+  for (const [i, byte] of ticket.entries()) bytes.writeUInt8(bytes.readUInt8(i) ^ byte, i);
+  return bytes;
 }
 
 function collectGarbage(): void {

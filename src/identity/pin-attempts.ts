@@ -65,37 +65,48 @@ export class PinAttempts {
    * Runs one attempt at a time on this host. `attempt` must pass its derived key to `onDerived`, and throw
    * `ERR_WRONG_PIN` for a wrong PIN. Other errors are not counted, nor is a wrong PIN that this process has
    * already tried. If `signal` aborts while the attempt is queued, the attempt is not made.
+   *
+   * While no wrong PIN is on record, `shortcut` may accept the PIN first. If it returns undefined, the PIN has been
+   * compared, so the attempt is made and counted whatever `signal` says, before any other PIN is looked at.
    * @throws HsmError `ERR_PIN_LOCKED`, `ERR_UNTRUSTED_FILE`, `ERR_ABORTED`; WrongPinError
    */
   async count<T>(
     attempt: (onDerived: (key: Uint8Array) => void) => Promise<T>,
     signal?: AbortSignal,
+    shortcut?: () => Promise<T | undefined>,
   ): Promise<T> {
-    return await this.#exclusively(async () => {
-      const { wrong, left } = await this.state();
-      if (left === 0) throw this.#locked(wrong);
-      await this.#write(wrong + 1);
-      if (wrong > 0) await delay(Math.min(firstDelayMs * 2 ** (wrong - 1), maxDelayMs));
-      let keyHash = "";
-      try {
-        const result = await attempt((key) => {
-          keyHash = createHash("sha256").update(key).digest("hex");
-        });
-        await this.#write(0);
-        return result;
-      } catch (error) {
-        if (error instanceof HsmError && error.code === "ERR_WRONG_PIN") {
-          if (!this.#isKnown(keyHash)) {
-            throw new WrongPinError(left - 1, `${error.message}; ${leftText(left - 1)}`);
-          }
-          await this.#write(wrong);
-          const again = "this PIN was tried before and is not counted again";
-          throw new WrongPinError(left, `${error.message}; ${again}; ${leftText(left)}`);
+    return await this.#inTurn(async () => {
+      if (shortcut === undefined || (await this.#read()) > 0)
+        return await this.#underLock(() => this.#counted(attempt), signal);
+      requireNotAborted(signal);
+      return (await shortcut()) ?? (await this.#underLock(() => this.#counted(attempt)));
+    });
+  }
+
+  async #counted<T>(attempt: (onDerived: (key: Uint8Array) => void) => Promise<T>): Promise<T> {
+    const { wrong, left } = await this.state();
+    if (left === 0) throw this.#locked(wrong);
+    await this.#write(wrong + 1);
+    if (wrong > 0) await delay(Math.min(firstDelayMs * 2 ** (wrong - 1), maxDelayMs));
+    let keyHash = "";
+    try {
+      const result = await attempt((key) => {
+        keyHash = createHash("sha256").update(key).digest("hex");
+      });
+      await this.#write(0);
+      return result;
+    } catch (error) {
+      if (error instanceof HsmError && error.code === "ERR_WRONG_PIN") {
+        if (!this.#isKnown(keyHash)) {
+          throw new WrongPinError(left - 1, `${error.message}; ${leftText(left - 1)}`);
         }
         await this.#write(wrong);
-        throw error;
+        const again = "this PIN was tried before and is not counted again";
+        throw new WrongPinError(left, `${error.message}; ${again}; ${leftText(left)}`);
       }
-    }, signal);
+      await this.#write(wrong);
+      throw error;
+    }
   }
 
   /**
@@ -124,24 +135,30 @@ export class PinAttempts {
     return false;
   }
 
-  #exclusively<T>(action: () => Promise<T>, signal?: AbortSignal): Promise<T> {
-    const mine = this.#last.then(async () => {
-      const release = await this.#lock(signal);
-      try {
-        // Both files are written only under this lock. An interrupted PIN change leaves a draft under another
-        // PIN.
-        for (const path of [this.#path, this.#identityFile]) {
-          // A user who cannot clean up the directory may still log in.
-          await eraseDrafts(dirname(path), basename(path)).catch(() => undefined);
-        }
-        return await action();
-      } finally {
-        await release();
-        this.#releasedAt = performance.now();
-      }
-    });
+  #exclusively<T>(action: () => Promise<T>): Promise<T> {
+    return this.#inTurn(() => this.#underLock(action));
+  }
+
+  #inTurn<T>(action: () => Promise<T>): Promise<T> {
+    const mine = this.#last.then(action);
     this.#last = mine.catch(() => undefined);
     return mine;
+  }
+
+  async #underLock<T>(action: () => Promise<T>, signal?: AbortSignal): Promise<T> {
+    const release = await this.#lock(signal);
+    try {
+      // Both files are written only under this lock. An interrupted PIN change leaves a draft under another
+      // PIN.
+      for (const path of [this.#path, this.#identityFile]) {
+        // A user who cannot clean up the directory may still log in.
+        await eraseDrafts(dirname(path), basename(path)).catch(() => undefined);
+      }
+      return await action();
+    } finally {
+      await release();
+      this.#releasedAt = performance.now();
+    }
   }
 
   async #lock(signal: AbortSignal | undefined): Promise<Release> {

@@ -1,14 +1,25 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync } from "node:fs";
-import { chmod, readdir, readFile, rename, rm, stat, symlink, writeFile } from "node:fs/promises";
+import { existsSync, mkdtempSync } from "node:fs";
+import {
+  chmod,
+  mkdir,
+  readdir,
+  readFile,
+  rename,
+  rm,
+  stat,
+  symlink,
+  writeFile,
+} from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { IdentityLock } from "../../src/client/identity-lock.js";
-import { WrongPinError } from "../../src/errors.js";
+import { HsmError, WrongPinError } from "../../src/errors.js";
 import { createIdentityFile, readIdentityFile } from "../../src/identity/identity-file.js";
+import { PinAttempts } from "../../src/identity/pin-attempts.js";
 import { newRecoveryCode, normalizedRecoveryCode } from "../../src/identity/recovery-code.js";
 import { withCheapPin } from "../support/cheap-pin.js";
 import { failure } from "../support/errors.js";
@@ -98,6 +109,67 @@ describe("a client's PIN", function () {
     await lock.open("1234");
     // Nothing on the disk tells what was tried.
     expect(await readFile(attempts, "utf8")).to.equal('{"version":1,"wrong":0}\n');
+  });
+
+  describe("that has opened the identity", () => {
+    let lock: IdentityLock;
+    let ticket: Uint8Array;
+    beforeEach(async () => {
+      lock = await lockOf();
+      ticket = await lock.open("1234");
+    });
+    /** Only a counted attempt writes the file. */
+    async function isCounted(pin: string): Promise<boolean> {
+      await rm(attempts, { force: true });
+      expect(Buffer.from(await lock.open(pin))).to.deep.equal(Buffer.from(ticket));
+      return existsSync(attempts);
+    }
+
+    it("passes again without an attempt, until a mismatch or until the identity is closed", async () => {
+      expect(await isCounted("1234")).to.equal(false);
+      await failure(lock.open("0000"), "ERR_WRONG_PIN");
+      expect(await isCounted("1234")).to.equal(true);
+      expect(await isCounted("1234")).to.equal(false);
+      lock.close();
+      await lock.openWithTicket(ticket);
+      expect(await isCounted("1234")).to.equal(true);
+    });
+
+    it("does not pass once another process has locked or changed it", async () => {
+      const other = await lockOf();
+      for (const pin of ["0000", "0001", "0002"]) await failure(other.open(pin), "ERR_WRONG_PIN");
+      await failure(lock.open("1234"), "ERR_PIN_LOCKED");
+      await other.forgiveWrongPins();
+      await other.changePin("1234", longPin);
+      await failure(lock.open("1234"), "ERR_WRONG_PIN");
+      expect(await lock.pinState()).to.deep.equal({ wrong: 1, left: 2 });
+    });
+
+    it("does not pass behind simultaneous guesses that lock it", async () => {
+      const logins = ["0000", "0001", "0002", "1234"].map((pin) => lock.open(pin));
+      const codes = await Promise.all(logins.map((one) => one.catch(({ code }) => code)));
+      expect(codes).to.deep.equal([...Array(3).fill("ERR_WRONG_PIN"), "ERR_PIN_LOCKED"]);
+    });
+
+    it("has a mismatch counted although its caller stops waiting", async () => {
+      const controller = new AbortController();
+      const counter = new PinAttempts(attempts, identityFile, 3);
+      const wrong = () => Promise.reject(new HsmError("ERR_WRONG_PIN", "wrong"));
+      const mismatch = async () => void controller.abort();
+      await failure(counter.count(wrong, controller.signal, mismatch), "ERR_WRONG_PIN");
+      expect(await counter.state()).to.deep.equal({ wrong: 1, left: 2 });
+    });
+
+    it("gives only one guess while attempts cannot be recorded", async () => {
+      const directory = join(dir, "counter");
+      await mkdir(directory, { mode: 0o700 });
+      const pinAttemptsFile = join(directory, "attempts");
+      lock = await IdentityLock.of({ identityFile, pinAttemptsFile, pinAttemptsMax: 3 });
+      await lock.open("1234");
+      await rm(directory, { recursive: true });
+      await lock.open("1234");
+      for (const pin of ["0000", "1234"]) await failure(lock.open(pin), "ERR_INVALID_CONFIG");
+    });
   });
 
   it("is checked with a growing delay after wrong attempts", async () => {
