@@ -4,39 +4,37 @@
  * @module
  */
 import { join } from "node:path";
-import type { Command } from "commander";
 import type { RecoveredKeys } from "../audit/index.js";
 import { oneLine } from "../util/one-line.js";
 import { keyLogName } from "../streams/files/key-log.js";
 import { type RecoverFlags, recoverCluster } from "../procedures/cluster/recover.js";
-import { print, warnOfUnusedFlag, type GlobalOptions } from "./context.js";
-import { collect, parseList } from "./parse.js";
-import { showProgress } from "./progress.js";
+import { collect } from "./parse.js";
 import { isDevelopmentCluster } from "../procedures/dev/layout.js";
+import { command, type Row } from "./row.js";
+import { listFlag } from "./flags.js";
+import { warnOfUnusedFlag } from "./flag-checks.js";
 
-export function addRecoverCommand(program: Command, cluster: Command): void {
-  cluster
-    .command("recover")
-    .description("rebuild THSM_KEY on an empty or outdated NATS store")
-    .argument(
-      "[sources...]",
-      `the key log (${keyLogName}) of each node, or directories written by 'thsm audit export'`,
-    )
-    .option(
-      "--dir <dir>",
+export const clusterRecover: Row = command({
+  description: "rebuild THSM_KEY on an empty or outdated NATS store",
+  args: {
+    "[sources...]": `the key log (${keyLogName}) of each node, or directories written by 'thsm audit export'`,
+  },
+  flags: {
+    "--dir <dir>":
       "use the logins in this directory, and also the key logs of a development cluster",
-    )
-    .option("--as <file>", "log in with this operator.toml or client.toml (repeatable)", collect)
-    .option(
-      "--omit <client>",
-      "leave out the keys and objects that this retired client has created since --since",
-    )
-    .option("--since <time>", "with --omit: when the flood began, such as 2026-03-01T12:00:00Z")
-    .option("--keep <keyid>", "with --omit: keep all events of this key (repeatable)", parseList)
-    .option("--dry-run", "show the result without publishing anything")
-    .addHelpText(
-      "after",
-      `
+    "--as <file>": {
+      help: "log in with this operator.toml or client.toml (repeatable)",
+      parse: collect,
+    },
+    "--omit <client>": {
+      help: "leave out the keys and objects that this retired client has created since --since",
+      repeated: "refuse",
+    },
+    "--since <time>": "with --omit: when the flood began, such as 2026-03-01T12:00:00Z",
+    "--keep <keyid>": listFlag("with --omit: keep all events of this key (repeatable)"),
+    "--dry-run": "show the result without publishing anything",
+  },
+  help: `
 Stop all nodes and clients first. If the store is empty, run 'thsm cluster
 provision' before this command. Specify the key logs of all nodes, so that the
 command can check them against each other. Key logs contain no secrets. The
@@ -52,22 +50,17 @@ first. With --omit, the store must be empty. No share is erased.
 Example:
   scp n1.example.net:/var/lib/thsm/${keyLogName} n1.ndjson
   thsm cluster recover --as /etc/thsm/operator.toml \\
-    n1.ndjson n2.ndjson n3.ndjson
-
-Exit codes: 0 success, 1 usage error, 2 refused or failed, 3 success with
-warnings.`,
-    )
-    .action(async (files: string[], flags: RecoverFlags) => {
-      if (flags.dir !== undefined && flags.as !== undefined && !isDevelopmentCluster(flags.dir))
-        warnOfUnusedFlag("--dir", "with --as, except for a development cluster");
-      const progress = showProgress();
-      const recovered = await recoverCluster(files, flags, (done, total) =>
-        progress.update(`published ${done} of ${total} messages`),
-      ).finally(() => progress.end("finished"));
-      print(program.opts<GlobalOptions>(), recovered, describe(recovered, flags));
-      if (recovered.warnings.length > 0) process.exitCode = 3;
-    });
-}
+    n1.ndjson n2.ndjson n3.ndjson`,
+  exitCodes: { 2: "refused or failed", 3: "success with warnings" },
+  async run({ sources, ...flags }, { progress }) {
+    if (flags.dir !== undefined && flags.as !== undefined && !isDevelopmentCluster(flags.dir))
+      warnOfUnusedFlag("--dir", "with --as, except for a development cluster");
+    const value = await recoverCluster(sources, flags, (done, total) =>
+      progress(`published ${done} of ${total} messages`),
+    );
+    return { value, text: describe(value, flags), isClean: value.warnings.length === 0 };
+  },
+});
 
 /** A development cluster has no systemd units and no system users. */
 export function stepsAfterRecovery(dir: string | undefined): string[] {

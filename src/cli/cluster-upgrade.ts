@@ -1,5 +1,5 @@
 /** @module `thsm cluster upgrade`: shows what separates this machine from one of a new cluster, and asks before each step. */
-import { InvalidArgumentError, type Command } from "commander";
+import { InvalidArgumentError } from "commander";
 import { HsmError } from "../errors.js";
 import { effects, type Step } from "../procedures/cluster/upgrade-steps.js";
 import {
@@ -11,53 +11,35 @@ import {
 } from "../procedures/cluster/upgrade.js";
 import { asHost } from "../procedures/join/host.js";
 import { describeResult } from "../procedures/roster/change.js";
-import { printMessage, prompted } from "../process/terminal.js";
-import { archivingOption, quorumOption } from "./cluster-flags.js";
-import { print, type GlobalOptions } from "./context.js";
+import { printMessage } from "../process/terminal.js";
 import { parseList } from "./parse.js";
-import { durationOption } from "./spellings.js";
+import { command, type Input, type Result, type Row } from "./row.js";
+import { answersYes } from "./login.js";
+import { archivingFlag, quorumFlag } from "./cluster-flags.js";
+import { durationFlag } from "./flags.js";
 
-interface UpgradeFlags {
-  readonly dir?: string;
-  readonly dryRun?: boolean;
-  readonly yes?: boolean;
-  readonly accept?: readonly string[];
-  readonly skip?: readonly string[];
-  readonly quorum?: number;
-  readonly archiving?: readonly string[];
-  readonly wait: number;
-}
+const upgradeFlags = {
+  "--dry-run": "only show the steps, and change nothing",
+  "--yes": "take the steps that weaken no protection without a prompt",
+  "--accept <feature>": {
+    help: "turn on this feature, although it weakens a protection (repeatable)",
+    parse: parseFeatures,
+  },
+  "--skip <feature>": { help: "leave this feature as it is (repeatable)", parse: parseFeatures },
+  "--quorum <q>": quorumFlag("the threshold"),
+  "--archiving <auditors>": archivingFlag("all"),
+  "--wait <duration>": {
+    ...durationFlag("how long to wait for the nodes' approvals", "minutes", 0, 99_999),
+    default: 60,
+  },
+  "--dir <dir>": "the directory of a host or of the workstation (default: all usual ones)",
+} as const;
+type UpgradeFlags = Input<typeof upgradeFlags>;
 
-export function addUpgradeCommand(program: Command, cluster: Command): void {
-  cluster
-    .command("upgrade")
-    .description("on any host: give a cluster of an earlier release the features of a new one")
-    .option("--dry-run", "only show the steps, and change nothing")
-    .option("--yes", "take the steps that weaken no protection without a prompt")
-    .option(
-      "--accept <feature>",
-      "turn on this feature, although it weakens a protection (repeatable)",
-      parseFeatures,
-    )
-    .option("--skip <feature>", "leave this feature as it is (repeatable)", parseFeatures)
-    .addOption(quorumOption("the threshold"))
-    .addOption(archivingOption("all"))
-    .addOption(
-      durationOption(
-        "--wait",
-        "how long to wait for the nodes' approvals",
-        "minutes",
-        0,
-        99_999,
-      ).default(60),
-    )
-    .option(
-      "--dir <dir>",
-      "the directory of a host or of the workstation (default: all usual ones)",
-    )
-    .addHelpText(
-      "after",
-      `
+export const clusterUpgrade: Row = command({
+  description: "on any host: give a cluster of an earlier release the features of a new one",
+  flags: upgradeFlags,
+  help: `
 Once all machines run this release, run this on the admin workstation, and then
 as root on every other host. The command restarts nothing, and you can repeat
 it. --quorum and --archiving apply only to a cluster that gets its first roster.
@@ -65,15 +47,12 @@ See docs/install/upgrade.md.
 
 Examples:
   thsm cluster upgrade --dry-run
-  thsm cluster upgrade --yes --accept automaticBackups
+  thsm cluster upgrade --yes --accept automaticBackups`,
+  exitCodes: { 0: "this host has no step left", 3: "steps remain" },
+  run: upgrade,
+});
 
-Exit codes: 0 this host has no step left, 1 usage error, 2 failure, 3 steps
-remain.`,
-    )
-    .action((flags: UpgradeFlags) => upgrade(program.opts<GlobalOptions>(), flags));
-}
-
-async function upgrade(options: GlobalOptions, flags: UpgradeFlags): Promise<void> {
+async function upgrade(flags: UpgradeFlags): Promise<Result> {
   const { quorum, archiving, skip = [] } = flags;
   const [steps, texts]: [object[], string[]] = [[], []];
   let changed = false;
@@ -94,9 +73,8 @@ async function upgrade(options: GlobalOptions, flags: UpgradeFlags): Promise<voi
       const { bundle, code } = result;
       for (const action of result.steps)
         steps.push({ seenBy: host.name, feature: "roster", action, state: "elsewhere" });
-      print(options, { version: 1, changed, steps, bundle, code }, describeResult(result));
-      process.exitCode = 3;
-      return;
+      const value = { version: 1, changed, steps, bundle, code };
+      return { value, text: describeResult(result), isClean: false };
     }
     await takeSteps(host, chosen, flags.wait);
     if (chosen.length > 0) open = await find();
@@ -106,10 +84,11 @@ async function upgrade(options: GlobalOptions, flags: UpgradeFlags): Promise<voi
       steps.push({ seenBy: host.name, feature, weakens, action, state, obstacle });
     }
   }
-  if (steps.length > 0) process.exitCode = 3;
-  else texts.push("This host has no step left. You are done when every host prints this line.");
+  const isClean = steps.length === 0;
+  if (isClean)
+    texts.push("This host has no step left. You are done when every host prints this line.");
   if (skip.length > 0) texts.push(`Not checked, because of --skip: ${skip.join(", ")}`);
-  print(options, { version: 1, changed, steps }, texts.join("\n"));
+  return { value: { version: 1, changed, steps }, text: texts, isClean };
 }
 
 async function confirmed(
@@ -120,7 +99,7 @@ async function confirmed(
   const own = open.filter(({ obstacle }) => obstacle === undefined);
   const isAsked = !yes && process.stdin.isTTY;
   const agrees = async (question: string, flag: string): Promise<boolean> => {
-    if (isAsked) return (await prompted(`${question} Type "yes" (default: no): `)).trim() === "yes";
+    if (isAsked) return await answersYes(`${question} Type "yes" (default: no): `);
     printMessage(`${question} Assuming no. To agree, specify ${flag}`);
     return false;
   };

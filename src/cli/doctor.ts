@@ -3,52 +3,36 @@
  *
  * @module
  */
-import type { Command } from "commander";
 import { oneLine } from "../util/one-line.js";
 import { printIfTerminal } from "../process/terminal.js";
-import { print, type GlobalOptions, warnOfUnusedFlag } from "./context.js";
-import { examine, type DoctorOptions } from "../diagnosis/host/examine.js";
+import { examine } from "../diagnosis/host/examine.js";
 import type { DoctorFinding } from "../diagnosis/host/doctor-run.js";
 import { codeOf, describeError } from "../errors.js";
 import { isUnsettled, reportSoon } from "./report-soon.js";
 import { reportHost } from "../diagnosis/host-report.js";
+import { command, type Result, type Row } from "./row.js";
+import { warnOfUnusedFlag } from "./flag-checks.js";
 
-interface DoctorFlags extends DoctorOptions {
-  readonly verbose?: boolean;
-  readonly report?: boolean;
-  readonly offline?: boolean;
-}
-
-export function addDoctorCommand(program: Command): void {
-  program
-    .command("doctor")
-    .description("diagnose problems on this machine and suggest a command for each")
-    .argument(
-      "[paths...]",
+export const doctorCommand: Row = command({
+  description: "diagnose problems on this machine and suggest a command for each",
+  args: {
+    "[paths...]":
       "configuration files, or directories that contain them (default: /etc/thsm, /etc/thsm-*, /etc/nats, and those of Knot, BIND and OpenDNSSEC)",
-    )
-    .option("--verbose", "also list the checks that were run")
-    .option(
-      "--pin-source <file>",
+  },
+  flags: {
+    "--verbose": "also list the checks that were run",
+    "--pin-source <file>":
       "try a login with the PIN in this file, as the user who reads it, and use it for --sign (Knot's pin-source and pinSource in client.toml are tried anyway)",
-    )
-    .option("--sign <key>", "make a test signature with this key; it is recorded in the audit log")
-    .option("--module <file>", "path of the PKCS#11 module (default: the installed one)")
-    .option(
-      "--forget-zone <zone>",
+    "--sign <key>": "make a test signature with this key; it is recorded in the audit log",
+    "--module <file>": "path of the PKCS#11 module (default: the installed one)",
+    "--forget-zone <zone>":
       "stop watching a zone whose keys you keep, or accept its new keys or addresses; '*' stands for all zones",
-    )
-    .option(
-      "--report",
+    "--report":
       "run the quick checks, and publish their findings for 'thsm status'; thsm-report.timer does this",
-    )
-    .option(
-      "--offline",
+    "--offline":
       "with --report: announce that this host goes offline, so that nobody misses its reports",
-    )
-    .addHelpText(
-      "after",
-      `
+  },
+  help: `
 Tries what each service on this machine has to do, as that service's user: read
 its files, write its directories, and log in to each NATS server. On a name
 server, it logs in to the token as Knot or OpenDNSSEC does, queries the zones,
@@ -68,42 +52,34 @@ A configuration that another user can modify is checked as that user.
 
 Examples:
   thsm doctor
-  thsm doctor --pin-source pin.txt --sign example.org /etc/thsm/client.toml
+  thsm doctor --pin-source pin.txt --sign example.org /etc/thsm/client.toml`,
+  exitCodes: {
+    0: "no findings; only notes go to standard output",
+    2: "no Threshold HSM configuration was found",
+    3: "at least one finding",
+  },
+  config: "service",
+  async run({ paths, ...flags }, context) {
+    const named = context.config === undefined ? paths : [context.config, ...paths];
+    if (flags.report === true && flags.forgetZone !== undefined)
+      warnOfUnusedFlag("--forget-zone", "with --report");
+    if (flags.report === true) return context.report(await publish(named, flags.offline === true));
+    if (flags.offline === true) warnOfUnusedFlag("--offline", "without --report");
+    const { findings, looked, notes } = await examine(named, flags);
+    const seen = flags.verbose === true ? looked.map((what) => `checked: ${oneLine(what)}`) : [];
+    const lines = [
+      ...seen,
+      ...findings.map(formatDoctorFinding),
+      ...notes.map((note) => `note: ${oneLine(note)}`),
+    ];
+    const isClean = findings.length === 0;
+    const text = lines.length > 0 ? lines : undefined;
+    context.report({ value: { version: 1, findings, looked, notes }, text, isClean });
+    if (isClean && context.quiet !== true) printIfTerminal("no findings");
+  },
+});
 
-Exit codes:
-  0  no findings; only notes go to standard output
-  1  usage error
-  2  no Threshold HSM configuration was found
-  3  at least one finding`,
-    )
-    .action(async (paths: string[], flags: DoctorFlags) => {
-      const options = program.opts<GlobalOptions>();
-      const named = options.config === undefined ? paths : [options.config, ...paths];
-      if (flags.report === true && flags.forgetZone !== undefined)
-        warnOfUnusedFlag("--forget-zone", "with --report");
-      if (flags.report === true) return await report(options, named, flags.offline === true);
-      if (flags.offline === true) warnOfUnusedFlag("--offline", "without --report");
-      const run = await examine(named, flags);
-      const { findings, looked, notes } = run;
-      const seen = flags.verbose === true ? looked.map((what) => `checked: ${oneLine(what)}`) : [];
-      const lines = [
-        ...seen,
-        ...findings.map(formatDoctorFinding),
-        ...notes.map((note) => `note: ${oneLine(note)}`),
-      ];
-      if (options.json === true || lines.length > 0) {
-        print(options, { version: 1, findings, looked, notes }, lines.join("\n"));
-      }
-      if (findings.length === 0 && options.quiet !== true) printIfTerminal("no findings");
-      process.exitCode = findings.length === 0 ? 0 : 3;
-    });
-}
-
-async function report(
-  options: GlobalOptions,
-  named: readonly string[],
-  isOffline: boolean,
-): Promise<void> {
+async function publish(named: readonly string[], isOffline: boolean): Promise<Result> {
   const publications = await reportHost(named, isOffline);
   if (named.length === 0 && isUnsettled(publications)) await reportSoon();
   const results = publications.map(({ report: { name, role, findings }, error }) => ({
@@ -117,18 +93,17 @@ async function report(
       `${role} ${name}: ${error === undefined ? `reported ${findings} findings` : `could not report: ${error}`}`,
     ),
   );
-  print(
-    options,
-    { version: 1, reports: results },
-    lines.join("\n") || "found no member or server that could report: run thsm doctor",
-  );
   // Nobody has to act while the servers are being upgraded.
   const isLost = publications.some(
     ({ error }) => error !== undefined && codeOf(error) !== "ERR_REFUSED_BY_POLICY",
   );
-  process.exitCode = isLost || results.length === 0 ? 3 : 0;
+  return {
+    value: { version: 1, reports: results },
+    text: lines.join("\n") || "found no member or server that could report: run thsm doctor",
+    isClean: !isLost && results.length > 0,
+  };
 }
 
-export function formatDoctorFinding({ code, text, command }: DoctorFinding): string {
-  return `${code}  ${oneLine(text)}\n    ${oneLine(command)}`;
+export function formatDoctorFinding({ code, text, command: remedy }: DoctorFinding): string {
+  return `${code}  ${oneLine(text)}\n    ${oneLine(remedy)}`;
 }

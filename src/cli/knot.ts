@@ -1,7 +1,6 @@
 /** @module `thsm knot`: the takeover between two Knot signers, and the service beside Knot. */
 import { lstatSync, statSync } from "node:fs";
 import { dirname } from "node:path";
-import { Option, type Command } from "commander";
 import { HsmError, reasonOf } from "../errors.js";
 import type { TokenKey } from "../knot/fit.js";
 import { Failover } from "../knot/failover.js";
@@ -18,69 +17,45 @@ import { alignColumns } from "../util/columns.js";
 import { stampOf } from "../util/file-stamp.js";
 import { groupKeys, listText } from "../util/key-groups.js";
 import { oneLine } from "../util/one-line.js";
-import { print, untilInterrupted, type GlobalOptions } from "./context.js";
-import { addSetupCommand } from "./knot-setup.js";
 import { collect } from "./parse.js";
-import { addKnotImport } from "./knot-import.js";
-import { showProgress } from "./progress.js";
-import { durationOption } from "./spellings.js";
-
-interface TakeoverFlags extends KnotPaths {
-  readonly dryRun?: boolean;
-  readonly adoptKeys?: boolean;
-  readonly without?: readonly string[];
-  readonly except?: readonly string[];
-  readonly force?: readonly string[];
-  readonly wait: number;
-}
+import { command, type GlobalOptions, type Group, type Result } from "./row.js";
+import { durationFlag } from "./flags.js";
+import { knotImport, socketFlag } from "./knot-import.js";
+import { knotSetup } from "./knot-setup.js";
+import { untilInterrupted } from "./run.js";
 
 const awaitedHeading =
   "KSK rollovers wait for these records (docs/guides/knot.md, “Confirm the new DS record”):";
 
-export function addKnotCommands(program: Command): void {
-  const group = program
-    .command("knot")
-    .description("set up Knot as a signer, and switch between two signers");
-  const command = (name: string, description: string): Command =>
-    group
-      .command(name)
-      .description(description)
-      .option("--socket <file>", "Knot's control socket", "/run/knot/knot.sock")
-      .option("--knot-config <file>", "Knot's configuration file", "/etc/knot/knot.conf");
+const pathFlags = {
+  ...socketFlag,
+  "--knot-config <file>": { help: "Knot's configuration file", default: "/etc/knot/knot.conf" },
+};
 
-  addSetupCommand(group);
-
-  command("takeover", "make this signer the active one, unless that would break a zone")
-    .option("--dry-run", "bring this signer up to date and compare, but do not take over")
-    .option(
-      "--without <remote>",
-      "do not ask this secondary, parent or source, named by its id in knot.conf (repeatable)",
-      collect,
-    )
-    .option("--except <zone>", "leave this zone out (repeatable)", collect)
-    .addOption(
-      new Option(
-        "--adopt-keys",
-        "if this signer has missed a change of keys, use the keys that the secondaries publish",
-      ).conflicts("dryRun"),
-    )
-    .option(
-      "--force <zone>",
-      "publish this zone although its keys do not fit, which makes it bogus at some resolvers (repeatable)",
-      collect,
-    )
-    .addOption(
-      durationOption(
-        "--wait",
-        "how long to wait for the secondaries",
-        "seconds",
-        0.01,
-        86_400,
-      ).default(600),
-    )
-    .addHelpText(
-      "after",
-      `
+const takeover = command({
+  description: "make this signer the active one, unless that would break a zone",
+  flags: {
+    ...pathFlags,
+    "--dry-run": "bring this signer up to date and compare, but do not take over",
+    "--without <remote>": {
+      help: "do not ask this secondary, parent or source, named by its id in knot.conf (repeatable)",
+      parse: collect,
+    },
+    "--except <zone>": { help: "leave this zone out (repeatable)", parse: collect },
+    "--adopt-keys": {
+      help: "if this signer has missed a change of keys, use the keys that the secondaries publish",
+      conflicts: ["dryRun"],
+    },
+    "--force <zone>": {
+      help: "publish this zone although its keys do not fit, which makes it bogus at some resolvers (repeatable)",
+      parse: collect,
+    },
+    "--wait <duration>": {
+      ...durationFlag("how long to wait for the secondaries", "seconds", 0.01, 86_400),
+      default: 600,
+    },
+  },
+  help: `
 Run it as root on the signer that is to become active. It compares this signer's
 keys with those at the secondaries and the parent, raises the serials, and lets
 the secondaries transfer the zones. The other signer may be running or dead, and
@@ -88,87 +63,72 @@ becomes the standby by itself. See docs/guides/standby.md.
 
 Examples:
   thsm knot takeover --dry-run
-  thsm knot takeover --without secondary2
+  thsm knot takeover --without secondary2`,
+  exitCodes: {
+    0: "the secondaries serve this signer's zones, or the dry run found no obstacle",
+    3: "the takeover was refused, or is not complete yet",
+  },
+  async run(flags, context) {
+    const token = flags.adoptKeys === true ? await tokenKeys(context) : undefined;
+    becomeKnot(flags);
+    const terms = { without: [], except: [], force: [], ...flags };
+    const result = await new Takeover({ ...terms, token, onProgress: context.progress }).run();
+    const isClean = result.obstacles.length === 0;
+    return { value: { version: 1, ...result }, text: linesOf(result).map(oneLine), isClean };
+  },
+});
 
-Exit codes:
-  0  the secondaries serve this signer's zones, or the dry run found no obstacle
-  1  usage error
-  2  failure
-  3  the takeover was refused, or is not complete yet`,
-    )
-    .action((flags: TakeoverFlags) => takeOver(program.opts(), flags));
-
-  command("status", "show this signer's role for each zone, and whether the standby is current")
-    .addHelpText(
-      "after",
-      `
-Shows the last round of ${watchUnit}, and exits with 3 if that round
-found a problem, or if later ones keep failing. docs/guides/standby.md
+const status = command({
+  description: "show this signer's role for each zone, and whether the standby is current",
+  flags: pathFlags,
+  help: `
+Shows the last round of ${watchUnit}. docs/guides/standby.md
 explains the roles.
 
 Example:
   thsm knot status`,
-    )
-    .action((flags: KnotPaths) => showStatus(program.opts(), flags));
+  exitCodes: { 3: "that round found a problem, or later ones keep failing" },
+  config: "unused",
+  run: readStatus,
+});
 
-  command("watch", `repeat failed signing, and maintain this signer's role; ${watchUnit} runs this`)
-    .addOption(
-      durationOption(
-        "--interval",
-        "pause between two rounds (default: 10, or 30 if it only repeats failed signing)",
-        "seconds",
-        0.01,
-        86_400,
-      ),
-    )
-    .addOption(
-      durationOption(
-        "--takeover-after",
-        "how long the active signer must have failed",
-        "seconds",
-        1,
-        86_400,
-      ).default(300),
-    )
-    .addHelpText(
-      "after",
-      `
+const watch = command({
+  description: `repeat failed signing, and maintain this signer's role; ${watchUnit} runs this`,
+  flags: {
+    ...pathFlags,
+    "--interval <duration>": durationFlag(
+      "pause between two rounds (default: 10, or 30 if it only repeats failed signing)",
+      "seconds",
+      0.01,
+      86_400,
+    ),
+    "--takeover-after <duration>": {
+      ...durationFlag("how long the active signer must have failed", "seconds", 1, 86_400),
+      default: 300,
+    },
+  },
+  help: `
 Without systemd, run it beside knotd, as Knot's user.
 
 Example:
   runuser -u knot -- thsm knot watch`,
-    )
-    .action(async (flags: KnotPaths & { interval?: number; takeoverAfter: number }) => {
-      becomeKnot(flags);
-      const log = createLogger("knot-watch");
-      const watch = new Watch(
-        new Signer(flags),
-        new Failover(flags, flags.takeoverAfter, log),
-        log,
-      );
-      await watch.run(untilInterrupted(), flags.interval);
-    });
+  config: "unused",
+  async run(flags) {
+    becomeKnot(flags);
+    const log = createLogger("knot-watch");
+    const service = new Watch(
+      new Signer(flags),
+      new Failover(flags, flags.takeoverAfter, log),
+      log,
+    );
+    await service.run(untilInterrupted(), flags.interval);
+  },
+});
 
-  addKnotImport(group, program);
-}
-
-async function takeOver(options: GlobalOptions, flags: TakeoverFlags): Promise<void> {
-  const token = flags.adoptKeys === true ? await tokenKeys(options) : undefined;
-  becomeKnot(flags);
-  const progress = showProgress();
-  const onProgress = (text: string): void => progress.update(text);
-  const takeover = new Takeover({
-    without: [],
-    except: [],
-    force: [],
-    ...flags,
-    token,
-    onProgress,
-  });
-  const result = await takeover.run().finally(() => progress.end("ended"));
-  print(options, { version: 1, ...result }, linesOf(result).map(oneLine).join("\n"));
-  if (result.obstacles.length > 0) process.exitCode = 3;
-}
+export const knotGroup: Group = {
+  description: "set up Knot as a signer, and switch between two signers",
+  commands: { setup: knotSetup, takeover, status, watch, import: knotImport },
+};
 
 /** Another process becomes the client's user, because this one must still become Knot's. */
 async function tokenKeys(options: GlobalOptions): Promise<TokenKey[]> {
@@ -204,7 +164,7 @@ function linesOf({ outcome, zones, adopted, obstacles }: TakeoverResult): string
   ];
 }
 
-async function showStatus(options: GlobalOptions, flags: KnotPaths): Promise<void> {
+async function readStatus(flags: KnotPaths): Promise<Result> {
   becomeKnot(flags);
   const report = await readReport((await new Signer(flags).setup()).directory);
   if (report === undefined || report.stamp !== stampOf(flags.socket)) {
@@ -224,8 +184,11 @@ async function showStatus(options: GlobalOptions, flags: KnotPaths): Promise<voi
     `checked ${Math.round((Date.now() - timeMs) / 1000)} s ago`,
   ];
   const checkedAt = new Date(timeMs).toISOString();
-  print(options, { version: 1, checkedAt, zones, problems }, lines.join("\n"));
-  if (hasProblem(report)) process.exitCode = 3;
+  return {
+    value: { version: 1, checkedAt, zones, problems },
+    text: lines,
+    isClean: !hasProblem(report),
+  };
 }
 
 /** keymgr would leave files that Knot cannot open, and loads the modules that Knot's configuration names. */

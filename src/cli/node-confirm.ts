@@ -1,20 +1,15 @@
 /** @module `thsm node confirm`: the administrator of a node that has lost state compares it with another node. */
-import type { Command } from "commander";
 import { printMessage, prompted } from "../process/terminal.js";
 import { askForReport, confirmState } from "../procedures/console/state.js";
 import { describeState } from "../reports/console.js";
 import { bareFingerprint } from "../identity/approvals.js";
-import { exitCodes } from "./exit-codes.js";
 import { defaultNodeConfig, onConsole } from "./node-prompts.js";
+import { command, type Row } from "./row.js";
 
-export function addConfirmCommand(node: Command, program: Command): void {
-  node
-    .command("confirm")
-    .description("on a node: resume after a rollback or a lost file, or show the node's state code")
-    .option("--code <code>", "confirm without a prompt, using the code of another node")
-    .addHelpText(
-      "after",
-      `
+export const nodeConfirm: Row = command({
+  description: "on a node: resume after a rollback or a lost file, or show the node's state code",
+  flags: { "--code <code>": "confirm without a prompt, using the code of another node" },
+  help: `
 Run this on the node's own machine, as root or the node's user. --config
 defaults to ${defaultNodeConfig}.
 
@@ -27,21 +22,17 @@ its records and resumes. The audit reports this.
 Warning: never confirm a copy of a node while the original still exists.
 
 Example:
-  thsm node confirm
-
-${exitCodes}`,
-    )
-    .action(({ code }: { code?: string }) =>
-      onConsole(program, async (site, { json }) => {
-        if (code !== undefined)
-          return await (await confirmState(site, bareFingerprint(code))).submit();
-        const report = await askForReport(site);
-        const text = describeState(report);
-        if (report.lost.length === 0 || json === true || !process.stdin.isTTY)
-          return { result: report, text };
-        printMessage(text);
-        const typed = bareFingerprint(await prompted("State code of another node: "));
-        return await (await confirmState(site, typed, report)).submit();
-      }),
-    );
-}
+  thsm node confirm`,
+  run: ({ code }, context) =>
+    onConsole(context, async (site) => {
+      if (code !== undefined)
+        return await (await confirmState(site, bareFingerprint(code))).submit();
+      const report = await askForReport(site);
+      const text = describeState(report);
+      if (report.lost.length === 0 || context.json === true || !process.stdin.isTTY)
+        return { result: report, text };
+      printMessage(text);
+      const typed = bareFingerprint(await prompted("State code of another node: "));
+      return await (await confirmState(site, typed, report)).submit();
+    }),
+});

@@ -1,6 +1,5 @@
 /** @module The prompts on a node's console, and what its commands share. */
 import { dirname } from "node:path";
-import type { Command } from "commander";
 import type { ShownGuard, ShownRedeal } from "../approvals/requests.js";
 import { approves, leastGuardDigits } from "../approvals/verdict.js";
 import { statementId } from "../ceremony/statement-text.js";
@@ -10,22 +9,25 @@ import type { ConsoleRequests } from "../procedures/console/requests.js";
 import { printMessage, prompted } from "../process/terminal.js";
 import { describeGuard, describeProposal } from "../reports/console.js";
 import { bareFingerprint } from "../identity/approvals.js";
-import { print, type GlobalOptions } from "./context.js";
 import { inDataDirectory } from "../procedures/console/data-directory.js";
+import type { Context } from "./row.js";
+import { answersYes } from "./login.js";
 
 export const defaultNodeConfig = "/etc/thsm/node.toml";
 
 /** Runs a command with the rights of the node's user, and prints its outcome, if it has one. */
 export function onConsole(
-  program: Command,
-  action: (site: ConsoleSite, options: GlobalOptions) => Promise<Outcome | undefined>,
+  context: Context,
+  action: (site: ConsoleSite) => Promise<Outcome | undefined>,
 ): Promise<void> {
-  const options = program.opts<GlobalOptions>();
-  const { config = defaultNodeConfig } = options;
+  const { config = defaultNodeConfig } = context;
   return inDataDirectory(config, async (dataDir) => {
-    const outcome = await action({ dataDir, configDir: dirname(config) }, options);
-    if (outcome !== undefined) print(options, outcome.result, outcome.text);
+    reportOutcome(context, await action({ dataDir, configDir: dirname(config) }));
   });
+}
+
+function reportOutcome(context: Context, outcome: Outcome | undefined): void {
+  if (outcome !== undefined) context.report({ value: outcome.result, text: outcome.text });
 }
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` unless the answer is "yes" */
@@ -33,7 +35,7 @@ export async function confirmed({ screen, submit }: Decision): Promise<Outcome> 
   printMessage(screen);
   const question =
     'An approval cannot be withdrawn. If every line is what you expect, type "yes": ';
-  if (process.stdin.isTTY && (await prompted(question)).trim() === "yes") return await submit();
+  if (await answersYes(question)) return await submit();
   throw new HsmError(
     "ERR_INVALID_ARGUMENT",
     'nothing was approved: read the change, and answer "yes" on a terminal or add --confirm',
@@ -43,15 +45,15 @@ export async function confirmed({ screen, submit }: Decision): Promise<Outcome> 
 /** Goes through all pending requests on a terminal. */
 export async function askForCodes(
   requests: ConsoleRequests,
-  options: GlobalOptions,
+  context: Context,
   allowsDealer: boolean,
 ): Promise<void> {
-  const report = (outcome?: Outcome): void =>
-    outcome && print(options, outcome.result, outcome.text);
-  report(await askForRoster(requests));
+  reportOutcome(context, await askForRoster(requests));
   // Each kind is read when its turn comes, because an approval may have settled further requests.
-  for (const run of await requests.runs()) report(await askForRun(requests, run, allowsDealer));
-  for (const guard of await requests.guards()) report(await askForGuard(requests, guard));
+  for (const run of await requests.runs())
+    reportOutcome(context, await askForRun(requests, run, allowsDealer));
+  for (const guard of await requests.guards())
+    reportOutcome(context, await askForGuard(requests, guard));
 }
 
 async function askForRoster(requests: ConsoleRequests): Promise<Outcome | undefined> {

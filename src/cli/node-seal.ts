@@ -1,65 +1,45 @@
 /** @module `thsm node seal`. */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { Option, type Command } from "commander";
 import { layouts } from "../deployment/layouts.js";
 import { HsmError } from "../errors.js";
 import { normalizedRecoveryCode } from "../identity/recovery-code.js";
 import { NodeSealer, type SealSteps } from "../procedures/seal/node-sealer.js";
 import { hasTpm } from "../procedures/seal/tpm-credential.js";
 import { printMessage } from "../process/terminal.js";
-import { print, readSecretText, type GlobalOptions } from "./context.js";
-import { exitCodes } from "./exit-codes.js";
-import { showProgress } from "./progress.js";
 import { defaultNodeConfig } from "./node-prompts.js";
+import { command, type Context, type Input, type Parameter, type Result, type Row } from "./row.js";
+import { readSecretText } from "./login.js";
 
-interface SealFlags {
-  readonly tpm?: boolean;
-  readonly command?: string;
-  readonly off?: boolean;
-  readonly check?: boolean;
-  readonly recover?: boolean;
-  readonly recoverySource?: string;
-  readonly recoveryOut?: string;
+const sealFlags = {
+  "--tpm": way(
+    "tpm",
+    "keep the sealing key in a systemd credential (default, unless the node uses a command)",
+  ),
+  "--command <command>": way(
+    "command",
+    "a shell command that always prints the same 32 or more random bytes",
+  ),
+  "--off": way("off", "keep the node's secret in a plain file again"),
+  "--check": way("check", "only test that the secret can be unsealed"),
+  "--recover":
+    "open the present secret with the recovery passphrase; with --check, test that passphrase",
+  "--recovery-source <file>": "as --recover, with the passphrase from this file",
+  "--recovery-out <file>":
+    "write the new recovery passphrase to this file in /dev/shm, instead of showing it",
+};
+type SealFlags = Input<typeof sealFlags>;
+
+/** The ways of sealing exclude each other. */
+function way(name: string, help: string): Parameter {
+  return { help, conflicts: ["tpm", "command", "off", "check"].filter((one) => one !== name) };
 }
 
-export function addSealCommand(node: Command, program: Command): void {
-  const ways = ["tpm", "command", "off", "check"];
-  const way = (flags: string, text: string): Option => {
-    const option = new Option(flags, text);
-    return option.conflicts(ways.filter((name) => name !== option.name()));
-  };
-  node
-    .command("seal")
-    .description(
-      "on a node: protect its shares with a TPM or a command, so that a copy of its disk reveals none",
-    )
-    .addOption(
-      way(
-        "--tpm",
-        "keep the sealing key in a systemd credential (default, unless the node uses a command)",
-      ),
-    )
-    .addOption(
-      way(
-        "--command <command>",
-        "a shell command that always prints the same 32 or more random bytes",
-      ),
-    )
-    .addOption(way("--off", "keep the node's secret in a plain file again"))
-    .addOption(way("--check", "only test that the secret can be unsealed"))
-    .option(
-      "--recover",
-      "open the present secret with the recovery passphrase; with --check, test that passphrase",
-    )
-    .option("--recovery-source <file>", "as --recover, with the passphrase from this file")
-    .option(
-      "--recovery-out <file>",
-      "write the new recovery passphrase to this file in /dev/shm, instead of showing it",
-    )
-    .addHelpText(
-      "after",
-      `
+export const nodeSeal: Row = command({
+  description:
+    "on a node: protect its shares with a TPM or a command, so that a copy of its disk reveals none",
+  flags: sealFlags,
+  help: `
 Run this as root on one node at a time. --config defaults to
 ${defaultNodeConfig}. The command shows a new recovery passphrase, stops the
 node, moves its shares to a new secret, and starts it again. If the command is
@@ -71,22 +51,36 @@ whole. See docs/operate/sealing.md.
 Examples:
   thsm node seal                    use the machine's TPM
   thsm node seal --check --recover  test the recovery passphrase
-  thsm node seal --recover          after the TPM was cleared or replaced
+  thsm node seal --recover          after the TPM was cleared or replaced`,
+  run: (flags, context) =>
+    withSealer(context.config, async (sealer) => {
+      const code = await givenCode(sealer, flags);
+      if (flags.check !== true) return await seal(context, sealer, flags, code);
+      await (code === undefined ? sealer.check() : sealer.unlock(code));
+      const { node } = sealer;
+      const tested = code === undefined ? "sealing key" : "recovery passphrase";
+      return { value: { node, tested }, text: `the ${tested} opens the secret of node ${node}` };
+    }),
+});
 
-${exitCodes}`,
-    )
-    .action(async (flags: SealFlags) => {
-      const options = program.opts<GlobalOptions>();
-      const sealer = await NodeSealer.open(options.config ?? defaultNodeConfig);
-      try {
-        const code = await givenCode(sealer, flags);
-        await (flags.check === true
-          ? test(options, sealer, code)
-          : seal(options, sealer, flags, code));
-      } finally {
-        sealer.erase();
-      }
-    });
+/** Erases the node's secrets from memory, whatever happens. */
+export async function withSealer<T>(
+  config: string | undefined,
+  action: (sealer: NodeSealer) => Promise<T>,
+): Promise<T> {
+  const sealer = await NodeSealer.open(config ?? defaultNodeConfig);
+  try {
+    return await action(sealer);
+  } finally {
+    sealer.erase();
+  }
+}
+
+/** `runs` is undefined for a node that systemd does not start. */
+export function describeNextStep(runs: boolean | undefined): string {
+  return runs === true
+    ? "Wait until thsm status shows the node, before you continue with the next."
+    : "Start the node.";
 }
 
 async function givenCode(
@@ -107,38 +101,23 @@ async function givenCode(
   return await readSecretText(recoverySource, "recovery passphrase", otherwise);
 }
 
-async function test(
-  options: GlobalOptions,
-  sealer: NodeSealer,
-  code: string | undefined,
-): Promise<void> {
-  await (code === undefined ? sealer.check() : sealer.unlock(code));
-  const tested = code === undefined ? "sealing key" : "recovery passphrase";
-  print(
-    options,
-    { node: sealer.node, tested },
-    `the ${tested} opens the secret of node ${sealer.node}`,
-  );
-}
-
 async function seal(
-  options: GlobalOptions,
+  context: Context,
   sealer: NodeSealer,
-  { tpm, off, recoveryOut, command = tpm === true ? undefined : sealer.seal?.command }: SealFlags,
+  { tpm, off, recoveryOut, ...flags }: SealFlags,
   code: string | undefined,
-): Promise<void> {
+): Promise<Result> {
+  const next = { command: flags.command ?? (tpm === true ? undefined : sealer.seal?.command) };
   const { node, unit } = sealer;
   if (off !== true) requireKeeper(recoveryOut, "specify --recovery-out");
   await sealer.unlock(code);
-  const runs = await convert(sealer, off === true ? undefined : { command }, recoveryOut);
-  const sealedBy = off === true ? "nothing" : command === undefined ? "credential" : "command";
+  const runs = await convert(context, sealer, off === true ? undefined : next, recoveryOut);
+  const sealedBy = off === true ? "nothing" : next.command === undefined ? "credential" : "command";
   const lines = [
     off === true
       ? `node ${node} is not sealed`
       : `node ${node} has a new secret, sealed by its ${sealedBy}`,
-    runs === true
-      ? "Wait until thsm status shows the node, before you continue with the next."
-      : "Start the node.",
+    describeNextStep(runs),
   ];
   if (off !== true)
     lines.push(
@@ -146,28 +125,27 @@ async function seal(
     );
   if (off !== true && !sealer.hasIdentity)
     lines.push("The node's identity key is not sealed yet: run thsm node move-identity");
-  if (runs !== false)
-    return print(options, { node, sealedBy, isStarted: runs === true }, lines.join("\n"));
+  if (runs !== false) return { value: { node, sealedBy, isStarted: runs === true }, text: lines };
   const text = `${lines[0]}, but it does not start: see journalctl -u ${unit?.name}. To undo the sealing, run thsm node seal --off`;
   throw new HsmError("ERR_INVALID_CONFIG", text);
 }
 
 /** Seals a node that has a TPM and has never run, so that no share reaches its disk under a plain secret. */
-export async function sealNewNode(recoveryOut: string | undefined): Promise<void> {
+export async function sealNewNode(
+  context: Context,
+  recoveryOut: string | undefined,
+): Promise<void> {
   const found = ["secret", "journal", "published"].filter((name) =>
     existsSync(join(layouts.node.state, name)),
   );
   if (!hasTpm() || found.join() !== "secret") return;
-  const sealer = await NodeSealer.open(defaultNodeConfig);
-  try {
+  await withSealer(defaultNodeConfig, async (sealer) => {
     if (sealer.seal !== undefined) return;
     requireKeeper(recoveryOut, "seal the new node with --recovery-out, or specify --no-seal");
     printMessage("sealing the node with this machine's TPM; --no-seal skips that");
     await sealer.unlock();
-    await convert(sealer, {}, recoveryOut);
-  } finally {
-    sealer.erase();
-  }
+    await convert(context, sealer, {}, recoveryOut);
+  });
 }
 
 /** Without a terminal, the code could end up in a log on the node's disk. */
@@ -178,19 +156,18 @@ function requireKeeper(recoveryOut: string | undefined, remedy: string): void {
 }
 
 async function convert(
+  { progress, endProgress }: Context,
   sealer: NodeSealer,
   next: NodeSealer["seal"],
   recoveryOut: string | undefined,
 ): Promise<boolean | undefined> {
-  const run = (keepCode: SealSteps["keepCode"]): Promise<boolean | undefined> => {
-    const progress = showProgress();
-    return sealer
+  const run = (keepCode: SealSteps["keepCode"]): Promise<boolean | undefined> =>
+    sealer
       .convert(next, {
         keepCode,
-        onProgress: (done, all) => progress.update(`converted ${done} of ${all} shares`),
+        onProgress: (done, all) => progress(`converted ${done} of ${all} shares`),
       })
-      .finally(() => progress.end("ended"));
-  };
+      .finally(() => endProgress("ended"));
   if (recoveryOut === undefined || next === undefined)
     return await run((code) => showCode(sealer.node, code, sealer.seal !== undefined));
   const runs = await sealer.withCodeFile(recoveryOut, run);

@@ -112,3 +112,10 @@ export function parseToken(text: string, before: readonly TokenPlan[]): readonly
 export function collect(value: string, before: readonly string[] = []): string[] {
   return [...before, value];
 }
+
+/** Turns the parser of one value into that of a repeatable flag. */
+export function repeatable(
+  parse: (text: string) => string,
+): (text: string, before?: string[]) => string[] {
+  return (text, before = []) => [...before, parse(text)];
+}

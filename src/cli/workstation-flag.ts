@@ -1,18 +1,15 @@
 /** @module The flag --dir of the commands for the admin workstation. */
-import { Option } from "commander";
 import { findWorkstation, operatorIn } from "../deployment/find-workstation.js";
 import { actingFor } from "../process/service-user.js";
 import { ownerOf } from "../process/trust.js";
+import type { Parameter } from "./row.js";
 
 /** Required only if the directory cannot be found. */
-export function workstationFlag(): Option {
-  const found = findWorkstation();
-  const flag = new Option(
-    "--dir <dir>",
-    "the cluster directory, including ca/ (default: the current one, ./cluster, or the one that the renewal timer uses)",
-  ).makeOptionMandatory();
-  return found === undefined ? flag : flag.default(found);
-}
+export const workstationFlag: Parameter & { required: true } = {
+  help: "the cluster directory, including ca/ (default: the current one, ./cluster, or the one that the renewal timer uses)",
+  required: true,
+  default: findWorkstation,
+};
 
 /** Root becomes the owner of the cluster's directory, if that user also has the operator's keys. Returns `dir`. */
 export function actingOnWorkstation(dir: string): string {

@@ -2,6 +2,8 @@
 import { readFile, writeFile } from "node:fs/promises";
 import { expect } from "chai";
 import { HistoryBuilder, honestHistory } from "../audit/history.js";
+import { thsmProgram } from "../support/commands.js";
+import { run } from "../support/run.js";
 import { AuditCommand } from "./audit-command.js";
 import { busyHistory, ksk, twoKeyHistory, zsk } from "./report-history.js";
 
@@ -45,6 +47,14 @@ describe("thsm audit", function () {
     const text = await readFile(busy.path("report.html"), "utf8");
     expect(text).to.contain(`<title>${told.summary.findings} finding`);
     expect(text).to.contain("<h2>Findings</h2>");
+  });
+
+  it("verify exits on a terminal if it fails while it shows progress", async () => {
+    const source = `--as ${honest.path("auditor.toml")} --offline ${honest.path("export")}`;
+    const line = `"${process.execPath}" "${thsmProgram}" audit verify --since 2099-01-01 ${source}`;
+    const { code, text } = await run("script", ["-qec", line, "/dev/null"], { timeoutMs: 60_000 });
+    expect(text).to.include("no request matches");
+    expect(code).to.equal(2);
   });
 
   it("report covers only the requested scope, and states that on the page", async () => {

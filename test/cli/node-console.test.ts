@@ -4,7 +4,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { Command } from "commander";
-import { addConsoleCommands } from "../../src/cli/node-console.js";
+import { nodeGroup } from "../../src/cli/node.js";
+import { register } from "../../src/cli/register.js";
 import { fingerprintsOf } from "../../src/identity/approvals.js";
 import { failure } from "../support/errors.js";
 import { eventually } from "../support/eventually.js";
@@ -55,7 +56,7 @@ describe("thsm node approve", function () {
     [...(await console.verdicts()).values()].flatMap(({ covers }) => covers);
   async function approve(...flags: string[]): Promise<void> {
     const program = new Command().option("--config <file>").option("--quiet");
-    addConsoleCommands(program.command("node"), program);
+    register(program, "node", nodeGroup);
     const config = ["--quiet", "--config", join(dataDir, "node.toml")];
     await program.parseAsync([...config, "node", "approve", ...flags], { from: "user" });
   }

@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { readPassphrases } from "../../src/cli/context.js";
+import { readPassphrases } from "../../src/cli/login.js";
 import { parseElement, type Element } from "../../src/client/import/der.js";
 import { parseKeyFile } from "../../src/client/import/key-file.js";
 import { HsmError, unlessRefused } from "../../src/errors.js";

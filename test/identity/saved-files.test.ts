@@ -3,7 +3,7 @@ import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { readNewPin, readPassphrases, withPin } from "../../src/cli/context.js";
+import { readNewPin, readPassphrases, withPin } from "../../src/cli/login.js";
 import { readClientConfig } from "../../src/client/config.js";
 import { createMember } from "../../src/deployment/member-files.js";
 import { fingerprintOf, partLine, readPart, renderPart } from "../../src/deployment/public-part.js";

@@ -15,8 +15,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { Command } from "commander";
-import { addAgentCommands } from "../../src/cli/agent.js";
-import { addNodeCommands } from "../../src/cli/node.js";
+import { agentGroup } from "../../src/cli/agent.js";
+import { nodeGroup } from "../../src/cli/node.js";
+import { register } from "../../src/cli/register.js";
 import { reasonOf } from "../../src/errors.js";
 import { writeSecretFile } from "../../src/identity/secret-file.js";
 import { failure } from "../support/errors.js";
@@ -39,8 +40,8 @@ describe("the protection against symlinks in a service user's directory", () => 
 
   async function thsm(config: string, line: string): Promise<void> {
     const program = new Command().option("--config <file>");
-    addNodeCommands(program);
-    addAgentCommands(program);
+    register(program, "node", nodeGroup);
+    register(program, "agent", agentGroup);
     await program.parseAsync(["--config", at(config), ...line.split(" ")], { from: "user" });
   }
 

@@ -2,7 +2,8 @@
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { Command } from "commander";
-import { addConsoleCommands } from "../../src/cli/node-console.js";
+import { nodeGroup } from "../../src/cli/node.js";
+import { register } from "../../src/cli/register.js";
 import { describeError, HsmError } from "../../src/errors.js";
 import { approvalFingerprint } from "../../src/identity/approvals.js";
 import { isMissing } from "../../src/identity/secret-file.js";
@@ -75,7 +76,7 @@ async function runConsole({ dataDir }: SimulatedNode, command: readonly string[]
   const config = join(dataDir, "node.toml");
   await writeFile(config, `dataDir = "${dataDir}"\n`);
   const program = new Command().option("--config <file>").option("--quiet");
-  addConsoleCommands(program.command("node"), program);
+  register(program, "node", nodeGroup);
   const words = ["--quiet", "--config", config, "node", ...command];
   await program.parseAsync(words, { from: "user" });
   // A quiet command would print its result when this process fails.

@@ -3,7 +3,8 @@ import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
 import { Command } from "commander";
-import { addNewCommand } from "../../src/cli/cluster-new.js";
+import { clusterNew } from "../../src/cli/cluster-new.js";
+import { register } from "../../src/cli/register.js";
 import { packageFolder } from "../../src/package.js";
 import { createCluster, type ClusterFlags } from "../../src/procedures/cluster/create.js";
 import { TestCluster } from "./dev-cluster.js";
@@ -23,8 +24,7 @@ const natsServer = natsServers.at(-1)!;
 /** As `thsm cluster new`, which would require custodians and a spare node. */
 async function createAnyLayout(words: readonly string[]): Promise<void> {
   const cluster = new Command().exitOverride();
-  addNewCommand(new Command(), cluster);
-  cluster.commands[0]!.action(async (lines: string[], flags: ClusterFlags) => {
+  register(cluster, "new", clusterNew).action(async (lines: string[], flags: ClusterFlags) => {
     await createCluster(lines, { ...flags, syncAlways: true });
   });
   await cluster.parseAsync(words, { from: "user" });

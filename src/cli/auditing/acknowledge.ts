@@ -1,6 +1,5 @@
 /** @module `thsm audit acknowledge`: lists findings, and signs the list once the auditor confirms it. */
 import { hash } from "node:crypto";
-import type { Command } from "commander";
 import {
   findingId,
   formatFinding,
@@ -9,51 +8,49 @@ import {
   type Finding,
 } from "../../audit/index.js";
 import { HsmError } from "../../errors.js";
-import { print, type GlobalOptions } from "../context.js";
-import { findingsExitCode } from "../exit-codes.js";
-import { auditorOf, withHistory, type SourceFlags } from "../../procedures/auditing/history.js";
-import { jobsOf, withSource } from "./source.js";
+import { auditorOf } from "../../procedures/auditing/history.js";
+import { jobsOf, openLog, sourceFlags } from "./source.js";
+import { command, type Row } from "../row.js";
 
-type Flags = SourceFlags & Partial<Record<"reason" | "confirm", string>>;
-
-export function addAcknowledgeCommand(program: Command, audit: Command): void {
-  withSource(audit.command("acknowledge"))
-    .description("sign a list of findings, so that this auditor's audits report them as notes")
-    .argument("[selection...]", "codes or ids of findings or notes (default: all findings)")
-    .option("--reason <text>", "why these findings need no further action")
-    .option("--confirm <code>", "sign the list with this code (default: print it, and exit with 3)")
-    .action(async (selection: string[], { reason = "", confirm, ...flags }: Flags) => {
-      if (confirm !== undefined && reason.trim() === "")
-        throw new HsmError("ERR_INVALID_ARGUMENT", "specify a reason with --reason");
-      const [options, threads] = [program.opts<GlobalOptions>(), jobsOf(undefined)];
-      await withHistory(flags, async (history) => {
-        const accounted = (await readKskReport(auditorOf(flags).configFile))?.findings ?? [];
-        const findings = accounted.filter((one) => isSelected(one, selection));
-        const isAccounted = (word: string): boolean =>
-          word.startsWith("AUDIT_KSK_") || findings.some((one) => shortId(one) === word);
-        // Verifying the audit log can take hours, and the KSKs' findings do not come from it.
-        const needsAudit = selection.length === 0 || !selection.every(isAccounted);
-        for await (const one of needsAudit
-          ? verifyHistory(history.source, history.cluster, { threads })
-          : [])
-          if (isSelected(one, selection)) findings.push(one);
-        if (findings.length === 0)
-          throw new HsmError("ERR_INVALID_ARGUMENT", "nothing matches: see thsm audit verify");
-        const code = hash("sha256", findings.map(findingId).toSorted().join()).slice(0, 32);
-        if (confirm !== undefined && confirm !== code)
-          throw new HsmError("ERR_CONFLICT", "the list has changed: repeat without --confirm");
-        const file = confirm && (await history.acknowledge({ reason, findings }));
-        const lines = [
-          ...findings.map((one) => `${shortId(one)} ${formatFinding(one)}`),
-          file === undefined
-            ? `To acknowledge this list, repeat the command with --confirm ${code} --reason TEXT`
-            : `Wrote ${file}${needsAudit ? ". If this auditor archives, run thsm audit archive --now" : ""}`,
-        ];
-        print(options, { version: 1, findings, code, file }, lines.join("\n"));
-        if (file === undefined) process.exitCode = findingsExitCode;
-      });
-    });
-}
+export const auditAcknowledge: Row = command({
+  description: "sign a list of findings, so that this auditor's audits report them as notes",
+  args: { "[selection...]": "codes or ids of findings or notes (default: all findings)" },
+  flags: {
+    ...sourceFlags,
+    "--reason <text>": "why these findings need no further action",
+    "--confirm <code>": "sign the list with this code (default: print it, and exit with 3)",
+  },
+  exitCodes: { 3: "the list is not confirmed" },
+  async run({ selection, reason = "", confirm, ...flags }, context) {
+    if (confirm !== undefined && reason.trim() === "")
+      throw new HsmError("ERR_INVALID_ARGUMENT", "specify a reason with --reason");
+    const threads = jobsOf(undefined);
+    const history = await openLog(flags, context);
+    const accounted = (await readKskReport(auditorOf(flags).configFile))?.findings ?? [];
+    const findings = accounted.filter((one) => isSelected(one, selection));
+    const isAccounted = (word: string): boolean =>
+      word.startsWith("AUDIT_KSK_") || findings.some((one) => shortId(one) === word);
+    // Verifying the audit log can take hours, and the KSKs' findings do not come from it.
+    const needsAudit = selection.length === 0 || !selection.every(isAccounted);
+    for await (const one of needsAudit
+      ? verifyHistory(history.source, history.cluster, { threads })
+      : [])
+      if (isSelected(one, selection)) findings.push(one);
+    if (findings.length === 0)
+      throw new HsmError("ERR_INVALID_ARGUMENT", "nothing matches: see thsm audit verify");
+    const code = hash("sha256", findings.map(findingId).toSorted().join()).slice(0, 32);
+    if (confirm !== undefined && confirm !== code)
+      throw new HsmError("ERR_CONFLICT", "the list has changed: repeat without --confirm");
+    const file = confirm && (await history.acknowledge({ reason, findings }));
+    const text = [
+      ...findings.map((one) => `${shortId(one)} ${formatFinding(one)}`),
+      file === undefined
+        ? `To acknowledge this list, repeat the command with --confirm ${code} --reason TEXT`
+        : `Wrote ${file}${needsAudit ? ". If this auditor archives, run thsm audit archive --now" : ""}`,
+    ];
+    return { value: { version: 1, findings, code, file }, text, isClean: file !== undefined };
+  },
+});
 
 function isSelected(finding: Finding, selection: readonly string[]): boolean {
   if (selection.length === 0) return finding.severity === "finding";

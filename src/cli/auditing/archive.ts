@@ -3,51 +3,44 @@
  *
  * @module
  */
-import type { Command } from "commander";
 import {
   formatFinding,
   formatSummary,
   type ArchiveRun,
   type BackupsKept,
 } from "../../audit/index.js";
-import { print, type GlobalOptions } from "../context.js";
-import { showProgress, type Progress } from "../progress.js";
 import {
   type ArchiveOptions,
   archiveOnce,
   hasFailed,
   repeatArchiving,
 } from "../../procedures/auditing/archive.js";
-import { jobsOf, withArithmetic, type ArithmeticFlags } from "./source.js";
-import { durationOption, auditorOption } from "../spellings.js";
+import { jobsOf, auditorFlag, jobsFlag } from "./source.js";
+import { command, type Result, type Row } from "../row.js";
+import { durationFlag } from "../flags.js";
+import { print } from "../run.js";
 
-interface ArchiveFlags extends ArchiveOptions, ArithmeticFlags {
-  readonly every?: number;
-}
-
-export function addArchiveCommand(program: Command, audit: Command): void {
-  withArithmetic(audit.command("archive"))
-    .description("add new entries to this auditor's archive, so that the streams can be trimmed")
-    .addOption(auditorOption())
-    .option("--archive <dir>", "the archive (default: archive in auditor.toml)")
-    .option("--now", "archive, and audit the whole archive, even if nothing is due")
-    .option(
-      "--import <dir...>",
+export const auditArchive: Row = command({
+  description: "add new entries to this auditor's archive, so that the streams can be trimmed",
+  flags: {
+    ...jobsFlag,
+    ...auditorFlag,
+    "--archive <dir>": "the archive (default: archive in auditor.toml)",
+    "--now": "archive, and audit the whole archive, even if nothing is due",
+    "--import <dir...>":
       "first copy these exports of earlier rotations, or another auditor's segments, into the archive",
-    )
-    .addOption(
-      durationOption(
-        "--every",
-        "repeat at this interval until stopped, in place of a timer",
-        "seconds",
-        1,
-        86_400,
-      ),
-    )
-    .option("--metrics <file>", "write each audit's result to this file as Prometheus metrics")
-    .addHelpText(
-      "after",
-      `
+    "--every <duration>": durationFlag(
+      "repeat at this interval until stopped, in place of a timer",
+      "seconds",
+      1,
+      86_400,
+    ),
+    "--metrics <file>": {
+      help: "write each audit's result to this file as Prometheus metrics",
+      writes: "file",
+    },
+  },
+  help: `
 A timer runs this command every minute. Once a day, and whenever new entries
 take 15 % of a stream, it exports them as a segment, reads that back, and hands
 a signed receipt to the agents of the NATS servers. The agents trim only entries
@@ -66,42 +59,35 @@ it is interrupted, run it again. See docs/operate/storage.md.
 
 Examples:
   thsm audit archive --as /etc/thsm-auditor/auditor.toml --now
-  thsm audit archive --import /archive/2026-05 /archive/2026-11
+  thsm audit archive --import /archive/2026-05 /archive/2026-11`,
+  exitCodes: {
+    0: "the archive is up to date, and its latest audit was clean",
+    2: "archiving or copying failed, or no agent stored the receipt",
+    3: "the latest audit of the archive had findings",
+  },
+  async run(flags, context) {
+    const once = (next: ArchiveOptions): Promise<ArchiveRun> =>
+      archiveOnce(next, jobsOf(flags.jobs), context.progress).finally(() =>
+        context.endProgress("ended"),
+      );
+    if (flags.every === undefined) return resultOf(await once(flags));
+    // A run may end at any instant. The first process of a container has no default handlers.
+    for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(0));
+    for await (const run of repeatArchiving(flags, flags.every, once)) {
+      if (context.quiet !== true || run.findings > 0 || hasFailed(run))
+        print({ ...context, quiet: false }, resultOf(run));
+    }
+    return {};
+  },
+});
 
-Exit codes:
-  0  the archive is up to date, and its latest audit was clean
-  1  usage error
-  2  archiving or copying failed, or no agent stored the receipt
-  3  the latest audit of the archive had findings`,
-    )
-    .action(async (flags: ArchiveFlags) => {
-      const options = program.opts<GlobalOptions>();
-      const once = (next: ArchiveOptions): Promise<ArchiveRun> =>
-        withProgress(next, jobsOf(flags.jobs));
-      if (flags.every === undefined) {
-        const run = await once(flags);
-        print(options, { version: 1, ...run }, describeRun(run));
-        process.exitCode = hasFailed(run) ? 2 : run.findings > 0 ? 3 : 0;
-        return;
-      }
-      // A run may end at any instant. The first process of a container has no default handlers.
-      for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => process.exit(0));
-      for await (const run of repeatArchiving(flags, flags.every, once)) {
-        if (options.quiet !== true || run.findings > 0 || hasFailed(run))
-          print({ ...options, quiet: false }, { version: 1, ...run }, describeRun(run));
-      }
-    });
-}
-
-async function withProgress(options: ArchiveOptions, threads: number): Promise<ArchiveRun> {
-  let progress: Progress | undefined;
-  try {
-    return await archiveOnce(options, threads, (text) =>
-      (progress ??= showProgress()).update(text),
-    );
-  } finally {
-    progress?.end("ended");
-  }
+function resultOf(run: ArchiveRun): Result {
+  return {
+    value: { version: 1, ...run },
+    text: describeRun(run),
+    isClean: run.findings === 0,
+    hasFailed: hasFailed(run),
+  };
 }
 
 const receiptTexts = {

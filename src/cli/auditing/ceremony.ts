@@ -1,11 +1,11 @@
 /** @module `thsm ceremony audit`: writes the transcript of a statement, and compares it with an SKR. */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import type { Command } from "commander";
 import {
   compareSkr,
   keyOfStatement,
   transcriptWith,
+  auditStatements,
   type SkrComparison,
 } from "../../audit/index.js";
 import { HsmError } from "../../errors.js";
@@ -13,74 +13,52 @@ import { oneLine } from "../../util/one-line.js";
 import { readStatementFile, writePublicFile } from "../../procedures/ceremony/directory.js";
 import { readKeyFile } from "../../procedures/ceremony/files.js";
 import { alignColumns } from "../../util/columns.js";
-import { print, type GlobalOptions } from "../context.js";
 import { counted } from "../../reports/format.js";
 import { evidenceOf, rrsigRows, rrsigTitles } from "../../reports/transcript-text.js";
-import { withHistory, type SourceFlags } from "../../procedures/auditing/history.js";
-import { withArithmetic, withSource, type ArithmeticFlags } from "./source.js";
-import { auditKey, auditLines, summaryLines } from "./statements.js";
-import { findingsExitCode } from "../exit-codes.js";
+import { auditLines, summaryLines } from "./statements.js";
+import { command, type Row } from "../row.js";
+import { jobsFlag, openLog, sourceFlags, verifyOptions } from "./source.js";
 
-interface CeremonyFlags extends SourceFlags, ArithmeticFlags {
-  readonly out: string;
-  readonly skr?: string;
-}
-
-export function addTranscript(program: Command, command: Command): void {
-  withArithmetic(withSource(command))
-    .description("write the transcript of a ceremony or guard, and compare it with an SKR")
-    .argument("<id>", "the statement's id, or its first digits")
-    .requiredOption("--out <dir>", "write the transcript to this directory (required)")
-    .option("--skr <file>", "report how this signed key response differs from the transcript")
-    .addHelpText(
-      "after",
-      `
+export const ceremonyAudit: Row = command({
+  description: "write the transcript of a ceremony or guard, and compare it with an SKR",
+  args: { "<id>": "the statement's id, or its first digits" },
+  flags: {
+    ...sourceFlags,
+    ...jobsFlag,
+    "--out <dir>": { help: "write the transcript to this directory (required)", required: true },
+    "--skr <file>": "report how this signed key response differs from the transcript",
+  },
+  help: `
 Audits the statement's key. Writes the statement, its guard, the approvals and
 vetoes, and each RRSIG with its request and nodes. Prints the ssh-keygen
 commands that verify the approvals without thsm.
 
 Example:
-  thsm ceremony audit 3fa94c07d1e2 --skr q1.skr --out q1-transcript
-
-Exit codes:
-  0  no findings and no differences
-  1  usage error
-  2  no such statement, or a file or the audit log is not accessible
-  3  at least one finding or difference`,
-    )
-    .action(async (id: string, flags: CeremonyFlags) => {
-      await writeTranscript(
-        program.opts<GlobalOptions>(),
-        id.replaceAll(" ", "").toLowerCase(),
-        flags,
+  thsm ceremony audit 3fa94c07d1e2 --skr q1.skr --out q1-transcript`,
+  exitCodes: {
+    0: "no findings and no differences",
+    2: "no such statement, or a file or the audit log is not accessible",
+    3: "at least one finding or difference",
+  },
+  config: "unused",
+  async run(flags, context) {
+    const id = flags.id.replaceAll(" ", "").toLowerCase();
+    const file =
+      flags.skr === undefined ? undefined : await readKeyFile(flags.skr, "SignedKeyResponse");
+    const earlier = join(flags.out, "statement.txt");
+    if (existsSync(earlier) && !(await readStatementFile(earlier)).id.startsWith(id))
+      throw new HsmError(
+        "ERR_CONFLICT",
+        `${flags.out} has the transcript of another statement: specify a new directory`,
       );
-    });
-}
-
-async function writeTranscript(
-  options: GlobalOptions,
-  id: string,
-  flags: CeremonyFlags,
-): Promise<void> {
-  const file =
-    flags.skr === undefined ? undefined : await readKeyFile(flags.skr, "SignedKeyResponse");
-  const earlier = join(flags.out, "statement.txt");
-  if (existsSync(earlier) && !(await readStatementFile(earlier)).id.startsWith(id))
-    throw new HsmError(
-      "ERR_CONFLICT",
-      `${flags.out} has the transcript of another statement: specify a new directory`,
-    );
-  await withHistory(flags, async (history) => {
-    const audited = await auditKey(
-      history,
-      await keyOfStatement(history.source, history.cluster, id),
-      flags,
-    );
+    const { source, cluster } = await openLog(flags, context);
+    const key = await keyOfStatement(source, cluster, id);
+    const audited = await auditStatements(source, cluster, key, verifyOptions(flags, context));
     const { findings, isPartial } = audited;
     const transcript = transcriptWith(audited.transcripts, id);
     const skr = file && compareSkr(transcript, file);
     const { files, commands } = evidenceOf(transcript);
-    const result = { version: 1, ...transcript, skr, findings, isPartial, commands };
+    const value = { version: 1, ...transcript, skr, findings, isPartial, commands };
     const summary = [
       ...summaryLines(transcript),
       "",
@@ -90,7 +68,7 @@ async function writeTranscript(
     ];
     const rows = rrsigRows(transcript);
     const rrsigs = rows.length === 0 ? [] : [...alignColumns([[...rrsigTitles], ...rows]), ""];
-    files.set("transcript.json", `${JSON.stringify(result, undefined, 2)}\n`);
+    files.set("transcript.json", `${JSON.stringify(value, undefined, 2)}\n`);
     files.set(
       "transcript.txt",
       [...summary, ...rrsigs, "To verify the files in this directory, run:", ...commands, ""].join(
@@ -99,10 +77,10 @@ async function writeTranscript(
     );
     for (const [name, text] of files) await writePublicFile(join(flags.out, name), text);
     const wrote = `Wrote the transcript to ${oneLine(flags.out)}. To verify it, run in that directory:`;
-    print(options, result, [...summary, wrote, ...commands].join("\n"));
-    if (audited.open + (skr?.differences.length ?? 0) > 0) process.exitCode = findingsExitCode;
-  });
-}
+    const isClean = audited.open + (skr?.differences.length ?? 0) === 0;
+    return { value, text: [...summary, wrote, ...commands], isClean };
+  },
+});
 
 function skrLines({ matched, differences, otherKeys }: SkrComparison): string[] {
   return [

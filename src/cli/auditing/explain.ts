@@ -3,7 +3,6 @@
  *
  * @module
  */
-import type { Command } from "commander";
 import {
   explainSignings,
   formatFinding,
@@ -15,34 +14,21 @@ import {
   type Question,
 } from "../../audit/index.js";
 import { HsmError } from "../../errors.js";
-import { findingsExitCode } from "../exit-codes.js";
-import { printMessage } from "../../process/terminal.js";
-import { withHistory, type SourceFlags } from "../../procedures/auditing/history.js";
-import {
-  jobsOf,
-  showVerifyProgress,
-  withArithmetic,
-  withSource,
-  type ArithmeticFlags,
-} from "./source.js";
-import { print, type GlobalOptions } from "../context.js";
-import { showProgress } from "../progress.js";
+import { command, type Row } from "../row.js";
+import { jobsFlag, openLog, sourceFlags, verifyOptions } from "./source.js";
 
-interface ExplainFlags extends SourceFlags, ArithmeticFlags {
-  readonly zone?: string;
-}
-
-export function addExplainCommand(program: Command, audit: Command): void {
-  withArithmetic(withSource(audit.command("explain")))
-    .description("show who requested a signature and which nodes produced it, and verify it")
-    .argument("<what...>", "a request id, a signature in base64, or RRSIG records")
-    .option(
-      "--zone <file>",
-      "take the RRSIG from this signed zone file; <what> is then NAME TYPE [KEYTAG]",
-    )
-    .addHelpText(
-      "after",
-      `
+export const auditExplain: Row = command({
+  description: "show who requested a signature and which nodes produced it, and verify it",
+  args: { "<what...>": "a request id, a signature in base64, or RRSIG records" },
+  flags: {
+    ...sourceFlags,
+    ...jobsFlag,
+    "--zone <file>": {
+      help: "take the RRSIG from this signed zone file; <what> is then NAME TYPE [KEYTAG]",
+      repeated: "refuse",
+    },
+  },
+  help: `
 Prints the request, each node's answer and the result. The command verifies the
 signature of each message, that the shares combine to the signature, and that
 the signature is valid under the public key. The times come from the NATS server
@@ -53,50 +39,42 @@ Examples:
   thsm audit explain --zone example.org.zone example.org. DNSKEY 12345
   thsm audit explain "$(dig +dnssec +noall +answer example.org A | grep RRSIG)"
   thsm audit explain "$(base64 -w0 file.sig)"
-  thsm audit explain vD1mR1mPZ7Yt8Jq0K3xw5A
-
-Exit codes:
-  0  the request was found, and there are no findings
-  1  usage error
-  2  the input or the audit log could not be read
-  3  no client requested the signature, or there are findings`,
-    )
-    .action(async (what: string[], flags: ExplainFlags) => {
-      const options = program.opts<GlobalOptions>();
-      const questions = await questionsOf(what, flags.zone);
-      await withHistory(flags, async ({ source, cluster }) => {
-        const progress = showProgress();
-        progress.update("searching the audit log");
-        const { stories, otherFindings, unknown } = await explainSignings(
-          source,
-          cluster,
-          questions,
-          {
-            threads: jobsOf(flags.jobs),
-            onProgress: showVerifyProgress(progress),
-          },
-        );
-        progress.end(stories.length === 0 ? "not found in the audit log" : "explained");
-        const unknownLines = unknown.map((one) =>
-          isForeign(one)
-            ? `${nameQuestion(one)} is not from this cluster, which does not support its algorithm`
-            : `no client of the cluster requested this signature: ${nameQuestion(one)} is not in the audit log`,
-        );
-        const text = [...stories.map(formatStory), ...unknownLines].join("\n\n");
-        print(options, { version: 1, stories, otherFindings, unknown }, text);
-        for (const finding of otherFindings) printMessage(formatFinding(finding));
-        const isValidTrace = stories.every(({ findings, signatures }) =>
-          [
-            ...findings.map(({ severity }) => severity !== "finding"),
-            ...signatures.map(({ isValid }) => isValid),
-          ].every(Boolean),
-        );
-        const isKnown = stories.length > 0 && unknown.every(isForeign);
-        const isClean = isKnown && isValidTrace && otherFindings.length === 0;
-        process.exitCode = isClean ? 0 : findingsExitCode;
-      });
-    });
-}
+  thsm audit explain vD1mR1mPZ7Yt8Jq0K3xw5A`,
+  exitCodes: {
+    0: "the request was found, and there are no findings",
+    2: "the input or the audit log could not be read",
+    3: "no client requested the signature, or there are findings",
+  },
+  async run(flags, context) {
+    const questions = await questionsOf(flags.what, flags.zone);
+    const { source, cluster } = await openLog(flags, context);
+    context.progress("searching the audit log");
+    const { stories, otherFindings, unknown } = await explainSignings(
+      source,
+      cluster,
+      questions,
+      verifyOptions(flags, context),
+    );
+    const unknownLines = unknown.map((one) =>
+      isForeign(one)
+        ? `${nameQuestion(one)} is not from this cluster, which does not support its algorithm`
+        : `no client of the cluster requested this signature: ${nameQuestion(one)} is not in the audit log`,
+    );
+    const isValidTrace = stories.every(
+      ({ findings, signatures }) =>
+        findings.every(({ severity }) => severity !== "finding") &&
+        signatures.every(({ isValid }) => isValid),
+    );
+    const isKnown = stories.length > 0 && unknown.every(isForeign);
+    return {
+      value: { version: 1, stories, otherFindings, unknown },
+      text: [...stories.map(formatStory), ...unknownLines].join("\n\n"),
+      notes: otherFindings.map(formatFinding),
+      ending: stories.length === 0 ? "not found in the audit log" : "explained",
+      isClean: isKnown && isValidTrace && otherFindings.length === 0,
+    };
+  },
+});
 
 async function questionsOf(
   what: readonly string[],

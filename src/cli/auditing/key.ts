@@ -1,10 +1,10 @@
 /** @module `thsm audit key`: verifies a certificate of generation offline, against a DNSKEY, or shows a key's guards. */
-import { Option, type Command } from "commander";
 import {
   certifiedKey,
   isCertified,
   readCertificate,
   verifyCertificate,
+  auditStatements,
   type CertifiedKey,
 } from "../../audit/index.js";
 import { readSavedFile } from "../../custodians/saved-file.js";
@@ -13,43 +13,30 @@ import { HsmError, reasonOf } from "../../errors.js";
 import { custodianSetText } from "../../identity/custodian.js";
 import { oneLine } from "../../util/one-line.js";
 import { decodeText, readSmallFile } from "../../util/small-file.js";
-import { print, type GlobalOptions } from "../context.js";
 import { dnskeysIn } from "../../dns/dnskey-file.js";
-import { clusterOf, type SourceFlags } from "../../procedures/auditing/history.js";
-import { withArithmetic, withSource, type ArithmeticFlags } from "./source.js";
-import { printGuardHistory } from "./statements.js";
+import { clusterOf } from "../../procedures/auditing/history.js";
+import { UsageError, command, type Result, type Row } from "../row.js";
+import { clusterFileFlag, jobsFlag, openLog, sourceFlags, verifyOptions } from "./source.js";
+import { describeGuardHistory } from "./statements.js";
 
-interface KeyFlags extends SourceFlags, ArithmeticFlags {
-  readonly guards?: true;
-  readonly dnskey?: string;
-  readonly cluster?: string;
-  readonly backup?: string;
-}
-
-export function addKeyCommand(program: Command, audit: Command): void {
-  const command: Command = audit
-    .command("key")
-    .description("verify that the nodes generated a DNSKEY's key, or show a key's guards")
-    .argument("<certificate>", "a file from thsm key certificate; with --guards, a key id")
-    .option(
-      "--dnskey <record>",
-      "a DNSKEY record or RRset, or a file that contains it (required for a certificate)",
-    )
-    .option("--cluster <file>", "cluster.toml (default: in the directory of $THSM_AUDITOR_CONFIG)")
-    .option(
-      "--backup <file>",
-      "also check that this is the backup that the nodes made of the new key",
-    )
-    .addOption(
-      new Option(
-        "--guards",
-        "list the key's guards, ceremonies and vetoes; the options below apply only to this",
-      ).conflicts(["dnskey", "cluster", "backup"]),
-    );
-  withArithmetic(withSource(command))
-    .addHelpText(
-      "after",
-      `
+export const auditKey: Row = command({
+  description: "verify that the nodes generated a DNSKEY's key, or show a key's guards",
+  args: { "<certificate>": "a file from thsm key certificate; with --guards, a key id" },
+  flags: {
+    "--dnskey <record>": {
+      help: "a DNSKEY record or RRset, or a file that contains it (required for a certificate)",
+      repeated: "refuse",
+    },
+    ...clusterFileFlag,
+    "--backup <file>": "also check that this is the backup that the nodes made of the new key",
+    "--guards": {
+      help: "list the key's guards, ceremonies and vetoes; the options below apply only to this",
+      conflicts: ["dnskey", "cluster", "backup"],
+    },
+    ...sourceFlags,
+    ...jobsFlag,
+  },
+  help: `
 Verifies the nodes' signatures and proofs, and recomputes the public key. Use a
 machine and a cluster.toml that the name server does not control. Do this early:
 the signatures of retired nodes no longer count.
@@ -62,43 +49,45 @@ With --guards, the command reads the audit log instead, and audits the key.
 Examples:
   keymgr example.com dnskey > ksk.dnskey
   thsm audit key ksk.certificate --dnskey ksk.dnskey --cluster cluster.toml
-  thsm audit key 0123456789abcdef0123456789abcdef --guards
+  thsm audit key 0123456789abcdef0123456789abcdef --guards`,
+  exitCodes: {
+    0: "the nodes generated this key; with --guards, no findings",
+    2: "a file, the DNSKEY record or the audit log could not be read",
+    3: "the certificate is invalid, or does not match; with --guards, a finding",
+  },
+  async run({ certificate: named, ...flags }, context) {
+    if (flags.guards === true) {
+      const { source, cluster } = await openLog(flags, context);
+      return describeGuardHistory(
+        await auditStatements(source, cluster, named, verifyOptions(flags, context)),
+      );
+    }
+    if (flags.dnskey === undefined)
+      throw new UsageError("required option '--dnskey <record>' not specified");
+    const cluster = await clusterOf(flags.cluster);
+    const certificate = await readCertificate(named);
+    const keys = await readDnskeys(flags.dnskey);
+    try {
+      const record = verifyCertificate(cluster, certificate);
+      const backup =
+        flags.backup === undefined ? undefined : await readSavedFile(flags.backup, "backup");
+      const dnskey = keys.find((key) => isCertified(record, key));
+      const others = keys.filter((key) => key !== dnskey).map(({ keyTag }) => keyTag);
+      if (dnskey !== undefined)
+        return describeCertified(certifiedKey(record, dnskey, backup), others);
+      return describeMismatch(
+        `the certificate is for key ${record.keyId}, but each DNSKEY (tag ${others.join(", ")}) has another public key`,
+      );
+    } catch (error) {
+      if (!(error instanceof HsmError) || error.code !== "ERR_AUDIT_MISMATCH") throw error;
+      return describeMismatch(error.message);
+    }
+  },
+});
 
-Exit codes:
-  0  the nodes generated this key; with --guards, no findings
-  1  usage error
-  2  a file, the DNSKEY record or the audit log could not be read
-  3  the certificate is invalid, or does not match; with --guards, a finding`,
-    )
-    .action(async (file: string, flags: KeyFlags) => {
-      const options = program.opts<GlobalOptions>();
-      if (flags.guards === true) return await printGuardHistory(options, file, flags);
-      if (flags.dnskey === undefined)
-        command.error("error: required option '--dnskey <record>' not specified");
-      const cluster = await clusterOf(flags.cluster);
-      const [certificate, keys] = [await readCertificate(file), await readDnskeys(flags.dnskey)];
-      try {
-        const record = verifyCertificate(cluster, certificate);
-        const backup =
-          flags.backup === undefined ? undefined : await readSavedFile(flags.backup, "backup");
-        const dnskey = keys.find((key) => isCertified(record, key));
-        const others = keys.filter((key) => key !== dnskey).map(({ keyTag }) => keyTag);
-        if (dnskey === undefined) {
-          const text = `the certificate is for key ${record.keyId}, but each DNSKEY (tag ${others.join(", ")}) has another public key`;
-          throw new HsmError("ERR_AUDIT_MISMATCH", text);
-        }
-        printCertified(options, certifiedKey(record, dnskey, backup), others);
-      } catch (error) {
-        if (!(error instanceof HsmError) || error.code !== "ERR_AUDIT_MISMATCH") throw error;
-        const { message: reason } = error;
-        print(
-          options,
-          { version: 1, certified: false, reason },
-          `NOT CERTIFIED: ${oneLine(reason)}`,
-        );
-        process.exitCode = 3;
-      }
-    });
+function describeMismatch(reason: string): Result {
+  const value = { version: 1, certified: false, reason };
+  return { value, text: `NOT CERTIFIED: ${oneLine(reason)}`, isClean: false };
 }
 
 async function readDnskeys(given: string): Promise<ZoneKey[]> {
@@ -111,7 +100,7 @@ async function readDnskeys(given: string): Promise<ZoneKey[]> {
 }
 
 /** Names the other keys, so that nobody takes the result for a statement about the whole RRset. */
-function printCertified(options: GlobalOptions, key: CertifiedKey, otherKeyTags: number[]): void {
+function describeCertified(key: CertifiedKey, otherKeyTags: number[]): Result {
   const { keyId, label, keyTag, createdAt, threshold, nodes, absent, unconfirmed, backup } = key;
   const lines = [
     `CERTIFIED: the nodes generated the DNSKEY with tag ${keyTag} without a dealer`,
@@ -123,6 +112,5 @@ function printCertified(options: GlobalOptions, key: CertifiedKey, otherKeyTags:
     `  custodians  ${backup === undefined ? "none" : `${custodianSetText(backup)} can obtain the key`}`,
   ];
   if (otherKeyTags.length > 0) lines.push(`  not covered DNSKEY ${otherKeyTags.join(", ")}`);
-  const result = { version: 1, certified: true, ...key, otherKeyTags };
-  print(options, result, lines.map(oneLine).join("\n"));
+  return { value: { version: 1, certified: true, ...key, otherKeyTags }, text: lines.map(oneLine) };
 }

@@ -1,48 +1,43 @@
 /** @module `thsm audit ksk`: shows what the monitoring service has found about the use of the KSKs. */
-import type { Command } from "commander";
 import { formatFinding, readKskReport, type KskReport } from "../../audit/index.js";
 import { HsmError } from "../../errors.js";
-import { auditorOf, type SourceFlags } from "../../procedures/auditing/history.js";
+import { auditorOf } from "../../procedures/auditing/history.js";
 import { actingFor } from "../../process/service-user.js";
 import { counted } from "../../reports/format.js";
 import { oneLine } from "../../util/one-line.js";
-import { print, type GlobalOptions } from "../context.js";
-import { findingsExitCode } from "../exit-codes.js";
 import { shortId } from "./acknowledge.js";
-import { auditorOption } from "../spellings.js";
+import { command, type Row } from "../row.js";
+import { auditorFlag } from "./source.js";
 
-export function addKskCommand(program: Command, audit: Command): void {
-  audit
-    .command("ksk")
-    .description("show the zones' keys, and each use of a KSK that the auditor cannot account for")
-    .addOption(auditorOption())
-    .addHelpText(
-      "after",
-      `
+export const auditKsk: Row = command({
+  description: "show the zones' keys, and each use of a KSK that the auditor cannot account for",
+  flags: auditorFlag,
+  help: `
 thsm-monitor.service compares each request for a KSK with the DNSKEY, CDS and
 CDNSKEY RRsets that the zones' servers have served. This command prints its
 last result. See docs/operate/accounting.md.
 
 Examples:
   thsm audit ksk
-  thsm audit acknowledge 3fa94c07d1e2
-
-Exit codes:
-  0  every use is explained or acknowledged
-  1  usage error
-  2  the service has never run, or its state could not be read
-  3  there is a finding, or the last check is more than five minutes old`,
-    )
-    .action(async (flags: Pick<SourceFlags, "as">) => {
-      const report = await readKskReport(actingFor(auditorOf(flags).configFile));
-      if (report === undefined) {
-        const text = "the accounting has never run here: start thsm-monitor.service";
-        throw new HsmError("ERR_INVALID_CONFIG", text);
-      }
-      print(program.opts<GlobalOptions>(), report, linesOf(report).map(oneLine).join("\n"));
-      process.exitCode = report.findings.length === 0 ? 0 : findingsExitCode;
-    });
-}
+  thsm audit acknowledge 3fa94c07d1e2`,
+  exitCodes: {
+    0: "every use is explained or acknowledged",
+    2: "the service has never run, or its state could not be read",
+    3: "there is a finding, or the last check is more than five minutes old",
+  },
+  async run(flags) {
+    const report = await readKskReport(actingFor(auditorOf(flags).configFile));
+    if (report === undefined) {
+      const text = "the accounting has never run here: start thsm-monitor.service";
+      throw new HsmError("ERR_INVALID_CONFIG", text);
+    }
+    return {
+      value: report,
+      text: linesOf(report).map(oneLine),
+      isClean: report.findings.length === 0,
+    };
+  },
+});
 
 export function linesOf({ checked, findings, zones }: KskReport): string[] {
   return [

@@ -3,41 +3,38 @@
  *
  * @module
  */
-import type { Command } from "commander";
-import { auditExitCode, auditReport } from "../../audit/index.js";
+import { auditReport } from "../../audit/index.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
-import { withHistory, type SourceFlags, auditorOf } from "../../procedures/auditing/history.js";
+import { auditorOf } from "../../procedures/auditing/history.js";
 import { withKeyId } from "../../procedures/auditing/key-scope.js";
 import {
-  jobsOf,
   requireMatch,
   scopeOf,
-  showVerifyProgress,
-  withRecombination,
-  withScope,
-  withSource,
-  type RecombineFlags,
-  type ScopeFlags,
+  jobsFlag,
+  judgeAudit,
+  openLog,
+  recombineFlag,
+  scopeFlags,
+  sourceFlags,
+  verifyOptions,
 } from "./source.js";
-import { print, type GlobalOptions } from "../context.js";
-import { showProgress } from "../progress.js";
 import { collectReport } from "../../reports/audit-report/collect.js";
 import { renderPage } from "../../reports/audit-report/page.js";
 import { KeyNames } from "../../diagnosis/key-names.js";
 import { dirname } from "node:path";
+import { command, type Input, type Row } from "../row.js";
 
-interface ReportFlags extends SourceFlags, ScopeFlags, RecombineFlags {
-  readonly html?: string;
-}
-
-export function addReportCommand(program: Command, audit: Command): void {
-  withRecombination(withScope(withSource(audit.command("report"))))
-    .description("verify the audit log and write an HTML report with findings and statistics")
-    .option("--html <file>", "write the report to this file")
-    .addHelpText(
-      "after",
-      `
+export const auditHtmlReport: Row = command({
+  description: "verify the audit log and write an HTML report with findings and statistics",
+  flags: {
+    ...sourceFlags,
+    ...scopeFlags,
+    ...jobsFlag,
+    ...recombineFlag,
+    "--html <file>": { help: "write the report to this file", writes: "file" },
+  },
+  help: `
 Runs the same checks as thsm audit verify, and writes the report whether or not
 there are findings. The report shows who signed with which key. It lists every
 import, backup, redeal, restore and destruction of a key, and has statistics by
@@ -52,51 +49,36 @@ With --json, the same data is printed as one object, and --html is optional.
 Examples:
   thsm audit report --as /etc/thsm/auditor.toml --html report.html
   thsm audit report --html march.html \\
-    --since 2026-03-01T00:00:00Z --until 2026-04-01T00:00:00Z
-
-Exit codes:
-  0  no findings
-  1  usage error
-  2  the audit log could not be read, or the report could not be written
-  3  at least one finding`,
-    )
-    .action(async (flags: ReportFlags) => {
-      const options = program.opts<GlobalOptions>();
-      if (flags.html === undefined && options.json !== true) {
-        throw new HsmError(
-          "ERR_INVALID_ARGUMENT",
-          "specify an output: --html report.html or --json",
-        );
-      }
-      const scope = scopeOf(flags);
-      await withHistory(flags, async ({ source, cluster }) => {
-        const progress = showProgress();
-        const report = await collectReport(source, cluster, {
-          recombine: flags.recombine,
-          scope: await withKeyId(scope, source),
-          asked: describeScope(flags),
-          threads: jobsOf(flags.jobs),
-          onProgress: showVerifyProgress(progress),
-        });
-        const { summary, statistics, findings, operations, exposures, transcripts } = report;
-        requireMatch((summary.selected ?? 1) + summary.findings + operations.length);
-        const names = await KeyNames.read(dirname(auditorOf(flags).configFile));
-        if (flags.html !== undefined) await writePage(flags.html, renderPage({ ...report, names }));
-        progress.end(
-          summary.findings === 0 ? "the audit log is clean" : "the audit log is NOT clean",
-        );
-        const text = `wrote ${flags.html}: ${summary.findings} findings, ${summary.notes} notes`;
-        print(
-          options,
-          { ...auditReport(summary, findings), statistics, operations, exposures, transcripts },
-          text,
-        );
-        process.exitCode = auditExitCode(summary);
-      });
+    --since 2026-03-01T00:00:00Z --until 2026-04-01T00:00:00Z`,
+  exitCodes: {
+    0: "no findings",
+    2: "the audit log could not be read, or the report could not be written",
+    3: "at least one finding",
+  },
+  async run(flags, context) {
+    if (flags.html === undefined && context.json !== true)
+      throw new HsmError("ERR_INVALID_ARGUMENT", "specify an output: --html report.html or --json");
+    const scope = scopeOf(flags);
+    const { source, cluster } = await openLog(flags, context);
+    const report = await collectReport(source, cluster, {
+      recombine: flags.recombine,
+      scope: await withKeyId(scope, source),
+      asked: describeScope(flags),
+      ...verifyOptions(flags, context),
     });
-}
+    const { summary, statistics, findings, operations, exposures, transcripts } = report;
+    requireMatch((summary.selected ?? 1) + summary.findings + operations.length);
+    const names = await KeyNames.read(dirname(auditorOf(flags).configFile));
+    if (flags.html !== undefined) await writePage(flags.html, renderPage({ ...report, names }));
+    return {
+      value: { ...auditReport(summary, findings), statistics, operations, exposures, transcripts },
+      text: `wrote ${flags.html}: ${summary.findings} findings, ${summary.notes} notes`,
+      ...judgeAudit(summary),
+    };
+  },
+});
 
-function describeScope({ since, until, session, key }: ScopeFlags): string[] {
+function describeScope({ since, until, session, key }: Input<typeof scopeFlags>): string[] {
   const flags = { since, until, session, key };
   return Object.entries(flags).flatMap(([name, value]) =>
     value === undefined ? [] : [`--${name} ${value}`],

@@ -3,33 +3,79 @@
  *
  * @module
  */
-import { Option, type Command } from "commander";
-import type { AuditScope, VerifyProgress } from "../../audit/index.js";
+import type { AuditScope, VerifyProgress, OpenHistory } from "../../audit/index.js";
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { printWarning } from "../../process/terminal.js";
 import { auditThreads, maxAuditThreads } from "../../process/cores.js";
-import type { Progress } from "../progress.js";
 import { timeOf } from "../../util/time.js";
-import { auditorOption } from "../spellings.js";
+import type { Context, Input, Parameter, Result } from "../row.js";
+import { withHistory, type SourceFlags } from "../../procedures/auditing/history.js";
+import { withoutUndefined } from "../../util/without-undefined.js";
 
-export interface ScopeFlags {
-  readonly since?: string;
-  readonly until?: string;
-  readonly session?: string;
-  readonly key?: string;
+export const auditorFlag = {
+  "--as <file>":
+    "log in with this auditor.toml (default: $THSM_AUDITOR_CONFIG, then in /etc/thsm-auditor)",
+};
+
+export const clusterFileFlag = {
+  "--cluster <file>": "cluster.toml (default: in the directory of $THSM_AUDITOR_CONFIG)",
+};
+
+const locationFlags = {
+  "--dir <dir>": "directory of a development cluster, running or stopped",
+  "--offline <dir>": "read this export or archive instead of the cluster's streams",
+  "--server <url>": {
+    help: "read a scratch server filled by thsm audit replay instead of the cluster's streams",
+    conflicts: ["offline"],
+  },
+  "--archive <dir>":
+    "also read this archive (default with the cluster's streams: archive in auditor.toml)",
+  "--with <dir...>": "also read these exports from earlier rotations, oldest first",
+} as const;
+
+/** The flags that locate the audit log. */
+export const sourceFlags: typeof auditorFlag & typeof locationFlags = {
+  ...auditorFlag,
+  ...locationFlags,
+};
+
+export const periodFlags = {
+  "--since <time>":
+    "report only on requests from this time on, such as 2026-03-01T12:00:00Z (UTC unless the time has an offset)",
+  "--until <time>": "report only on requests up to this time",
+  "--session <id>": "report only on this session",
+};
+
+/** The flags that limit the scope of an audit. The command must call `withKeyId`. */
+export const scopeFlags: typeof periodFlags & { "--key <key>": Parameter } = {
+  ...periodFlags,
+  "--key <key>": {
+    help: "report only on the key with this label, id, id prefix or CKA_ID",
+    repeated: "refuse",
+  },
+};
+
+export const jobsFlag: { "--jobs <n>": string } = {
+  "--jobs <n>": `number of threads that verify signatures (default: one per core, at most ${maxAuditThreads})`,
+};
+
+export const recombineFlag = {
+  "--no-recombine": "do not recombine signatures from their shares (faster)",
+};
+
+/** Opens the audit log, until the command ends. From here on, root acts as the auditor's user. */
+export function openLog(flags: SourceFlags, context: Context): Promise<OpenHistory> {
+  return context.hold((use) => withHistory(flags, use));
 }
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` */
-export function scopeOf({ since, until, session, key }: ScopeFlags): AuditScope {
-  if (since !== undefined && until !== undefined && timeOf(since) >= timeOf(until))
+export function scopeOf({ since, until, session, key }: Input<typeof scopeFlags>): AuditScope {
+  const sinceMs = since === undefined ? undefined : timeOf(since);
+  const untilMs = until === undefined ? undefined : timeOf(until);
+  if (sinceMs !== undefined && untilMs !== undefined && sinceMs >= untilMs)
     throw new HsmError("ERR_INVALID_ARGUMENT", "the period is empty: choose a later --until");
-  return {
-    ...(since === undefined ? {} : { sinceMs: timeOf(since) }),
-    ...(until === undefined ? {} : { untilMs: timeOf(until) }),
-    ...(session === undefined ? {} : { session }),
-    ...(key === undefined ? {} : { key }),
-  };
+  return withoutUndefined({ sinceMs, untilMs, session, key });
 }
 
 /** A mistyped key, session or date must not pass as a clean result. `matches` counts requests and findings. */
@@ -52,33 +98,21 @@ export function warnOfUnknownMembers(
   }
 }
 
-export interface ArithmeticFlags {
-  readonly jobs?: string;
+/** The options of a function that verifies many signatures. */
+export function verifyOptions(
+  { jobs }: Input<typeof jobsFlag>,
+  { progress }: Context,
+): { threads: number; onProgress: (at: VerifyProgress) => void } {
+  return {
+    threads: jobsOf(jobs),
+    onProgress: ({ done, total }) => progress(`verified ${done} of ${total} messages`),
+  };
 }
 
-/** Adds the flags of commands that verify many signatures. */
-export function withArithmetic(command: Command): Command {
-  return command.option(
-    "--jobs <n>",
-    `number of threads that verify signatures (default: one per core, at most ${maxAuditThreads})`,
-  );
-}
-
-export interface RecombineFlags extends ArithmeticFlags {
-  readonly recombine: boolean;
-}
-
-/** Adds the flags of commands that verify the whole audit log. */
-export function withRecombination(command: Command): Command {
-  return withArithmetic(command).option(
-    "--no-recombine",
-    "do not recombine signatures from their shares (faster)",
-  );
-}
-
-/** Returns a callback that displays an audit's progress. */
-export function showVerifyProgress(progress: Progress): (at: VerifyProgress) => void {
-  return ({ done, total }) => progress.update(`verified ${done} of ${total} messages`);
+/** The part of a result that follows from a whole audit. */
+export function judgeAudit({ findings }: { readonly findings: number }): Result {
+  const isClean = findings === 0;
+  return { isClean, ending: isClean ? "the audit log is clean" : "the audit log is NOT clean" };
 }
 
 /** Returns the number of threads for a value of `--jobs`. */
@@ -87,48 +121,4 @@ export function jobsOf(text: string | undefined): number {
   const jobs = Number(text);
   if (Number.isInteger(jobs) && jobs >= 1 && jobs <= 256) return jobs;
   throw new HsmError("ERR_INVALID_ARGUMENT", `--jobs must be a number from 1 to 256, not ${text}`);
-}
-
-/** Adds the flags that limit the scope of an audit. The command must call `withKeyId`, or supply its own `--key`. */
-export function withScope(
-  command: Command,
-  key: Option = new Option(
-    "--key <key>",
-    "report only on the key with this label, id, id prefix or CKA_ID",
-  ),
-): Command {
-  return command
-    .option(
-      "--since <time>",
-      "report only on requests from this time on, such as 2026-03-01T12:00:00Z (UTC unless the time has an offset)",
-    )
-    .option("--until <time>", "report only on requests up to this time")
-    .option("--session <id>", "report only on this session")
-    .addOption(key);
-}
-
-/** Adds the flags that locate the audit log. A command that is `liveOnly` must refuse --offline and --server. */
-export function withSource(
-  command: Command,
-  { liveOnly = false }: { liveOnly?: boolean } = {},
-): Command {
-  const help = (text: string): string =>
-    liveOnly ? "not allowed: this command changes the cluster's streams" : text;
-  return command
-    .addOption(auditorOption())
-    .option("--dir <dir>", "directory of a development cluster, running or stopped")
-    .option("--offline <dir>", help("read this export or archive instead of the cluster's streams"))
-    .addOption(
-      new Option(
-        "--server <url>",
-        help("read a scratch server filled by thsm audit replay instead of the cluster's streams"),
-      ).conflicts("offline"),
-    )
-    .addOption(
-      new Option(
-        "--archive <dir>",
-        "also read this archive (default with the cluster's streams: archive in auditor.toml)",
-      ).hideHelp(liveOnly),
-    )
-    .option("--with <dir...>", "also read these exports from earlier rotations, oldest first");
 }

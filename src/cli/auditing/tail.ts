@@ -3,7 +3,6 @@
  *
  * @module
  */
-import type { Command } from "commander";
 import {
   formatTailLine,
   openLive,
@@ -16,45 +15,35 @@ import { HsmError } from "../../errors.js";
 import { printMessage } from "../../process/terminal.js";
 import { actingFor } from "../../process/service-user.js";
 import { ConfirmedOutput } from "../confirmed-output.js";
-import { answerOf, print, type GlobalOptions } from "../context.js";
 import { integerBetween, parseKeyId } from "../parse.js";
 import { auditorOf } from "../../procedures/auditing/history.js";
-import { warnOfUnknownMembers } from "./source.js";
-import { auditorOption } from "../spellings.js";
+import { warnOfUnknownMembers, auditorFlag } from "./source.js";
+import { command, type Row } from "../row.js";
+import { formatResult } from "../run.js";
 
-interface TailFlags {
-  readonly as?: string;
-  readonly dir?: string;
-  readonly session?: string;
-  readonly key?: string;
-  readonly client?: string;
-  readonly node?: string;
-  readonly failures?: boolean;
-  readonly last: number;
-  readonly cursorFile?: string;
-}
-
-export function addTailCommand(program: Command, audit: Command): void {
-  audit
-    .command("tail")
-    .description(
-      "follow the audit log: print requests, answers, results and events as they are stored",
-    )
-    .addOption(auditorOption())
-    .option("--dir <dir>", "directory of a development cluster")
-    .option("--last <n>", "start with the last n stored messages", integerBetween(0, 100_000), 10)
-    .option(
-      "--cursor-file <file>",
-      "save the position in this file, and resume from it if it exists",
-    )
-    .option("--session <id>", "show only messages about this session")
-    .option("--key <id>", "show only messages about this key", parseKeyId)
-    .option("--client <name>", "show only messages from this client, and the answers to it")
-    .option("--node <name>", "show only messages from, to or about this node")
-    .option("--failures", "show only failures, refusals and misbehaviour")
-    .addHelpText(
-      "after",
-      `
+export const auditTail: Row = command({
+  description:
+    "follow the audit log: print requests, answers, results and events as they are stored",
+  flags: {
+    ...auditorFlag,
+    "--dir <dir>": "directory of a development cluster",
+    "--last <n>": {
+      help: "start with the last n stored messages",
+      parse: integerBetween(0, 100_000),
+      default: 10,
+    },
+    "--cursor-file <file>": "save the position in this file, and resume from it if it exists",
+    "--session <id>": "show only messages about this session",
+    "--key <id>": {
+      help: "show only messages about this key",
+      parse: parseKeyId,
+      repeated: "refuse",
+    },
+    "--client <name>": "show only messages from this client, and the answers to it",
+    "--node <name>": "show only messages from, to or about this node",
+    "--failures": "show only failures, refusals and misbehaviour",
+  },
+  help: `
 Prints one line per message, or one JSON object per line with --json. The
 filters also apply to the messages that --last selects. The command runs until
 you press Ctrl-C, and resumes automatically after a NATS outage.
@@ -75,57 +64,54 @@ Examples:
   thsm audit tail --failures
   thsm audit tail --last 0 --client knot --json |
     jq -r 'select(.type == "result") | .rid'
-  thsm audit tail --json --cursor-file tail.cursor >>audit.ndjson
-
-Exit codes:
-  0  stopped with Ctrl-C
-  1  usage error
-  2  NATS was unreachable at the start, or a file cannot be used`,
-    )
-    .action(async (flags: TailFlags) => {
-      const options = program.opts<GlobalOptions>();
-      const { as: _as, dir: _dir, last, cursorFile, ...filter } = flags;
-      if (cursorFile !== undefined && options.quiet === true) {
-        const text =
-          "--quiet would discard the lines that --cursor-file records as printed: remove one of the two";
-        throw new HsmError("ERR_INVALID_ARGUMENT", text);
+  thsm audit tail --json --cursor-file tail.cursor >>audit.ndjson`,
+  exitCodes: {
+    0: "stopped with Ctrl-C",
+    2: "NATS was unreachable at the start, or a file cannot be used",
+  },
+  async run(flags, context) {
+    const { as: _as, dir: _dir, last, cursorFile, ...filter } = flags;
+    if (cursorFile !== undefined && context.quiet === true) {
+      const text =
+        "--quiet would discard the lines that --cursor-file records as printed: remove one of the two";
+      throw new HsmError("ERR_INVALID_ARGUMENT", text);
+    }
+    const stopping = new AbortController();
+    const end = (): void => stopping.abort();
+    const { connection, cluster, archive } = await openLive(actingFor(auditorOf(flags).configFile));
+    warnOfUnknownMembers(cluster, filter);
+    // Closing the connection ends a pending read, which would otherwise wait for an unreachable server.
+    stopping.signal.addEventListener("abort", () => void connection.close());
+    process.once("SIGINT", end).once("SIGTERM", end);
+    // The reader has closed the pipe, as `head` does.
+    process.stdout.on("error", end);
+    try {
+      const { signal } = stopping;
+      const following = { ...filter, last, signal, archive, onSilence: reportOutage };
+      if (cursorFile === undefined) {
+        for await (const line of tailHistory(connection, cluster, following))
+          context.report({ value: line, text: formatTailLine(line) });
+        return;
       }
-      const stopping = new AbortController();
-      const end = (): void => stopping.abort();
-      const { connection, cluster, archive } = await openLive(
-        actingFor(auditorOf(flags).configFile),
-      );
-      warnOfUnknownMembers(cluster, filter);
-      // Closing the connection ends a pending read, which would otherwise wait for an unreachable server.
-      stopping.signal.addEventListener("abort", () => void connection.close());
-      process.once("SIGINT", end).once("SIGTERM", end);
-      // The reader has closed the pipe, as `head` does.
-      process.stdout.on("error", end);
-      try {
-        const { signal } = stopping;
-        const following = { ...filter, last, signal, archive, onSilence: reportOutage };
-        if (cursorFile === undefined) {
-          for await (const line of tailHistory(connection, cluster, following))
-            print(options, line, formatTailLine(line));
-          return;
-        }
-        const output = new ConfirmedOutput();
-        const from = await readCursor(cursorFile, cluster);
-        const onPosition = async (position: TailPosition): Promise<void> => {
-          output.sync();
-          await writeCursor(cursorFile, cluster, position);
-        };
-        for await (const line of tailHistory(connection, cluster, {
-          ...following,
-          from,
-          onPosition,
-        }))
-          if (!(await output.write(answerOf(options, line, formatTailLine(line)), signal))) return;
-      } finally {
-        await connection.close();
+      const output = new ConfirmedOutput();
+      const from = await readCursor(cursorFile, cluster);
+      const onPosition = async (position: TailPosition): Promise<void> => {
+        output.sync();
+        await writeCursor(cursorFile, cluster, position);
+      };
+      for await (const line of tailHistory(connection, cluster, {
+        ...following,
+        from,
+        onPosition,
+      })) {
+        const text = formatResult(context, { value: line, text: formatTailLine(line) });
+        if (!(await output.write(text, signal))) return;
       }
-    });
-}
+    } finally {
+      await connection.close();
+    }
+  },
+});
 
 function reportOutage({ message }: HsmError): void {
   printMessage(`${message}; waiting for NATS`);

@@ -1,16 +1,12 @@
 /** @module `thsm audit unexplained`: lists the signatures that the saved versions of zones do not explain. */
 import { access, constants, stat } from "node:fs/promises";
-import type { Command } from "commander";
 import { findUnexplained, type UnexplainedReport } from "../../audit/index.js";
 import { HsmError, reasonOf } from "../../errors.js";
-import { withHistory, type SourceFlags } from "../../procedures/auditing/history.js";
 import { withKeyId } from "../../procedures/auditing/key-scope.js";
 import { oneLine } from "../../util/one-line.js";
 
-import { print, type GlobalOptions } from "../context.js";
-import { findingsExitCode } from "../exit-codes.js";
-import { showProgress } from "../progress.js";
-import { requireMatch, scopeOf, withScope, withSource, type ScopeFlags } from "./source.js";
+import { requireMatch, scopeOf, openLog, scopeFlags, sourceFlags } from "./source.js";
+import { command, type Row } from "../row.js";
 
 const shownRequests = 5;
 const reasons = {
@@ -19,18 +15,11 @@ const reasons = {
   unsupported: "has an unsupported type or algorithm; for a type, save the zone with kdig +generic",
 } as const;
 
-export function addUnexplainedCommand(program: Command, audit: Command): void {
-  withScope(withSource(audit.command("unexplained")))
-    .description(
-      "list the requested signatures that the saved versions of your zones do not explain",
-    )
-    .argument(
-      "<file...>",
-      "signed zone files, transfers by dig or kdig, or output of kjournalprint",
-    )
-    .addHelpText(
-      "after",
-      `
+export const auditUnexplained: Row = command({
+  description: "list the requested signatures that the saved versions of your zones do not explain",
+  args: { "<file...>": "signed zone files, transfers by dig or kdig, or output of kjournalprint" },
+  flags: { ...sourceFlags, ...scopeFlags },
+  help: `
 Verifies the RRSIGs in the files, and compares them with the requests for all
 keys. A request is explained if its RRSIG is in a file, or if it signed data
 that the zone had at that time. The rest are listed by client and session.
@@ -44,32 +33,26 @@ See docs/repair/incidents.md, “Account for the signatures”.
 
 Examples:
   thsm audit unexplained --since 2026-03-01 signer1.journal signer2.journal
-  thsm audit unexplained --key KEYID archive/*.zone
-
-Exit codes:
-  0  every request is explained
-  1  usage error
-  2  a file or the audit log could not be read, or no request matches
-  3  a request is unexplained or missing, or an RRSIG does not verify`,
-    )
-    .action(async (files: string[], flags: SourceFlags & ScopeFlags) => {
-      const scope = scopeOf(flags);
-      await withHistory(flags, async ({ source, cluster }) => {
-        // Reading the log can take hours.
-        for (const file of files) await requireReadable(file);
-        const progress = showProgress();
-        const onProgress = (text: string): void => progress.update(text);
-        const report = await findUnexplained(files, source, cluster, {
-          scope: await withKeyId(scope, source),
-          onProgress,
-        }).finally(() => progress.end("finished"));
-        requireMatch(report.requested + report.missingEntries);
-        print(program.opts<GlobalOptions>(), report, linesOf(report).map(oneLine).join("\n"));
-        const faults = report.unexplained + report.missingEntries + report.rrsigs.invalid;
-        process.exitCode = faults === 0 ? 0 : findingsExitCode;
-      });
+  thsm audit unexplained --key KEYID archive/*.zone`,
+  exitCodes: {
+    0: "every request is explained",
+    2: "a file or the audit log could not be read, or no request matches",
+    3: "a request is unexplained or missing, or an RRSIG does not verify",
+  },
+  async run({ file: files, ...flags }, context) {
+    const scope = scopeOf(flags);
+    const { source, cluster } = await openLog(flags, context);
+    // Reading the log can take hours.
+    for (const file of files) await requireReadable(file);
+    const report = await findUnexplained(files, source, cluster, {
+      scope: await withKeyId(scope, source),
+      onProgress: context.progress,
     });
-}
+    requireMatch(report.requested + report.missingEntries);
+    const faults = report.unexplained + report.missingEntries + report.rrsigs.invalid;
+    return { value: report, text: linesOf(report).map(oneLine), isClean: faults === 0 };
+  },
+});
 
 async function requireReadable(file: string): Promise<void> {
   try {

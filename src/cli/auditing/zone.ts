@@ -3,37 +3,23 @@
  *
  * @module
  */
-import type { Command } from "commander";
 import { auditZone, formatZoneReport } from "../../audit/index.js";
-import { findingsExitCode } from "../exit-codes.js";
-import { withHistory, type SourceFlags } from "../../procedures/auditing/history.js";
-import {
-  jobsOf,
-  showVerifyProgress,
-  withArithmetic,
-  withSource,
-  type ArithmeticFlags,
-} from "./source.js";
-import { print, type GlobalOptions } from "../context.js";
 import { collect } from "../parse.js";
-import { showProgress } from "../progress.js";
+import { command, type Row } from "../row.js";
+import { jobsFlag, openLog, sourceFlags, verifyOptions } from "./source.js";
 
-interface ZoneFlags extends SourceFlags, ArithmeticFlags {
-  readonly foreignKeys?: readonly string[];
-}
-
-export function addZoneCommand(program: Command, audit: Command): void {
-  withArithmetic(withSource(audit.command("zone")))
-    .description("check that every RRSIG of a signed zone is recorded in the audit log")
-    .argument("<file>", "the signed zone file, with its RRSIG and DNSKEY records")
-    .option(
-      "--foreign-keys <file>",
-      "accept signatures that verify under the DNSKEY records in this file, such as an offline KSK (repeatable)",
-      collect,
-    )
-    .addHelpText(
-      "after",
-      `
+export const auditZoneFile: Row = command({
+  description: "check that every RRSIG of a signed zone is recorded in the audit log",
+  args: { "<file>": "the signed zone file, with its RRSIG and DNSKEY records" },
+  flags: {
+    ...sourceFlags,
+    ...jobsFlag,
+    "--foreign-keys <file>": {
+      help: "accept signatures that verify under the DNSKEY records in this file, such as an offline KSK (repeatable)",
+      parse: collect,
+    },
+  },
+  help: `
 Checks the RRSIGs of RSA (algorithms 5, 7, 8 and 10), ECDSA (13 and 14) and
 Ed25519 (15). Such an RRSIG is a finding if the audit log does not have its
 signature, unless it verifies under one of the --foreign-keys. For ECDSA and
@@ -53,26 +39,20 @@ Examples:
   knotc zone-flush example.org +outdir /tmp/zones
   thsm audit zone /tmp/zones/example.org.zone
   thsm audit zone --foreign-keys Kexample.org.+013+12345.key example.org.zone
-  thsm audit zone --offline /archive/2026-11-22 example.org.signed --json
-
-Exit codes:
-  0  every signature is recorded and valid; 'thsm audit verify' judges the log
-  1  usage error
-  2  the zone file or the audit log could not be read
-  3  a signature is not recorded or is invalid`,
-    )
-    .action(async (file: string, flags: ZoneFlags) => {
-      await withHistory(flags, async ({ source, cluster }) => {
-        const progress = showProgress();
-        const report = await auditZone(file, source, cluster, {
-          threads: jobsOf(flags.jobs),
-          foreignKeyFiles: flags.foreignKeys ?? [],
-          onProgress: showVerifyProgress(progress),
-        });
-        const isClean = report.findings.length === 0;
-        progress.end(isClean ? "every signature is recorded" : "NOT every signature is recorded");
-        print(program.opts<GlobalOptions>(), report, formatZoneReport(report));
-        process.exitCode = isClean ? 0 : findingsExitCode;
-      });
+  thsm audit zone --offline /archive/2026-11-22 example.org.signed --json`,
+  exitCodes: {
+    0: "every signature is recorded and valid; 'thsm audit verify' judges the log",
+    2: "the zone file or the audit log could not be read",
+    3: "a signature is not recorded or is invalid",
+  },
+  async run(flags, context) {
+    const { source, cluster } = await openLog(flags, context);
+    const report = await auditZone(flags.file, source, cluster, {
+      foreignKeyFiles: flags.foreignKeys ?? [],
+      ...verifyOptions(flags, context),
     });
-}
+    const isClean = report.findings.length === 0;
+    const ending = isClean ? "every signature is recorded" : "NOT every signature is recorded";
+    return { value: report, text: formatZoneReport(report), ending, isClean };
+  },
+});

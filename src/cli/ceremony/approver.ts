@@ -1,10 +1,7 @@
 /** @module `thsm ceremony approve` and `veto`: show statements, and sign the decision. They need no cluster. */
 import { createInterface } from "node:readline";
-import type { Command } from "commander";
 import { HsmError } from "../../errors.js";
 import { oneLine } from "../../util/one-line.js";
-import { print, type GlobalOptions } from "../context.js";
-import { exitCodes } from "../exit-codes.js";
 import { collect } from "../parse.js";
 import { counted } from "../../reports/format.js";
 import { printMessage } from "../../process/terminal.js";
@@ -16,41 +13,32 @@ import {
   openReview,
   signDecision,
 } from "../../procedures/ceremony/approver.js";
+import { command, type Input, type Result, type Row } from "../row.js";
 
-interface Flags {
-  readonly key: string;
-  readonly statement?: readonly string[];
-  readonly expect?: string;
-  readonly yes?: boolean;
-}
+const args = { "<dir>": "your copy of the statement directory, or one statement file" };
 
-export function addDecisions(parent: Command, program: Command): void {
-  const add = (decision: Decision, description: string): Command =>
-    parent
-      .command(decision)
-      .description(description)
-      .argument("<dir>", "your copy of the statement directory, or one statement file")
-      .requiredOption(
-        "--key <file>",
-        "your OpenSSH private key, or its .pub file if the key is in ssh-agent (required)",
-      )
-      .option(
-        "--statement <id>",
-        "only the statement with this id or id prefix (repeatable)",
-        collect,
-      )
-      .option("--yes", "do not ask for confirmation")
-      .action((path: string, flags: Flags) =>
-        decide(program.opts<GlobalOptions>(), decision, path, flags),
-      );
-  add("approve", "show what each statement allows, and sign your approval")
-    .option(
-      "--expect <file>",
+const decisionFlags = {
+  "--key <file>": {
+    help: "your OpenSSH private key, or its .pub file if the key is in ssh-agent (required)",
+    required: true,
+    repeated: "refuse",
+  },
+  "--statement <id>": {
+    help: "only the statement with this id or id prefix (repeatable)",
+    parse: collect,
+  },
+  "--yes": "do not ask for confirmation",
+} as const;
+
+export const ceremonyApprove: Row = command({
+  description: "show what each statement allows, and sign your approval",
+  args,
+  flags: {
+    ...decisionFlags,
+    "--expect <file>":
       "refuse unless this file has the digest of every key, apart from a signing KSK that you know",
-    )
-    .addHelpText(
-      "after",
-      `
+  },
+  help: `
 Get the digests of new keys from their owners, not from the sender of the
 directory. Compare digests, because anyone can generate a key with a given tag.
 Then send back the one file that this command writes.
@@ -61,31 +49,31 @@ To show what has changed, the command keeps the statements that you approve in
 $XDG_STATE_HOME/thsm/approved (default: ~/.local/state/thsm/approved).
 
 Example:
-  thsm ceremony approve q1 --key ~/.ssh/id_thsm
+  thsm ceremony approve q1 --key ~/.ssh/id_thsm`,
+  config: "unused",
+  run: (input) => decide("approve", input),
+});
 
-${exitCodes}`,
-    );
-  add("veto", "show each statement, and sign a veto against it").addHelpText(
-    "after",
-    `
+export const ceremonyVeto: Row = command({
+  description: "show each statement, and sign a veto against it",
+  args,
+  flags: decisionFlags,
+  help: `
 A veto is final, and also works after you have approved. It takes effect when a
 client of the key's token delivers it with "thsm ceremony submit". Signatures
 that the KSK has already made stay valid.
 
 Example:
-  thsm ceremony veto q1 --key ~/.ssh/id_thsm
-
-${exitCodes}`,
-  );
-}
+  thsm ceremony veto q1 --key ~/.ssh/id_thsm`,
+  config: "unused",
+  run: (input) => decide("veto", input),
+});
 
 async function decide(
-  options: GlobalOptions,
   decision: Decision,
-  path: string,
-  flags: Flags,
-): Promise<void> {
-  const review = await openReview(decision, path, flags.key, flags.statement);
+  flags: Input<typeof args & typeof decisionFlags> & { readonly expect?: string },
+): Promise<Result> {
+  const review = await openReview(decision, flags.dir, flags.key, flags.statement);
   const { statements } = review;
   for (const [i, { text, statement, knowledge }] of statements.entries()) {
     const title = `Statement ${i + 1} of ${statements.length}`;
@@ -117,11 +105,10 @@ async function decide(
     decision === "veto"
       ? ['The veto has no effect until "thsm ceremony submit --veto" has delivered it.']
       : [];
-  print(
-    options,
-    { file, statements: statements.map(({ id }) => id) },
-    [...lines, `Send back this file, which has no secret: ${oneLine(file)}`, ...next].join("\n"),
-  );
+  return {
+    value: { file, statements: statements.map(({ id }) => id) },
+    text: [...lines, `Send back this file, which has no secret: ${oneLine(file)}`, ...next],
+  };
 }
 
 function rule(title: string): string {

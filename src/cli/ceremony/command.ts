@@ -1,10 +1,7 @@
 /** @module `thsm ceremony digests`, `plan` and `sign`: the digests of a KSR, the plan for it, and the SKR. */
-import { type Command, Option } from "commander";
 import { allKeysOf } from "../../ceremony/plan.js";
 import type { KeyInfo } from "../../client/index.js";
 import { algorithmName } from "../../dns/names.js";
-import { print, type GlobalOptions, login } from "../context.js";
-import { exitCodes } from "../exit-codes.js";
 import { counted } from "../../reports/format.js";
 import { readKeyFile } from "../../procedures/ceremony/files.js";
 import { reportOrigins, writeOrigins } from "../../procedures/ceremony/origins.js";
@@ -12,96 +9,74 @@ import { grouped, keyName, day } from "../../reports/statement/format.js";
 import { statementTime } from "../../ceremony/statement-text.js";
 import { handoverOf } from "../../ceremony/timeline.js";
 import { readCluster } from "../../identity/cluster.js";
-import { collect, parseDuration, parseList } from "../parse.js";
-import { printMessage, printWarning } from "../../process/terminal.js";
-import {
-  type PlanTerms,
-  planWith,
-  writePlan,
-  describePlan,
-} from "../../procedures/ceremony/plan.js";
+import { collect, parseDuration } from "../parse.js";
+import { printWarning } from "../../process/terminal.js";
+import { planWith, writePlan, describePlan } from "../../procedures/ceremony/plan.js";
 import type { KeyFile } from "../../ceremony/key-file.js";
 import { oneLine } from "../../util/one-line.js";
-import { showProgress } from "../progress.js";
 import { type CeremonyResult, readCeremony, signPlan } from "../../procedures/ceremony/sign.js";
 import { chooseKey } from "../../procedures/choose-key.js";
-import { clusterFileOf, withClient } from "../../procedures/member-config.js";
+import { clusterFileOf } from "../../procedures/member-config.js";
+import { command, type Row } from "../row.js";
+import { listFlag, tokenFlag } from "../flags.js";
+import { login, openClient } from "../login.js";
 
-export function addDigests(ceremony: Command, program: Command): void {
-  ceremony
-    .command("digests")
-    .description("print the digests of a KSR's keys, for the approvers to compare")
-    .argument("<ksr>", "the key signing request of Knot or BIND")
-    .addHelpText(
-      "after",
-      `
+export const ceremonyDigests: Row = command({
+  description: "print the digests of a KSR's keys, for the approvers to compare",
+  args: { "<ksr>": "the key signing request of Knot or BIND" },
+  help: `
 Run this where you created the KSR. It needs no cluster. Send the output to the
 approvers directly, so that they notice a key that is added or replaced later.
 
 Example:
-  thsm ceremony digests q1.ksr > q1-digests.txt
+  thsm ceremony digests q1.ksr > q1-digests.txt`,
+  config: "unused",
+  async run({ ksr }) {
+    const request = await readKeyFile(ksr, "KeySigningRequest");
+    const keys = allKeysOf(request);
+    const lines = keys.map(
+      (key) => `  ${keyName(key)}, ${algorithmName(key.algorithm)}\n      ${grouped(key.digest)}`,
+    );
+    const title = `The KSR for ${request.zone} has ${counted(keys.length, "key")}:`;
+    return { value: { zone: request.zone, keys }, text: [title, ...lines] };
+  },
+});
 
-${exitCodes}`,
-    )
-    .action(async (file: string) => {
-      const request = await readKeyFile(file, "KeySigningRequest");
-      const keys = allKeysOf(request);
-      const lines = keys.map(
-        (key) => `  ${keyName(key)}, ${algorithmName(key.algorithm)}\n      ${grouped(key.digest)}`,
-      );
-      const title = `The KSR for ${request.zone} has ${counted(keys.length, "key")}:`;
-      print(
-        program.opts<GlobalOptions>(),
-        { zone: request.zone, keys },
-        [title, ...lines].join("\n"),
-      );
-    });
-}
-
-interface PlanFlags extends PlanTerms {
-  readonly dir: string;
-  readonly token?: string;
-  readonly trustDealer?: readonly string[];
-}
-
-export function addPlan(ceremony: Command, program: Command): void {
-  ceremony
-    .command("plan")
-    .description("turn a KSR into key sets, and write the statements for the approvers")
-    .argument("<ksr>", "the key signing request of Knot or BIND")
-    .requiredOption("--dir <dir>", "a new directory for this ceremony (required)")
-    .requiredOption(
-      "--sign <role>",
-      "publish this KSK, and sign with it (required, repeatable)",
-      collect,
-    )
-    .option("--publish <role>", "publish this KSK without signing (repeatable)", collect)
-    .option(
-      "--cds <role>",
-      'publish CDS and CDNSKEY for this KSK; the key "delete" asks the parent to remove all DS records (repeatable)',
-      collect,
-    )
-    .option("--previous <skr>", "check that the plan continues this SKR")
-    .option("--until <time>", "when the last key set begins; required for BIND")
-    .addOption(
-      new Option("--every <duration>", "the longest time between two key sets")
-        .argParser(parseDuration)
-        .default(10 * day, "10d"),
-    )
-    .addOption(
-      new Option("--validity <duration>", "how long a key set's signatures last after it begins")
-        .argParser(parseDuration)
-        .default(21 * day, "21d"),
-    )
-    .option(
-      "--trust-dealer <client>",
+export const ceremonyPlan: Row = command({
+  description: "turn a KSR into key sets, and write the statements for the approvers",
+  args: { "<ksr>": "the key signing request of Knot or BIND" },
+  flags: {
+    "--dir <dir>": { help: "a new directory for this ceremony (required)", required: true },
+    "--sign <role>": {
+      help: "publish this KSK, and sign with it (required, repeatable)",
+      required: true,
+      parse: collect,
+    },
+    "--publish <role>": { help: "publish this KSK without signing (repeatable)", parse: collect },
+    "--cds <role>": {
+      help: 'publish CDS and CDNSKEY for this KSK; the key "delete" asks the parent to remove all DS records (repeatable)',
+      parse: collect,
+    },
+    "--previous <skr>": "check that the plan continues this SKR",
+    "--until <time>": "when the last key set begins; required for BIND",
+    "--every <duration>": {
+      help: "the longest time between two key sets",
+      parse: parseDuration,
+      default: 10 * day,
+      defaultText: "10d",
+    },
+    "--validity <duration>": {
+      help: "how long a key set's signatures last after it begins",
+      parse: parseDuration,
+      default: 21 * day,
+      defaultText: "21d",
+    },
+    "--trust-dealer <client>": listFlag(
       "report that this dealer of ZSKs is not a name server (repeatable)",
-      parseList,
-    )
-    .option("--token <name>", "search only this token")
-    .addHelpText(
-      "after",
-      `
+    ),
+    ...tokenFlag,
+  },
+  help: `
 A key set has the DNSKEY, CDS and CDNSKEY records that the zone publishes from a
 certain time on. Its signatures are valid from one hour before that time. The
 command simulates the resolvers' caches and the parent through the whole plan,
@@ -120,58 +95,48 @@ Examples:
   thsm ceremony plan q1.ksr --sign ksk --cds ksk --previous q0.skr --dir q1
   # Add a second KSK, and ask the parent to trust it ten days later
   thsm ceremony plan q2.ksr --sign ksk --sign ksk2 --cds ksk@..+10d \\
-    --cds ksk2@+10d.. --previous q1.skr --dir q2
-
-${exitCodes}`,
-    )
-    .action(async (file: string, flags: PlanFlags) => {
-      const options = program.opts<GlobalOptions>();
-      const request = await readKeyFile(file, "KeySigningRequest");
-      const previous =
-        flags.previous === undefined
-          ? undefined
-          : await readKeyFile(flags.previous, "SignedKeyResponse");
-      const { plan, signers, origins } = await withClient(options, async (client) => {
-        // A name such as Kexample.com.+013+12345.key is the file of a KSK that is held elsewhere.
-        const findKey = (name: string): Promise<KeyInfo> =>
-          chooseKey(client, flags.token, name, { byTag: false });
-        const planned = await planWith(findKey, request, previous, flags);
-        return {
-          ...planned,
-          origins: await reportOrigins(client, planned.plan, flags.trustDealer),
-        };
-      });
-      const { name: cluster } = await readCluster(await clusterFileOf(options));
-      const statements = await writePlan(flags.dir, plan, signers);
-      await writeOrigins(flags.dir, origins);
-      const { zone, format, blocks } = plan;
-      const result = {
-        dir: flags.dir,
-        zone,
-        format,
-        bundles: blocks.map(({ time }) => statementTime(time)),
-        statements,
-        origins: origins.keys,
-      };
-      print(options, result, describePlan(flags.dir, cluster, plan, signers, origins));
-      const handover = handoverOf(plan, previous);
-      if (handover !== undefined)
-        printMessage(
-          `warning: KSK ${handover.tag} stops signing at ${statementTime(handover.time)}, when the parent may still have its DS record. The zone fails validation unless that record is gone by then, also from caches. It is safer to remove the key in a later ceremony, after you have checked the parent`,
-        );
+    --cds ksk2@+10d.. --previous q1.skr --dir q2`,
+  async run({ ksr, dir, ...flags }, context) {
+    const request = await readKeyFile(ksr, "KeySigningRequest");
+    const previous =
+      flags.previous === undefined
+        ? undefined
+        : await readKeyFile(flags.previous, "SignedKeyResponse");
+    const client = await openClient(context);
+    // A name such as Kexample.com.+013+12345.key is the file of a KSK that is held elsewhere.
+    const findKey = (name: string): Promise<KeyInfo> =>
+      chooseKey(client, flags.token, name, { byTag: false });
+    const { plan, signers } = await planWith(findKey, request, previous, flags);
+    const origins = await reportOrigins(client, plan, flags.trustDealer);
+    const { name: cluster } = await readCluster(await clusterFileOf(context));
+    const statements = await writePlan(dir, plan, signers);
+    await writeOrigins(dir, origins);
+    const { zone, format, blocks } = plan;
+    const bundles = blocks.map(({ time }) => statementTime(time));
+    context.report({
+      value: { dir, zone, format, bundles, statements, origins: origins.keys },
+      text: describePlan(dir, cluster, plan, signers, origins),
     });
-}
+    const handover = handoverOf(plan, previous);
+    if (handover !== undefined)
+      printWarning(
+        `KSK ${handover.tag} stops signing at ${statementTime(handover.time)}, when the parent may still have its DS record. The zone fails validation unless that record is gone by then, also from caches. It is safer to remove the key in a later ceremony, after you have checked the parent`,
+      );
+  },
+});
 
-export function addSign(parent: Command, program: Command): void {
-  parent
-    .command("sign")
-    .description("submit the approvals, sign the planned key sets, and write the SKR")
-    .argument("<dir>", "the directory from thsm ceremony plan, with the approvers' files")
-    .requiredOption("-o, --out <file>", "write the signed key response to this file (required)")
-    .option("--token <name>", "search only this token")
-    .addHelpText(
-      "after",
-      `
+export const ceremonySign: Row = command({
+  description: "submit the approvals, sign the planned key sets, and write the SKR",
+  args: { "<dir>": "the directory from thsm ceremony plan, with the approvers' files" },
+  flags: {
+    "-o, --out <file>": {
+      help: "write the signed key response to this file (required)",
+      required: true,
+      writes: "file",
+    },
+    ...tokenFlag,
+  },
+  help: `
 The command skips expired key sets, and stops at the guard's look-ahead. It then
 prints when to run it again, which needs no new approvals. A KSK without a guard
 needs no approvals at all. If a signature fails, no file is written.
@@ -179,27 +144,22 @@ needs no approvals at all. If a signature fails, no file is written.
 Example:
   thsm ceremony sign q1 -o q1.skr
   keymgr example.com import-skr q1.skr && knotc zone-keys-load example.com
-  rndc skr -import q1.skr example.com  # BIND
-
-${exitCodes}`,
-    )
-    .action(async (dir: string, { out, ...flags }: { out: string; token?: string }) => {
-      const options = program.opts<GlobalOptions>();
-      const ceremony = await readCeremony(dir, printWarning);
-      await withClient(options, (client) =>
-        signPlan(
-          client,
-          ceremony,
-          { ...flags, output: out, onWarning: printWarning },
-          {
-            login: () => login(options, client),
-            showProgress,
-            onWritten: (result) => print(options, result, describeResult(result, ceremony.plan)),
-          },
-        ),
-      );
-    });
-}
+  rndc skr -import q1.skr example.com  # BIND`,
+  async run({ dir, out, ...flags }, context) {
+    const ceremony = await readCeremony(dir, printWarning);
+    const client = await openClient(context);
+    await signPlan(
+      client,
+      ceremony,
+      { ...flags, output: out, onWarning: printWarning },
+      {
+        login: () => login(context, client),
+        showProgress: () => ({ update: context.progress, end: context.endProgress }),
+        onWritten: (value) => context.report({ value, text: describeResult(value, ceremony.plan) }),
+      },
+    );
+  },
+});
 
 function describeResult(result: CeremonyResult, { blocks, format }: KeyFile): string {
   return [

@@ -1,6 +1,5 @@
 /** @module `thsm ceremony submit`, `list` and `fetch`: deliver approvals and vetoes, and show the submitted statements. */
-import type { Command } from "commander";
-import type { HsmClient, StatementInfo, StatementProgress } from "../../client/index.js";
+import type { StatementInfo, StatementProgress } from "../../client/index.js";
 import { HsmError, describeError } from "../../errors.js";
 import { oneLine } from "../../util/one-line.js";
 import {
@@ -9,69 +8,61 @@ import {
   type SignedStatement,
 } from "../../procedures/ceremony/directory.js";
 import { alignColumns } from "../../util/columns.js";
-import { print, type GlobalOptions, login, untilInterrupted } from "../context.js";
-import { exitCodes } from "../exit-codes.js";
 import { bareFingerprint } from "../../identity/approvals.js";
 import { inTokens } from "../../procedures/key/select.js";
 import { printFingerprint } from "../key/redeal.js";
 import { printMessage } from "../../process/terminal.js";
-import { readDeliverable, deliverAll, type Observer } from "../../procedures/ceremony/submit.js";
-import { withClient } from "../../procedures/member-config.js";
-import { durationOption } from "../spellings.js";
+import { readDeliverable, deliverAll } from "../../procedures/ceremony/submit.js";
+import { command, type Context, type Row } from "../row.js";
+import { durationFlag } from "../flags.js";
+import { openClient, openUnlockedClient } from "../login.js";
+import { untilInterrupted } from "../run.js";
 
-export function addListAndFetch(parent: Command, program: Command): void {
-  parent
-    .command("list")
-    .description("list the statements that are pending or in force, and incomplete vetoes")
-    .option("--all", "also list those that have ended")
-    .addHelpText("after", `\nExample:\n  thsm ceremony list\n\n${exitCodes}`)
-    .action(async ({ all = false }: { all?: boolean }) => {
-      const options = program.opts<GlobalOptions>();
-      const shown = (await withClient(options, statementsOf)).filter(
-        ({ state, awaits }) => all || state === "in-force" || awaits !== undefined,
-      );
-      const titles = ["ID", "KEY", "ACTION", "STATE", "SUBMITTED", "APPROVED BY", "AWAITS"];
-      print(
-        options,
-        shown,
-        shown.length === 0
-          ? "no statements"
-          : alignColumns([titles, ...shown.map(rowOf)]).join("\n"),
-      );
-    });
-  parent
-    .command("fetch")
-    .description("write a submitted statement to a directory, to read or veto it")
-    .argument("<id>", "the statement's id or id prefix")
-    .requiredOption("--dir <dir>", "directory for the statement (required)")
-    .addHelpText(
-      "after",
-      `
+export const ceremonyList: Row = command({
+  description: "list the statements that are pending or in force, and incomplete vetoes",
+  flags: { "--all": "also list those that have ended" },
+  help: `
+Example:
+  thsm ceremony list`,
+  async run({ all = false }, context) {
+    const shown = (await readStatements(context)).filter(
+      ({ state, awaits }) => all || state === "in-force" || awaits !== undefined,
+    );
+    const titles = ["ID", "KEY", "ACTION", "STATE", "SUBMITTED", "APPROVED BY", "AWAITS"];
+    return {
+      value: shown,
+      text: shown.length === 0 ? "no statements" : alignColumns([titles, ...shown.map(rowOf)]),
+    };
+  },
+});
+
+export const ceremonyFetch: Row = command({
+  description: "write a submitted statement to a directory, to read or veto it",
+  args: { "<id>": "the statement's id or id prefix" },
+  flags: { "--dir <dir>": { help: "directory for the statement (required)", required: true } },
+  help: `
 Example:
   thsm ceremony fetch 3fa94c07d1e2 --dir v
   thsm ceremony veto v --key ~/.ssh/id_thsm  # on the approver's machine
-  thsm ceremony submit v --veto
-
-${exitCodes}`,
-    )
-    .action(async (prefix: string, { dir }: { dir: string }) => {
-      const options = program.opts<GlobalOptions>();
-      const matches = (await withClient(options, statementsOf)).filter(({ id }) =>
-        id.startsWith(bareFingerprint(prefix)),
+  thsm ceremony submit v --veto`,
+  async run({ id: prefix, dir }, context) {
+    const matches = (await readStatements(context)).filter(({ id }) =>
+      id.startsWith(bareFingerprint(prefix)),
+    );
+    const [found] = matches;
+    if (found === undefined || matches.length > 1) {
+      throw new HsmError(
+        "ERR_INVALID_ARGUMENT",
+        `${prefix} must match one statement, but matches ${matches.length}; see: thsm ceremony list --all --json`,
       );
-      const [found] = matches;
-      if (found === undefined || matches.length > 1) {
-        throw new HsmError(
-          "ERR_INVALID_ARGUMENT",
-          `${prefix} must match one statement, but matches ${matches.length}; see: thsm ceremony list --all --json`,
-        );
-      }
-      const file = await writeStatement(dir, found.text);
-      print(options, { id: found.id, file }, oneLine(`wrote ${file}`));
-    });
-}
+    }
+    const file = await writeStatement(dir, found.text);
+    return { value: { id: found.id, file }, text: oneLine(`wrote ${file}`) };
+  },
+});
 
-async function statementsOf(client: HsmClient): Promise<StatementInfo[]> {
+async function readStatements(context: Context): Promise<StatementInfo[]> {
+  const client = await openClient(context);
   return await inTokens(client, undefined, (token) => client.statements(token));
 }
 
@@ -100,37 +91,22 @@ function rowOf({
   ].map(oneLine);
 }
 
-interface SubmitFlags {
-  readonly veto?: boolean;
-  readonly wait: number;
-}
-
-const observer: Observer = {
-  onWait: (signed, progress) => printMessage(`${nameOf(signed)}: ${stepOf(signed, progress)}`),
-  onFailure: (error) => {
-    if (error !== undefined) printMessage(`thsm: ${oneLine(describeError(error))}`);
-    process.exitCode = 2;
-  },
-};
-
-export function addSubmit(parent: Command, program: Command): void {
-  parent
-    .command("submit")
-    .description("deliver the approvals and vetoes in a directory to the nodes")
-    .argument("<dir>", "the statements, and the files that the approvers sent back")
-    .option("--veto", "deliver only vetoes, and fail if the directory has none")
-    .addOption(
-      durationOption(
-        "--wait",
+export const ceremonySubmit: Row = command({
+  description: "deliver the approvals and vetoes in a directory to the nodes",
+  args: { "<dir>": "the statements, and the files that the approvers sent back" },
+  flags: {
+    "--veto": "deliver only vetoes, and fail if the directory has none",
+    "--wait <duration>": {
+      ...durationFlag(
         "how long to wait for the nodes and their administrators",
         "minutes",
         0,
         43_200,
-      ).default(60),
-    )
-    .addHelpText(
-      "after",
-      `
+      ),
+      default: 60,
+    },
+  },
+  help: `
 A statement that approves signatures is in force at once. For a guard or veto,
 the command waits until every node has stored it. After a guard, it
 also refreshes or moves the key if necessary. If the directory has a veto
@@ -142,34 +118,29 @@ The nodes' wait goes on without this command. Stop it with Ctrl-C or use
 --wait 0, and repeat it until it succeeds. See docs/keys/guards.md.
 
 Example:
-  thsm ceremony submit g1
-
-Exit codes: 0 complete, 1 usage error, 2 failure, 3 delivered but not complete.`,
-    )
-    .action(async (dir: string, { veto = false, wait }: SubmitFlags) => {
-      const options = program.opts<GlobalOptions>();
-      const { statements, doubts } = await readDeliverable(dir, veto);
-      await withClient(options, async (client) => {
-        await login(options, client);
-        const run = { signal: untilInterrupted(), onFingerprint: printFingerprint };
-        const results = await deliverAll(
-          client,
-          statements,
-          { ...run, waitMs: Math.round(wait * 60_000) },
-          observer,
-        );
-        if ([...results.values()].some(({ awaits }) => awaits !== undefined))
-          process.exitCode ??= 3;
-        if (results.size > 0)
-          print(
-            options,
-            [...results.values()],
-            [...results].map(([signed, one]) => describeResult(signed, one)).join("\n"),
-          );
-      });
-      requireNoDoubts(doubts);
+  thsm ceremony submit g1`,
+  exitCodes: { 0: "complete", 3: "delivered but not complete" },
+  async run({ dir, veto = false, wait }, context) {
+    const { statements, doubts } = await readDeliverable(dir, veto);
+    const client = await openUnlockedClient(context);
+    const waitMs = Math.round(wait * 60_000);
+    const run = { signal: untilInterrupted(), onFingerprint: printFingerprint, waitMs };
+    const results = await deliverAll(client, statements, run, {
+      onWait: (signed, progress) => printMessage(`${nameOf(signed)}: ${stepOf(signed, progress)}`),
+      onFailure: (error) => {
+        if (error !== undefined) printMessage(`thsm: ${oneLine(describeError(error))}`);
+        context.report({ hasFailed: true });
+      },
     });
-}
+    if (results.size > 0)
+      context.report({
+        value: [...results.values()],
+        text: [...results].map(([signed, one]) => describeResult(signed, one)),
+        isClean: results.values().every(({ awaits }) => awaits === undefined),
+      });
+    requireNoDoubts(doubts);
+  },
+});
 
 /** A veto has the whole id, because a hostile host can write a twin of a statement with the same first digits. */
 function nameOf({ id, statement, vetoes }: SignedStatement): string {

@@ -1,6 +1,6 @@
 /** @module `thsm dashboard`: the status as one page, served together with the cluster's metrics, or written to a file. */
 import { isIP } from "node:net";
-import { InvalidArgumentError, Option, type Command } from "commander";
+import { InvalidArgumentError } from "commander";
 import { readLastAudit } from "../../audit/index.js";
 import { installedRoleOf } from "../../deployment/layouts.js";
 import { UnseenStatusError } from "../../diagnosis/index.js";
@@ -11,7 +11,6 @@ import { codeOf, describeError } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { becomeUser } from "../../process/users.js";
 import type { MachineReport } from "../../streams/channels/machine-report.js";
-import { print, type GlobalOptions } from "../context.js";
 import { integerBetween } from "../parse.js";
 import { viewerOf } from "../status/command.js";
 import { renderDashboard } from "../../reports/dashboard/page.js";
@@ -20,38 +19,33 @@ import { pathsIn, userFor } from "../../process/service-user.js";
 import { printMessage } from "../../process/terminal.js";
 import { accountForKsks } from "../../procedures/auditing/ksk-accounting.js";
 import { Monitor, unknown, type Check } from "./monitor.js";
-
-interface DashboardFlags {
-  readonly listen: string;
-  readonly port: number;
-  readonly out?: string;
-}
+import { command, type Context, type Row } from "../row.js";
 
 /** The checks of this host cost more than the status. */
 const ownMs = 15_000;
 /** Suits a file that is written every minute. */
 const fileMs = 180_000;
 
-export function addDashboardCommand(program: Command): void {
-  program
-    .command("dashboard")
-    .description("show the status as a live, read-only web page, and serve its metrics")
-    .option("--listen <address>", "listen on this IP address", ipAddress, "127.0.0.1")
-    .option(
-      "--port <port>",
-      "listen on this port; 0 chooses a free one",
-      integerBetween(0, 65_535),
-      8053,
-    )
-    .addOption(
-      new Option("--out <file>", "write the page to this file once, and exit").conflicts([
-        "port",
-        "listen",
-      ]),
-    )
-    .addHelpText(
-      "after",
-      `
+export const dashboardCommand: Row = command({
+  description: "show the status as a live, read-only web page, and serve its metrics",
+  flags: {
+    "--listen <address>": {
+      help: "listen on this IP address",
+      parse: ipAddress,
+      default: "127.0.0.1",
+    },
+    "--port <port>": {
+      help: "listen on this port; 0 chooses a free one",
+      parse: integerBetween(0, 65_535),
+      default: 8053,
+    },
+    "--out <file>": {
+      help: "write the page to this file once, and exit",
+      conflicts: ["port", "listen"],
+      writes: "file",
+    },
+  },
+  help: `
 The page shows what 'thsm status' finds, and also deadlines, pending approvals
 and recent events. It has no secret and no approval code, but every user of this
 host can open it. To see it from elsewhere, forward the port with SSH. With
@@ -65,24 +59,21 @@ See docs/operate/monitoring.md, “Dashboard”.
 Examples:
   thsm dashboard
   ssh -L 8053:127.0.0.1:8053 ns1.example.net thsm dashboard
-  thsm dashboard --out status.html
-
-Exit codes: 0 success, 1 usage error, 2 failure, 3 the file shows warnings.`,
-    )
-    .action(async ({ listen, port, out }: DashboardFlags) => {
-      const options = program.opts<GlobalOptions>();
-      const file = viewerOf(options, undefined);
-      if (out === undefined) return await serve(options, file, listen, port);
-      const snapshot = {
-        ...(await look(file, await checkOwnHost(file))),
-        freshMs: fileMs,
-        samples: [],
-      };
-      await writeFileDurably(out, renderDashboard(snapshot), 0o644);
-      print(options, { version: 1, file: out }, `wrote ${out}`);
-      process.exitCode = snapshot.status?.findings.length === 0 ? 0 : 3;
-    });
-}
+  thsm dashboard --out status.html`,
+  exitCodes: { 3: "the file shows warnings" },
+  async run({ listen, port, out }, context) {
+    const file = viewerOf(context, undefined);
+    if (out === undefined) return await serve(context, file, listen, port);
+    const snapshot = {
+      ...(await look(file, await checkOwnHost(file))),
+      freshMs: fileMs,
+      samples: [],
+    };
+    await writeFileDurably(out, renderDashboard(snapshot), 0o644);
+    const isClean = snapshot.status?.findings.length === 0;
+    return { value: { version: 1, file: out }, text: `wrote ${out}`, isClean };
+  },
+});
 
 function ipAddress(text: string): string {
   if (isIP(text) === 0) throw new InvalidArgumentError("expected an IP address, such as 10.0.0.5");
@@ -90,7 +81,7 @@ function ipAddress(text: string): string {
 }
 
 async function serve(
-  options: GlobalOptions,
+  context: Context,
   file: string,
   address: string,
   port: number,
@@ -102,7 +93,10 @@ async function serve(
   const monitor = new Monitor(checksOf(file));
   const url = await serveDashboard(address, port, monitor);
   await monitor.update();
-  print(options, { version: 1, url }, `the dashboard is at ${url}; press Ctrl-C to stop it`);
+  context.report({
+    value: { version: 1, url },
+    text: `the dashboard is at ${url}; press Ctrl-C to stop it`,
+  });
   if (role !== "auditor") return await monitor.repeat();
   const accounting = accountForKsks(file, printMessage, (report) => (monitor.ksks = report));
   return await Promise.race([monitor.repeat(), accounting]);

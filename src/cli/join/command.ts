@@ -3,43 +3,30 @@ import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { createInterface } from "node:readline/promises";
 import { setTimeout as delay } from "node:timers/promises";
-import type { Command } from "commander";
 import { parseBundle, type Bundle } from "../../deployment/bundle.js";
 import { HsmError } from "../../errors.js";
 import { rosterFingerprint } from "../../identity/roster-text.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { fileProblem, readText } from "../../identity/settings-file.js";
 import { oneLine } from "../../util/one-line.js";
-import { print, type GlobalOptions } from "../context.js";
 import { examine } from "../../diagnosis/host/examine.js";
-import { printMessage, prompted } from "../../process/terminal.js";
+import { printMessage } from "../../process/terminal.js";
 import { approveCustodians } from "../../procedures/join/approval.js";
 import { requireSafeGrowth } from "../../procedures/join/growth.js";
 import { findHosts, type Host, asHost, settingsIn } from "../../procedures/join/host.js";
-import { install, type InstallOptions } from "../../procedures/join/install.js";
+import { install } from "../../procedures/join/install.js";
 import { prepareTakeover } from "../../procedures/join/packaged-server.js";
-import {
-  newcomerAmong,
-  review,
-  type Review,
-  type ReviewOptions,
-} from "../../procedures/join/review.js";
+import { newcomerAmong, review, type Review } from "../../procedures/join/review.js";
 import { reportAgain, requireServices, startServices } from "../../procedures/join/services.js";
 import { formatDoctorFinding } from "../doctor.js";
 import { layouts } from "../../deployment/layouts.js";
 import { rm } from "../../process/files.js";
 import { bareFingerprint } from "../../identity/approvals.js";
 import { sealNewNode } from "../node-seal.js";
-import { durationOption } from "../spellings.js";
-
-interface JoinFlags extends InstallOptions, ReviewOptions {
-  readonly dir?: string;
-  readonly code?: string;
-  readonly dryRun?: boolean;
-  readonly services: boolean;
-  readonly seal: boolean;
-  readonly recoveryOut?: string;
-}
+import type { DoctorFinding } from "../../diagnosis/host/doctor-run.js";
+import { command, type Input, type Result, type Row, type Context } from "../row.js";
+import { answersYes } from "../login.js";
+import { durationFlag } from "../flags.js";
 
 const maxBundleLength = 4 << 20;
 /** The time that a service gets to start before the doctor examines it. */
@@ -48,43 +35,32 @@ const startMs = 3000;
 const localFinding =
   /^(FILE_|DISK_|CERTIFICATE_|SOCKET_|PROGRAM_|SETTING_|KEY_WRONG|NODE_DATA|MODULE|CLOCK_OFF)/;
 
-export function addJoinCommand(program: Command): void {
-  program
-    .command("join")
-    .description(
-      "install or update this machine's configuration from a bundle, and start its services",
-    )
-    .argument("<bundle>", "cluster.bundle from the admin workstation, or - to paste or pipe it")
-    .option("--code <code>", "continue without a prompt if the bundle has this code")
-    .option("--dry-run", "only show the code and the lines to confirm, and change nothing")
-    .option(
-      "--settings",
-      "also replace this host's [keys], deletion delay and NATS addresses; on a node, approve the custodians that the bundle proposes",
-    )
-    .option(
-      "--discard-rosters",
-      "accept a change by hand that discards rosters of this host; this can lose keys",
-    )
-    .addOption(
-      durationOption(
-        "--wait",
-        "how long a new host waits for the approvals",
-        "minutes",
-        0,
-        99_999,
-      ).default(60),
-    )
-    .option("--no-seal", "do not seal a new node with this machine's TPM")
-    .option(
-      "--recovery-out <file>",
-      "write that node's recovery passphrase to this file in /dev/shm, instead of showing it",
-    )
-    .option("--no-services", "only write the files, as the calling user")
-    .option("--dir <dir>", "the directory from 'thsm enroll' (default: all usual ones)")
-    .option("--state <dir>", "with --no-services: the directory for data (default: in /var/lib)")
-    .addHelpText(
-      "after",
-      `
+const joinFlags = {
+  "--code <code>": "continue without a prompt if the bundle has this code",
+  "--dry-run": "only show the code and the lines to confirm, and change nothing",
+  "--settings":
+    "also replace this host's [keys], deletion delay and NATS addresses; on a node, approve the custodians that the bundle proposes",
+  "--discard-rosters":
+    "accept a change by hand that discards rosters of this host; this can lose keys",
+  "--wait <duration>": {
+    ...durationFlag("how long a new host waits for the approvals", "minutes", 0, 99_999),
+    default: 60,
+  },
+  "--no-seal": "do not seal a new node with this machine's TPM",
+  "--recovery-out <file>":
+    "write that node's recovery passphrase to this file in /dev/shm, instead of showing it",
+  "--no-services": "only write the files, as the calling user",
+  "--dir <dir>": "the directory from 'thsm enroll' (default: all usual ones)",
+  "--state <dir>": "with --no-services: the directory for data (default: in /var/lib)",
+} as const;
+type JoinFlags = Input<typeof joinFlags>;
+
+export const joinCommand: Row = command({
+  description:
+    "install or update this machine's configuration from a bundle, and start its services",
+  args: { "<bundle>": "cluster.bundle from the admin workstation, or - to paste or pipe it" },
+  flags: joinFlags,
+  help: `
 Run this as root, after 'thsm enroll'. The command checks that the
 bundle has this host's own keys, and shows the members and a code. At an
 installation, all administrators compare that code. On a host that joins later,
@@ -101,71 +77,65 @@ new host, and names it. You must then restore your own settings in that file.
 
 Examples:
   thsm join cluster.bundle
-  thsm join -    # then paste the bundle
+  thsm join -    # then paste the bundle`,
+  exitCodes: { 3: "the doctor found problems" },
+  config: "unused",
+  async run({ bundle: source, ...given }, context) {
+    const bundle = parseBundle(await readBundle(source), source === "-" ? "the input" : source);
+    const flags = given.state ? { ...given, state: resolve(given.state) } : given;
+    const hosts = await findHosts(flags.dir && resolve(flags.dir), flags.state);
+    // At an installation, NATS may not run yet, and no earlier report exists.
+    const installed = hosts.filter(({ dir }) => existsSync(join(dir, "cluster.toml")));
+    const newcomer = await newcomerAmong(hosts, bundle);
+    if (flags.dryRun === true) return await preview(hosts, bundle, flags, newcomer?.host);
+    if (newcomer !== undefined) await confirm(newcomer.host, newcomer.review, flags.code);
+    else if (hosts.length > 1)
+      printMessage(
+        `This machine is ${hosts.map(({ role, name }) => `${role} ${name}`).join(" and ")}. A confirmation covers each role that has the same lines.`,
+      );
+    const joined = [];
+    const confirmed = new Set<string>();
+    for (const host of hosts) {
+      const isCovered =
+        newcomer !== undefined && (host === newcomer.host || host.role === "server");
+      joined.push(await joinAs(context, host, bundle, flags, isCovered, confirmed));
+    }
+    if (!flags.services) return describeMachine(joined, []);
+    await delay(startMs);
+    const dirs = hosts.map(({ dir }) => dir);
+    const { findings } = await examine(dirs, {});
+    await reportAgain(installed);
+    return describeMachine(joined, findings);
+  },
+});
 
-Exit codes: 0 success, 1 usage error, 2 failure, 3 the doctor found problems.`,
-    )
-    .action(async (source: string, flags: JoinFlags) => {
-      const bundle = parseBundle(await readBundle(source), source === "-" ? "the input" : source);
-      const state = flags.state && resolve(flags.state);
-      const hosts = await findHosts(flags.dir && resolve(flags.dir), state);
-      // At an installation, NATS may not run yet, and no earlier report exists.
-      const installed = hosts.filter(({ dir }) => existsSync(join(dir, "cluster.toml")));
-      const newcomer = await newcomerAmong(hosts, bundle);
-      if (flags.dryRun === true)
-        return await preview(program.opts<GlobalOptions>(), hosts, bundle, flags, newcomer?.host);
-      if (newcomer !== undefined) await confirm(newcomer.host, newcomer.review, flags.code);
-      else if (hosts.length > 1)
-        printMessage(
-          `This machine is ${hosts.map(({ role, name }) => `${role} ${name}`).join(" and ")}. A confirmation covers each role that has the same lines.`,
-        );
-      const joined = [];
-      const confirmed = new Set<string>();
-      for (const host of hosts) {
-        const isCovered =
-          newcomer !== undefined && (host === newcomer.host || host.role === "server");
-        joined.push(await joinAs(host, bundle, { ...flags, state }, isCovered, confirmed));
-      }
-      const { findings = [] } = flags.services
-        ? await delay(startMs).then(() =>
-            examine(
-              hosts.map(({ dir }) => dir),
-              {},
-            ),
-          )
-        : {};
-      if (flags.services) await reportAgain(installed);
-      const local = findings.filter(({ code }) => localFinding.test(code));
-      const others = new Set(findings.flatMap((one) => (local.includes(one) ? [] : one.code)));
-      // The other machines' reports may be older than this command.
-      const failing = [...others].filter((code) => code !== "STATUS");
-      const newest = Math.max(...joined.map(({ roster }) => roster));
-      const lines = [
-        ...joined.map((one) => describeJoined(one, newest)),
-        ...local.map(formatDoctorFinding),
-        ...(failing.length === 0
-          ? []
-          : [
-              `note: these checks may fail until all machines have joined: ${failing.join(", ")}. Run thsm doctor here then`,
-            ]),
-        ...(others.size === 0
-          ? []
-          : ["note: run thsm status a minute after the last machine has joined"]),
-      ];
-      const changed = joined.some((one) => one.changed);
-      print(program.opts<GlobalOptions>(), { changed, joined, findings }, lines.join("\n"));
-      if (local.length > 0) process.exitCode = 3;
-    });
+function describeMachine(joined: readonly Joined[], findings: readonly DoctorFinding[]): Result {
+  const local = findings.filter(({ code }) => localFinding.test(code));
+  const others = new Set(findings.flatMap((one) => (local.includes(one) ? [] : one.code)));
+  // The other machines' reports may be older than this command.
+  const failing = [...others].filter((code) => code !== "STATUS");
+  const newest = Math.max(...joined.map(({ roster }) => roster));
+  const text = [
+    ...joined.map((one) => describeJoined(one, newest)),
+    ...local.map(formatDoctorFinding),
+  ];
+  if (failing.length > 0)
+    text.push(
+      `note: these checks may fail until all machines have joined: ${failing.join(", ")}. Run thsm doctor here then`,
+    );
+  if (others.size > 0)
+    text.push("note: run thsm status a minute after the last machine has joined");
+  const changed = joined.some((one) => one.changed);
+  return { value: { changed, joined, findings }, text, isClean: local.length === 0 };
 }
 
 /** The code in the result is the one that `--code` needs. A `newcomer`'s code covers the machine's NATS server. */
 async function preview(
-  options: GlobalOptions,
   hosts: readonly Host[],
   bundle: Bundle,
   flags: JoinFlags,
   newcomer: Host | undefined,
-): Promise<void> {
+): Promise<Result> {
   const shown: (Pick<Host, "role" | "name"> & Pick<Review, "lines" | "code">)[] = [];
   const texts: string[] = [];
   for (const host of hosts) {
@@ -177,11 +147,7 @@ async function preview(
   const first = shown.find(
     ({ name, lines }) => name === (newcomer?.name ?? name) && lines.length > 0,
   );
-  print(
-    options,
-    { changed: false, code: (first ?? shown[0])?.code, hosts: shown },
-    texts.join("\n"),
-  );
+  return { value: { changed: false, code: (first ?? shown[0])?.code, hosts: shown }, text: texts };
 }
 
 function describeReview({ role, name }: Host, { lines, code, local }: Review): string {
@@ -216,6 +182,7 @@ function describeJoined(
  * `confirmed` has what they have confirmed for this machine's other roles.
  */
 async function joinAs(
+  context: Context,
   host: Host,
   bundle: Bundle,
   flags: JoinFlags,
@@ -248,7 +215,8 @@ async function joinAs(
     return { ...reviewed, roster: newest, hasWritten: differs };
   });
   if (approves !== undefined) await approveCustodians(host, approves);
-  if (role === "node" && flags.services && flags.seal) await sealNewNode(flags.recoveryOut);
+  if (role === "node" && flags.services && flags.seal)
+    await sealNewNode(context, flags.recoveryOut);
   const restarts = existsSync(marker);
   const hasStarted = flags.services && (await startServices(host, restarts));
   if (!flags.services && restarts && !isFresh) printMessage(`restart the services of ${name}`);
@@ -272,8 +240,7 @@ async function confirm(host: Host, reviewed: Review, given: string | undefined):
     admission === undefined
       ? "Check every line, and compare the code with the other administrators, never through the workstation."
       : "Read the code to the node administrators, never through the workstation. Continue once thsm node approve has accepted it.";
-  const isAsked = given === undefined && process.stdin.isTTY;
-  if (isAsked && (await prompted(`${task}\nType "yes" to continue: `)).trim() === "yes") return;
+  if (given === undefined && (await answersYes(`${task}\nType "yes" to continue: `))) return;
   const reason =
     given === undefined
       ? `${task} Then answer "yes" on a terminal, or specify --code`

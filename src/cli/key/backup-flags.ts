@@ -3,35 +3,31 @@
  *
  * @module
  */
-import { InvalidArgumentError, type Command } from "commander";
+import { InvalidArgumentError } from "commander";
 import type { BackupWish } from "../../client/index.js";
 import { readCustodian } from "../../custodians/key-file.js";
 import { HsmError } from "../../errors.js";
 import { majorityOf } from "../../util/threshold.js";
 import { printMessage } from "../../process/terminal.js";
+import type { Input, Parsed } from "../row.js";
+import { withoutUndefined } from "../../util/without-undefined.js";
 
-export interface BackupFlags {
-  readonly custodians?: readonly string[];
-  readonly custodianThreshold?: number;
-  readonly backup?: string;
-}
-
-export function withBackupFlags(command: Command): Command {
-  return command
-    .option(
-      "--custodians <files...>",
-      "back the key up to these custodians (NAME.custodian.toml files), who can together restore it without the nodes",
-    )
-    .option(
-      "--custodian-threshold <m>",
-      "number of custodians needed to restore the key, at least 2 (default: a majority)",
-      parseCustodianThreshold,
-    )
-    .option("--backup <dir>", "directory for the encrypted backup (required with --custodians)");
-}
+export const backupFlags: {
+  "--custodians <files...>": string;
+  "--custodian-threshold <m>": Parsed<number>;
+  "--backup <dir>": string;
+} = {
+  "--custodians <files...>":
+    "back the key up to these custodians (NAME.custodian.toml files), who can together restore it without the nodes",
+  "--custodian-threshold <m>": {
+    help: "number of custodians needed to restore the key, at least 2 (default: a majority)",
+    parse: parseCustodianThreshold,
+  },
+  "--backup <dir>": "directory for the encrypted backup (required with --custodians)",
+};
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE` */
-export async function backupIn(flags: BackupFlags): Promise<{ backup?: BackupWish }> {
+export async function backupIn(flags: Input<typeof backupFlags>): Promise<{ backup?: BackupWish }> {
   const { custodians: files, custodianThreshold: opening, backup: directory } = flags;
   if (files === undefined && directory === undefined && opening === undefined) return {};
   if (files === undefined || directory === undefined) {
@@ -43,7 +39,7 @@ export async function backupIn(flags: BackupFlags): Promise<{ backup?: BackupWis
       `note: all ${custodians.length} custodians are needed: if one of them loses their key file or code, the backup cannot be opened`,
     );
   }
-  return { backup: { custodians, directory, ...(opening === undefined ? {} : { opening }) } };
+  return { backup: { custodians, directory, ...withoutUndefined({ opening }) } };
 }
 
 function parseCustodianThreshold(text: string): number {

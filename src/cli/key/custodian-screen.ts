@@ -1,5 +1,4 @@
 /** @module What the commands that wait for custodians share: their directory, and what they show of the request. */
-import { Option } from "commander";
 import type { RestoreOptions } from "../../client/index.js";
 import { readAnyRequest } from "../../custodians/restore-request.js";
 import { printMessage } from "../../process/terminal.js";
@@ -9,11 +8,13 @@ import { oneLine } from "../../util/one-line.js";
 /** The default wait in minutes. Requests and answers may travel by courier. */
 export const threeDays: number = 3 * 24 * 60;
 
-export const exchangeOption = (): Option =>
-  new Option(
-    "--exchange <dir>",
-    "directory for the request file and the custodians' answers (required)",
-  ).makeOptionMandatory();
+export const exchangeFlag = {
+  "--exchange <dir>": {
+    help: "directory for the request file and the custodians' answers (required)",
+    required: true,
+    writes: "request",
+  },
+} as const;
 
 /** `zone` is for the DS records. `onKeys` learns the number of keys in the request. */
 export function custodianScreen(

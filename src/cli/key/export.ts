@@ -4,7 +4,6 @@
  * @module
  */
 import { resolve } from "node:path";
-import { Option, type Command } from "commander";
 import { readSavedKeys, type SavedKey } from "../../custodians/saved-keys.js";
 import { keyTagOf } from "../../dns/dnskey.js";
 import { HsmError } from "../../errors.js";
@@ -21,56 +20,43 @@ import {
 import { printMessage } from "../../process/terminal.js";
 import { cutReason } from "../../streams/wire/fields.js";
 import { oneLine } from "../../util/one-line.js";
-import { print, untilInterrupted, type GlobalOptions } from "../context.js";
-import { parseList, parseZone } from "../parse.js";
-import { custodianScreen, exchangeOption, threeDays } from "./custodian-screen.js";
+import { custodianScreen, threeDays, exchangeFlag } from "./custodian-screen.js";
 import { parseDnssecAlgorithm } from "./kinds.js";
-import { durationOption } from "../spellings.js";
+import { command, type Input, type Row } from "../row.js";
+import { backupsArgument, durationFlag, listFlag, zoneFlag } from "../flags.js";
+import { untilInterrupted } from "../run.js";
 
-interface ExportFlags {
-  readonly exchange: string;
-  readonly out: string;
-  readonly dnskeys?: string;
-  readonly ksk: readonly string[];
-  readonly zsk: readonly string[];
-  readonly zone?: string;
-  readonly algorithm?: number;
-  readonly reason: string;
-  readonly wait: number;
-}
+const names = "by its label, id, CKA_ID or key tag (repeatable)";
 
-export function addExport(parent: Command, program: Command): void {
-  const names = "by its label, id, CKA_ID or key tag (repeatable)";
-  parent
-    .command("export")
-    .description("in an emergency, write keys from their backups to key files; needs no cluster")
-    .argument("<backups...>", "backup files, or directories that contain them")
-    .addOption(exchangeOption())
-    .requiredOption("--out <dir>", "a new directory for the key files (required)")
-    .addOption(
-      new Option("--dnskeys <file>", "export the keys of these DNSKEY records").conflicts([
-        "ksk",
-        "zsk",
-        "algorithm",
-      ]),
-    )
-    .option("--ksk <key>", `export this key as a KSK, ${names}`, parseList, [])
-    .option("--zsk <key>", `export this key as a ZSK, ${names}`, parseList, [])
-    .option("--zone <name>", "the zone, unless the DNSKEY records name it", parseZone)
-    .option(
-      "--algorithm <name>",
-      "with --ksk or --zsk: the zone's DNSSEC algorithm, such as 8 or RSASHA256",
-      parseDnssecAlgorithm,
-    )
-    .option("--reason <text>", "the reason, which the custodians see", "the cluster is lost")
-    .addOption(
-      durationOption("--wait", "how long to wait for the custodians", "minutes", 1, 99_999).default(
-        threeDays,
-      ),
-    )
-    .addHelpText(
-      "after",
-      `
+const exportFlags = {
+  ...exchangeFlag,
+  "--out <dir>": { help: "a new directory for the key files (required)", required: true },
+  "--dnskeys <file>": {
+    help: "export the keys of these DNSKEY records",
+    conflicts: ["ksk", "zsk", "algorithm"],
+  },
+  "--ksk <key>": { ...listFlag(`export this key as a KSK, ${names}`), default: [] },
+  "--zsk <key>": { ...listFlag(`export this key as a ZSK, ${names}`), default: [] },
+  "--zone <name>": zoneFlag("the zone, unless the DNSKEY records name it"),
+  "--algorithm <name>": {
+    help: "with --ksk or --zsk: the zone's DNSSEC algorithm, such as 8 or RSASHA256",
+    parse: parseDnssecAlgorithm,
+  },
+  "--reason <text>": {
+    help: "the reason, which the custodians see",
+    default: "the cluster is lost",
+  },
+  "--wait <duration>": {
+    ...durationFlag("how long to wait for the custodians", "minutes", 1, 99_999),
+    default: threeDays,
+  },
+} as const;
+
+export const backupExport: Row = command({
+  description: "in an emergency, write keys from their backups to key files; needs no cluster",
+  args: backupsArgument,
+  flags: exportFlags,
+  help: `
 Warning: an exported key leaves the cluster for good. Anyone who copies its file
 can sign anything with it, without a guard, limits or an audit log. Only a key
 rollover ends that.
@@ -89,61 +75,64 @@ Examples:
   thsm backup export --dnskeys dnskeys.txt --exchange /media/stick \\
     --out keys thsm-backup
   thsm backup export --zone example.com --ksk 12345 --zsk 23456 \\
-    --exchange /media/stick --out keys thsm-backup
-
-Exit codes: 0 success, 1 usage error, 2 at least one key was not exported.`,
-    )
-    .action(async (paths: string[], flags: ExportFlags) => {
-      const { exchange, out, wait } = flags;
-      const reason = cutReason(flags.reason);
-      const { onRequest, onRemark } = custodianScreen();
-      const saved = await readSavedKeys(await requireSavedFiles(paths, onRemark), onRemark);
-      const { keys, missing } = await selected(saved, flags, onRemark);
-      const terms = { keys, named: new Set(paths), exchange, out, reason, onRequest, onRemark };
-      const exported = await exportKeys(
-        {
-          ...terms,
-          timeoutMs: Math.round(wait * 60_000),
-          onAnswer: ({ backup }, { nodes, total }) =>
-            printMessage(
-              oneLine(
-                `key ${backup.file.label}: ${nodes.join(", ")} sent their parts, ${total} needed`,
-              ),
+    --exchange /media/stick --out keys thsm-backup`,
+  exitCodes: { 2: "at least one key was not exported" },
+  config: "unused",
+  async run(flags) {
+    const { backups, exchange, out, wait } = flags;
+    const reason = cutReason(flags.reason);
+    const { onRequest, onRemark } = custodianScreen();
+    const saved = await readSavedKeys(await requireSavedFiles(backups, onRemark), onRemark);
+    const { keys, missing } = await selected(saved, flags, onRemark);
+    const terms = { keys, named: new Set(backups), exchange, out, reason, onRequest, onRemark };
+    const exported = await exportKeys(
+      {
+        ...terms,
+        timeoutMs: Math.round(wait * 60_000),
+        onAnswer: ({ backup }, { nodes, total }) =>
+          printMessage(
+            oneLine(
+              `key ${backup.file.label}: ${nodes.join(", ")} sent their parts, ${total} needed`,
             ),
-        },
-        untilInterrupted(),
-      );
-      const results: ExportedKey[] = [
-        ...exported,
-        ...missing.map(({ zone, dnskey }) => ({
-          zone,
-          role: roleOf(dnskey),
-          keyTag: keyTagOf(dnskey),
-          failure: "it has no backup among these files",
-        })),
-      ];
-      const lines = [...results.map(describe), ...results.flatMap(({ ds }) => ds ?? [])];
-      print(program.opts<GlobalOptions>(), results, lines.map(oneLine).join("\n"));
-      const written = new Set(exported.map(({ file }) => file));
-      const commands = importCommands(
-        keys
-          .map((key) => Object.assign({ file: resolve(out, `${fileNameOf(key)}.private`) }, key))
-          .filter(({ file }) => written.has(file)),
-      );
-      const advice = [
-        "to sign with Knot, give the files to its user, and run as that user:",
-        ...commands,
-      ];
-      if (commands.length > 0) printMessage(advice.map(oneLine).join("\n  "));
-      if (results.some(({ ds }) => ds !== undefined))
-        printMessage("compare each DS record with the parent's before you publish the zone");
-      if (results.some(({ failure }) => failure !== undefined)) process.exitCode = 2;
-    });
-}
+          ),
+      },
+      untilInterrupted(),
+    );
+    const results: ExportedKey[] = [
+      ...exported,
+      ...missing.map(({ zone, dnskey }) => ({
+        zone,
+        role: roleOf(dnskey),
+        keyTag: keyTagOf(dnskey),
+        failure: "it has no backup among these files",
+      })),
+    ];
+    const records = results.flatMap(({ ds }) => ds ?? []);
+    const written = new Set(exported.map(({ file }) => file));
+    const commands = importCommands(
+      keys
+        .map((key) => Object.assign({ file: resolve(out, `${fileNameOf(key)}.private`) }, key))
+        .filter(({ file }) => written.has(file)),
+    );
+    const advice = [
+      "to sign with Knot, give the files to its user, and run as that user:",
+      ...commands,
+    ];
+    const notes = commands.length > 0 ? [advice.map(oneLine).join("\n  ")] : [];
+    if (records.length > 0)
+      notes.push("compare each DS record with the parent's before you publish the zone");
+    return {
+      value: results,
+      text: [...results.map(describe), ...records].map(oneLine),
+      notes,
+      hasFailed: results.some(({ failure }) => failure !== undefined),
+    };
+  },
+});
 
 async function selected(
   saved: readonly SavedKey[],
-  { dnskeys, ksk, zsk, zone, algorithm }: ExportFlags,
+  { dnskeys, ksk, zsk, zone, algorithm }: Input<typeof exportFlags>,
   onRemark: (text: string) => void,
 ): Promise<Selection> {
   if (dnskeys !== undefined) return await publishedKeys(saved, dnskeys, zone, onRemark);

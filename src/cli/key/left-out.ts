@@ -3,7 +3,7 @@ import type { HsmClient, KeyInfo } from "../../client/index.js";
 import { printMessage } from "../../process/terminal.js";
 import { groupKeys, keysText, listText } from "../../util/key-groups.js";
 import { oneLine } from "../../util/one-line.js";
-import type { GlobalOptions } from "../context.js";
+import type { Context } from "../row.js";
 
 const maxTokens = 10;
 
@@ -15,13 +15,13 @@ export interface ClusterTask {
   readonly concerns: (key: KeyInfo) => boolean;
   /** The command that finishes the task for these keys of one token. */
   readonly command: (token: string, keys: readonly KeyInfo[]) => string;
-  /** The exit code if a key is left out, unless the command has already failed. */
-  readonly exitCode?: number;
+  /** A key that is left out is a problem, with exit code 3. */
+  readonly mustCoverAll?: boolean;
 }
 
 /** Call this last. With --quiet it prints only after a failure, because a timer would otherwise send mail on every run. */
 export async function reportLeftOut(
-  options: GlobalOptions,
+  { quiet, report }: Context,
   client: HsmClient,
   task: ClusterTask,
 ): Promise<void> {
@@ -34,8 +34,8 @@ export async function reportLeftOut(
     const key = catalog.get(keyId);
     return key !== undefined && task.concerns(key) ? [key] : [];
   });
-  if (left.length > 0 && task.exitCode !== undefined) process.exitCode ??= task.exitCode;
-  if (options.quiet === true && !process.exitCode) return;
+  if (task.mustCoverAll === true) report({ isClean: left.length === 0 });
+  if (quiet === true && !process.exitCode) return;
   const groups = groupKeys(left, (key) => key.token);
   for (const [token, keys] of groups.slice(0, maxTokens)) {
     const clients = client.clientsOf(token);

@@ -1,42 +1,52 @@
 /** @module What the commands that change many keys share: their selection, progress and results. */
-import { Option } from "commander";
 import { Countdown } from "../../util/countdown.js";
 import { lengthOf } from "../../reports/statement/format.js";
 import { timeOf } from "../../util/time.js";
 import { printMessage } from "../../process/terminal.js";
-import { type GlobalOptions, print } from "../context.js";
-import { parseZone } from "../parse.js";
 import { HsmError } from "../../errors.js";
 import { oneLine } from "../../util/one-line.js";
+import type { HsmClient, KeyInfo } from "../../client/index.js";
+import type { Parsed, Result } from "../row.js";
+import { chooseKey } from "../../procedures/choose-key.js";
+import { lastingKeys } from "../../procedures/key/select.js";
 
 /** With more keys, the steps of each would hide the overall progress. */
 const fewKeys = 10;
 const reportMs = 10_000;
 
-export const resumeOption = (): Option =>
-  new Option(
-    "--resume <time>",
-    "skip the keys that an interrupted run has finished; the run prints this time",
-  ).argParser(timeOf);
+export const allKeysFlag = {
+  "--all": "select all keys of this client's tokens; --token narrows this",
+};
 
-export const zoneOption = (description: string, conflicts: string[]): Option =>
-  new Option("--zone <name>", description).argParser(parseZone).conflicts(conflicts);
+export const resumeFlag: Parsed<number> = {
+  help: "skip the keys that an interrupted run has finished; the run prints this time",
+  parse: timeOf,
+};
 
-export function requireKeysOrAll(
-  wanted: readonly string[],
-  { all }: { readonly all?: boolean },
-): void {
-  if (wanted.length > 0 === (all === true))
+export function requireKeysOrAll(wanted: readonly string[], all: boolean): void {
+  if (wanted.length > 0 === all)
     throw new HsmError("ERR_INVALID_ARGUMENT", "specify either keys or --all");
 }
 
-export function printResults<Result extends { readonly failure?: string }>(
-  options: GlobalOptions,
-  results: readonly Result[],
-  describe: (result: Result) => string,
-): void {
-  print(options, results, results.map((one) => oneLine(describe(one))).join("\n"));
-  if (results.some(({ failure }) => failure !== undefined)) process.exitCode = 2;
+/** Without names, it returns all keys that outlast a session. */
+export function selectKeys(
+  client: HsmClient,
+  token: string | undefined,
+  wanted: readonly string[],
+): Promise<KeyInfo[]> {
+  if (wanted.length === 0) return lastingKeys(client, token);
+  return Promise.all(wanted.map((one) => chooseKey(client, token, one, { byTag: false })));
+}
+
+export function describeChanges<Change extends { readonly failure?: string }>(
+  changes: readonly Change[],
+  describe: (change: Change) => string,
+): Result {
+  return {
+    value: changes,
+    text: changes.map((one) => oneLine(describe(one))),
+    hasFailed: changes.some(({ failure }) => failure !== undefined),
+  };
 }
 
 /** Call this first, because a process that is killed prints nothing more. */

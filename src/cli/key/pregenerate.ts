@@ -1,76 +1,61 @@
 /** @module `thsm key pregenerate`: deals RSA keys in advance, and prints the script that gives them to Knot. */
-import { Option, type Command } from "commander";
 import type { HsmClient } from "../../client/index.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { readCluster } from "../../identity/cluster.js";
 import { chooseToken } from "../../procedures/choose-key.js";
 import { knotScript, type Schedule } from "../../procedures/key/knot-script.js";
 import { dealBatch, type Batch } from "../../procedures/key/pregenerate.js";
-import { clusterFileOf, withClient } from "../../procedures/member-config.js";
+import { clusterFileOf } from "../../procedures/member-config.js";
 import { printMessage, printWarning } from "../../process/terminal.js";
-import { login, print, untilInterrupted, type GlobalOptions } from "../context.js";
-import { exitCodes } from "../exit-codes.js";
-import { integerBetween, parseDuration, parseList, parseName, parseZone } from "../parse.js";
-import { backupIn, withBackupFlags, type BackupFlags } from "./backup-flags.js";
+import { integerBetween, parseDuration, parseName, parseZone, repeatable } from "../parse.js";
+import { backupIn, backupFlags } from "./backup-flags.js";
 import { dealWithProgress } from "./command.js";
+import { command, type Input, type Row } from "../row.js";
+import { listFlag } from "../flags.js";
+import { login, openClient } from "../login.js";
+import { untilInterrupted } from "../run.js";
 
-interface Flags extends BackupFlags, Partial<Schedule> {
-  readonly batch: string;
-  readonly token?: string;
-  readonly client?: string[];
-  readonly zsks: number;
-  readonly ksks: number;
-  readonly csk?: boolean;
-  readonly bits: number;
-  readonly kskBits?: number;
-  readonly manual?: boolean;
-  readonly allowNoSpare?: boolean;
-}
+const parseCount = integerBetween(0, 400);
+const parseBits = integerBetween(1024, 4096);
 
-export function addKeyPregenerate(key: Command, program: Command): void {
-  const [parseCount, parseBits] = [integerBetween(0, 400), integerBetween(1024, 4096)];
-  const command = key
-    .command("pregenerate")
-    .description("deal a year's RSA keys for Knot, so that no name server holds them")
-    .argument("<zones...>", "the zones that get keys", (text, before?: string[]) =>
-      (before ?? []).concat(parseZone(text)),
-    )
-    .requiredOption(
-      "--batch <name>",
-      "a name for these keys, such as the year (required)",
-      parseName,
-    )
-    .option("--token <name>", "the name server's token (default: the client's only token)")
-    .option(
-      "--client <name>",
-      "allow only this client to sign (repeatable; default: the token's other clients)",
-      parseList,
-    )
-    .option("--zsks <n>", "number of ZSKs for each zone", parseCount, 13)
-    .option("--ksks <n>", "number of KSKs for each zone; 0 with an offline KSK", parseCount, 1)
-    .addOption(
-      new Option("--csk", "for single-type-signing: the KSKs sign the whole zone").conflicts(
-        "zsks",
-      ),
-    )
-    .option("--bits <n>", "the policy's zsk-size", parseBits, 2048)
-    .option("--ksk-bits <n>", "the policy's ksk-size (default: as --bits)", parseBits)
-    .option("--allow-no-spare", "while nodes are down, accept keys that have only k shares")
-    .option("--manual", "for Knot before 3.4.8: schedule the rollovers, for a manual policy")
-    .option(
-      "--lifetime <duration>",
-      "with --manual: the policy's zsk-lifetime (default: 30d)",
-      parseDuration,
-    )
-    .option(
-      "--overlap <duration>",
-      "with --manual: how long a ZSK is published before and after it signs; at least the zone's longest TTL plus propagation-delay (default: 3d)",
-      parseDuration,
-    );
-  withBackupFlags(command)
-    .addHelpText(
-      "after",
-      `
+const batchFlags = {
+  "--batch <name>": {
+    help: "a name for these keys, such as the year (required)",
+    required: true,
+    parse: parseName,
+  },
+  "--token <name>": "the name server's token (default: the client's only token)",
+  "--client <name>": listFlag(
+    "allow only this client to sign (repeatable; default: the token's other clients)",
+  ),
+  "--zsks <n>": { help: "number of ZSKs for each zone", parse: parseCount, default: 13 },
+  "--ksks <n>": {
+    help: "number of KSKs for each zone; 0 with an offline KSK",
+    parse: parseCount,
+    default: 1,
+  },
+  "--csk": { help: "for single-type-signing: the KSKs sign the whole zone", conflicts: ["zsks"] },
+  "--bits <n>": { help: "the policy's zsk-size", parse: parseBits, default: 2048 },
+  "--ksk-bits <n>": { help: "the policy's ksk-size (default: as --bits)", parse: parseBits },
+  "--allow-no-spare": "while nodes are down, accept keys that have only k shares",
+  "--manual": "for Knot before 3.4.8: schedule the rollovers, for a manual policy",
+  "--lifetime <duration>": {
+    help: "with --manual: the policy's zsk-lifetime (default: 30d)",
+    parse: parseDuration,
+  },
+  "--overlap <duration>": {
+    help: "with --manual: how long a ZSK is published before and after it signs; at least the zone's longest TTL plus propagation-delay (default: 3d)",
+    parse: parseDuration,
+  },
+  ...backupFlags,
+} as const;
+type Flags = Input<typeof batchFlags>;
+
+export const keyPregenerate: Row = command({
+  description: "deal a year's RSA keys for Knot, so that no name server holds them",
+  args: { "<zones...>": { help: "the zones that get keys", parse: repeatable(parseZone) } },
+  flags: batchFlags,
+  help: `
 An RSA key exists whole on the machine that deals it. Run this command on the
 ceremony host, which must be a client of the name server's token. Each key takes
 up to a minute, and gets a backup as with 'thsm key generate'.
@@ -94,30 +79,26 @@ destroy them. See docs/keys/rsa-in-advance.md.
 
 Examples:
   thsm key pregenerate example.com --token dns --batch 2027 >keys.sh
-  thsm key pregenerate example.com example.org --batch 2027 --manual >keys.sh
-
-${exitCodes}`,
-    )
-    .action((zones: string[], flags: Flags) => pregenerate(program.opts(), zones, flags));
-}
-
-async function pregenerate(options: GlobalOptions, zones: string[], flags: Flags): Promise<void> {
-  const [schedule, backup] = [scheduleOf(flags), await backupIn(flags)];
-  const keys = await withClient(options, async (client) => {
-    const batch = batchOf(client, zones, flags);
-    const { dealers = [] } = await readCluster(await clusterFileOf(options));
+  thsm key pregenerate example.com example.org --batch 2027 --manual >keys.sh`,
+  async run(flags, context) {
+    const schedule = scheduleOf(flags);
+    const backup = await backupIn(flags);
+    const client = await openClient(context);
+    const batch = batchOf(client, flags.zones, flags);
+    const { dealers = [] } = await readCluster(await clusterFileOf(context));
     const dealer = dealers.find((one) => batch.clients.includes(one));
     if (dealer !== undefined && flags.client === undefined && dealers.includes(client.name)) {
       const text = `${dealer} is a dealer too, so it should probably not sign: name each name server with --client`;
       throw new HsmError("ERR_INVALID_ARGUMENT", text);
     }
-    await login(options, client);
+    await login(context, client);
     const signal = untilInterrupted();
     const terms = { ...backup, needsSpareShare: flags.allowNoSpare !== true };
     const deal: Parameters<typeof dealBatch>[2] = async (request, position) => {
       const { key } = await dealWithProgress(
+        context,
         client,
-        async (_, run) => ({ key: await client.generateKey({ ...request, ...terms, ...run }) }),
+        async (run) => ({ key: await client.generateKey({ ...request, ...terms, ...run }) }),
         signal,
         `${position}: `,
       ).catch((error: unknown) => {
@@ -130,18 +111,15 @@ async function pregenerate(options: GlobalOptions, zones: string[], flags: Flags
       });
       return key;
     };
-    return await dealBatch(client, batch, deal, printWarning);
-  });
-  const script = knotScript(keys, schedule);
-  print(options, { keys, script }, script);
-  if (options.quiet === true) return;
-  const counts = ["new", "existing", "deleted"].map(
-    (state) => `${keys.filter((one) => one.state === state).length} ${state}`,
-  );
-  printMessage(
-    `keys of batch ${flags.batch}: ${counts.join(", ")}. Run the script on the name server as Knot's user`,
-  );
-}
+    const keys = await dealBatch(client, batch, deal, printWarning);
+    const script = knotScript(keys, schedule);
+    const counts = ["new", "existing", "deleted"].map(
+      (state) => `${keys.filter((one) => one.state === state).length} ${state}`,
+    );
+    const advice = `keys of batch ${flags.batch}: ${counts.join(", ")}. Run the script on the name server as Knot's user`;
+    return { value: { keys, script }, text: script, notes: context.quiet === true ? [] : [advice] };
+  },
+});
 
 function batchOf(client: HsmClient, zones: readonly string[], flags: Flags): Batch {
   const { batch: name, ksks, zsks, bits, kskBits = bits, csk: isCsk = false } = flags;

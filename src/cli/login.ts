@@ -1,57 +1,29 @@
-/**
- * Output, prompts and login, shared by all commands. Results go to stdout (as JSON with --json),
- * and everything else to stderr.
- *
- * @module
- */
-// oxlint-disable-next-line no-restricted-imports -- Only for standard output.
-import { writeFileSync } from "node:fs";
+/** @module The client's login, and the prompts for secrets and confirmations. */
+
 import { createInterface } from "node:readline/promises";
 import { Writable } from "node:stream";
 import { readClientConfig, type HsmClient } from "../client/index.js";
-import { HsmError, reasonOf } from "../errors.js";
-import { escapeJson, printable } from "../util/one-line.js";
-import { printMessage, printWarning } from "../process/terminal.js";
-import { type ClientChoice, configFile } from "../procedures/member-config.js";
+import { HsmError } from "../errors.js";
+import { printWarning, prompted } from "../process/terminal.js";
+import { configFile, withClient } from "../procedures/member-config.js";
 import {
   withPinFrom,
   newPinFrom,
   passphrasesFrom,
   readSecret,
 } from "../procedures/secret-sources.js";
+import type { Context, GlobalOptions } from "./row.js";
 
-export interface GlobalOptions extends ClientChoice {
-  readonly json?: boolean;
-  readonly quiet?: boolean;
+/** Connects the client of --config, until the command ends. From here on, root acts as that client's user. */
+export function openClient(context: Context): Promise<HsmClient> {
+  return context.hold((use) => withClient(context, use));
 }
 
-/**
- * Prints a command's result: one JSON value with --json, otherwise the text. With --quiet, it prints only if the command
- * fails. It escapes all control characters except line feeds, which the caller escapes with `oneLine`.
- */
-export function print(options: GlobalOptions, value: unknown, text: string): void {
-  const answer = answerOf(options, value, text);
-  if (options.quiet !== true) {
-    process.stdout.write(answer);
-    return;
-  }
-  process.once("exit", (code) => {
-    try {
-      if (code !== 0) writeFileSync(process.stdout.fd, answer);
-    } catch (error) {
-      printMessage(`thsm: cannot write to standard output: ${reasonOf(error)}`);
-    }
-  });
-}
-
-/** What `print` writes. */
-export function answerOf(options: GlobalOptions, value: unknown, text: string): string {
-  return `${options.json === true ? escapeJson(JSON.stringify(value)) : printable(text)}\n`;
-}
-
-/** A redundant flag causes a warning and not an error, so that existing scripts keep working. */
-export function warnOfUnusedFlag(flag: string, condition: string): void {
-  printMessage(`warning: ${flag} has no effect ${condition}`);
+/** As `openClient`, for a command that needs the identity key. */
+export async function openUnlockedClient(context: Context): Promise<HsmClient> {
+  const client = await openClient(context);
+  await login(context, client);
+  return client;
 }
 
 /** Opens the identity key: PIN from THSM_PIN, the configuration's pinSource, or the terminal. */
@@ -130,10 +102,7 @@ async function promptNewPin(otherwise: string): Promise<string> {
   throw new HsmError("ERR_INVALID_ARGUMENT", "the new PINs do not match");
 }
 
-/** Aborts on SIGINT, SIGTERM or SIGHUP, so that the running operation can clean up. */
-export function untilInterrupted(): AbortSignal {
-  const interrupted = new AbortController();
-  const interrupt = (): void => interrupted.abort();
-  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const) process.once(signal, interrupt);
-  return interrupted.signal;
+/** False if there is no terminal to ask on. */
+export async function answersYes(question: string): Promise<boolean> {
+  return process.stdin.isTTY && (await prompted(question)).trim() === "yes";
 }
