@@ -1,5 +1,4 @@
 /** @module The client's login, and the prompts for secrets and confirmations. */
-
 import { createInterface } from "node:readline/promises";
 import { Writable } from "node:stream";
 import { readClientConfig, type HsmClient } from "../client/index.js";

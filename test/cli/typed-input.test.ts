@@ -181,6 +181,8 @@ describe("the parser of typed and pasted command-line input", function () {
     const { text } = await runThsm(lists);
     expect(text).to.include("--nodes is repeated, and only its last value counts");
     expect(await guard("--delay", "1d", "--delay", "2d")).to.include("--delay is repeated");
+    const dealers = ["cluster", "change", "--dir", dir, "--dealers", "a", "--dealers", "b"];
+    expect((await runThsm(dealers)).text).to.include("--dealers is repeated");
   });
 
   describe("with DNSKEY records", () => {
