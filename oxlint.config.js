@@ -87,7 +87,7 @@ const shareMethods =
 const restrictions = {
   scheme: [
     {
-      group: ["*", "!./**", "!../**", "!bigint-mod-arith", "!libsodium-sumo", "!node:crypto"],
+      group: ["*", "!./**", "!../**", "!bigint-mod-arith", "!node:crypto"],
       message: "scheme/ does no I/O",
     },
   ],

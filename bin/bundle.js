@@ -82,7 +82,7 @@ for (const folder of folders) {
   const elliptic = "dist/src/native/elliptic.node";
   if (existsSync(elliptic)) await copyFile(elliptic, `${folder}/elliptic.node`);
 }
-// Native libsodium for the most common platforms. Others use the WebAssembly build.
+// Native libsodium for the most common platforms. Others use OpenSSL and `bigint`.
 const native = "node_modules/sodium-native";
 for (const machine of ["linux-x64", "linux-arm64"]) {
   for (const folder of ["dist/src/native", ...folders]) {

@@ -172,7 +172,7 @@ export type ErrorDetail =
     }
   | { readonly kind: "file-owner"; readonly path: string; readonly fault: string }
   | { readonly kind: "stream-altered" | "stream-full" | "stream-refuses"; readonly stream: string }
-  | { readonly kind: "unseal-failed" }
+  | { readonly kind: "unseal-failed" | "no-arithmetic" }
   | { readonly kind: "secret-lost"; readonly fault: string }
   | { readonly kind: "already-running" | "state-unconfirmed" | "socket-directory" };
 

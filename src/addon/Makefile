@@ -16,7 +16,7 @@ SOURCES := kernel.c module-config.c power.c montgomery.c $(MODULE)/config.c
 
 COMPILE = $(CC) -std=$(STD) -D_GNU_SOURCE -DNAPI_VERSION=8 $(WARN) -isystem "$(NODE_INCLUDE)" $(HARDEN) -O2 -fPIC -fvisibility=hidden \
   $(CFLAGS) -shared -Wl,-z,relro,-z,now,-z,noexecstack $(LDFLAGS)
-# The elliptic arithmetic needs a 64-bit processor. Others use the reference code in JavaScript.
+# The elliptic arithmetic needs a 64-bit processor. Others cannot run a node.
 IS_64_BIT := $(shell $(CC) $(CFLAGS) -dM -E - </dev/null | grep __SIZEOF_INT128__)
 
 .PHONY: all

@@ -326,7 +326,7 @@ export const faultTable = {
   },
   "veto-incomplete": { meaning: "A node has not stored a veto.", remedy: "listStatements" },
   "approvals-end": { meaning: "A zone needs its next SKR within 21 days.", remedy: "planCeremony" },
-  "variable-time": { meaning: "A node lacks constant-time arithmetic for an algorithm in use." },
+  "variable-time": { meaning: "A node of the previous release lacks constant-time arithmetic." },
   "report-missing": { meaning: "A machine has not reported for two minutes.", isSilence: true },
   "unit-fault": {
     meaning:
@@ -447,7 +447,8 @@ export const faultTable = {
     remote: "a file of {} has the wrong mode",
   },
   PROGRAM_UNREADABLE: {
-    meaning: "A service's user cannot read or execute its program.",
+    meaning:
+      "A service's user cannot read or execute its program, or a node lacks its native addon.",
     advice:
       "Give that user access to every directory in the program's path, or reinstall the program.",
     blocksRestart: true,

@@ -27,6 +27,8 @@ export interface EllipticAddon {
   isLocked(): boolean;
 }
 
+export const ellipticFile: string = fileURLToPath(new URL("./elliptic.node", import.meta.url));
+
 let loaded: { readonly addon: EllipticAddon | undefined } | undefined;
 
 /** Undefined if the addon was not built for this platform, or if Node.js does not export OpenSSL. */
@@ -38,7 +40,7 @@ export function loadElliptic(): EllipticAddon | undefined {
 function load(): EllipticAddon | undefined {
   const module = { exports: {} };
   try {
-    process.dlopen(module, fileURLToPath(new URL("./elliptic.node", import.meta.url)));
+    process.dlopen(module, ellipticFile);
   } catch {
     return undefined;
   }

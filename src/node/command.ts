@@ -30,13 +30,7 @@ import { startNode, type RunningNode } from "./service.js";
 import { sendFullDiskHeartbeats } from "./monitoring/full-disk-heartbeat.js";
 import { listSegments } from "../streams/files/journal-segments.js";
 import { reportFailure } from "../process/last-failure.js";
-import {
-  NodeIdentity,
-  usesReference,
-  usualModulusBytes,
-  Vault,
-  type IdentityPlace,
-} from "./vault/index.js";
+import { NodeIdentity, requireArithmetic, Vault, type IdentityPlace } from "./vault/index.js";
 
 const help =
   (): string => `thsm-node: a signing node of Threshold HSM. It holds one share of each key and signs with it.
@@ -68,6 +62,8 @@ exit status: 0 stopped normally or check passed, 1 usage error, 2 other error (p
 `;
 
 const mostNamed = 5;
+/** The size of RSA key whose arithmetic the node logs at its start. */
+const usualModulusBytes = 256;
 
 interface Loaded {
   readonly config: NodeConfig;
@@ -204,6 +200,8 @@ function adviseJoin(path: string, cause: unknown): never {
 async function check(loaded: Loaded, isFullCheck: boolean, isJson: boolean): Promise<void> {
   const { config, cluster, identity: place } = loaded;
   const { loginFile, tls, dataDir } = config;
+  // The doctor and the Ansible playbook then do not restart a node that would fail to start.
+  requireArithmetic();
   if ("copy" in place) {
     const identity = await NodeIdentity.open(place, isFullCheck ? "if-possible" : "never");
     try {
@@ -218,12 +216,6 @@ async function check(loaded: Loaded, isFullCheck: boolean, isJson: boolean): Pro
   if (expired !== undefined) throw new HsmError("ERR_INVALID_CONFIG", expired);
   if (cluster.find("node", config.name)?.retired === true) {
     const text = `${config.cluster} lists ${config.name} as retired, so it cannot log in to NATS`;
-    throw new HsmError("ERR_INVALID_CONFIG", text);
-  }
-  // The doctor then advises no restart, after which this node would stop signing.
-  if (config.requireConstantTime && usesReference("p256")) {
-    const text =
-      "this machine has no constant-time arithmetic, so the node would refuse ECDSA keys: install a build for it, or set requireConstantTime = false";
     throw new HsmError("ERR_INVALID_CONFIG", text);
   }
   const { verified, unverified, unusable, isLocked } = await checkShares(
@@ -270,6 +262,7 @@ async function accept({ config }: Loaded): Promise<void> {
 }
 
 async function run(loaded: Loaded): Promise<void> {
+  requireArithmetic();
   const { name, logLevel, dataDir } = loaded.config;
   const log = createLogger("thsm-node", logLevel).child({ node: name });
   const stopping = new AbortController();
@@ -278,12 +271,6 @@ async function run(loaded: Loaded): Promise<void> {
   process.once("SIGINT", () => stopping.abort());
   const disk = { directory: dataDir, log, signal };
   await retryOnFullDisk(disk, () => lockDataDir(dataDir));
-  if (arithmeticFor(usualModulusBytes) === "bigint") {
-    log.warn(
-      { event: "openssl-cannot-exponentiate-here" },
-      "OpenSSL cannot exponentiate here: signing is slow and not in constant time",
-    );
-  }
   const holder: NodeHolder = {};
   await startMetrics(loaded, holder, log);
   const unlocked = await retryOnFullDisk(disk, () => unlock(loaded, log));

@@ -76,5 +76,5 @@ export interface JointScheme {
 
   /** What a backup holds of a key share: at most 2046 bytes, and no subset keys. */
   backupOf(key: PartyKey, share: Uint8Array): Uint8Array;
-  isBackupOf(key: PartyKey, party: number, backup: Uint8Array): Promise<boolean>;
+  isBackupOf(key: PartyKey, party: number, backup: Uint8Array): boolean | Promise<boolean>;
 }

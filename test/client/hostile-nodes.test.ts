@@ -5,7 +5,6 @@ import { dealFrostKey } from "../../src/scheme/frost/frost.js";
 import { subsets, type Dealt } from "../../src/scheme/index.js";
 import { prss } from "../support/ecdsa.js";
 import { asDealt } from "../../src/scheme/rsa/shoup.js";
-import { loadCurve } from "../../src/scheme/frost/sodium.js";
 import { testKey } from "../support/keys.js";
 import { Chance, seed } from "../support/random.js";
 import { replacements } from "../support/replace.js";
@@ -21,7 +20,7 @@ import {
 
 const dealers = {
   RSA: () => Promise.resolve(asDealt(testKey(1024, 5, 3))),
-  Ed25519: async () => dealFrostKey(await loadCurve(), 5, 3),
+  Ed25519: () => Promise.resolve(dealFrostKey(5, 3)),
   "P-256": async () => (await prss.prepare(0, () => undefined))(5, 3),
 } satisfies Record<string, () => Promise<Dealt>>;
 

@@ -2,7 +2,6 @@
 import { expect } from "chai";
 import { Rounds } from "../../src/node/signing/rounds.js";
 import { dealFrostKey } from "../../src/scheme/frost/frost.js";
-import { loadCurve } from "../../src/scheme/frost/sodium.js";
 import { replacements } from "../support/replace.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 import { SimulatedNodes } from "./simulated-nodes.js";
@@ -12,7 +11,7 @@ describe("nodes that wait in a signing round for a node whose heartbeats have st
   const replace = replacements();
 
   it("get a new request from the client before their round times out", async () => {
-    const dealt = dealFrostKey(await loadCurve(), 5, 3);
+    const dealt = dealFrostKey(5, 3);
     clock.install();
     const nodes = await SimulatedNodes.create(dealt);
     nodes.hostile.set("n1", () => ({ wordsAfterMs: () => Infinity, answers: () => [] }));

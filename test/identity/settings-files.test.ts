@@ -66,7 +66,7 @@ describe("a file with settings", () => {
 
   it("may have a retired setting, but no unknown one", async () => {
     const own = 'version = 1\nname = "n1"\ncluster = "c"\nloginFile = "l"\ndataDir = "d"\n';
-    writeFileSync(path, `${own}multiKeyRequests = false\n`);
+    writeFileSync(path, `${own}multiKeyRequests = false\nrequireConstantTime = false\n`);
     await readNodeConfig(path);
     writeFileSync(path, `${own}multiKeyRequest = false\n`);
     expect((await rejection(readNodeConfig(path), HsmError)).message).to.include("multiKeyRequest");

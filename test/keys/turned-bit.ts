@@ -8,7 +8,7 @@ import { FrostSigner } from "../../src/scheme/frost/signer.js";
 import { EcdsaSigner } from "../../src/scheme/ecdsa/signer.js";
 import { EcdsaKey } from "../../src/scheme/ecdsa/prss.js";
 import { exposedShare, prss } from "../support/ecdsa.js";
-import { loadCurve } from "../../src/scheme/frost/sodium.js";
+import { nativeEdwards } from "../../src/scheme/frost/native.js";
 import { frostGroupOf } from "../scheme/frost-group.js";
 // oxlint-disable-next-line import/no-unassigned-import -- it changes the node
 import "./patient-rounds.js";
@@ -36,10 +36,10 @@ class TurningP256 extends EcdsaKey {
 }
 
 class TurningFrost extends FrostKey {
-  override async signer(secret: Uint8Array): Promise<Signer> {
+  override signer(secret: Uint8Array): Signer {
     const [own, party = 0] = [secret.slice(head), secret[head - 1]];
     const group = frostGroupOf(this.record);
-    return turning(new FrostSigner(await loadCurve(), group, party, own), own, 0);
+    return turning(new FrostSigner(nativeEdwards()!, group, party, own), own, 0);
   }
 }
 

@@ -8,18 +8,17 @@ import { expect } from "chai";
 import { prepareInBackground } from "../../src/client/signing/background.js";
 import { decrypt, encrypt, shake } from "../../src/native/symmetric.js";
 import { loadElliptic, Status } from "../../src/native/elliptic.js";
-import { sodiumFunction } from "../../src/native/libsodium.js";
 import { eraseSecret, holdSecret, revealSecret } from "../../src/native/secrets.js";
 import { ecdsaCurves, p256 } from "../../src/scheme/ecdsa/curves.js";
 import { excludedSets } from "../../src/scheme/ecdsa/group.js";
 import { ellipticGroupOf } from "../../src/scheme/ecdsa/joint.js";
-import { arithmeticOf } from "../../src/scheme/ecdsa/native.js";
-import { referenceArithmetic } from "../../src/scheme/ecdsa/reference.js";
+import { arithmeticOf, nativeEcdsa, passesSelfTest } from "../../src/scheme/ecdsa/native.js";
+import { referenceArithmetic } from "../scheme/native/ecdsa-reference.js";
 import { challenge, hash, scalarOf } from "../../src/scheme/frost/attempt.js";
 import { basePoint, groupOrder } from "../../src/scheme/frost/edwards.js";
 import { edwardsGroup } from "../../src/scheme/frost/joint.js";
 import { nativeEdwards } from "../../src/scheme/frost/native.js";
-import { openCurve, type Curve } from "../../src/scheme/frost/sodium.js";
+import { referenceEdwards } from "../scheme/native/frost-reference.js";
 import { QuorumTracker } from "../../src/scheme/index.js";
 import { concatBytes, splitBytes } from "../../src/scheme/math/bytes.js";
 import { findInMemory } from "../support/process-memory.js";
@@ -64,16 +63,12 @@ function trackerOf({ key, messages, attempt, answers }: Answered): QuorumTracker
 describe("the native addon for elliptic curve arithmetic", function () {
   this.timeout(isSlow ? 0 : 120_000);
   const replace = replacements();
-  let sodium: Curve;
-  before(async () => {
-    sodium = await openCurve(sodiumFunction);
-  });
+  const sodium = referenceEdwards();
 
   for (const curve of [undefined, ...ecdsaCurves]) {
     const group = curve === undefined ? edwardsGroup : ellipticGroupOf(curve);
     it(`computes with ${group.name} scalars as the reference implementation does`, () => {
-      const native = curve === undefined ? must(nativeEdwards()) : arithmeticOf(curve);
-      expect(native).not.to.include({ isNative: false });
+      const native = must(curve === undefined ? nativeEdwards() : nativeEcdsa(curve));
       const both = [native, curve === undefined ? sodium : referenceArithmetic(curve)];
       const { order, scalarLength } = group;
       const edges = [0n, 1n, 8n, 2n ** 252n, order - 1n, order, order + 1n].map((one) =>
@@ -95,9 +90,13 @@ describe("the native addon for elliptic curve arithmetic", function () {
   }
 
   for (const curve of ecdsaCurves) {
-    const both = () => [arithmeticOf(curve), referenceArithmetic(curve)];
+    const both = () => [must(nativeEcdsa(curve)), referenceArithmetic(curve)];
     const scalar = () => arithmeticOf(curve).reduce(chance.bytes(2 * curve.numberLength));
     const point = () => arithmeticOf(curve).multiplyBase(scalar());
+
+    it(`expects the reference implementation's ${curve.name} signature share in its self-test`, () => {
+      expect(passesSelfTest(referenceArithmetic(curve), curve)).to.equal(true);
+    });
 
     it(`computes the same ${curve.name} signature shares as the reference implementation, for every number of nodes and every party`, () => {
       for (let parties = 3; parties <= 9; parties++) {
@@ -196,7 +195,7 @@ describe("the native addon for elliptic curve arithmetic", function () {
       if (call[0] === "answer") call[2].reverse();
       return status;
     });
-    expect(arithmeticOf({ ...p256 }).isNative).to.equal(false);
+    expect(nativeEcdsa({ ...p256 })).to.equal(undefined);
   });
 
   it("accepts exactly the Ed25519 commitments that libsodium accepts, and gives the same answers", () => {

@@ -1,10 +1,10 @@
-/** @module The sums of public points, in the addon and in the reference, against @noble/curves. */
+/** @module The sums of public points, with and without the addon, against @noble/curves. */
 import { p256, p384 } from "@noble/curves/nist.js";
 import { expect } from "chai";
 import { ecdsaCurves } from "../../src/scheme/ecdsa/curves.js";
 import { ellipticGroupOf } from "../../src/scheme/ecdsa/joint.js";
-import { arithmeticOf } from "../../src/scheme/ecdsa/native.js";
-import { referenceArithmetic } from "../../src/scheme/ecdsa/reference.js";
+import { arithmeticOf, nativeEcdsa } from "../../src/scheme/ecdsa/native.js";
+import { portableArithmetic } from "../../src/scheme/ecdsa/portable.js";
 import { bytesToNumber, modulo, numberToBytes } from "../../src/scheme/math/bytes.js";
 import { expectCode, mutated } from "../scheme/support.js";
 import { Chance } from "../support/random.js";
@@ -15,7 +15,7 @@ for (const curve of ecdsaCurves) {
   describe(`a sum of ${curve.name} points`, () => {
     const { order, numberLength, fieldPrime } = curve;
     const { BASE } = (numberLength === 32 ? p256 : p384).Point;
-    const both = () => [arithmeticOf(curve), referenceArithmetic(curve)];
+    const both = () => [arithmeticOf(curve), portableArithmetic(curve)];
     const random = (): bigint => bytesToNumber(chance.bytes(numberLength)) % order;
     const pointOf = (logarithm: bigint): Uint8Array | undefined =>
       modulo(logarithm, order) === 0n
@@ -35,7 +35,7 @@ for (const curve of ecdsaCurves) {
       }
     }
 
-    it("comes from the addon", () => expect(arithmeticOf(curve).isNative).to.equal(true));
+    it("comes from the addon", () => expect(arithmeticOf(curve)).to.equal(nativeEcdsa(curve)));
 
     it("is right for factors at the limits of each method", () => {
       for (const limit of [0n, 1n << 16n, 1n << 31n, order, 2n * order])

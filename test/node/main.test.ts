@@ -94,7 +94,6 @@ describe("thsm-node", function () {
       checkpointSeconds: 60,
       destroyDelayDays: 7,
       maxShares: undefined,
-      requireConstantTime: true,
     });
     await writeFile(path, "version = 1");
     const { message } = await rejection(readNodeConfig(path), HsmError);

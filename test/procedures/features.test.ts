@@ -42,7 +42,6 @@ import { failure } from "../support/errors.js";
 import { reservePort } from "../support/ports.js";
 
 const quiet = { findings: [], hasRoundTags: true, server: "2.15.4" } as unknown as Observed;
-const fit = { hasConstantTime: true, hasIdentityFile: false };
 const names = (steps: readonly Step[]): string[] =>
   steps.map(({ name, obstacle }) => (obstacle === undefined ? name : `${name} is blocked`));
 
@@ -96,7 +95,7 @@ describe("the management of a cluster's optional features and NATS server settin
     expect([
       ...workstationSteps(plan, cluster, quiet),
       ...serverSteps(await read("s1/agent.toml"), cluster, quiet),
-      ...nodeSteps(await read("n1/node.toml"), fit),
+      ...nodeSteps(await read("n1/node.toml"), false),
       ...clientSteps(await read("ns/client.toml"), await read("ns/pkcs11d.toml"), quiet),
     ]).to.deep.equal([]);
   });
@@ -128,33 +127,25 @@ describe("the management of a cluster's optional features and NATS server settin
   });
 
   it("does not turn a feature on if the host could not run with it, or cannot tell", async () => {
-    const [node, agent] = [{ requireConstantTime: false }, { syncAlways: false }];
+    const agent = { syncAlways: false };
     const client = { automaticBackups: true };
     expect(
       names([
-        ...nodeSteps(node, fit),
-        ...nodeSteps(node, { ...fit, hasConstantTime: false }),
         ...serverSteps(agent, await members(), quiet),
         ...serverSteps(agent, await members(), { ...quiet, server: "2.9.10" }),
         ...clientSteps(client, undefined, { ...quiet, hasRoundTags: false }),
         ...clientSteps(client, undefined, { findings: [] } as unknown as Observed),
       ]),
-    ).to.deep.equal(
-      ["requireConstantTime", "syncAlways", "roundTags"].flatMap((one) => [
-        one,
-        `${one} is blocked`,
-      ]),
-    );
+    ).to.deep.equal(["syncAlways", "roundTags"].flatMap((one) => [one, `${one} is blocked`]));
   });
 
   it("takes a missing line for the safe value, and asks about the two that give something up", async () => {
     const cluster = await members();
-    expect([...nodeSteps({}, fit), ...serverSteps({}, cluster, quiet)]).to.deep.equal([]);
+    expect([...nodeSteps({}, false), ...serverSteps({}, cluster, quiet)]).to.deep.equal([]);
     const asked = clientSteps({}, {}, quiet).filter(({ weakens }) => weakens !== undefined);
     expect(names(asked)).to.deep.equal(["stayUnlocked", "automaticBackups"]);
     expect(new NodeFile()).to.include({
       destroyDelayDays: 7,
-      requireConstantTime: true,
     });
     const unset = {
       syncAlways: undefined,

@@ -395,7 +395,6 @@ describe("the installation of a host from a bundle with thsm join", function () 
       }
       expect(await text("alice/client.toml")).to.include("automaticBackups = true");
       expect(await text("alice/pkcs11d.toml")).to.include("stayUnlocked = true");
-      expect(await text("n1/node.toml")).to.include("requireConstantTime = true");
     });
 
     it("shortens the deletion delay of keys only if the bundle states the shorter delay and the administrator confirms", async () => {

@@ -11,12 +11,8 @@ import { dealFrostKey, frost, FrostKey } from "../../src/scheme/frost/frost.js";
 import { FrostSigner } from "../../src/scheme/frost/signer.js";
 import type { Attempt, Dealt, PublicRecord, Signer } from "../../src/scheme/index.js";
 import { publicPoints } from "../../src/scheme/frost/edwards.js";
-import {
-  loadCurve,
-  openCurve,
-  availablePoints,
-  type Curve,
-} from "../../src/scheme/frost/sodium.js";
+import { availablePoints, portableEdwards } from "../../src/scheme/frost/arithmetic.js";
+import { nativeEdwards } from "../../src/scheme/frost/native.js";
 import { fixedRandom } from "../support/keys.js";
 import { frostGroupOf } from "./frost-group.js";
 import { expectCode, fromHex, toHex } from "./support.js";
@@ -68,22 +64,15 @@ function thrown(call: () => unknown): Error {
 
 describe("threshold Ed25519 signing with FROST", function () {
   this.timeout(60_000);
-  let curve: Curve;
-  before(async () => {
-    curve = await loadCurve();
-  });
+  const curve = { ...availablePoints(), ...nativeEdwards()! };
 
   interface Party {
     readonly party: number;
     readonly signer: Signer;
   }
-  async function partiesOf(dealt: Dealt, parties: readonly number[]): Promise<Party[]> {
+  function partiesOf(dealt: Dealt, parties: readonly number[]): Party[] {
     const key = new FrostKey(dealt.record);
-    const all = parties.map(async (party) => ({
-      party,
-      signer: await key.signer(dealt.secretOf(party)),
-    }));
-    return await Promise.all(all);
+    return parties.map((party) => ({ party, signer: key.signer(dealt.secretOf(party)) }));
   }
   /** What the parties answer when all are honest, by party. */
   function answersOf(
@@ -106,7 +95,7 @@ describe("threshold Ed25519 signing with FROST", function () {
   }
   const attemptOf = (parties: readonly number[]): Attempt => ({ request: "", parties });
   const deal = (parties: number, threshold: number, seed = "frost"): Dealt =>
-    dealFrostKey(curve, parties, threshold, { random: fixedRandom(seed) });
+    dealFrostKey(parties, threshold, { random: fixedRandom(seed) });
 
   it("reproduces the signature shares and the signature of RFC 9591's test vector", () => {
     const publicKey = fromHex(vector.publicKey);
@@ -138,8 +127,8 @@ describe("threshold Ed25519 signing with FROST", function () {
     expect(toHex(signature ?? new Uint8Array())).to.equal(vector.signature);
   });
 
-  it("gives the same results without native code", async () => {
-    const everywhere = await openCurve(() => undefined);
+  it("gives the same results without native code", () => {
+    const everywhere = { ...publicPoints, ...portableEdwards(publicPoints) };
     const small = Buffer.from(`01${"00".repeat(31)}`, "hex");
     const results = [curve, everywhere].map((one) => {
       const numbers = [1, 2, 3].map((i) =>
@@ -164,7 +153,8 @@ describe("threshold Ed25519 signing with FROST", function () {
     const all = [point, small, none, point.subarray(1), new Uint8Array()].flatMap(
       (one) => one ?? [],
     );
-    const answers = [curve, availablePoints(), publicPoints].map((points) => {
+    expect(availablePoints()).to.not.equal(publicPoints);
+    const answers = [curve, publicPoints].map((points) => {
       const answer = (call: () => unknown): string => {
         try {
           const found = call();
@@ -181,10 +171,9 @@ describe("threshold Ed25519 signing with FROST", function () {
       ]);
     });
     expect(answers[1]).to.deep.equal(answers[0]);
-    expect(answers[2]).to.deep.equal(answers[0]);
   });
 
-  it("interoperates with an independent implementation, party by party", async () => {
+  it("interoperates with an independent implementation, party by party", () => {
     const dealt = judge.trustedDealer({ min: 2, max: 3 });
     const ids = [1, 2, 3].map((party) => judge.Identifier.fromNumber(party));
     const points = ids.map((id) => dealt.public.verifyingShares[id] ?? new Uint8Array());
@@ -203,7 +192,7 @@ describe("threshold Ed25519 signing with FROST", function () {
     const [ours, theirs] = [dealt.secretShares[id], dealt.secretShares[other]];
     if (ours === undefined || theirs === undefined) throw new Error("no share");
     const secret = Buffer.concat([Buffer.from("THKF"), Uint8Array.of(1, 1), ours.signingShare]);
-    const signer = await key.signer(secret);
+    const signer = key.signer(secret);
     const attempt = attemptOf([1, 2]);
     const [opening] = signer.open?.([message], attempt, 0) ?? [];
     if (opening === undefined) throw new Error("no opening");
@@ -223,7 +212,7 @@ describe("threshold Ed25519 signing with FROST", function () {
     expect(key.verify(message, signature ?? new Uint8Array())).to.equal(true);
   });
 
-  it("signs any message with any k of n parties", async () => {
+  it("signs any message with any k of n parties", () => {
     for (const [parties, threshold] of [
       [1, 1],
       [3, 2],
@@ -236,7 +225,7 @@ describe("threshold Ed25519 signing with FROST", function () {
       const all = Array.from({ length: parties }, (_, i) => i + 1);
       const asked = all.slice(-threshold);
       const messages = ["", "a", "b".repeat(5000)].map((text) => Buffer.from(text));
-      const answers = answersOf(await partiesOf(dealt, asked), messages, attemptOf(asked));
+      const answers = answersOf(partiesOf(dealt, asked), messages, attemptOf(asked));
       const shares = messages.map((_, input) =>
         asked.map((party, i) =>
           key.parseShare(party, answers[i]?.[input] ?? new Uint8Array(), attemptOf(asked)),
@@ -260,12 +249,11 @@ describe("threshold Ed25519 signing with FROST", function () {
     const next = new FrostKey(dealt.record);
     expect(next.isSound()).to.equal(true);
     expect(toHex(next.point)).to.equal(toHex(key.point));
-    expect(await next.isShareOf(2, dealt.secretOf(2))).to.equal(true);
+    expect(next.isShareOf(2, dealt.secretOf(2))).to.equal(true);
     const [one = whole, two = whole] = secrets;
     const foreign = deal(5, 3, "another").secretOf(1);
     for (const wrong of [[one, two], [one, two, two], [one, two, foreign], []]) {
-      const failure = await Promise.resolve(frost.recover?.(key, wrong)).catch((error) => error);
-      expect(failure).to.have.property("code", "ERR_INVALID_KEY_SHARE");
+      expectCode(() => frost.recover?.(key, wrong), "ERR_INVALID_KEY_SHARE");
     }
   });
 
@@ -274,10 +262,10 @@ describe("threshold Ed25519 signing with FROST", function () {
     let dealt: Dealt;
     let key: FrostKey;
     let parties: Party[];
-    beforeEach(async () => {
+    beforeEach(() => {
       dealt = deal(5, 3);
       key = new FrostKey(dealt.record);
-      parties = await partiesOf(dealt, asked);
+      parties = partiesOf(dealt, asked);
     });
 
     it("uses its nonces once, and erases them before computing the share", () => {
@@ -312,9 +300,9 @@ describe("threshold Ed25519 signing with FROST", function () {
       planted.fill(0);
     });
 
-    it("commits to new nonces for every request, even if another process has its share", async () => {
+    it("commits to new nonces for every request, even if another process has its share", () => {
       const attempt = attemptOf(asked);
-      const again = await partiesOf(dealt, [1]);
+      const again = partiesOf(dealt, [1]);
       const words = [...parties.slice(0, 1), ...again].flatMap(({ signer }) =>
         Array.from({ length: 10 }, () => signer.open?.([message, message], attempt, 0)),
       );
@@ -436,23 +424,19 @@ describe("threshold Ed25519 signing with FROST", function () {
     });
   });
 
-  it("lets each party verify its share, and reject another party's or an overlong one", async () => {
+  it("lets each party verify its share, and reject another party's or an overlong one", () => {
     const dealt = deal(5, 3);
     const key = new FrostKey(dealt.record);
     const secret = dealt.secretOf(2);
-    expect(await key.isShareOf(2, secret)).to.equal(true);
-    expect(await key.isShareOf(1, secret)).to.equal(false);
+    expect(key.isShareOf(2, secret)).to.equal(true);
+    expect(key.isShareOf(1, secret)).to.equal(false);
     const other = new FrostKey(deal(5, 3, "other").record);
-    expect(await other.isShareOf(2, secret)).to.equal(false);
+    expect(other.isShareOf(2, secret)).to.equal(false);
     // The same point, and wrong shares.
     const stretched = Uint8Array.from(secret);
     stretched[stretched.length - 1] = (stretched.at(-1) ?? 0) | 0x80;
     for (const wrong of [stretched, secret.subarray(1), new Uint8Array()]) {
-      const { code } = await key.isShareOf(2, wrong).then(
-        () => ({ code: "none" }),
-        (error: { code: string }) => error,
-      );
-      expect(code).to.equal("ERR_INVALID_KEY_SHARE");
+      expectCode(() => key.isShareOf(2, wrong), "ERR_INVALID_KEY_SHARE");
     }
   });
 

@@ -43,8 +43,8 @@ for (const [scheme, group] of [
       await expectSigns(await run(joint, resharing(held, 3, 5), held), held.key);
     });
 
-    it("computes the same multiples of the base point with the code for public scalars as with the code for secret scalars", async () => {
-      const secrets = await group.secrets();
+    it("computes the same multiples of the base point with the code for public scalars as with the code for secret scalars", () => {
+      const secrets = group.secrets();
       for (const k of [1n, 2n ** 31n - 1n, 2n ** 31n, 3n ** 150n].flatMap((one) => [
         one,
         group.order - one,

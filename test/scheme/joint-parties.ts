@@ -143,9 +143,12 @@ export async function restored({ key, shares }: Held): Promise<Held> {
     .map(([i, one]) => [i, joint.backupOf(key, one)] as const);
   for (const [i, one] of backups)
     assert(one.length <= 2046 && (await joint.isBackupOf(key, i, one)));
-  await assert.rejects(scheme.recoverFromBackups!(key, new Map(backups.slice(1))), {
-    code: "ERR_INVALID_KEY_SHARE",
-  });
+  await assert.rejects(
+    async () => await scheme.recoverFromBackups!(key, new Map(backups.slice(1))),
+    {
+      code: "ERR_INVALID_KEY_SHARE",
+    },
+  );
   return heldOf(
     must(await scheme.deal?.(await scheme.recoverFromBackups!(key, new Map(backups)), 5, 3)),
   );

@@ -10,7 +10,7 @@ import {
   pointBytes,
   sumsOf,
 } from "../../src/scheme/ecdsa/points.js";
-import { randomShares } from "../../src/scheme/ecdsa/subset-keys.js";
+import { randomShares } from "./native/ecdsa-reference.js";
 import { interpolation } from "../../src/scheme/math/polynomial.js";
 import { excludedSets } from "../../src/scheme/ecdsa/group.js";
 import { Chance } from "../support/random.js";

@@ -13,7 +13,7 @@ import { exposedShare } from "../support/ecdsa.js";
 import { multiplesOfBase, parsePoint, pointBytes, sumsOf } from "../../src/scheme/ecdsa/points.js";
 import { EcdsaSigner } from "../../src/scheme/ecdsa/signer.js";
 import { interpolation } from "../../src/scheme/math/polynomial.js";
-import { derive } from "../../src/scheme/ecdsa/reference.js";
+import { derive } from "./native/ecdsa-reference.js";
 import { messageOf, newRequest, P256Parties, signWith } from "./p256-parties.js";
 import { expectCode, mutated } from "./support.js";
 import { p256 } from "../../src/scheme/ecdsa/curves.js";

@@ -8,8 +8,8 @@ import { combineEcdsa } from "../../src/scheme/ecdsa/answers.js";
 import { ecdsaCurveOf, messageOfDigest } from "../../src/scheme/ecdsa/curves.js";
 import { recoverEcdsaKey } from "../../src/scheme/ecdsa/dealer.js";
 import { isEcdsaGroupSound, parseEcdsaGroup } from "../../src/scheme/ecdsa/group.js";
-import { arithmeticOf } from "../../src/scheme/ecdsa/native.js";
-import { referenceArithmetic } from "../../src/scheme/ecdsa/reference.js";
+import { nativeEcdsa } from "../../src/scheme/ecdsa/native.js";
+import { referenceArithmetic } from "./native/ecdsa-reference.js";
 import { serializeEcdsaShare } from "../../src/scheme/ecdsa/share.js";
 import { installed, needs, slow } from "../support/needs.js";
 import { P256Parties } from "./p256-parties.js";
@@ -87,8 +87,7 @@ describe("the test vectors of threshold ECDSA", () => {
 
         for (const kind of ["native", "reference"]) {
           it(`the ${kind} arithmetic reproduces the nonce points and signature shares of the signers ${parties.join()}`, () => {
-            const arithmetic = (kind === "native" ? arithmeticOf : referenceArithmetic)(curve);
-            expect(arithmetic.isNative).to.equal(kind === "native");
+            const arithmetic = (kind === "native" ? nativeEcdsa : referenceArithmetic)(curve)!;
             const { shares } = keyOf(vector);
             const joined = (part: (input: InputVector, j: number) => string): string =>
               inputs.map(part).join("");

@@ -43,7 +43,7 @@ import {
   refreshedGroup,
   renewedShare,
 } from "../../src/scheme/rsa/refresh.js";
-import { loadCurve } from "../../src/scheme/frost/sodium.js";
+import { referenceEdwards } from "./native/frost-reference.js";
 import { toHex } from "../../src/util/encoding.js";
 import { failure } from "../support/errors.js";
 import { fixedRandom, ordinaryPrimes, testKey } from "../support/keys.js";
@@ -354,8 +354,8 @@ describe("the refresh of key shares", function () {
     expect((await failure(next, "ERR_INVALID_MESSAGE")).message).to.match(/party 1 .* no share/);
     expect(refreshedGroup(group, [[honest], two?.commitments ?? []]).parties).to.equal(3);
 
-    const curve = await loadCurve();
-    const dealt = dealFrostKey(curve, 3, 2, { random: fixedRandom("ed") });
+    const curve = referenceEdwards();
+    const dealt = dealFrostKey(3, 2, { random: fixedRandom("ed") });
     const key = openKey(dealt.record);
     const math = frost.refresh as Refresh;
     const commitments = [curve.multiplyBase(scalarOf(7n))];

@@ -5,7 +5,6 @@ import { syncBuiltinESMExports } from "node:module";
 import { expect } from "chai";
 import { dealFrostKey, FrostKey } from "../../src/scheme/frost/frost.js";
 import { encodeMessage, ShareSigner } from "../../src/scheme/index.js";
-import { loadCurve } from "../../src/scheme/frost/sodium.js";
 import { testKey } from "../support/keys.js";
 import { replacements } from "../support/replace.js";
 import { toHex } from "./support.js";
@@ -15,8 +14,8 @@ type Commit = (text: string) => string;
 
 const signers: Record<string, () => Promise<Commit>> = {
   "an Ed25519 signature": async () => {
-    const dealt = dealFrostKey(await loadCurve(), 3, 2);
-    const signer = await new FrostKey(dealt.record).signer(dealt.secretOf(1));
+    const dealt = dealFrostKey(3, 2);
+    const signer = new FrostKey(dealt.record).signer(dealt.secretOf(1));
     const attempt = { request: "0".repeat(64), parties: [1, 2] };
     return (text) => toHex(signer.open?.([Buffer.from(text)], attempt, 0)[0]?.word ?? Buffer.of());
   },

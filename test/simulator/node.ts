@@ -203,7 +203,6 @@ export class SimulatedNode {
       config: {
         name,
         dataDir: dataDirOf(name, this.disk.process),
-        requireConstantTime: false,
         destroyDelayDays: destroyDelaySeconds / 86_400,
         maxRequestLifetimeMs: dealLifetimeMs,
         clockToleranceMs,

@@ -63,7 +63,7 @@ export async function assembleCluster(
     roster: { quorum: majorityOf(entries("node").length), archiving },
   });
   await writeConfigs(plan, parts, {
-    "node.toml": { destroyDelayDays: plan.destroyDelayDays ?? 0, requireConstantTime: false },
+    "node.toml": { destroyDelayDays: plan.destroyDelayDays ?? 0 },
   });
   await writePlan({ ...plan, operator: ofRole(parts, "operator")[0]!.name }, parts);
   await writeNatsContexts(plan, parts, parts);

@@ -45,7 +45,7 @@ const snapshotMs = 6000;
 /** Twice what a key takes in THSM_KEY, because the end of the stream is a reserve. */
 const bytesPerKeyAndNode = 9000;
 
-const nodeSettings = { destroyDelayDays: 7, journalDays: 30, requireConstantTime: true };
+const nodeSettings = { destroyDelayDays: 7, journalDays: 30 };
 const daemonSettings = { refreshDays: 30, stayUnlocked: true, allowSha1: true, allowImport: true };
 
 export class FilledCluster {

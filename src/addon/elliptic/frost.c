@@ -1,4 +1,4 @@
-/* Both rounds of FROST(Ed25519, SHA-512), by the sections of RFC 9591, and batch verification. scheme/frost/rounds.ts is the reference. */
+/* Both rounds of FROST(Ed25519, SHA-512), by the sections of RFC 9591, and batch verification. test/scheme/native/frost-reference.ts is the reference. */
 #include <stdlib.h>
 
 #include "edwards.h"

@@ -1,4 +1,4 @@
-/* A party's secret computations in threshold ECDSA. scheme/ecdsa/subset-keys.ts explains the derivation, and is its reference. */
+/* A party's secret computations in threshold ECDSA. scheme/ecdsa/native.ts explains the derivation, and test/scheme/native/ecdsa-reference.ts is the reference. */
 #include "locked.h"
 #include "operations.h"
 

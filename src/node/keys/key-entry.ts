@@ -9,16 +9,14 @@ import {
   type KeyState,
 } from "../../keys/key-record.js";
 import type { StoredKey } from "../../keys/key-table.js";
-import { ecdsaCurveOf } from "../../scheme/ecdsa/curves.js";
 import type { PartyKey } from "../../scheme/index.js";
 import { unmetRequirement } from "../../streams/wire/capabilities.js";
 import type { Proposal } from "../../streams/wire/key-event.js";
-import { usesReference, type ShareBinding } from "../vault/index.js";
+import type { ShareBinding } from "../vault/index.js";
 
 /** What all entries of a node share. */
 export interface EntryContext {
   readonly node: string;
-  readonly requireConstantTime?: boolean | undefined;
   readonly requested: Set<KeyEntry>;
   hasPublished(step: PartyStep, dealing: string): boolean;
 }
@@ -97,20 +95,8 @@ export class KeyEntry {
     return this.dealing.rejected.has(this.party);
   }
 
-  /** The node's settings forbid the only arithmetic that this machine has for the key. */
-  get isVariableTime(): boolean {
-    const { algorithm } = this.life.summary;
-    return (
-      this.#context.requireConstantTime === true &&
-      ecdsaCurveOf(algorithm) !== undefined &&
-      usesReference(algorithm)
-    );
-  }
-
   /** Why this node must not take or use a share of this dealing. Undefined if it may. */
   get unsupported(): string | undefined {
-    if (this.isVariableTime)
-      return "this node has no constant-time arithmetic for ECDSA, and requireConstantTime is set: install a build for its machine";
     return unmetRequirement(this.#terms.requires);
   }
 

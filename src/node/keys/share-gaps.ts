@@ -66,13 +66,11 @@ export class ShareGapFinder {
 
   #causeOf(entry: KeyEntry, foreign: ReadonlySet<string>): ShareCause | undefined {
     const { shares, store, custody, keys, rates } = this.#parts;
-    const [{ binding }, isDamaged] = [entry, shares.damaged.has(entry)];
+    const { binding } = entry;
     if (!store.has(binding) || (binding.epoch === 0 && foreign.has(binding.key))) return "missing";
-    // A share that is damaged as well is lost, which matters more.
-    if (entry.isVariableTime) return isDamaged ? "damaged" : "variable-time";
     if (entry.unsupported !== undefined) return "unsupported";
     if (keys.isStopped(entry)) return "stopped";
-    if (isDamaged) return keys.isLoaded(entry) ? "in-memory" : "damaged";
+    if (shares.damaged.has(entry)) return keys.isLoaded(entry) ? "in-memory" : "damaged";
     if (custody.inventory.locks(binding.key)) return "unconfirmed";
     return rates.refusalCause(binding.key);
   }

@@ -6,7 +6,6 @@ import { clusterDigest, grantsOf } from "../../streams/wire/cluster-digest.js";
 import { overdueCertificate } from "../../streams/connection/renewals.js";
 import { streamNames } from "../../streams/wire/subjects.js";
 import { isClusterFault, withinLimits, type Fault } from "../../streams/wire/finding.js";
-import { usesReference, usualModulusBytes } from "../vault/index.js";
 import type { Inventory } from "../keys/inventory.js";
 import type { KeyDirectory } from "../keys/key-directory.js";
 import type { KeyLog } from "../keys/key-log.js";
@@ -14,7 +13,6 @@ import type { LaneFailure, NodeOutbox } from "../storage/outbox.js";
 import { ShareGapFinder, type ShareGapParts } from "../keys/share-gaps.js";
 import type { ShareWatch } from "../keys/share-watch.js";
 import type { RosterKeeper } from "../../identity/roster-files.js";
-import { arithmeticFor } from "../../scheme/index.js";
 import { reasonOf } from "../../errors.js";
 import { keysText } from "../../util/key-groups.js";
 import { confirmCommand } from "../../approvals/requests.js";
@@ -106,7 +104,6 @@ export class Health {
       ...path.faults,
       ...outbox.failures.flatMap(faultsOfLane),
       ...this.#overdue.map((text): Fault => ({ code: "certificate-ends", stops: "nothing", text })),
-      ...this.#arithmeticFaults,
       ...this.#parts.seal.faults,
       ...files.map((text): Fault => ({ code: "node-files", stops: "nothing", text })),
     ];
@@ -145,17 +142,6 @@ export class Health {
       fault,
       dueMs: startMs + Math.min(60_000, 100 * (performance.now() - startMs)),
     };
-  }
-
-  /** A node that refuses a key for this reason also reports that with the key. */
-  get #arithmeticFaults(): Fault[] {
-    const algorithms = new Set(
-      this.#parts.directory.active.map(({ outline }) => outline.proposal.algorithm),
-    );
-    const unsafe = [...algorithms].filter(isVariableTime);
-    if (unsafe.length === 0) return [];
-    const text = `it has no constant-time arithmetic for ${unsafe.join(", ")}, so its shares can leak through timing: install a build for its machine, which must be 64-bit, and restart the node`;
-    return [{ code: "variable-time", stops: "nothing", text }];
   }
 
   get #hasRounds(): boolean {
@@ -203,10 +189,4 @@ function faultsOfLane({ stream, error, cause, isBlocked }: LaneFailure): Fault[]
   if (cause !== "stream-full" && cause !== "stream-refuses") return [own];
   const code = cause === "stream-full" ? cause : "stream-misconfigured";
   return [own, { code, stops: "signing", stream, text: error }];
-}
-
-function isVariableTime(algorithm: string): boolean {
-  return algorithm === "rsa"
-    ? arithmeticFor(usualModulusBytes) === "bigint"
-    : usesReference(algorithm);
 }

@@ -2,7 +2,7 @@
 export { ParticipantError, type JointParticipant } from "./joint-participant.js";
 export type { ShareIndex, StoredShare } from "./key-store.js";
 export { NodeIdentity, type IdentityPlace } from "./node-identity.js";
-export { usesReference, usualModulusBytes } from "./protection-warnings.js";
+export { requireArithmetic } from "./required-arithmetic.js";
 export type { ShareBinding } from "./share-file.js";
 export type { NewShare } from "./share.js";
 export type { Signed } from "./signers.js";

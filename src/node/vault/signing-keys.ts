@@ -3,7 +3,7 @@ import { HsmError } from "../../errors.js";
 import type { KeyStore } from "./key-store.js";
 import type { PoolKey, SigningPool } from "./signing-pool.js";
 import type { Logger } from "../../log.js";
-import { ProtectionWarnings } from "./protection-warnings.js";
+import { loadElliptic } from "../../native/elliptic.js";
 import type { Holding } from "./share.js";
 import { ecdsaCurveOf } from "../../scheme/ecdsa/curves.js";
 import { requiresRoundTags } from "../../keys/dealing.js";
@@ -11,16 +11,17 @@ import { requiresRoundTags } from "../../keys/dealing.js";
 export class SigningKeys {
   readonly #store: KeyStore;
   readonly #pool: SigningPool;
-  readonly #warnings: ProtectionWarnings;
+  readonly #log: Logger;
   /** By dealing: the hash of its proposal. */
   readonly #loaded = new Map<string, Promise<PoolKey>>();
   /** Those of `#loaded` that have finished loading. */
   readonly #ready = new WeakMap<Promise<PoolKey>, PoolKey>();
   /** Erased dealings, whose hashes never recur. A request admitted before the erasure may still ask for one. */
   readonly #erased = new Set<string>();
+  #hasWarned = false;
 
   constructor(store: KeyStore, pool: SigningPool, log: Logger) {
-    this.#warnings = new ProtectionWarnings(log);
+    this.#log = log;
     this.#store = store;
     this.#pool = pool;
   }
@@ -43,7 +44,7 @@ export class SigningKeys {
       );
     }
     const ready = await loaded;
-    this.#warnings.check(ready.algorithm);
+    this.#warnIfUnlocked();
     return ready;
   }
 
@@ -54,6 +55,16 @@ export class SigningKeys {
   isStopped(entry: Holding): boolean {
     const key = this.#inMemory(entry);
     return key !== undefined && this.#pool.isStopped(key);
+  }
+
+  /** Runs whenever a key is used, because the locked memory grows with the keys and the load. */
+  #warnIfUnlocked(): void {
+    if (this.#hasWarned || loadElliptic()?.isLocked() !== false) return;
+    this.#hasWarned = true;
+    this.#log.warn(
+      { event: "memory-not-locked" },
+      "cannot lock key shares in memory, so they may be swapped to disk: raise the limit (ulimit -l, LimitMEMLOCK) to 64 MiB",
+    );
   }
 
   #inMemory({ hash }: Holding): PoolKey | undefined {

@@ -48,7 +48,6 @@ export interface PoolKey {
   readonly needsRound: boolean;
   /** The tags cover all inputs of a job, so one thread computes it. */
   readonly roundTags: boolean;
-  readonly algorithm: string;
 }
 
 export interface ShareJob {
@@ -157,8 +156,7 @@ export class SigningPool {
     share: Uint8Array,
     roundTags: boolean = false,
   ): PoolKey {
-    const { algorithm } = record;
-    const key = { handle: ++this.#handles, price, needsRound, roundTags, algorithm };
+    const key = { handle: ++this.#handles, price, needsRound, roundTags };
     this.#materials.set(key, { record, share: holdSecret(share), roundTags });
     share.fill(0);
     return key;

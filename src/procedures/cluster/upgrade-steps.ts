@@ -15,7 +15,6 @@ export const effects = {
   refuse: "a full stream stops signing, instead of dropping entries of the audit log",
   syncAlways: "a power failure loses no acknowledged message",
   destroyDelayDays: "a destroyed key can be revived for some days",
-  requireConstantTime: "a node refuses ECDSA without constant-time arithmetic",
   identityInVault: "later copies of a node's configuration directory have no secret",
   roundTags: "copies of the nodes' identity keys cannot reveal an ECDSA key",
   stayUnlocked: "the daemon moves and refreshes keys while no application is logged in",
@@ -75,20 +74,11 @@ export function serverSteps(agent: Settings, cluster: Members, status: Observed)
   ].filter((step) => step !== false);
 }
 
-export function nodeSteps(
-  node: Settings,
-  machine: Readonly<Record<"hasConstantTime" | "hasIdentityFile", boolean>>,
-): Step[] {
+export function nodeSteps(node: Settings, hasIdentityFile: boolean): Step[] {
   return [
     node["destroyDelayDays"] === 0 && setting("destroyDelayDays", "node.toml", productionDelayDays),
-    node["requireConstantTime"] === false && {
-      ...setting("requireConstantTime", "node.toml"),
-      obstacle: machine.hasConstantTime
-        ? undefined
-        : "this node would refuse ECDSA: first install a build for its machine",
-    },
     // It stops the node, so administrators who upgrade at the same time must not all take it.
-    (node["identityFile"] !== undefined || machine.hasIdentityFile) &&
+    (node["identityFile"] !== undefined || hasIdentityFile) &&
       command(
         "identityInVault",
         "node move-identity",

@@ -19,8 +19,6 @@ import { readCluster } from "../../identity/cluster.js";
 import { codeOfHash, proposalHash } from "../../identity/roster-change.js";
 import { parseToml, readText } from "../../identity/settings-file.js";
 import { printMessage } from "../../process/terminal.js";
-import { ecdsaCurves } from "../../scheme/ecdsa/curves.js";
-import { arithmeticOf } from "../../scheme/ecdsa/native.js";
 import { isDevelopmentCluster } from "../dev/layout.js";
 import { asHost, findHosts } from "../join/host.js";
 import { setValue } from "../join/set-value.js";
@@ -93,10 +91,8 @@ export async function openSteps({ role, dir }: Upgraded): Promise<Step[]> {
   const file = configOf(role);
   const own = await read(file);
   if (role === "node") {
-    return nodeSteps(own, {
-      hasConstantTime: ecdsaCurves.every((curve) => arithmeticOf(curve).isNative),
-      hasIdentityFile: has("identity.json") && !["client.toml", "operator.toml"].some(has),
-    });
+    const hasIdentityFile = has("identity.json") && !["client.toml", "operator.toml"].some(has);
+    return nodeSteps(own, hasIdentityFile);
   }
   if (role !== "server" && role !== "client") return [];
   const status = await statusOnHost(join(dir, file), [], true);

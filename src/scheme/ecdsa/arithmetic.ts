@@ -1,6 +1,6 @@
 /**
- * @module The arithmetic of threshold ECDSA, on whole batches. Lists of scalars and of points are concatenated. All
- * implementations must give the same bytes, because two different answers with one nonce reveal the key.
+ * @module The arithmetic of threshold ECDSA, on whole batches. Lists of scalars and of points are concatenated. Every
+ * build must give the same bytes, because two different answers with one nonce reveal the key.
  */
 import type { Secret } from "../../native/secrets.js";
 import type { SecretArithmetic } from "../elliptic/group.js";
@@ -34,13 +34,8 @@ export interface SignedBatch {
 }
 
 export interface EcdsaArithmetic extends SecretArithmetic {
-  readonly isNative: boolean;
   /** HMAC-SHA256 of the text under each of `count` subset keys. */
   macs(subsetKeys: Secret, count: number, text: Uint8Array): Uint8Array;
-  /** R_i for each input. */
-  commit(derivation: Derivation): Uint8Array;
-  /** r ‖ w_i ‖ v_i for each input. Undefined if an R is not on the curve. */
-  answer(derivation: Derivation, inputs: AnswerInputs): Uint8Array | undefined;
   /**
    * `points` has each party's points, and each row has a factor for each party. Returns, for each input, the sum that all
    * rows give. It is undefined if they differ, if it is infinity, or if a point is invalid.
@@ -53,4 +48,12 @@ export interface EcdsaArithmetic extends SecretArithmetic {
   sum(terms: readonly (readonly [factor: bigint, point: Uint8Array])[]): Uint8Array | undefined;
   verify(batch: SignedBatch): boolean[];
   verifyInBackground(batch: SignedBatch): Promise<boolean[]>;
+}
+
+/** What only a signer computes. */
+export interface SigningArithmetic extends EcdsaArithmetic {
+  /** R_i for each input. */
+  commit(derivation: Derivation): Uint8Array;
+  /** r ‖ w_i ‖ v_i for each input. Undefined if an R is not on the curve. */
+  answer(derivation: Derivation, inputs: AnswerInputs): Uint8Array | undefined;
 }

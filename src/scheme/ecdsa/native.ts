@@ -1,30 +1,40 @@
-/** @module The arithmetic of threshold ECDSA in the addon, and the choice between it and the reference. */
+/** @module The arithmetic of threshold ECDSA in the addon, and its self-test. */
+import { hash } from "node:crypto";
 import { loadElliptic, Status, type EllipticAddon } from "../../native/elliptic.js";
 import type { Secret } from "../../native/secrets.js";
 import { computeWith, integerBytes, nativeSecrets, requireDone } from "../elliptic/native.js";
 import { flattened } from "../../util/lists.js";
 import { modulo, numberToBytes, splitBytes } from "../math/bytes.js";
-import type { Derivation, EcdsaArithmetic } from "./arithmetic.js";
+import type { Derivation, EcdsaArithmetic, SigningArithmetic } from "./arithmetic.js";
 import type { EcdsaCurve } from "./curves.js";
-import { referenceArithmetic } from "./reference.js";
+import { portableArithmetic } from "./portable.js";
 import { inputNameLength, subsetKeyLength } from "./subset-keys.js";
 
-const chosen = new Map<EcdsaCurve, EcdsaArithmetic>();
+/** SHA-256 of the signature share in `passesSelfTest`. The tests compute it without the addon. */
+const knownAnswers: Readonly<Record<EcdsaCurve["algorithm"], string>> = {
+  p256: "f4eb3a98d3700327c54aa3c2cc6b5b52bbbcac7ce8b05f4e297e26379a279d45",
+  p384: "4cce01c3c68921fd1942d2a6049b0a476d99f4fb7070dca839a80fe162766f8c",
+};
 
-/** The addon, if it loads and passes its self-test. Otherwise the reference. */
-export function arithmeticOf(curve: EcdsaCurve): EcdsaArithmetic {
-  let arithmetic = chosen.get(curve);
-  if (arithmetic === undefined) {
-    const [addon, reference] = [loadElliptic(), referenceArithmetic(curve)];
-    const native = addon && nativeArithmetic(addon, curve);
-    arithmetic = native !== undefined && agree(native, reference) ? native : reference;
-    chosen.set(curve, arithmetic);
+const tested = new Map<EcdsaCurve, SigningArithmetic | undefined>();
+
+/** Undefined if the addon does not load, or fails its self-test. */
+export function nativeEcdsa(curve: EcdsaCurve): SigningArithmetic | undefined {
+  if (!tested.has(curve)) {
+    const addon = loadElliptic();
+    const native = addon && bind(addon, curve);
+    tested.set(curve, native && passesSelfTest(native, curve) ? native : undefined);
   }
-  return arithmetic;
+  return tested.get(curve);
 }
 
-/** The addon is built by whichever compiler the machine has, and one wrong answer can reveal a key. */
-function agree(native: EcdsaArithmetic, reference: EcdsaArithmetic): boolean {
+/** The addon's arithmetic if it works, as it does on every node. */
+export function arithmeticOf(curve: EcdsaCurve): EcdsaArithmetic {
+  return nativeEcdsa(curve) ?? portableArithmetic(curve);
+}
+
+/** Computes one known signature share. The addon is built by whichever compiler the machine has, and one wrong answer can reveal a key. */
+export function passesSelfTest(arithmetic: SigningArithmetic, curve: EcdsaCurve): boolean {
   const derivation = {
     party: 2,
     subsetKeys: sample(2 * subsetKeyLength),
@@ -32,13 +42,11 @@ function agree(native: EcdsaArithmetic, reference: EcdsaArithmetic): boolean {
     context: sample(32),
     names: sample(inputNameLength),
   };
-  const scalar = sample(native.scalarLength);
-  const answerOf = (arithmetic: EcdsaArithmetic): string => {
-    const points = arithmetic.commit(derivation);
-    return String(arithmetic.answer(derivation, { scalar, scale: 6, messages: scalar, points }));
-  };
+  const scalar = sample(curve.numberLength);
   try {
-    return answerOf(native) === answerOf(reference);
+    const points = arithmetic.commit(derivation);
+    const answer = arithmetic.answer(derivation, { scalar, scale: 6, messages: scalar, points });
+    return answer !== undefined && hash("sha256", answer) === knownAnswers[curve.algorithm];
   } catch {
     return false;
   }
@@ -48,12 +56,11 @@ function sample(length: number): Uint8Array {
   return Uint8Array.from({ length }, (_, i) => 251 - 3 * i);
 }
 
-function nativeArithmetic(addon: EllipticAddon, curve: EcdsaCurve): EcdsaArithmetic {
+function bind(addon: EllipticAddon, curve: EcdsaCurve): SigningArithmetic {
   const { algorithm, numberLength, pointLength } = curve;
   const compute = computeWith(addon, algorithm);
   return {
     ...nativeSecrets(addon, algorithm, numberLength, pointLength),
-    isNative: true,
     macs: (keys, count, text) => compute("keyCommitments", count * subsetKeyLength, keys, text),
     commit(derivation) {
       const inputs = derivation.names.length / inputNameLength;
@@ -104,7 +111,11 @@ function nativeArithmetic(addon: EllipticAddon, curve: EcdsaCurve): EcdsaArithme
   };
 }
 
-/** The weights are those of `randomShares`, in the order in which each key's values are drawn. */
+/**
+ * The addon's inputs for a derivation. Each random polynomial is the sum over all subset keys of a pseudorandom value times
+ * Π (j − X), where j runs over the parties that the key excludes. A key yields one value for the nonce, one for the factor,
+ * and the coefficients of X to X^t for each of two masks. The weights are in that order, at X = `party`.
+ */
 function argumentsOf({ party, subsetKeys, excluded, context, names }: Derivation): Secret[] {
   const weights: number[] = [];
   for (const parties of excluded) {

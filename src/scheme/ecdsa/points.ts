@@ -1,6 +1,6 @@
 /**
  * @module Points with `bigint` coordinates, in variable time. OpenSSL computes the long multiples. Dealers, the checks of
- * public records and the reference arithmetic use this.
+ * public records and `portable.ts` use this.
  */
 import { createECDH, type ECDH } from "node:crypto";
 import { bytesToNumber, concatBytes, modulo, numberToBytes } from "../math/bytes.js";

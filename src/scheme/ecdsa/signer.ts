@@ -9,13 +9,14 @@
 import { hash } from "node:crypto";
 import { HsmError, RoundError } from "../../errors.js";
 import { defined, flattened } from "../../util/lists.js";
+import { requireAddon } from "../elliptic/native.js";
 import { concatBytes, framedHash, splitBytes } from "../math/bytes.js";
 import type { Attempt, Round, RoundOpening, Signer, SignerOptions } from "../scheme.js";
-import type { Derivation, EcdsaArithmetic } from "./arithmetic.js";
+import type { Derivation, SigningArithmetic } from "./arithmetic.js";
 import { commonPoints, type PartyPoints, scaleOf } from "./common-points.js";
 import { requireMessage } from "./curves.js";
 import type { EcdsaGroup } from "./group.js";
-import { arithmeticOf } from "./native.js";
+import { nativeEcdsa } from "./native.js";
 import { RoundTags } from "./round-tags.js";
 import type { EcdsaShare } from "./share.js";
 import { inputNameLength } from "./subset-keys.js";
@@ -46,7 +47,7 @@ interface NamedBatch {
 export class EcdsaSigner implements Signer {
   readonly #group: EcdsaGroup;
   readonly #share: EcdsaShare;
-  readonly #arithmetic: EcdsaArithmetic;
+  readonly #arithmetic: SigningArithmetic;
   readonly #hasTags: boolean;
   /** Once set, the signer refuses all further work. */
   #fault: HsmError | undefined;
@@ -57,7 +58,7 @@ export class EcdsaSigner implements Signer {
       share.erase();
       throw damaged("does not match the key's public record");
     }
-    this.#arithmetic = arithmeticOf(group.curve);
+    this.#arithmetic = requireAddon(nativeEcdsa(group.curve));
     this.#group = group;
     this.#share = share;
     this.#hasTags = options.roundTags;

@@ -1,10 +1,9 @@
 /**
  * @module Non-interactive pseudorandom secret sharing (Cramer, Damgård and Ishai, TCC 2005). For every set of
  * t parties, all other parties share a key. An adversary who controls t parties lacks one key, and so learns
- * nothing about the shared values.
+ * nothing about the shared values. `addon/elliptic/prss.c` derives a party's shares from the keys.
  */
-import { createCipheriv, createHmac } from "node:crypto";
-import { bytesToNumber, modulo } from "../math/bytes.js";
+import { createHmac } from "node:crypto";
 import type { EcdsaCurve } from "./curves.js";
 
 export const subsetKeyLength = 32;
@@ -16,20 +15,6 @@ export interface SubsetKey {
   readonly key: Uint8Array;
 }
 
-/** One party's secret shares of four polynomials modulo q, derived from the subset keys and a context. */
-export interface RandomShares {
-  /** Of two random polynomials of degree t. */
-  readonly nonce: bigint;
-  readonly factor: bigint;
-  /** Of two random polynomials of degree 2t that are 0 at 0. */
-  readonly masks: readonly [bigint, bigint];
-}
-
-/** Each scalar is drawn this much longer, so that its bias after reduction modulo q is at most 2^-64. */
-const extraLength = 8;
-const polynomials = 4;
-/** Of AES. */
-const blockLength = 16;
 export const inputNameLength = 15;
 
 /** Cannot collide with a context, which is 32 bytes long. */
@@ -43,92 +28,4 @@ export function commitmentTo(curve: EcdsaCurve, key: Uint8Array): Uint8Array {
 
 export function macOf(key: Uint8Array, text: Uint8Array): Uint8Array {
   return createHmac("sha256", key).update(text).digest();
-}
-
-/**
- * A party's shares for signing each input, deterministic in the keys, the request's `context` (32 bytes) and
- * the inputs' `names` (15 bytes each). Each polynomial is the sum over all keys of the key's PRF output times
- * Π (j − X), where j runs over the parties that the key excludes. These weights are small, so the sums are
- * accumulated bytewise and converted to `bigint` once.
- */
-export function randomShares(
-  curve: EcdsaCurve,
-  keys: readonly SubsetKey[],
-  party: number,
-  context: Uint8Array,
-  names: readonly Uint8Array[],
-): RandomShares[] {
-  const drawnLength = curve.numberLength + extraLength;
-  const degree = keys[0]?.excluded.length ?? 0;
-  // One value for each polynomial of degree t, and t coefficients (X to X^t) for each mask.
-  const powers = Array.from({ length: degree }, (_, i) => party ** (i + 1));
-  const drawn = [
-    { polynomial: 0, power: 1 },
-    { polynomial: 1, power: 1 },
-    ...powers.map((power) => ({ polynomial: 2, power })),
-    ...powers.map((power) => ({ polynomial: 3, power })),
-  ];
-  const blocks = blocksOf(names, (drawn.length * drawnLength) / blockLength);
-  const sums = new Float64Array(names.length * polynomials * drawnLength);
-  for (const { excluded, key } of keys) {
-    const stream = streamOf(key, context, blocks);
-    const weight = excluded.reduce((product, j) => product * (j - party), 1);
-    let next = 0;
-    for (let input = 0; input < names.length; input++) {
-      for (const { polynomial, power } of drawn) {
-        const at = (input * polynomials + polynomial) * drawnLength;
-        const times = weight * power;
-        for (let i = 0; i < drawnLength; i++) {
-          sums[at + i] = (sums[at + i] ?? 0) + times * (stream[next] ?? 0);
-          next++;
-        }
-      }
-    }
-    stream.fill(0);
-  }
-  const shares = names.map((_, input): RandomShares => {
-    const number = (polynomial: number): bigint =>
-      numberIn(curve, sums, (input * polynomials + polynomial) * drawnLength);
-    return { nonce: number(0), factor: number(1), masks: [number(2), number(3)] };
-  });
-  sums.fill(0);
-  return shares;
-}
-
-/** The PRF's input blocks, all distinct: name ‖ counter. */
-function blocksOf(names: readonly Uint8Array[], perName: number): Uint8Array {
-  const blocks = new Uint8Array(names.length * perName * blockLength);
-  for (const [input, name] of names.entries()) {
-    for (let count = 0; count < perName; count++) {
-      const start = (input * perName + count) * blockLength;
-      blocks.set(name, start);
-      blocks[start + blockLength - 1] = count;
-    }
-  }
-  return blocks;
-}
-
-function streamOf(key: Uint8Array, context: Uint8Array, blocks: Uint8Array): Uint8Array {
-  const seed = macOf(key, context);
-  const cipher = createCipheriv("aes-256-ecb", seed, null).setAutoPadding(false);
-  seed.fill(0);
-  return cipher.update(blocks);
-}
-
-/** Reduces big-endian base-256 digits modulo q. The digits are unnormalised sums of any size and sign. */
-function numberIn(curve: EcdsaCurve, sums: Float64Array, at: number): bigint {
-  const drawnLength = curve.numberLength + extraLength;
-  const bytes = new Uint8Array(drawnLength);
-  let carry = 0;
-  for (let i = drawnLength - 1; i >= 0; i--) {
-    const value = (sums[at + i] ?? 0) + carry;
-    carry = Math.floor(value / 256);
-    bytes[i] = value - 256 * carry;
-  }
-  const number = modulo(
-    (BigInt(carry) << BigInt(8 * drawnLength)) + bytesToNumber(bytes),
-    curve.order,
-  );
-  bytes.fill(0);
-  return number;
 }

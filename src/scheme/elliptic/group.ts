@@ -21,7 +21,8 @@ export interface EllipticGroup {
   scalarOf(number: bigint): Uint8Array;
   /** Does not reduce. */
   numberOf(scalar: Uint8Array): bigint;
-  secrets(): Promise<SecretArithmetic>;
+  /** In constant time if the addon works, as it does on every node. */
+  secrets(): SecretArithmetic;
 }
 
 /** Arithmetic on secret scalars. Every result is a new buffer. */

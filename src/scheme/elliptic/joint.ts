@@ -90,7 +90,7 @@ export class EllipticJoint implements JointScheme {
     share?: Uint8Array,
   ): Promise<JointContribution> {
     const [group, { base }] = [this.#group, plan];
-    const secrets = await group.secrets();
+    const secrets = group.secrets();
     const random = hedgedRandom(contributionBinding(plan, dealer, [], empty));
     const draw = (): Uint8Array => randomScalar(secrets, random);
     const own =
@@ -166,7 +166,7 @@ export class EllipticJoint implements JointScheme {
   ): Promise<Uint8Array | WrongSenders> {
     requireReceiver(plan, party);
     const { group, magic, subsetKeys } = this.#of;
-    const secrets = await group.secrets();
+    const secrets = group.secrets();
     const subShareOf = (dealer: number): Uint8Array => pieces.dealt.get(dealer) ?? empty;
     const dealers = plan.dealers.filter((dealer) => {
       const polynomial = this.#committed(plan, dealer, commitments.dealt.get(dealer));
@@ -194,7 +194,7 @@ export class EllipticJoint implements JointScheme {
   }
 
   async proveShare(key: PartyKey, share: Uint8Array, context: Uint8Array): Promise<Uint8Array> {
-    const secrets = await this.#group.secrets();
+    const secrets = this.#group.secrets();
     const party = share[this.#of.magic.length] ?? 0;
     const scalar = this.#scalarIn(await requireShare(key, party, share));
     return proveLogarithm(this.#group, secrets, scalar, shareBinding(key, party, context));
@@ -209,9 +209,9 @@ export class EllipticJoint implements JointScheme {
     return joinSecrets([this.#scalarIn(share)]);
   }
 
-  async isBackupOf(key: PartyKey, party: number, backup: Uint8Array): Promise<boolean> {
+  isBackupOf(key: PartyKey, party: number, backup: Uint8Array): boolean {
     const point = this.#keyOf(key, party);
-    return point !== undefined && isLogarithm(await this.#group.secrets(), backup, point);
+    return point !== undefined && isLogarithm(this.#group.secrets(), backup, point);
   }
 
   #degreeOf({ threshold }: Pick<JointPlan, "threshold">): number {

@@ -3,12 +3,12 @@ import { HsmError } from "../../errors.js";
 import { isLogarithm, weightAtZero, weightedSum, type EllipticGroup } from "./group.js";
 
 /** The caller erases the result. @throws HsmError `ERR_INVALID_KEY_SHARE` */
-export async function recoverScalar(
+export function recoverScalar(
   group: EllipticGroup,
   publicKey: Uint8Array,
   scalars: ReadonlyMap<number, Uint8Array>,
-): Promise<Uint8Array> {
-  const secrets = await group.secrets();
+): Uint8Array {
+  const secrets = group.secrets();
   if ([...scalars.values()].every((one) => secrets.isReduced(one))) {
     const quorum = [...scalars.keys()];
     const terms = [...scalars].map(

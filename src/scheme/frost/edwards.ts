@@ -1,6 +1,6 @@
 /**
- * @module Variable-time Ed25519 (RFC 8032) arithmetic on public values, for the rare checks that must run
- * synchronously. Secrets go through constant-time code (`native.ts`, `sodium.ts`).
+ * @module Variable-time Ed25519 (RFC 8032) arithmetic with `bigint`, for rare checks and for machines without
+ * libsodium. A node's secrets go through the addon (`native.ts`).
  */
 import { bytesToNumber, modulo, numberToBytes } from "../math/bytes.js";
 import { inverse } from "../math/inverse.js";
@@ -28,7 +28,7 @@ export interface Points {
   isGenerator(point: Uint8Array): boolean;
 }
 
-/** The fallback without native libsodium. Takes milliseconds and is variable-time: for public values only. */
+/** The operations without libsodium. They take milliseconds, and are variable-time. */
 export const publicPoints: Points = {
   multiply(bytes, of) {
     const point = bytes.length === elementLength ? decode(of) : undefined;

@@ -22,7 +22,7 @@ import {
 import { nativeEdwards, type SignedMessages } from "./native.js";
 import { evaluate, randomPolynomial } from "../math/polynomial.js";
 import type { Attempt, Dealt, Judgement, Scheme, ThresholdKey } from "../scheme.js";
-import { loadCurve, type Curve } from "./sodium.js";
+import { edwardsSecrets } from "./arithmetic.js";
 import type { RandomSource } from "../types.js";
 import { name, magic, frostParty, frostKeyOf, FrostPartyKey } from "./party.js";
 import { edwardsGroup } from "./joint.js";
@@ -30,18 +30,16 @@ import { edwardsGroup } from "./joint.js";
 export const frost: Scheme = {
   ...frostParty,
   open: (record) => new FrostKey(record),
-  async prepare(_size, onPart) {
-    const curve = await loadCurve();
+  prepare(_size, onPart) {
     onPart();
     onPart();
-    return (parties, threshold) => dealFrostKey(curve, parties, threshold);
+    return Promise.resolve(dealFrostKey);
   },
   recover: (key, secrets) => recoverFrostKey(frostKeyOf(key), secrets),
   recoverFromBackups: (key, backups) => recoverScalar(edwardsGroup, frostKeyOf(key).point, backups),
   /** `whole`: the private scalar, little-endian. */
-  async deal(whole, parties, threshold) {
-    return dealFrostKey(await loadCurve(), parties, threshold, { secret: numberOf(whole) });
-  },
+  deal: (whole, parties, threshold) =>
+    dealFrostKey(parties, threshold, { secret: numberOf(whole) }),
 };
 
 /** Set by tests, and when a key is imported or redealt. */
@@ -52,7 +50,6 @@ interface DealingOptions {
 
 /** Run this in a short-lived process: `bigint` is neither constant-time nor erasable. */
 export function dealFrostKey(
-  curve: Curve,
   parties: number,
   threshold: number,
   { random = randomBytes, secret = 1n + randomBelow(groupOrder - 1n, random) }: DealingOptions = {},
@@ -65,7 +62,7 @@ export function dealFrostKey(
     scalarOf(evaluate(polynomial, i, groupOrder)),
   );
   // Party 0 would be the secret itself: its point is the public key.
-  const points = shares.map((share) => curve.multiplyBase(share));
+  const points = shares.map((share) => edwardsSecrets().multiplyBase(share));
   return {
     record: { ...name, threshold, parties, numbers: { public: concatBytes(points) } },
     secretOf(party) {
@@ -80,12 +77,8 @@ export function dealFrostKey(
  * Reconstructs the private scalar from k shares. Run it in a short-lived process.
  * @throws HsmError `ERR_INVALID_KEY_SHARE`
  */
-async function recoverFrostKey(
-  key: FrostPartyKey,
-  secrets: readonly Uint8Array[],
-): Promise<Uint8Array> {
-  const curve = await loadCurve();
-  const shares = secrets.map((secret) => key.parseSecret(curve, secret));
+function recoverFrostKey(key: FrostPartyKey, secrets: readonly Uint8Array[]): Uint8Array {
+  const shares = secrets.map((secret) => key.parseSecret(secret));
   const quorum = shares.map(({ party }) => party);
   const isQuorum = quorum.length === key.threshold && new Set(quorum).size === quorum.length;
   const sum = shares.reduce(
@@ -93,7 +86,7 @@ async function recoverFrostKey(
     0n,
   );
   const whole = scalarOf(sum % groupOrder);
-  if (isQuorum && Buffer.from(curve.multiplyBase(whole)).equals(key.point)) return whole;
+  if (isQuorum && Buffer.from(edwardsSecrets().multiplyBase(whole)).equals(key.point)) return whole;
   throw new HsmError("ERR_INVALID_KEY_SHARE", "the shares do not reconstruct the key");
 }
 

@@ -4,19 +4,18 @@ import type { EllipticGroup } from "../elliptic/group.js";
 import { EllipticJoint } from "../elliptic/joint.js";
 import type { JointScheme } from "../joint.js";
 import { leadsNothing } from "../joint-plan.js";
-import { bytesToNumber, modulo } from "../math/bytes.js";
+import { modulo } from "../math/bytes.js";
 import { scalarOf } from "./attempt.js";
-import { basePoint, elementLength, groupOrder } from "./edwards.js";
-import { availablePoints, loadCurve } from "./sodium.js";
+import { basePoint, groupOrder } from "./edwards.js";
+import { availablePoints, edwardsScalars, edwardsSecrets } from "./arithmetic.js";
 import { magic, frostParty } from "./party.js";
 
 /** y = 1 */
 const neutral = scalarOf(1n);
 
 export const edwardsGroup: EllipticGroup = {
+  ...edwardsScalars,
   name: "ed25519",
-  order: groupOrder,
-  scalarLength: elementLength,
   base: basePoint,
   isPoint: (bytes) => availablePoints().isGenerator(bytes),
   sum(terms) {
@@ -31,9 +30,7 @@ export const edwardsGroup: EllipticGroup = {
     }
     return Buffer.compare(total, neutral) === 0 ? undefined : total;
   },
-  scalarOf,
-  numberOf: (scalar) => bytesToNumber(scalar.toReversed()),
-  secrets: loadCurve,
+  secrets: edwardsSecrets,
 };
 
 export const frostJoint: JointScheme = new EllipticJoint({

@@ -13,7 +13,7 @@ import {
   type FrostGroup,
   type FrostShare,
 } from "./attempt.js";
-import { availablePoints } from "./sodium.js";
+import { availablePoints } from "./arithmetic.js";
 
 /** Derived from one list of commitments: each party's D_j + ρ_j·E_j, and their sum R. */
 interface View {

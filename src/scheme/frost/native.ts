@@ -1,11 +1,13 @@
 /** @module Ed25519 in the addon: arithmetic on secrets, both rounds of FROST, and batch verification. */
 import { randomBytes } from "node:crypto";
+import { HsmError, RoundError } from "../../errors.js";
 import {
   loadElliptic,
   Status,
   type EllipticAddon,
   type NativeCall,
 } from "../../native/elliptic.js";
+import type { Secret } from "../../native/secrets.js";
 import type { SecretArithmetic } from "../elliptic/group.js";
 import {
   computeWith,
@@ -15,14 +17,28 @@ import {
   requireDone,
 } from "../elliptic/native.js";
 import { concatBytes } from "../math/bytes.js";
-import { challenge, scalarOf, weight } from "./attempt.js";
+import { challenge, scalarOf, weight, type FrostGroup } from "./attempt.js";
 import { basePoint, elementLength, groupOrder } from "./edwards.js";
-import {
-  corruptedShare,
-  invalidCommitment,
-  neutralCommitment,
-  type FrostRounds,
-} from "./rounds.js";
+
+export interface FrostRequest {
+  readonly group: FrostGroup;
+  readonly party: number;
+  readonly signers: readonly number[];
+  readonly messages: readonly Uint8Array[];
+  /** For each message, every signer's D_j ‖ E_j. */
+  readonly commitments: readonly (readonly Uint8Array[])[];
+}
+
+/** `secret` is x_i. `seeds` has 32 random bytes for each nonce: two for each message. */
+export interface FrostRounds {
+  /** D_i ‖ E_i for each message. */
+  commit(secret: Secret, seeds: Uint8Array): Uint8Array;
+  /**
+   * R ‖ z_i for each message.
+   * @throws RoundError for an invalid commitment; HsmError `ERR_INVALID_KEY_SHARE` if the key share is corrupted
+   */
+  answer(secret: Secret, seeds: Uint8Array, request: FrostRequest): Uint8Array;
+}
 
 export interface SignedMessages {
   readonly publicKey: Uint8Array;
@@ -101,4 +117,17 @@ function verification({ publicKey, messages, signatures }: SignedMessages): Nati
 function messageList(messages: readonly Uint8Array[]): Uint8Array {
   const lengths = integerBytes(messages.map(({ length }) => length));
   return concatBytes(messages.flatMap((one, i) => [lengths.subarray(4 * i, 4 * i + 4), one]));
+}
+
+export function invalidCommitment(party: number): RoundError {
+  return new RoundError([party], `party ${party} sent an invalid commitment`);
+}
+
+export function neutralCommitment(): RoundError {
+  return new RoundError([], "the nonce commitments sum to the identity element");
+}
+
+export function corruptedShare(): HsmError {
+  const text = "this node's key share no longer matches the key's public record";
+  return new HsmError("ERR_INVALID_KEY_SHARE", text);
 }

@@ -18,7 +18,7 @@ import type { Attempt, Round, RoundOpening, Signer } from "../scheme.js";
 import type { RandomSource } from "../types.js";
 import { nonceCommitmentLength, signersOf, type FrostGroup } from "./attempt.js";
 import { elementLength } from "./edwards.js";
-import { invalidCommitment, type FrostRounds } from "./rounds.js";
+import { invalidCommitment, type FrostRounds } from "./native.js";
 
 const seedsLength = 2 * elementLength;
 /** The seeds of d and e, and their commitments. */

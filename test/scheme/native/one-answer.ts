@@ -6,11 +6,11 @@ import { holdSecret } from "../../../src/native/secrets.js";
 import { scalarOf } from "../../../src/scheme/frost/attempt.js";
 import { basePoint } from "../../../src/scheme/frost/edwards.js";
 import { FrostSigner } from "../../../src/scheme/frost/signer.js";
-import { loadCurve } from "../../../src/scheme/frost/sodium.js";
+import { nativeEdwards } from "../../../src/scheme/frost/native.js";
 import { hedgedRandom } from "../../../src/native/hedged-random.js";
 
 const group = { publicKey: basePoint, verificationKeys: [basePoint], threshold: 2, parties: 3 };
-const signer = new FrostSigner(await loadCurve(), group, 1, holdSecret(scalarOf(1n)));
+const signer = new FrostSigner(nativeEdwards()!, group, 1, holdSecret(scalarOf(1n)));
 const [messages, attempt] = [[Buffer.from("message")], { request: "", parties: [1, 2] }];
 for (const { word, secret } of signer.open(messages, attempt)) {
   const state = Buffer.from(secret).toString("hex");

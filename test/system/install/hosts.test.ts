@@ -80,7 +80,7 @@ needs(...machine).describe("the Debian packages, on simulated hosts with systemd
     await expectSilence();
     // Each of these exits with 0 only if the host has every feature.
     for (const host of ["n2", "nats", "ns"]) await hosts.on(host, "thsm cluster upgrade --dry-run");
-    await hosts.on("n2", "sed -i /^requireConstantTime/s/true/false/ /etc/thsm/node.toml");
+    await hosts.on("n2", "sed -i '/^destroyDelayDays/s/=.*/= 0/' /etc/thsm/node.toml");
     await hosts.on("n2", "echo yes | script -qec 'thsm cluster upgrade' /dev/null");
     await hosts.on("n2", "systemctl restart thsm-node@node");
     await hosts.started();

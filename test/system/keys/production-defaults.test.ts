@@ -29,7 +29,7 @@ describe("a production cluster with default settings", function () {
     const code = (await machines.codeOn("s1"))!;
     for (const name of ["s1", ...nodes, "client", "aud"]) await machines.join(name, code);
     for (const name of nodes)
-      await machines.edit(`${name}/node.toml`, /^(destroyDelayDays|requireConstantTime).*\n/gm, "");
+      await machines.edit(`${name}/node.toml`, /^destroyDelayDays.*\n/gm, "");
     for (const name of ["s1", ...nodes, "client", "aud"]) await machines.start(name);
   });
   after(() => machines.root.close());

@@ -9,7 +9,6 @@ import { defaultBackup } from "../../../src/client/default-backup.js";
 import { readClientConfig } from "../../../src/client/config.js";
 import { readAgentConfig } from "../../../src/deployment/agent-config.js";
 import { readCluster } from "../../../src/identity/cluster.js";
-import { readNodeConfig } from "../../../src/node/config.js";
 import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { eventually } from "../../support/eventually.js";
 import { Machines } from "../../support/joined-cluster.js";
@@ -35,7 +34,7 @@ describe("thsm cluster new and thsm join", function () {
   before(() => (machines = new Machines()));
   after(() => machines.root.close());
 
-  it("print how many node failures each algorithm tolerates, and turn requireConstantTime and automaticBackups on only on new hosts", async () => {
+  it("print how many node failures each algorithm tolerates, and turn automaticBackups on only on new hosts", async () => {
     await mkdir(machines.at());
     await writeFile(machines.at("pin"), "48291673-59302784", { mode: 0o600 });
     const lines = await Promise.all([
@@ -72,8 +71,6 @@ describe("thsm cluster new and thsm join", function () {
       storage: 8 * 2 ** 30,
       keyStorage: 1728 * 2 ** 20,
     });
-    const node = machines.at("n1", "node.toml");
-    expect((await readNodeConfig(node)).requireConstantTime).to.equal(true);
     const client = machines.at("ns", "client.toml");
     const cluster = await readCluster(machines.at("ns", "cluster.toml"));
     expect(await defaultBackup(await readClientConfig(client), cluster)).to.deep.equal({
@@ -82,10 +79,8 @@ describe("thsm cluster new and thsm join", function () {
       opening: 3,
     });
 
-    await edit(node, /(?<=^requireConstantTime = )true/m, "false");
     await edit(client, /^automaticBackups.*\n/m, "");
     await machines.join("ns", code);
-    expect((await readNodeConfig(node)).requireConstantTime).to.equal(false);
     expect(await defaultBackup(await readClientConfig(client), cluster)).to.equal(undefined);
 
     // Scripts append these lines, which must not repeat a setting.

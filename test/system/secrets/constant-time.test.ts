@@ -9,8 +9,8 @@ import { decrypt, encrypt } from "../../../src/native/symmetric.js";
 import { loadElliptic, type NativeCall } from "../../../src/native/elliptic.js";
 import { revealSecret } from "../../../src/native/secrets.js";
 import { ecdsaCurves, p256 } from "../../../src/scheme/ecdsa/curves.js";
-import { arithmeticOf } from "../../../src/scheme/ecdsa/native.js";
-import { referenceArithmetic } from "../../../src/scheme/ecdsa/reference.js";
+import { arithmeticOf, nativeEcdsa } from "../../../src/scheme/ecdsa/native.js";
+import { referenceArithmetic } from "../../scheme/native/ecdsa-reference.js";
 import type { SecretArithmetic } from "../../../src/scheme/elliptic/group.js";
 import { integerBytes } from "../../../src/scheme/elliptic/native.js";
 import { nativeEdwards } from "../../../src/scheme/frost/native.js";
@@ -185,7 +185,7 @@ describe("the native addon for elliptic-curve arithmetic", function () {
   it("does not leak the leading zeros of a P-256 nonce share through timing", () => {
     // Without a leak, a score of 6 has a probability of 2·10^-9, however busy the machine is.
     const significant = 6;
-    const addon = [4, 8].map((zeros) => new TimingSample(arithmeticOf(p256), zeros));
+    const addon = [4, 8].map((zeros) => new TimingSample(must(nativeEcdsa(p256)), zeros));
     const control = new TimingSample(referenceArithmetic(p256), 4);
     // The reference leaks about 100 ns. A noisy machine needs more pairs to show such a leak, so
     // all samples grow until the control shows it. The addon's score never decides their size.

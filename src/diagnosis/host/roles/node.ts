@@ -131,6 +131,8 @@ function reportVerdict(
   const message = `node ${name}: ${text} (${code})`;
   const config = `--config ${shellQuote(path)}`;
   if (cause === "secret-lost") reportLostSecret(run, name, text);
+  else if (cause === "no-arithmetic")
+    run.report("PROGRAM_UNREADABLE", message, remedy("reinstall"));
   else if (cause === "unseal-failed")
     run.report("NODE_DATA", message, `thsm node seal --check ${config}`, name);
   else if (cause === "state-unconfirmed")

@@ -1,11 +1,10 @@
 /**
- * @module A FROST signer's arithmetic in both rounds (RFC 9591, sections 5.1 and 5.2), on whole batches. This
- * implementation calls libsodium. It is the reference for the addon, and the fallback where that does not load.
+ * @module A FROST signer's arithmetic in both rounds (RFC 9591, sections 5.1 and 5.2), with libsodium's points and `bigint`
+ * scalars: the reference for `addon/elliptic/frost.c`.
  */
-import { HsmError, RoundError } from "../../errors.js";
-import { withSecret, type Secret } from "../../native/secrets.js";
-import { isLogarithm, type SecretArithmetic } from "../elliptic/group.js";
-import { concatBytes, splitBytes } from "../math/bytes.js";
+import { withSecret, type Secret } from "../../../src/native/secrets.js";
+import { isLogarithm, type SecretArithmetic } from "../../../src/scheme/elliptic/group.js";
+import { availablePoints, portableEdwards } from "../../../src/scheme/frost/arithmetic.js";
 import {
   bindingFactors,
   bindingOf,
@@ -14,37 +13,26 @@ import {
   hidingOf,
   scalarOf,
   weight,
-  type FrostGroup,
-} from "./attempt.js";
-import { elementLength, groupOrder, type Points } from "./edwards.js";
-
-export interface FrostRequest {
-  readonly group: FrostGroup;
-  readonly party: number;
-  readonly signers: readonly number[];
-  readonly messages: readonly Uint8Array[];
-  /** For each message, every signer's D_j ‖ E_j. */
-  readonly commitments: readonly (readonly Uint8Array[])[];
-}
-
-/** `secret` is x_i. `seeds` has 32 random bytes for each nonce: two for each message. */
-export interface FrostRounds {
-  /** D_i ‖ E_i for each message. */
-  commit(secret: Secret, seeds: Uint8Array): Uint8Array;
-  /**
-   * R ‖ z_i for each message.
-   * @throws RoundError for an invalid commitment; HsmError `ERR_INVALID_KEY_SHARE` if the key share is corrupted
-   */
-  answer(secret: Secret, seeds: Uint8Array, request: FrostRequest): Uint8Array;
-}
+} from "../../../src/scheme/frost/attempt.js";
+import { elementLength, groupOrder, type Points } from "../../../src/scheme/frost/edwards.js";
+import {
+  corruptedShare,
+  invalidCommitment,
+  neutralCommitment,
+  type FrostRequest,
+  type FrostRounds,
+} from "../../../src/scheme/frost/native.js";
+import { concatBytes, splitBytes } from "../../../src/scheme/math/bytes.js";
 
 type Primitives = Points & SecretArithmetic;
 
 /** y = 1 */
 const neutral = scalarOf(1n);
 
-export function referenceRounds(curve: Primitives): FrostRounds {
+export function referenceEdwards(): Primitives & FrostRounds {
+  const curve = { ...availablePoints(), ...portableEdwards(availablePoints()) };
   return {
+    ...curve,
     commit: (secret, seeds) =>
       withNonces(curve, secret, seeds, (nonces) => nonces.map((one) => curve.multiplyBase(one))),
     answer: (secret, seeds, request) =>
@@ -109,17 +97,4 @@ function partOf(points: Points, word: Uint8Array, factor: bigint, party: number)
   const [hiding, rest] = [hidingOf(word), points.multiply(scalarOf(factor), bindingOf(word))];
   if (rest !== undefined && points.isGenerator(hiding)) return points.add(hiding, rest);
   throw invalidCommitment(party);
-}
-
-export function invalidCommitment(party: number): RoundError {
-  return new RoundError([party], `party ${party} sent an invalid commitment`);
-}
-
-export function neutralCommitment(): RoundError {
-  return new RoundError([], "the nonce commitments sum to the identity element");
-}
-
-export function corruptedShare(): HsmError {
-  const text = "this node's key share no longer matches the key's public record";
-  return new HsmError("ERR_INVALID_KEY_SHARE", text);
 }

@@ -1,39 +1,28 @@
 /**
- * @module The arithmetic of threshold ECDSA with `bigint`: the reference for the addon, and the fallback where it does not
- * load. It is not constant-time, and leaves copies of secrets in memory.
+ * @module The arithmetic of threshold ECDSA with `bigint`, for clients, auditors and custodians on a machine without the
+ * addon. It verifies and deals, but computes no signature shares.
  */
 import { withSecret } from "../../native/secrets.js";
+import { portableSecrets } from "../elliptic/portable.js";
 import { bytesToNumber, concatBytes, numberToBytes, splitBytes } from "../math/bytes.js";
 import { inverses } from "../math/inverse.js";
-import type { AnswerInputs, Derivation, EcdsaArithmetic, SignedBatch } from "./arithmetic.js";
+import type { EcdsaArithmetic, SignedBatch } from "./arithmetic.js";
 import type { EcdsaCurve } from "./curves.js";
 import { multiplesOfBase, multipleX, parsePoint, pointBytes, sumsOf, termOf } from "./points.js";
-import {
-  macOf,
-  inputNameLength,
-  type RandomShares,
-  randomShares,
-  subsetKeyLength,
-} from "./subset-keys.js";
+import { macOf, subsetKeyLength } from "./subset-keys.js";
 
-export function referenceArithmetic(curve: EcdsaCurve): EcdsaArithmetic {
-  const { order, numberLength } = curve;
-  const encode = (number: bigint): Uint8Array => numberToBytes(number % order, numberLength);
-  const multiples = (factors: readonly bigint[]): Uint8Array =>
-    concatBytes(multiplesOfBase(curve, factors));
+export function portableArithmetic(curve: EcdsaCurve): EcdsaArithmetic {
+  const { order, numberLength: scalarLength } = curve;
+  const scalarOf = (number: bigint): Uint8Array => numberToBytes(number, scalarLength);
   return {
-    isNative: false,
-    scalarLength: numberLength,
-    isReduced: (scalar) => scalar.length === numberLength && bytesToNumber(scalar) < order,
-    reduce: (bytes) => encode(bytesToNumber(bytes)),
-    multiplyAdd: (a, b, c) => encode(bytesToNumber(a) * bytesToNumber(b) + bytesToNumber(c)),
-    multiplyBase: (scalar) => multiples([withSecret(scalar, bytesToNumber)]),
+    ...portableSecrets(
+      { order, scalarLength, scalarOf, numberOf: bytesToNumber },
+      (scalar) => multiplesOfBase(curve, [bytesToNumber(scalar)])[0],
+    ),
     macs: (subsetKeys, _count, text) =>
       withSecret(subsetKeys, (keys) =>
         concatBytes(splitBytes(keys, subsetKeyLength).map((key) => macOf(key, text))),
       ),
-    commit: (derivation) => multiples(derive(curve, derivation).map(({ nonce }) => nonce)),
-    answer: (derivation, inputs) => answer(curve, derive(curve, derivation), inputs),
     commonSums: (points, rows) => commonSums(curve, points, rows),
     sum(terms) {
       const weighted = terms.map(([factor, bytes]) => {
@@ -47,38 +36,6 @@ export function referenceArithmetic(curve: EcdsaCurve): EcdsaArithmetic {
     verify: (batch) => verify(curve, batch),
     verifyInBackground: (batch) => Promise.resolve(verify(curve, batch)),
   };
-}
-
-export function derive(curve: EcdsaCurve, derivation: Derivation): RandomShares[] {
-  const { party, subsetKeys, excluded, context, names } = derivation;
-  return withSecret(subsetKeys, (bytes) => {
-    const keys = splitBytes(bytes, subsetKeyLength).map((key, i) => ({
-      key,
-      excluded: excluded[i] ?? [],
-    }));
-    return randomShares(curve, keys, party, context, splitBytes(names, inputNameLength));
-  });
-}
-
-function answer(
-  curve: EcdsaCurve,
-  random: readonly RandomShares[],
-  { scalar, scale, messages, points }: AnswerInputs,
-): Uint8Array | undefined {
-  const { order, numberLength, pointLength } = curve;
-  const secret = withSecret(scalar, bytesToNumber);
-  const numbers = splitBytes(messages, numberLength).map(bytesToNumber);
-  const nonces = splitBytes(points, pointLength).map((bytes) => parsePoint(curve, bytes));
-  if (nonces.includes(undefined)) return undefined;
-  const answers = random.flatMap(({ nonce, factor, masks }, i) => {
-    const r = (nonces[i]?.x ?? 0n) % order;
-    const w = factor * ((BigInt(scale) * nonce) % order) + masks[0];
-    // Multiply the key share by the secret factor first, so that it never meets an attacker-chosen operand
-    // directly.
-    const v = factor * (numbers[i] ?? 0n) + r * ((factor * secret) % order) + masks[1];
-    return [r, w, v].map((one) => numberToBytes(one % order, numberLength));
-  });
-  return concatBytes(answers);
 }
 
 function commonSums(

@@ -1,0 +1,26 @@
+/** @module A node computes with its shares only in constant time, and does not start on a machine that cannot. */
+import { HsmError, withDetail } from "../../errors.js";
+import { ellipticFile, loadElliptic } from "../../native/elliptic.js";
+import { ecdsaCurves } from "../../scheme/ecdsa/curves.js";
+import { nativeEcdsa } from "../../scheme/ecdsa/native.js";
+import { nativeEdwards } from "../../scheme/frost/native.js";
+import { selfCheck } from "../../scheme/math/modexp.js";
+
+const reinstall =
+  "install the package for this machine again, or run npm run build on it. A node needs 64-bit Linux, and a Node.js that exports OpenSSL, such as that of nodejs.org";
+
+/** Call this before the node opens a secret. @throws HsmError `ERR_INVALID_CONFIG` that says what to install */
+export function requireArithmetic(): void {
+  if (loadElliptic() === undefined) refuse(`the addon ${ellipticFile} does not load: ${reinstall}`);
+  if (!nativeEdwards() || !ecdsaCurves.every((curve) => nativeEcdsa(curve)))
+    refuse(`the addon ${ellipticFile} fails its self-test: ${reinstall}`);
+  if (!selfCheck().openssl)
+    refuse(
+      "OpenSSL cannot exponentiate here: use the Node.js of the package or of nodejs.org, without FIPS mode",
+    );
+}
+
+function refuse(reason: string): never {
+  const text = `a node needs constant-time arithmetic, but ${reason}`;
+  throw withDetail(new HsmError("ERR_INVALID_CONFIG", text), { kind: "no-arithmetic" });
+}
