@@ -215,13 +215,13 @@ export const mutations: Readonly<Record<string, Mutation>> = {
   ),
   "a receipt lists the shares that never signed": one(
     "receipts: a lost joint refresh",
-    "node/keys/erasures.js",
+    "node/keys/erasure-receipts.js",
     ".slice(0, maxListedDealings)",
     ".filter((hash) => active.has(hash))",
   ),
   "a receipt without a list waits for unrecorded shares": one(
     "receipts: a lost redeal by a dealer",
-    "node/keys/erasures.js",
+    "node/keys/erasure-receipts.js",
     "!listsShares && isHiding",
     "false",
   ),

@@ -23,7 +23,14 @@ import type { GuardState } from "./guard-state.js";
 import type { KeyDirectory } from "./key-directory.js";
 import type { KeyLog } from "./key-log.js";
 import { hides } from "./state-code.js";
-import { countEveryMs, isCurrent, longestCountMs, saveEveryMs, type WaitOptions } from "./waits.js";
+import {
+  countEveryMs,
+  isCurrent,
+  longestCountMs,
+  readMonotonic,
+  saveEveryMs,
+  type WaitOptions,
+} from "./waits.js";
 import type { Fields } from "../../streams/wire/written.js";
 import type { GuardContinued } from "../../streams/wire/guards.js";
 
@@ -184,11 +191,13 @@ export class Guards {
   async #accept(key: string): Promise<void> {
     const isCountDue = (wait: Wait): boolean => {
       const leftMs = this.#leftMs(wait);
-      return leftMs > 0 && this.#monotonic() - wait.atMs >= Math.min(countEveryMs, leftMs);
+      return (
+        leftMs > 0 && readMonotonic(this.#options) - wait.atMs >= Math.min(countEveryMs, leftMs)
+      );
     };
     if (!(await this.#followWaits(key)).some((wait) => isCountDue(wait) || this.#isDue(wait)))
       return;
-    const now = this.#monotonic();
+    const now = readMonotonic(this.#options);
     const counts = await isCurrent(this.#options);
     for (const wait of this.#waits.get(key) ?? []) {
       if (counts) wait.countedMs += Math.min(now - wait.atMs, longestCountMs);
@@ -274,7 +283,7 @@ export class Guards {
       const known = this.#waits.get(key)?.find((one) => one.guard.id === guard.id);
       if (known !== undefined) return Object.assign(known, { guard });
       const savedMs = Number(waited.find((one) => one.startsWith(guard.id))?.split(" ")[1] ?? 0);
-      const wait = { guard, countedMs: savedMs, savedMs, atMs: this.#monotonic() };
+      const wait = { guard, countedMs: savedMs, savedMs, atMs: readMonotonic(this.#options) };
       const { client, needsApproval, secondsLeft } = this.#shownOf(wait);
       this.#options.log.warn(
         { event: "guard-pending", key, client, needsApproval, secondsLeft },
@@ -386,9 +395,5 @@ export class Guards {
 
   #recordOf(key: string): KeyRecord | undefined {
     return this.#options.directory.find(key)?.life.record;
-  }
-
-  #monotonic(): number {
-    return this.#options.monotonic?.() ?? performance.now();
   }
 }

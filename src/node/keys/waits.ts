@@ -17,6 +17,10 @@ export interface WaitOptions {
   readonly monotonic?: () => number;
 }
 
+export function readMonotonic({ monotonic }: Pick<WaitOptions, "monotonic">): number {
+  return monotonic?.() ?? performance.now();
+}
+
 /** Whether the node has just read THSM_KEY to its end and found the history intact. */
 export async function isCurrent({
   catchUp,
