@@ -3,9 +3,9 @@
  * Signatures", EUROCRYPT 2000), Ed25519 (FROST, RFC 9591) and ECDSA over P-256 and P-384. They use no network, store no
  * files and write no log.
  */
-export { blind, type Blinded } from "./rsa/blind.js";
+export { blind } from "./rsa/blind.js";
 export { combine, combineAll, verifySignature } from "./rsa/combine.js";
-export { dealKey, type DealOptions, type DealtKey } from "./rsa/dealer.js";
+export { dealKey, type DealtKey } from "./rsa/dealer.js";
 export { hashLengths, parseDigestInfo } from "./rsa/digest-info.js";
 export { verifyDigest } from "./ecdsa/verify.js";
 export { decodeOaep, decodeType2, encodeOaep, encodeType2, type OaepOptions } from "./rsa/eme.js";
@@ -23,7 +23,7 @@ export {
 export { arithmeticFor, selfCheck } from "./math/modexp.js";
 export { generateSafePrime } from "./rsa/primes.js";
 export { verifyShareProof } from "./rsa/proof.js";
-export { findQuorum, maxQuorumsTried, type QuorumResult } from "./rsa/quorum.js";
+export { findQuorum, maxQuorumsTried } from "./rsa/quorum.js";
 export { subsets } from "./math/subsets.js";
 export {
   QuorumTracker,
@@ -52,7 +52,7 @@ export type {
 } from "./scheme.js";
 export { addScheme, openKey, schemeOf, schemeOfNew } from "./schemes.js";
 export { joinSecret, partLength, shareSecret } from "./math/secret-sharing.js";
-export { messageRepresentative, parseSignatureShare } from "./rsa/share.js";
+export { parseSignatureShare } from "./rsa/share.js";
 export { ShoupKey } from "./rsa/shoup.js";
 export { rsaKeyOf } from "./rsa/party.js";
 export { privateKeyBytes, shoupIntegers } from "./rsa/shoup-integers.js";

@@ -16,7 +16,7 @@ import { arithmeticOf, nativeEcdsa, passesSelfTest } from "../../src/scheme/ecds
 import { referenceArithmetic } from "../scheme/native/ecdsa-reference.js";
 import { challenge, hash, scalarOf } from "../../src/scheme/frost/attempt.js";
 import { basePoint, groupOrder } from "../../src/scheme/frost/edwards.js";
-import { edwardsGroup } from "../../src/scheme/frost/joint.js";
+import { edwardsGroup } from "../../src/scheme/frost/arithmetic.js";
 import { nativeEdwards } from "../../src/scheme/frost/native.js";
 import { referenceEdwards } from "../scheme/native/frost-reference.js";
 import { QuorumTracker } from "../../src/scheme/index.js";

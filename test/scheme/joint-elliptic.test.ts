@@ -5,7 +5,7 @@ import { concatBytes } from "../../src/scheme/math/bytes.js";
 import { openKey } from "../../src/scheme/schemes.js";
 import { expectCode, mutated, toHex } from "./support.js";
 import { frost } from "../../src/scheme/frost/frost.js";
-import { edwardsGroup } from "../../src/scheme/frost/joint.js";
+import { edwardsGroup } from "../../src/scheme/frost/arithmetic.js";
 import { p256, p384 } from "../../src/scheme/ecdsa/curves.js";
 import { ellipticGroupOf } from "../../src/scheme/ecdsa/joint.js";
 import { prss, prss384 } from "../support/ecdsa.js";

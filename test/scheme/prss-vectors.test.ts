@@ -6,7 +6,7 @@ import { expect } from "chai";
 import { packageFolder } from "../../src/package.js";
 import { combineEcdsa } from "../../src/scheme/ecdsa/answers.js";
 import { ecdsaCurveOf, messageOfDigest } from "../../src/scheme/ecdsa/curves.js";
-import { recoverEcdsaKey } from "../../src/scheme/ecdsa/dealer.js";
+import { EcdsaKey, prssOn } from "../../src/scheme/ecdsa/prss.js";
 import { isEcdsaGroupSound, parseEcdsaGroup } from "../../src/scheme/ecdsa/group.js";
 import { nativeEcdsa } from "../../src/scheme/ecdsa/native.js";
 import { referenceArithmetic } from "./native/ecdsa-reference.js";
@@ -61,9 +61,10 @@ describe("the test vectors of threshold ECDSA", () => {
 
     describe(`${curve.name}, ${vector.k} of ${vector.n}`, () => {
       it("the key's public record is valid, and the shares reconstruct the private key", () => {
-        const { dealt, shares } = keyOf(vector);
+        const { dealt } = keyOf(vector);
         expect(isEcdsaGroupSound(dealt.group)).to.equal(true);
-        expect(recoverEcdsaKey(dealt.group, shares)).to.equal(BigInt(`0x${vector.privateKey}`));
+        const whole = prssOn(curve).recover!(new EcdsaKey(dealt.group), dealt.shares);
+        expect(toHex(whole as Uint8Array)).to.equal(vector.privateKey);
       });
 
       for (const { hash, parties, context, sigma, inputs, tags } of vector.requests) {

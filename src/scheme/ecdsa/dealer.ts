@@ -3,10 +3,7 @@
  * derived.
  */
 import { randomBytes } from "node:crypto";
-import { HsmError } from "../../errors.js";
-import { withSecret } from "../../native/secrets.js";
-import { bytesToNumber, concatBytes, modulo, numberToBytes, randomBelow } from "../math/bytes.js";
-import { inverse } from "../math/inverse.js";
+import { concatBytes, numberToBytes, randomBelow } from "../math/bytes.js";
 import {
   isEcdsaThreshold,
   maxCompromisedOf,
@@ -16,8 +13,8 @@ import {
 } from "./group.js";
 import type { EcdsaCurve } from "./curves.js";
 import { multiplesOfBase } from "./points.js";
-import { type EcdsaShare, serializeEcdsaShare } from "./share.js";
-import { evaluate, interpolation, randomPolynomial } from "../math/polynomial.js";
+import { serializeEcdsaShare } from "./share.js";
+import { evaluate, randomPolynomial } from "../math/polynomial.js";
 import { commitmentTo, subsetKeyLength } from "./subset-keys.js";
 import type { RandomSource } from "../types.js";
 
@@ -77,25 +74,4 @@ export function dealEcdsaKey(
   });
   for (const { key } of subsetKeys) key.fill(0);
   return { group: parseEcdsaGroup(curve, record, threshold, parties), shares };
-}
-
-/**
- * Reconstructs the private key from k shares. Run it only in a dealer process.
- * @throws HsmError `ERR_INVALID_KEY_SHARE` if the shares do not reconstruct this key
- */
-export function recoverEcdsaKey(
-  { curve, publicKey }: EcdsaGroup,
-  shares: readonly EcdsaShare[],
-): bigint {
-  const { denominator, coefficients } = interpolation(
-    shares.map(({ index }) => index),
-    0,
-  );
-  const sum = shares
-    .map(({ secrets }) => withSecret(secrets.scalar, bytesToNumber))
-    .reduce((total, value, i) => total + value * (coefficients[i] ?? 0n), 0n);
-  const secret = modulo(sum * (inverse(denominator, curve.order) ?? 0n), curve.order);
-  const [point] = secret === 0n ? [] : multiplesOfBase(curve, [secret]);
-  if (point !== undefined && Buffer.compare(point, publicKey) === 0) return secret;
-  throw new HsmError("ERR_INVALID_KEY_SHARE", "the shares do not reconstruct the key");
 }

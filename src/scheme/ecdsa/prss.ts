@@ -3,7 +3,8 @@
  * needs 2t+1 signers, because multiplying two shared values doubles the degree of the polynomial.
  */
 import { HsmError } from "../../errors.js";
-import { bytesToNumber, numberToBytes } from "../math/bytes.js";
+import { revealSecret } from "../../native/secrets.js";
+import { bytesToNumber } from "../math/bytes.js";
 import { recoverScalar } from "../elliptic/recover.js";
 import type { EcdsaCurve } from "./curves.js";
 import { verifyMessage } from "./verify.js";
@@ -14,7 +15,7 @@ import {
   type EcdsaAnswer,
   parseEcdsaAnswer,
 } from "./answers.js";
-import { dealEcdsaKey, type DealtEcdsaKey, recoverEcdsaKey } from "./dealer.js";
+import { dealEcdsaKey, type DealtEcdsaKey } from "./dealer.js";
 import { parseEcdsaShare } from "./share.js";
 import type { Dealt, Judgement, Scheme, ThresholdKey, PartyKey } from "../scheme.js";
 import { prssPartyOn, groupIn, EcdsaPartyKey } from "./party.js";
@@ -24,21 +25,25 @@ export function prssOn(curve: EcdsaCurve): Scheme {
   return {
     ...prssPartyOn(curve),
     open: (record) => new EcdsaKey(groupIn(curve, record)),
-    async prepare(_size, onPart) {
+    prepare(_size, onPart) {
       onPart();
       onPart();
-      return await Promise.resolve((parties: number, threshold: number) =>
+      return Promise.resolve((parties, threshold) =>
         asDealt(dealEcdsaKey(curve, { parties, threshold })),
       );
     },
-    /** The private scalar, big-endian. */
+    /** Returns the private scalar, big-endian. */
     recover(key, secrets) {
       const { group } = ecdsaKeyOf(curve, key);
       const shares = secrets.map((secret) => parseEcdsaShare(secret, group));
+      const scalars = shares.map(
+        (share) => [share.index, revealSecret(share.secrets.scalar)] as const,
+      );
       try {
-        return numberToBytes(recoverEcdsaKey(group, shares), curve.numberLength);
+        return recoverScalar(ellipticGroupOf(curve), group.publicKey, new Map(scalars));
       } finally {
         for (const share of shares) share.erase();
+        for (const [, scalar] of scalars) scalar.fill(0);
       }
     },
     recoverFromBackups: (key, backups) =>

@@ -66,14 +66,10 @@ export function isZero(scalar: Uint8Array): boolean {
 }
 
 /** The Lagrange coefficient at 0, unreduced. */
-export function weightAtZero(
-  group: EllipticGroup,
-  quorum: readonly number[],
-  party: number,
-): bigint {
+export function weightAtZero(order: bigint, quorum: readonly number[], party: number): bigint {
   const { denominator, coefficients } = interpolation(quorum, 0);
   const coefficient = coefficients[quorum.indexOf(party)] ?? 0n;
-  return coefficient * (inverse(denominator, group.order) ?? 0n);
+  return coefficient * (inverse(denominator, order) ?? 0n);
 }
 
 /** Σ factor·scalar, for public factors and secret scalars. */

@@ -237,7 +237,7 @@ export class EllipticJoint implements JointScheme {
 
   /** A dealer's constant term is this multiple of the secret that it proves. */
   #factorOf({ purpose, dealers }: JointPlan, dealer: number): bigint {
-    if (purpose === "redeal") return weightAtZero(this.#group, dealers, dealer);
+    if (purpose === "redeal") return weightAtZero(this.#group.order, dealers, dealer);
     return purpose === "refresh" ? 0n : 1n;
   }
 

@@ -5,7 +5,7 @@
 import { withSecret } from "../../native/secrets.js";
 import type { EllipticGroup, SecretArithmetic } from "./group.js";
 
-export type Scalars = Pick<EllipticGroup, "order" | "scalarLength" | "scalarOf" | "numberOf">;
+type Scalars = Pick<EllipticGroup, "order" | "scalarLength" | "scalarOf" | "numberOf">;
 
 /** `multiplyBase` gets only reduced scalars, and returns undefined or throws a RangeError for 0. */
 export function portableSecrets(

@@ -1,4 +1,4 @@
-/** @module Reconstructs an elliptic private key from the scalars in a backup. Run it only in a dealer process. */
+/** @module Reconstructs an elliptic private key from the scalars of key shares or of a backup. Run it only in a dealer process. */
 import { HsmError } from "../../errors.js";
 import { isLogarithm, weightAtZero, weightedSum, type EllipticGroup } from "./group.js";
 
@@ -12,7 +12,7 @@ export function recoverScalar(
   if ([...scalars.values()].every((one) => secrets.isReduced(one))) {
     const quorum = [...scalars.keys()];
     const terms = [...scalars].map(
-      ([party, one]) => [weightAtZero(group, quorum, party), one] as const,
+      ([party, one]) => [weightAtZero(group.order, quorum, party), one] as const,
     );
     const whole = weightedSum(group, secrets, terms);
     if (isLogarithm(secrets, whole, publicKey)) return whole;

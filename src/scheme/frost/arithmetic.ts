@@ -1,18 +1,38 @@
 /** @module Chooses the arithmetic of Ed25519: the addon for secrets, libsodium for public points, and `bigint` where one is missing. */
+import { HsmError } from "../../errors.js";
 import { sodiumFunction } from "../../native/libsodium.js";
 import { secretBytes } from "../../native/secrets.js";
-import type { SecretArithmetic } from "../elliptic/group.js";
-import { portableSecrets, type Scalars } from "../elliptic/portable.js";
-import { bytesToNumber } from "../math/bytes.js";
+import type { EllipticGroup, SecretArithmetic } from "../elliptic/group.js";
+import { portableSecrets } from "../elliptic/portable.js";
+import { bytesToNumber, modulo } from "../math/bytes.js";
 import { scalarOf } from "./attempt.js";
 import { basePoint, elementLength, groupOrder, publicPoints, type Points } from "./edwards.js";
 import { nativeEdwards } from "./native.js";
 
-export const edwardsScalars: Scalars = {
+/** y = 1 */
+const neutral = scalarOf(1n);
+
+export const edwardsGroup: EllipticGroup = {
+  name: "ed25519",
   order: groupOrder,
   scalarLength: elementLength,
+  base: basePoint,
+  isPoint: (bytes) => availablePoints().isGenerator(bytes),
+  sum(terms) {
+    const points = availablePoints();
+    let total = neutral;
+    for (const [factor, point] of terms) {
+      const reduced = modulo(factor, groupOrder);
+      if (point === undefined || reduced === 0n) continue;
+      const multiple = reduced === 1n ? point : points.multiply(scalarOf(reduced), point);
+      if (multiple === undefined) throw new HsmError("ERR_INVALID_MESSAGE", "invalid point");
+      total = points.add(total, multiple);
+    }
+    return Buffer.compare(total, neutral) === 0 ? undefined : total;
+  },
   scalarOf,
   numberOf: (scalar) => bytesToNumber(scalar.toReversed()),
+  secrets: () => nativeEdwards() ?? portableEdwards(availablePoints()),
 };
 
 let chosen: Points | undefined;
@@ -23,13 +43,8 @@ export function availablePoints(): Points {
   return chosen;
 }
 
-/** The addon's arithmetic if it works, as it does on every node. */
-export function edwardsSecrets(): SecretArithmetic {
-  return nativeEdwards() ?? portableEdwards(availablePoints());
-}
-
 export function portableEdwards(points: Points): SecretArithmetic {
-  return portableSecrets(edwardsScalars, (scalar) => points.multiply(scalar, basePoint));
+  return portableSecrets(edwardsGroup, (scalar) => points.multiply(scalar, basePoint));
 }
 
 /** Undefined if libsodium does not load. */

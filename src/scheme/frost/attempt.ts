@@ -4,11 +4,10 @@
  */
 import { createHash } from "node:crypto";
 import { HsmError } from "../../errors.js";
-import { bytesToNumber, numberToBytes } from "../math/bytes.js";
+import { bytesToNumber, modulo, numberToBytes } from "../math/bytes.js";
 import type { PartyShare } from "../scheme.js";
 import { elementLength, groupOrder } from "./edwards.js";
-import { inverse } from "../math/inverse.js";
-import { interpolation } from "../math/polynomial.js";
+import { weightAtZero } from "../elliptic/group.js";
 
 export const nonceCommitmentLength: number = 2 * elementLength;
 const context = "FROST-ED25519-SHA512-v1";
@@ -65,10 +64,7 @@ export function weight(parties: readonly number[], party: number): bigint {
   const name = `${parties.join()} ${party}`;
   let found = coefficients.get(name);
   if (found === undefined) {
-    const { denominator, coefficients: all } = interpolation(parties, 0);
-    const coefficient = all[parties.indexOf(party)] ?? 0n;
-    found = (coefficient * (inverse(denominator, groupOrder) ?? 0n)) % groupOrder;
-    if (found < 0n) found += groupOrder;
+    found = modulo(weightAtZero(groupOrder, parties, party), groupOrder);
     if (coefficients.size >= maxCoefficients) coefficients.clear();
     coefficients.set(name, found);
   }

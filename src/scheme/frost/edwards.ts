@@ -1,7 +1,8 @@
 /**
- * @module Variable-time Ed25519 (RFC 8032) arithmetic with `bigint`, for rare checks and for machines without
+ * @module Variable-time Ed25519 (RFC 8032) arithmetic with `bigint`, for machines without
  * libsodium. A node's secrets go through the addon (`native.ts`).
  */
+import { modPow } from "bigint-mod-arith";
 import { bytesToNumber, modulo, numberToBytes } from "../math/bytes.js";
 import { inverse } from "../math/inverse.js";
 
@@ -34,7 +35,7 @@ export const publicPoints: Points = {
     const point = bytes.length === elementLength ? decode(of) : undefined;
     const scalar = BigInt.asUintN(255, bytesToNumber(bytes.toReversed())) % groupOrder;
     if (point === undefined || scalar === 0n || !isGenerator(of)) return undefined;
-    return encode(sum([{ point, scalar }]));
+    return encode(multiply(scalar, point));
   },
   add(one, other) {
     const [first, second] = [decode(one), decode(other)];
@@ -54,46 +55,21 @@ interface Point {
 
 const neutral: Point = { x: 0n, y: 1n, z: 1n, t: 0n };
 
-/** One summand: scalar·point, with the point encoded. */
-export type Term = readonly [scalar: bigint, point: Uint8Array];
-
-/**
- * Whether the terms sum to the identity. The check is cofactorless, so it detects small-order components.
- * False if a point does not decode. Takes milliseconds.
- */
-export function sumsToIdentity(terms: readonly Term[]): boolean {
-  const decoded = terms.flatMap(([scalar, bytes]) => {
-    const point = decode(bytes);
-    if (point === undefined) return [];
-    return [scalar < 0n ? { point: negated(point), scalar: -scalar } : { point, scalar }];
-  });
-  if (decoded.length < terms.length) return false;
-  const { x, y, z } = sum(decoded);
-  return x === 0n && y === z;
-}
-
 /** Whether the bytes are a point that generates the group of order L. */
-export function isGenerator(bytes: Uint8Array): boolean {
+function isGenerator(bytes: Uint8Array): boolean {
   const point = decode(bytes);
   if (point === undefined || (point.x === 0n && point.y === 1n)) return false;
-  const { x, y, z } = sum([{ point, scalar: groupOrder }]);
+  const { x, y, z } = multiply(groupOrder, point);
   return x === 0n && y === z;
 }
 
-function sum(terms: readonly { readonly point: Point; readonly scalar: bigint }[]): Point {
-  let total = neutral;
-  const digits = terms.map(({ scalar }) => scalar.toString(2));
-  for (let place = Math.max(0, ...digits.map(({ length }) => length)); place > 0; place--) {
-    total = add(total, total);
-    for (const [i, { point }] of terms.entries()) {
-      if (digits[i]?.at(-place) === "1") total = add(total, point);
-    }
+function multiply(scalar: bigint, point: Point): Point {
+  let product = neutral;
+  for (const digit of scalar.toString(2)) {
+    product = add(product, product);
+    if (digit === "1") product = add(product, point);
   }
-  return total;
-}
-
-function negated({ x, y, z, t }: Point): Point {
-  return { x: modulo(-x, p), y, z, t: modulo(-t, p) };
+  return product;
 }
 
 /** Complete: the same formula for all pairs of points (Hisil et al., ASIACRYPT 2008, for a = -1). */
@@ -118,7 +94,7 @@ function decode(bytes: Uint8Array): Point | undefined {
   if (y >= p) return undefined;
   const [u, v] = [modulo(y * y - 1n, p), (d * y * y + 1n) % p];
   // The candidate for the root of u/v, without an inversion.
-  let x = (u * v ** 3n * power(u * v ** 7n, (p - 5n) / 8n)) % p;
+  let x = (u * v ** 3n * modPow(u * v ** 7n, (p - 5n) / 8n, p)) % p;
   const square = (v * x * x) % p;
   if (square !== u) {
     if ((square + u) % p !== 0n) return undefined;
@@ -134,13 +110,4 @@ function encode({ x, y, z }: Point): Uint8Array {
   const factor = inverse(z, p) ?? 0n;
   const isOdd = ((x * factor) % p) % 2n;
   return numberToBytes(((y * factor) % p) + (isOdd << 255n), elementLength).toReversed();
-}
-
-function power(base: bigint, exponent: bigint): bigint {
-  let result = 1n;
-  for (const digit of exponent.toString(2)) {
-    result = (result * result) % p;
-    if (digit === "1") result = (result * (base % p)) % p;
-  }
-  return result;
 }

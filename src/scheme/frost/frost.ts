@@ -4,7 +4,7 @@
  * share proofs.
  */
 import { createPublicKey, randomBytes, verify, type KeyObject } from "node:crypto";
-import { HsmError, InvalidSignatureShareError } from "../../errors.js";
+import { InvalidSignatureShareError } from "../../errors.js";
 import { joinSecrets } from "../../native/secrets.js";
 import { isValidThreshold } from "../../util/threshold.js";
 import { bytesToNumber, concatBytes, randomBelow } from "../math/bytes.js";
@@ -15,17 +15,15 @@ import {
   numberOf,
   scalarOf,
   signersOf,
-  weight,
   nonceCommitmentLength,
   type FrostShare,
 } from "./attempt.js";
 import { nativeEdwards, type SignedMessages } from "./native.js";
 import { evaluate, randomPolynomial } from "../math/polynomial.js";
 import type { Attempt, Dealt, Judgement, Scheme, ThresholdKey } from "../scheme.js";
-import { edwardsSecrets } from "./arithmetic.js";
+import { edwardsGroup } from "./arithmetic.js";
 import type { RandomSource } from "../types.js";
 import { name, magic, frostParty, frostKeyOf, FrostPartyKey } from "./party.js";
-import { edwardsGroup } from "./joint.js";
 
 export const frost: Scheme = {
   ...frostParty,
@@ -35,7 +33,15 @@ export const frost: Scheme = {
     onPart();
     return Promise.resolve(dealFrostKey);
   },
-  recover: (key, secrets) => recoverFrostKey(frostKeyOf(key), secrets),
+  recover(key, secrets) {
+    const own = frostKeyOf(key);
+    const shares = secrets.map((secret) => own.parseSecret(secret));
+    return recoverScalar(
+      edwardsGroup,
+      own.point,
+      new Map(shares.map(({ party, scalar }) => [party, scalar])),
+    );
+  },
   recoverFromBackups: (key, backups) => recoverScalar(edwardsGroup, frostKeyOf(key).point, backups),
   /** `whole`: the private scalar, little-endian. */
   deal: (whole, parties, threshold) =>
@@ -62,7 +68,7 @@ export function dealFrostKey(
     scalarOf(evaluate(polynomial, i, groupOrder)),
   );
   // Party 0 would be the secret itself: its point is the public key.
-  const points = shares.map((share) => edwardsSecrets().multiplyBase(share));
+  const points = shares.map((share) => edwardsGroup.secrets().multiplyBase(share));
   return {
     record: { ...name, threshold, parties, numbers: { public: concatBytes(points) } },
     secretOf(party) {
@@ -71,23 +77,6 @@ export function dealFrostKey(
       return joinSecrets([magic, Uint8Array.of(party), share]);
     },
   };
-}
-
-/**
- * Reconstructs the private scalar from k shares. Run it in a short-lived process.
- * @throws HsmError `ERR_INVALID_KEY_SHARE`
- */
-function recoverFrostKey(key: FrostPartyKey, secrets: readonly Uint8Array[]): Uint8Array {
-  const shares = secrets.map((secret) => key.parseSecret(secret));
-  const quorum = shares.map(({ party }) => party);
-  const isQuorum = quorum.length === key.threshold && new Set(quorum).size === quorum.length;
-  const sum = shares.reduce(
-    (all, { party, scalar }) => all + (isQuorum ? weight(quorum, party) : 0n) * numberOf(scalar),
-    0n,
-  );
-  const whole = scalarOf(sum % groupOrder);
-  if (isQuorum && Buffer.from(edwardsSecrets().multiplyBase(whole)).equals(key.point)) return whole;
-  throw new HsmError("ERR_INVALID_KEY_SHARE", "the shares do not reconstruct the key");
 }
 
 export class FrostKey extends FrostPartyKey implements ThresholdKey {
