@@ -89,7 +89,7 @@ export async function watchConnection(
   log: Logger,
   onFailure: (error: HsmError) => void,
 ): Promise<void> {
-  /** After a power cut, the streams may get their leaders much later. They may also have lost messages then. */
+  /** Whether to compare again after this error. After a power cut, the streams may get their leaders much later. They may also have lost messages then. */
   const needsRepeat = (error: unknown): boolean => {
     if (error instanceof HsmError && error.code === "ERR_JOURNAL") {
       onFailure(error);

@@ -1,7 +1,7 @@
 /** @module The time of a node, and the schedule of its periodic jobs. */
 import { every } from "../util/every.js";
 
-/** By name. A job handles its own failures. */
+/** Periodic jobs, by name. A job handles its own failures. */
 export type Jobs = Readonly<Record<string, readonly [intervalMs: number, run: () => void]>>;
 
 export interface NodeClock {

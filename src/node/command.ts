@@ -163,7 +163,7 @@ function requireListed(
   throw new HsmError("ERR_INVALID_CONFIG", text);
 }
 
-/** Also writes the identity's lost files again. The caller holds the lock of the data directory. */
+/** Opens the node's identity key, and writes its lost files again. The caller holds the lock of the data directory. */
 async function unlock(loaded: Loaded, log: Logger): Promise<Unlocked> {
   const { identity: place, config } = loaded;
   if (!("copy" in place)) return { ...loaded, key: place };

@@ -66,7 +66,7 @@ export function shareBinding(key: PartyKey, party: number, context: Uint8Array):
   return framedHash([Buffer.from("thsm/v1 joint share"), shape, context]);
 }
 
-/** For schemes without subset keys. */
+/** The leader's methods for schemes without subset keys. */
 export const leadsNothing: Pick<JointScheme, "lead" | "isLead"> = {
   lead: () => ({ commitments: [], pieceOf: () => new Uint8Array(), erase() {} }),
   isLead: (_plan, _party, commitments) => commitments.length === 0,

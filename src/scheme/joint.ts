@@ -20,9 +20,9 @@ export interface JointPlan {
 }
 
 export interface JointValues<T> {
-  /** From each dealer, by its index in `dealers`' numbering. */
+  /** The value from each dealer, by its index in `dealers`' numbering. */
   readonly dealt: ReadonlyMap<number, T>;
-  /** From each receiver that leads subset keys, by its new index. An absent entry counts as empty. */
+  /** The value from each receiver that leads subset keys, by its new index. An absent entry counts as empty. */
   readonly led: ReadonlyMap<number, T>;
 }
 

@@ -111,7 +111,7 @@ export class QuorumTracker {
       { length: Math.ceil(this.#encoded.length / size) },
       async (_, part) => {
         const messages = this.#encoded.slice(part * size, (part + 1) * size);
-        const shares = messages.map((_message, i) => this.#sharesOf(part * size + i, quorum));
+        const shares = messages.map((_message, i) => this.#listShares(part * size + i, quorum));
         return (await this.#key.combineInBackground?.(messages, shares)) ?? [undefined];
       },
     );
@@ -169,7 +169,7 @@ export class QuorumTracker {
         ? this.#prepared.results
         : this.#key.combineAll(
             this.#encoded,
-            this.#encoded.map((_, input) => this.#sharesOf(input, quorum)),
+            this.#encoded.map((_, input) => this.#listShares(input, quorum)),
           );
     const failedInput = results.indexOf(undefined);
     if (failedInput >= 0) return { failedInput };
@@ -180,7 +180,7 @@ export class QuorumTracker {
   #judge(input: number): Judgement | undefined {
     const encoded = this.#encoded[input];
     if (encoded === undefined) return undefined;
-    const shares = this.#sharesOf(input, [...this.#good.keys()]);
+    const shares = this.#listShares(input, [...this.#good.keys()]);
     const verdict = this.#key.judge(encoded, shares);
     for (const party of verdict?.culprits ?? []) {
       const hash = this.#good.get(party)?.hash ?? "";
@@ -200,7 +200,8 @@ export class QuorumTracker {
     context: ProofContext,
   ): void {
     for (const [input, share] of shares.entries()) {
-      const [encoded, proof] = [this.#encoded[input], proofs[input]];
+      const encoded = this.#encoded[input];
+      const proof = proofs[input];
       const holds =
         encoded !== undefined &&
         proof !== undefined &&
@@ -213,7 +214,7 @@ export class QuorumTracker {
     }
   }
 
-  #sharesOf(input: number, parties: readonly number[]): PartyShare[] {
+  #listShares(input: number, parties: readonly number[]): PartyShare[] {
     return defined(parties.map((party) => this.#good.get(party)?.shares[input]));
   }
 

@@ -108,7 +108,7 @@ export interface GroupKeyBytes {
   readonly parties: number;
   readonly verificationBase: Uint8Array;
   readonly verificationKeys: readonly Uint8Array[];
-  /** Of refreshed shares only. */
+  /** The square root of the verification base. Only a refreshed key has it. */
   readonly verificationRoot?: Uint8Array;
   /** K, L and θ, of reshared keys only. */
   readonly public?: Uint8Array;

@@ -15,7 +15,7 @@ export const pureFunctions: Readonly<Record<string, Readonly<Record<string, Key>
   "identity/approvals.js": { identityFingerprint: (identity: string) => identity },
   "identity/names.js": { nkeyBytes: (nkey: string) => nkey },
   "process/users.js": { readUsers: () => "" },
-  "node/keys/key-log.js": { nameOf: ({ hash }: Hashed) => hash },
+  "node/keys/key-log.js": { nameMessage: ({ hash }: Hashed) => hash },
   "ceremony/statement-text.js": { parseStatement: (text: string) => text },
   "ceremony/ssh-signature.js": {
     sshSigner: (...texts: string[]) => texts.join("\0"),

@@ -166,7 +166,7 @@ export const mutations: Readonly<Record<string, Mutation>> = {
   "a late acceptance ends an absence": one(
     "latecomer: a hidden late acceptance",
     "node/keys/active-dealings.js",
-    "await active.remove(absenceOf(dealing, node))",
+    "await active.remove(nameAbsence(dealing, node))",
     "",
   ),
   "a node serves a latecomer once": one(

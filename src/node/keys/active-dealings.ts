@@ -24,7 +24,7 @@ export function taggedDealingOf(key: string): string {
 }
 
 /** Stands for a party that had not accepted a dealer's share when this node saw the key become active. */
-function absenceOf({ hash }: DealingRecord, node: string): string {
+function nameAbsence({ hash }: DealingRecord, node: string): string {
   return digestOf("sha256", `thsm/v1 absence\0${hash}\0${node}`);
 }
 
@@ -39,8 +39,8 @@ export async function recordAbsences(
 ): Promise<void> {
   if (dealing.protocol !== "generation") return;
   for (const node of dealing.parties) {
-    if (!neverHolders(dealing).includes(node)) await active.remove(absenceOf(dealing, node));
-    else if (isNewlyActive) await active.add(absenceOf(dealing, node));
+    if (!neverHolders(dealing).includes(node)) await active.remove(nameAbsence(dealing, node));
+    else if (isNewlyActive) await active.add(nameAbsence(dealing, node));
   }
 }
 
@@ -52,7 +52,7 @@ export function confirmsAbsence(
 ): boolean {
   // The first share's name has no hash. A later share shows a move that NATS now hides.
   const hasMoved = store.sharesOf(keyId).some(({ proposal = "" }) => active.has(proposal));
-  return !hasMoved && (dealing.absent.includes(node) || active.has(absenceOf(dealing, node)));
+  return !hasMoved && (dealing.absent.includes(node) || active.has(nameAbsence(dealing, node)));
 }
 
 export class ActiveDealings {

@@ -13,7 +13,7 @@ import { folderOf } from "../../approvals/mailbox.js";
 import { KeyFiles } from "./key-files.js";
 
 export class KeyErasureState {
-  /** Also set by `thsm node keep`. */
+  /** Whether only the administrator may erase the key's shares. `thsm node keep` also sets it. */
   @IsBoolean() readonly isUndestroyable: boolean = false;
   /** Causes for which this node never erases a share. */
   @Matches(/^[0-9a-f]{64}$/, { each: true }) readonly closed: string[] = [];

@@ -105,13 +105,14 @@ export class KeyEventPublisher {
       "key rejected",
     );
     const reason = cutReason(error.message);
-    await this.publish(entry, "reject", { code: error.code, reason, ...complaintIn(error) });
+    await this.publish(entry, "reject", { code: error.code, reason, ...writeComplaint(error) });
   }
 }
 
-function complaintIn(error: HsmError): Written<Pick<RefreshedRejected, "missing" | "wrong">> {
+function writeComplaint(error: HsmError): Written<Pick<RefreshedRejected, "missing" | "wrong">> {
   if (!(error instanceof PieceError)) return {};
-  const [missing, wrong] = [[...error.missing], [...error.wrong]];
+  const missing = [...error.missing];
+  const wrong = [...error.wrong];
   return {
     missing: missing.length === 0 ? undefined : missing,
     wrong: wrong.length === 0 ? undefined : wrong,

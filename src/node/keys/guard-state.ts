@@ -104,16 +104,16 @@ export class GuardState {
     const next = { ...before, ...change };
     const content = JSON.stringify(next);
     if (content === JSON.stringify(before)) return;
-    await this.files.write(key, content, { ...next, guard: guardIn(next.text) });
+    await this.files.write(key, content, { ...next, guard: parseStoredGuard(next.text) });
   }
 }
 
-function guardIn(text: string): StoredGuard["guard"] {
+function parseStoredGuard(text: string): StoredGuard["guard"] {
   const statement = text === "" ? undefined : parseStatement(text);
   return statement?.action === "guard" ? { id: statementId(text), statement } : undefined;
 }
 
 function parseState(plain: unknown): StoredGuard {
   const file = validated(StateFile, plain, "ERR_JOURNAL");
-  return Object.assign(file, { guard: guardIn(file.text) });
+  return Object.assign(file, { guard: parseStoredGuard(file.text) });
 }

@@ -56,7 +56,7 @@ export class Guards {
   readonly #state: GuardState;
   readonly #mailbox: Mailbox<"guard">;
   readonly #events: KeyEventPublisher;
-  /** By key id. A key without a wait has no entry. */
+  /** The guards that wait for their turn, by key id. A key without a wait has no entry. */
   readonly #waits = new Map<string, Wait[]>();
   /** Keys whose last step did not finish. */
   readonly #unfinished = new Set<string>();
@@ -101,7 +101,7 @@ export class Guards {
 
   /** Does what is due, within the key's queue. Returns whether the stored guard has changed. */
   async advance(key: string): Promise<boolean> {
-    const record = this.#recordOf(key);
+    const record = this.#findRecord(key);
     if (record === undefined ? !this.#state.has(key) : !this.concerns(record)) return false;
     const before = this.#state.of(key).text;
     this.#unfinished.add(key);
@@ -132,7 +132,7 @@ export class Guards {
       // A rejection stays, or the broker could clear it by hiding the guard for a moment.
       for (const [id, { action }] of verdicts)
         if (action === "approve" && !isShown(id)) await this.#mailbox.forget(id);
-      await this.#mailbox.show({ version: 1, guards: waits.map((wait) => this.#shownOf(wait)) });
+      await this.#mailbox.show({ version: 1, guards: waits.map((wait) => this.#describe(wait)) });
       this.#isConsoleEmpty = waits.length === 0;
     } finally {
       this.#isUpdating = false;
@@ -155,7 +155,7 @@ export class Guards {
       await this.#publishOnce("statement-closed", key, { id, hash });
   }
 
-  /** Without a share, a node cannot verify a guard. Its receipt promises that it takes no share under an earlier one. */
+  /** Reports that this node has no share, and so cannot verify a guard. Its receipt promises that it takes no share under an earlier one. */
   async #reportNoShare(record: KeyRecord): Promise<void> {
     const guard = guardInForce(record);
     if (guard === undefined || this.#options.store.hasShareOf(record.keyId)) return;
@@ -174,7 +174,7 @@ export class Guards {
     });
   }
 
-  /** After its custodians' restore, the key is locked, and its next guard has no wait. */
+  /** Drops the guard of a key that its custodians have restored. The key is then locked, and its next guard has no wait. */
   async #dropIfRestored(record: KeyRecord): Promise<void> {
     const key = record.keyId;
     const dealing = dealingWith(record, record.guardId);
@@ -214,7 +214,7 @@ export class Guards {
 
   /** A new holder honours earlier approvals only in a history that has the vetoes to which the present ones attest. */
   async #confirm(key: string, guard: GuardRecord): Promise<void> {
-    const record = this.#recordOf(key);
+    const record = this.#findRecord(key);
     const isMove = record !== undefined && changesOnlyNodes(record, guard.statement);
     if (isMove && !this.#needsApproval(guard) && !hides(record, this.#state.of(key)))
       await this.#publishOnce("guard-continued", key, guard, { vetoes: vetoDigest(record) });
@@ -228,10 +228,8 @@ export class Guards {
     const { action, time } = this.#verdictOn(guard) ?? {};
     // A stored verdict without a time is from release 0.3.0, whose console did not say that an approval covers the move.
     const coversMove = statement.move !== undefined && action === "approve" && time !== undefined;
-    const [base, expiry] = [
-      this.#recordOf(key)?.dealing.hash,
-      Math.floor(this.#options.now()) + requestLifetimeMs,
-    ];
+    const base = this.#findRecord(key)?.dealing.hash;
+    const expiry = Math.floor(this.#options.now()) + requestLifetimeMs;
     // The events that justify the guard must outlive the NATS store.
     await this.#options.keyLog.sync();
     await this.#state.setApprovedMove(
@@ -265,9 +263,9 @@ export class Guards {
     }
   }
 
-  /** After a rollback of THSM_KEY, the stored guard may be submitted again. */
+  /** Reports the stored guard, which may have been submitted again after a rollback of THSM_KEY. */
   async #reportStored(key: string): Promise<void> {
-    const record = this.#recordOf(key);
+    const record = this.#findRecord(key);
     const stored =
       record && guardsOf(record).find(({ id }) => id === this.#state.of(key).guard?.id);
     if (stored?.state === "in-force" && this.#options.store.hasShareOf(key))
@@ -284,7 +282,7 @@ export class Guards {
       if (known !== undefined) return Object.assign(known, { guard });
       const savedMs = Number(waited.find((one) => one.startsWith(guard.id))?.split(" ")[1] ?? 0);
       const wait = { guard, countedMs: savedMs, savedMs, atMs: readMonotonic(this.#options) };
-      const { client, needsApproval, secondsLeft } = this.#shownOf(wait);
+      const { client, needsApproval, secondsLeft } = this.#describe(wait);
       this.#options.log.warn(
         { event: "guard-pending", key, client, needsApproval, secondsLeft },
         "a new guard of the key is pending: review it with thsm node approve",
@@ -308,7 +306,7 @@ export class Guards {
   /** A node that was offline takes the guards that it has missed one at a time. */
   #candidates(key: string): GuardRecord[] {
     const { cluster, store } = this.#options;
-    const record = this.#recordOf(key);
+    const record = this.#findRecord(key);
     if (record === undefined || !store.hasShareOf(key)) return [];
     const { guard: stored, closed } = this.#state.of(key);
     return guardsOf(record).filter(({ id, state, statement }) => {
@@ -323,7 +321,7 @@ export class Guards {
     });
   }
 
-  /** Only the approvers of the stored guard can replace it without this node's administrator. */
+  /** Whether this node's administrator must approve the guard. Only the approvers of the stored guard can replace it without that. */
   #needsApproval({ statement }: GuardRecord): boolean {
     const stored = this.#state.of(statement.keyId).guard;
     return statement.authority === "administrators" || statement.guard !== stored?.id;
@@ -352,13 +350,14 @@ export class Guards {
     const verdict = this.#verdictOn(guard)?.action;
     if (verdict === "reject" || (guard.state === "pending" && !this.#mayConfirm(guard)))
       return false;
-    const [isApproved, isOver] = [verdict === "approve", this.#leftMs(wait) <= 0];
+    const isApproved = verdict === "approve";
+    const isOver = this.#leftMs(wait) <= 0;
     return this.#needsApproval(guard) ? isApproved && isOver : isApproved || isOver;
   }
 
   #mayConfirm({ hash, statement }: GuardRecord): boolean {
     const { cluster, directory, node } = this.#options;
-    const record = this.#recordOf(statement.keyId);
+    const record = this.#findRecord(statement.keyId);
     if (record === undefined) return false;
     const { nodes, isEarlier } = confirmersOf(record, statement);
     // Fewer than k holders must not overrule one that still serves.
@@ -377,13 +376,13 @@ export class Guards {
       await this.#events.publishStep(type, key, hash, { statement: id, ...more });
   }
 
-  #shownOf(wait: Wait): ShownGuard {
+  #describe(wait: Wait): ShownGuard {
     const { statement, client } = wait.guard;
     const seconds = Math.max(0, Math.ceil(this.#leftMs(wait) / 1000));
     return {
       text: formatStatement(statement),
       present: this.#state.of(statement.keyId).text,
-      label: this.#recordOf(statement.keyId)?.label ?? "",
+      label: this.#findRecord(statement.keyId)?.label ?? "",
       client,
       needsApproval: this.#needsApproval(wait.guard),
       // Rounded, so that the file is not rewritten every few seconds for days.
@@ -393,7 +392,7 @@ export class Guards {
     };
   }
 
-  #recordOf(key: string): KeyRecord | undefined {
+  #findRecord(key: string): KeyRecord | undefined {
     return this.#options.directory.find(key)?.life.record;
   }
 }

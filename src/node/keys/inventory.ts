@@ -86,7 +86,8 @@ export class Inventory {
     const text = JSON.stringify({ counts, lost });
     if (text === JSON.stringify({ counts: this.#counts, lost: this.lost })) return;
     await writeSecretFile(this.#path, text);
-    [this.#counts, this.lost] = [counts, lost];
+    this.#counts = counts;
+    this.lost = lost;
   }
 }
 

@@ -69,7 +69,7 @@ export class JointDealings {
 
   /** Takes the next step of each open attempt, and forgets those that have ended. */
   async advance(keyId: string, resends: boolean): Promise<void> {
-    const open = this.#openOf(keyId);
+    const open = this.#listOpen(keyId);
     const known = this.#attempts.get(keyId) ?? new Map<string, Attempt>();
     const attempts = new Map(open.map(({ hash }) => [hash, known.get(hash) ?? {}]));
     for (const [hash, { participant }] of known) if (!attempts.has(hash)) participant?.erase();
@@ -83,7 +83,7 @@ export class JointDealings {
   /** Whether this node has yet to compute its share of this dealing. */
   isWaiting({ record, dealing }: KeyEntry): boolean {
     const joint = jointBehind(record, dealing);
-    return joint !== undefined && this.#attemptOf(joint)?.participant?.isReceiving === true;
+    return joint !== undefined && this.#findAttempt(joint)?.participant?.isReceiving === true;
   }
 
   /** Computes this node's share of the dealing, which the caller erases. Undefined while it cannot, or after a refusal. */
@@ -113,7 +113,7 @@ export class JointDealings {
   receive(subShare: EncryptedShare): void {
     const joint = this.#awaiting(subShare);
     if (joint === undefined) return;
-    this.#attemptOf(joint)?.participant?.receive(subShare);
+    this.#findAttempt(joint)?.participant?.receive(subShare);
     this.#wake(joint);
   }
 
@@ -193,7 +193,7 @@ export class JointDealings {
     joint: JointRecord,
     work: (attempt: Attempt) => Promise<T>,
   ): Promise<T | undefined> {
-    const attempt = this.#attemptOf(joint);
+    const attempt = this.#findAttempt(joint);
     if (attempt === undefined || attempt.isRefused === true) return undefined;
     try {
       return await work(attempt);
@@ -225,7 +225,7 @@ export class JointDealings {
     if (next !== undefined) this.#options.onProgress(next);
   }
 
-  #openOf(keyId: string): JointRecord[] {
+  #listOpen(keyId: string): JointRecord[] {
     const { directory, node } = this.#options;
     const record = directory.find(keyId)?.record;
     const open = record === undefined ? [] : openJoints(record);
@@ -233,12 +233,12 @@ export class JointDealings {
   }
 
   #awaiting(subShare: EncryptedShare): JointRecord | undefined {
-    return this.#openOf(subShare.key).find((one) =>
-      this.#attemptOf(one)?.participant?.awaits(subShare),
+    return this.#listOpen(subShare.key).find((one) =>
+      this.#findAttempt(one)?.participant?.awaits(subShare),
     );
   }
 
-  #attemptOf({ request, hash }: JointRecord): Attempt | undefined {
+  #findAttempt({ request, hash }: JointRecord): Attempt | undefined {
     return this.#attempts.get(request.key)?.get(hash);
   }
 }

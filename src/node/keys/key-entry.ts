@@ -26,7 +26,7 @@ const opened = new WeakMap<Proposal, PartyKey>();
 
 export class KeyEntry {
   readonly life: StoredKey;
-  /** Of the dealing's proposal. */
+  /** The hash of the dealing's proposal. */
   readonly hash: string;
   /** When a client last requested a signature with this dealing, by the monotonic clock. */
   lastRequestMs: number = -Infinity;
@@ -41,7 +41,7 @@ export class KeyEntry {
   }
 
   get dealing(): DealingRecord {
-    return this.#dealingIn(this.life.record);
+    return this.#findDealing(this.life.record);
   }
 
   /** This node's party index, counted from 1, or 0 if it is not a party. A blank proposal has no shares, and so no parties. */
@@ -53,7 +53,7 @@ export class KeyEntry {
   /** The key as this dealing's parties see it. */
   get record(): KeyRecord {
     const { record } = this.life;
-    return recordIn(record, this.#dealingIn(record));
+    return recordIn(record, this.#findDealing(record));
   }
 
   get state(): KeyState {
@@ -127,7 +127,7 @@ export class KeyEntry {
     return this.#signs ? this.life.group.outline.dealing : this.dealing;
   }
 
-  #dealingIn(record: KeyRecord): DealingRecord {
+  #findDealing(record: KeyRecord): DealingRecord {
     const dealing = dealingWith(record, this.hash) ?? this.forgotten;
     if (dealing === undefined) throw new Error(`key ${record.keyId} has no dealing ${this.hash}`);
     return dealing;

@@ -47,7 +47,7 @@ export function followKeys(options: KeyFollowerOptions): StreamFollower {
   });
 }
 
-/** Only a full replay repairs the key log, so a snapshot is valid only as long as the log holds all its events. */
+/** What a node's snapshot stores of THSM_KEY. Only a full replay repairs the key log, so a snapshot is valid only as long as the log holds all its events. */
 export function nodeProjection({
   cluster,
   keyLog,

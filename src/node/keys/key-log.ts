@@ -32,7 +32,7 @@ export class KeyLog {
   isHistoryIntact: () => boolean = () => true;
   readonly #path: string;
   readonly #log: Logger;
-  /** By sequence number: the newest history in the log, after the message that was last added. */
+  /** The newest history in the log, after the message that was last added, by sequence number. */
   readonly #history = new Map<number, string>();
   #lastSeq = 0;
   /** The message that was last added, if it is verified. */
@@ -110,7 +110,7 @@ export class KeyLog {
         for await (const message of readKeyLog(this.#path, start)) {
           if (message === undefined) continue;
           const wanted = lacking.get(message.seq);
-          if (wanted !== undefined && nameOf(wanted) === nameOf(message))
+          if (wanted !== undefined && nameMessage(wanted) === nameMessage(message))
             lacking.delete(message.seq);
           if (message.seq >= lastSeq && isComplete()) return true;
         }
@@ -128,11 +128,11 @@ export class KeyLog {
 
   /** As `verifyMessage`, but skips the arithmetic for the message that was last added. */
   readonly verify: typeof verifyMessage = (cluster, message) =>
-    (this.#verified === nameOf(message) ? claimedSender : verifyMessage)(cluster, message);
+    (this.#verified === nameMessage(message) ? claimedSender : verifyMessage)(cluster, message);
 
   /** Takes the next message of the stream, and starts to write it. Skips junk. */
   add(cluster: Cluster, message: StoredMessage): void {
-    const name = nameOf(message);
+    const name = nameMessage(message);
     const isLogged = this.#history.get(message.seq) === name;
     if (!isLogged && !isSignedJson(cluster, message)) return;
     this.#verified = name;
@@ -220,13 +220,13 @@ export class KeyLog {
   #remember(message: StoredMessage): void {
     if (message.seq <= this.#lastSeq)
       for (const seq of this.#history.keys()) if (seq >= message.seq) this.#history.delete(seq);
-    this.#history.set(message.seq, nameOf(message));
+    this.#history.set(message.seq, nameMessage(message));
     this.#lastSeq = message.seq;
   }
 }
 
-/** The hash covers the signature, but not the identity that the header claims for it. */
-function nameOf({ hash, signature }: SignedMessage): string {
+/** Names a message by its hash and the identity that signed it. The hash covers the signature, but not the identity that the header claims for it. */
+function nameMessage({ hash, signature }: SignedMessage): string {
   return Buffer.from(hash + signature.split(" ")[1], "hex").toString("latin1");
 }
 

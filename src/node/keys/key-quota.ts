@@ -48,6 +48,8 @@ export class KeyQuota {
       const token = directory.find(key)?.life.summary.token;
       this.#byToken.set(token, (this.#byToken.get(token) ?? 0) + 1);
     }
-    [this.#total, this.#counted, this.#countedMs] = [keys.length, keys.length, now()];
+    this.#total = keys.length;
+    this.#counted = keys.length;
+    this.#countedMs = now();
   }
 }

@@ -44,7 +44,7 @@ export class Rosters {
   /** The hashes of all proposals that the administrator has ever approved, and of those that they now reject. */
   readonly #approved = new Set<string>();
   #rejected = new Set<string>();
-  /** For how many ticks each event has been due. */
+  /** The number of ticks for which each event has been due. */
   #due = new Map<string, number>();
   /** How many of the rosters were compared with the console. */
   #compared = 0;
@@ -141,16 +141,21 @@ export class Rosters {
       const { proposal, approvals } = step;
       return [{ type: "roster-adopted", node, proposal, approvals, newest: roster.hash }];
     }
-    return open.flatMap(([next, one]): ClusterEventFields[] => {
+    const events: ClusterEventFields[] = [];
+    for (const [next, proposal] of open) {
       const { hash } = next;
-      if (one.approvals.has(node)) return [];
-      if (this.#approved.has(hash) && this.#refusal(next, one) === undefined)
-        return [
-          { type: "roster-approved", node, roster: hash, approval: approvalOf(node, key, hash) },
-        ];
-      const isDue = this.#rejected.has(hash) && !one.rejections.has(node);
-      return isDue ? [{ type: "roster-rejected", node, roster: hash }] : [];
-    });
+      if (proposal.approvals.has(node)) continue;
+      if (this.#approved.has(hash) && this.#refusal(next, proposal) === undefined)
+        events.push({
+          type: "roster-approved",
+          node,
+          roster: hash,
+          approval: approvalOf(node, key, hash),
+        });
+      else if (this.#rejected.has(hash) && !proposal.rejections.has(node))
+        events.push({ type: "roster-rejected", node, roster: hash });
+    }
+    return events;
   }
 
   #publish(events: readonly ClusterEventFields[]): void {
@@ -217,7 +222,8 @@ export class Rosters {
     next: Roster,
     open?: OpenProposal,
   ): Omit<ShownProposal, "warnings" | "approved" | "isDone"> {
-    const [refusal, newcomer] = [this.#refusal(next, open), next.change?.add[0]?.name];
+    const refusal = this.#refusal(next, open);
+    const newcomer = next.change?.add[0]?.name;
     return {
       hash: next.hash,
       version: next.version,

@@ -39,7 +39,7 @@ export class ShareGapFinder {
     const unusable = new Map<string, ShareCause>();
     for (const key of [...this.#suspects, ...foreign, ...named]) {
       const entry = directory.held.get(key);
-      const cause = entry && this.#causeOf(entry, foreign);
+      const cause = entry && this.#findCause(entry, foreign);
       if (cause !== undefined) unusable.set(key, cause);
     }
     this.#suspects = new Set(unusable.keys());
@@ -64,7 +64,7 @@ export class ShareGapFinder {
     };
   }
 
-  #causeOf(entry: KeyEntry, foreign: ReadonlySet<string>): ShareCause | undefined {
+  #findCause(entry: KeyEntry, foreign: ReadonlySet<string>): ShareCause | undefined {
     const { shares, store, custody, keys, rates } = this.#parts;
     const { binding } = entry;
     if (!store.has(binding) || (binding.epoch === 0 && foreign.has(binding.key))) return "missing";

@@ -77,14 +77,16 @@ export class ShareWatch {
 
   /** Returns whether a share has become damaged or readable. */
   async #verifyAll(entries: readonly KeyEntry[], mayReread: boolean): Promise<boolean> {
-    const [due, news] = [[...new Set(entries)], [false]];
+    const due = [...new Set(entries)];
+    let hasNews = false;
     for (let at = 0; at < due.length; at += filesAtOnce) {
       // A stamp blocks the thread, and heartbeats and answers must continue on a slow disk.
       if (at > 0) await nextTurn();
       const some = due.slice(at, at + filesAtOnce);
-      news.push(...(await Promise.all(some.map((one) => this.#verify(one, mayReread)))));
+      const changes = await Promise.all(some.map((entry) => this.#verify(entry, mayReread)));
+      if (changes.includes(true)) hasNews = true;
     }
-    return news.includes(true);
+    return hasNews;
   }
 
   async #verify(entry: KeyEntry, mayReread: boolean): Promise<boolean> {

@@ -32,7 +32,7 @@ export class StateView {
     const { cluster, directory } = sources;
     this.#sources = sources;
     this.records = directory.table.select(() => true);
-    const keys = Array.from(this.records, factsOf).toSorted();
+    const keys = Array.from(this.records, listFacts).toSorted();
     this.#digest = hash("sha256", JSON.stringify([cluster.name, cluster.roster?.hash, keys]));
   }
 
@@ -47,7 +47,7 @@ export class StateView {
     }
     // A code attests to THSM_KEY, so a node gives none while its own files know more, with or without a share.
     const hidden = guardState.keys.find((key) => hides(records.get(key), guardState.of(key)));
-    const [code, objection] = hidden ? ["", differenceOn(hidden)] : [this.#codeOf(node), ""];
+    const [code, objection] = hidden ? ["", differenceOn(hidden)] : [this.#computeCode(node), ""];
     return { lost: inventory.lost, code, objection, guards };
   }
 
@@ -58,12 +58,12 @@ export class StateView {
       return undefined;
     const others = cluster.parties.map(({ name }) => name).filter((name) => name !== node);
     return (others.length === 0 ? [node] : others).find(
-      (name) => this.#codeOf(name).replaceAll(" ", "") === code,
+      (name) => this.#computeCode(name).replaceAll(" ", "") === code,
     );
   }
 
-  /** The name keeps an administrator from copying the code from their own screen. */
-  #codeOf(node: string): string {
+  /** The code that a node shows. It depends on the name, which keeps an administrator from copying the code from their own screen. */
+  #computeCode(node: string): string {
     return codeOfHash(hash("sha256", `thsm/v1 state code\0${node}\0${this.#digest}`));
   }
 }
@@ -91,7 +91,7 @@ export function hides(
   );
 }
 
-function factsOf(record: KeyRecord): string {
+function listFacts(record: KeyRecord): string {
   const { keyId, state, dealing, guardId, isUndestroyable, destructions } = record;
   const guard = [needsGuard(record), guardId, vetoedIn(record)];
   return JSON.stringify([keyId, state, dealing.hash, guard, isUndestroyable, destructions]);

@@ -83,30 +83,31 @@ export class Health {
   get faults(): Fault[] {
     const { path, denials, outbox, shares, keyLog, rosterFiles, inventory } = this.#parts;
     const { refusal, locksAll } = inventory;
-    const damage = this.#parts.damageable.map(
-      (one) =>
-        one.damage &&
-        `${one.damage}. The node still signs. Check its disk, and restart it to end this warning`,
+    const faults: Fault[] = [];
+    if (refusal !== undefined)
+      faults.push({ code: "node-files", stops: locksAll ? "signing" : "nothing", text: refusal });
+    faults.push(
+      ...denials.faults.filter(({ stops }) => stops !== "rounds" || this.#hasRounds),
+      ...path.faults,
+      ...outbox.failures.flatMap(faultsOfLane),
     );
+    for (const text of this.#overdue)
+      faults.push({ code: "certificate-ends", stops: "nothing", text });
+    faults.push(...this.#parts.seal.faults);
     const files = [
       shares.secretFault,
       keyLog.writeFailure,
       rosterFiles.failure,
       this.#guards.fault,
-      ...damage,
-    ].filter((text) => text !== undefined);
-    const locked = locksAll ? "signing" : "nothing";
-    return [
-      ...(refusal === undefined
-        ? []
-        : [{ code: "node-files", stops: locked, text: refusal } as const]),
-      ...denials.faults.filter(({ stops }) => stops !== "rounds" || this.#hasRounds),
-      ...path.faults,
-      ...outbox.failures.flatMap(faultsOfLane),
-      ...this.#overdue.map((text): Fault => ({ code: "certificate-ends", stops: "nothing", text })),
-      ...this.#parts.seal.faults,
-      ...files.map((text): Fault => ({ code: "node-files", stops: "nothing", text })),
     ];
+    for (const { damage } of this.#parts.damageable)
+      if (damage)
+        files.push(
+          `${damage}. The node still signs. Check its disk, and restart it to end this warning`,
+        );
+    for (const text of files)
+      if (text !== undefined) faults.push({ code: "node-files", stops: "nothing", text });
+    return faults;
   }
 
   /** Resolves with false at once if a check has just started. Never rejects. A routine check may spare NATS. */
@@ -127,7 +128,7 @@ export class Health {
     return true;
   }
 
-  /** With many guards, it pauses for a hundred times as long as the last check took. */
+  /** Looks for lost files of guards. With many guards, it pauses for a hundred times as long as the last check took. */
   async #checkGuards(): Promise<void> {
     const startMs = performance.now();
     if (startMs < this.#guards.dueMs) return;

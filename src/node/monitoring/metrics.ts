@@ -47,12 +47,12 @@ export function nodeMetrics(
       "1 if the node has caught up with the streams and answers requests, otherwise 0.",
       [{ labels: { node: name }, value: Number(parts !== undefined) }],
     ),
-    ...(parts === undefined ? [] : metricsOf(parts)),
+    ...(parts === undefined ? [] : measure(parts)),
     certificateMetric(expiries),
   ];
 }
 
-function metricsOf(parts: MeasuredParts): Metric[] {
+function measure(parts: MeasuredParts): Metric[] {
   const { historyCheck, custody, pool, outbox, health } = parts;
   const stages = { sign: pool.signing, journal: outbox.writing, publish: outbox.publishing };
   const epochs = new Map<number, number>();
@@ -107,12 +107,12 @@ function metricsOf(parts: MeasuredParts): Metric[] {
     gauge(
       "thsm_node_unusable_shares",
       "Shares of active keys that the node should hold but cannot use, by cause.",
-      labelled("cause", countsOf(shareCauses, causes)),
+      labelled("cause", countKinds(shareCauses, causes)),
     ),
     gauge(
       "thsm_node_faults",
       "Faults that the node's check of itself has found, by the code of the warning in 'thsm status'.",
-      labelled("code", countsOf(faultCodes, faults)),
+      labelled("code", countKinds(faultCodes, faults)),
     ),
     gauge(
       "thsm_node_nats_servers_away",
@@ -139,7 +139,7 @@ function metricsOf(parts: MeasuredParts): Metric[] {
   ];
 }
 
-/** Includes zeros, so that each series exists before its first fault. */
-function countsOf(kinds: readonly string[], found: readonly string[]): [string, number][] {
+/** Counts each kind. It includes zeros, so that each series exists before its first fault. */
+function countKinds(kinds: readonly string[], found: readonly string[]): [string, number][] {
   return kinds.map((kind) => [kind, found.filter((one) => one === kind).length]);
 }

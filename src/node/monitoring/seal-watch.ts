@@ -37,7 +37,8 @@ export class SealWatch {
     this.#dueMs = nowMs + hourMs;
     try {
       await this.#vault.tryUnsealing();
-      [this.faults, this.#pauseMs] = [[], retryMs];
+      this.faults = [];
+      this.#pauseMs = retryMs;
     } catch (error) {
       this.#log.error(
         { event: "cannot-unseal", error: describeError(error) },

@@ -103,7 +103,7 @@ export class Rounds {
    */
   async exchange({ request, nodes, words, enough, leftMs }: RoundCall): Promise<RoundMessages> {
     const { node, boot, key } = this.#options;
-    const round = this.#roundOf(request);
+    const round = this.#ensureRound(request);
     if (round.openedMs !== undefined) {
       throw new RoundError(
         [],
@@ -216,12 +216,12 @@ export class Rounds {
       const text = `${sender} sent a round message of ${body.node} that this node does not expect`;
       throw new HsmError("ERR_INVALID_MESSAGE", text);
     }
-    if (isEarly && !this.#quota.take(sender, sizeOf(message))) {
+    if (isEarly && !this.#quota.take(sender, estimateSize(message))) {
       const text = `${sender} sent too many round messages for requests that this node has not received`;
       throw new HsmError("ERR_RATE_LIMITED", text);
     }
-    const round = this.#roundOf(body.request);
-    if (isEarly) round.charged.set(sender, sizeOf(message));
+    const round = this.#ensureRound(body.request);
+    if (isEarly) round.charged.set(sender, estimateSize(message));
     round.words.set(body.node, words);
     // A late message shows how long to wait next time.
     if (round.isFailed) {
@@ -251,7 +251,7 @@ export class Rounds {
     connection.publish(subject, message.payload, { headers: messageHeaders(message) });
   }
 
-  #roundOf(request: string): RoundState {
+  #ensureRound(request: string): RoundState {
     let round = this.#rounds.get(request);
     if (round === undefined) {
       round = {
@@ -272,7 +272,7 @@ export class Rounds {
 }
 
 /** Estimated memory use, including the overhead, which dominates for most messages. */
-function sizeOf({ payload }: SignedMessage): number {
+function estimateSize({ payload }: SignedMessage): number {
   return payload.length + 1000;
 }
 

@@ -9,7 +9,7 @@ export interface JournalBacklog {
   readonly published: number;
   /** The later journal entries, until they are queued for publishing again. */
   readonly unpublished: WrittenEntry[];
-  /** Only the streams can tell what they lack. Publishing the whole journal again could fill them. */
+  /** Whether the mark of the last published message is lost. Only the streams can then tell what they lack. Publishing the whole journal again could fill them. */
   readonly isMarkerLost: boolean;
 }
 

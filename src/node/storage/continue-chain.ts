@@ -24,7 +24,8 @@ export interface ContinueOptions extends ChainSources {
  */
 export async function continueChain(options: ContinueOptions): Promise<void> {
   const { journal } = options;
-  const [heads, marked = 0] = [await headsOf(options), await readMarker(options.markerPath)];
+  const heads = await headsOf(options);
+  const marked = (await readMarker(options.markerPath)) ?? 0;
   const { end } = journal;
   const isGone = end.n === 0 && (marked > 0 || journal.damage !== undefined);
   const contradiction = await contradictionOf(journal, heads);

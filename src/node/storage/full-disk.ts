@@ -20,7 +20,7 @@ export interface FullDiskOptions {
 }
 
 const defaultPollMs = 5000;
-/** With less free space, the next messages would fill the disk again. */
+/** The free space that a node waits for. With less, the next messages would fill the disk again. */
 const minFreeBytes = 1 << 20;
 
 /**

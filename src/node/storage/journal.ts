@@ -101,7 +101,7 @@ export class Journal {
       );
     const segment = await SegmentFile.open(newest.path);
     try {
-      journal.#last = await lastOf(options, segment);
+      journal.#last = await readLast(options, segment);
       journal.#segment = segment;
     } catch (error) {
       await segment.close();
@@ -128,7 +128,9 @@ export class Journal {
     const { directory } = this.#options;
     await this.#segment?.close();
     await setAside(await listSegments(directory), join(directory, `replaced-${Date.now()}`));
-    [this.#segment, this.#last, this.#start] = [undefined, undefined, end];
+    this.#segment = undefined;
+    this.#last = undefined;
+    this.#start = end;
   }
 
   /** The last message appended, if any. */
@@ -144,7 +146,8 @@ export class Journal {
   append(stream: StreamName, subject: string, body: { time: string }): Promise<WrittenEntry> {
     const { failure } = this.#commits;
     if (failure !== undefined) return Promise.reject(failure);
-    const [n, prev] = [this.end.n + 1, this.end.hash];
+    const n = this.end.n + 1;
+    const prev = this.end.hash;
     const message = signMessage(
       this.#options.key,
       stream,
@@ -263,7 +266,7 @@ export async function verifyJournal(
   return count;
 }
 
-async function lastOf(
+async function readLast(
   { directory, key, cluster }: JournalOptions,
   end: JournalEnd,
 ): Promise<JournalEntry | undefined> {

@@ -70,9 +70,9 @@ export class LeafFile {
       Buffer.alloc(recordLength),
       0,
       recordLength,
-      offsetOf(seq),
+      locate(seq),
     );
-    return bytesRead === recordLength ? leafOf(seq, buffer) : undefined;
+    return bytesRead === recordLength ? decodeLeaf(seq, buffer) : undefined;
   }
 
   /** The last `count` records, in order. */
@@ -89,10 +89,10 @@ export class LeafFile {
         Buffer.alloc(length),
         0,
         length,
-        offsetOf(seq),
+        locate(seq),
       );
       for (let at = 0; at + recordLength <= bytesRead; at += recordLength) {
-        const leaf = leafOf(seq + at / recordLength, buffer.subarray(at, at + recordLength));
+        const leaf = decodeLeaf(seq + at / recordLength, buffer.subarray(at, at + recordLength));
         if (leaf !== undefined) yield leaf;
       }
       if (bytesRead < length) return;
@@ -105,24 +105,24 @@ export class LeafFile {
   }
 
   async #write(leaves: readonly Leaf[]): Promise<void[]> {
-    for (const run of runsOf(leaves)) {
-      await writeAll(this.#file, Buffer.concat(run.map(recordOf)), offsetOf(run[0]?.seq ?? 1));
+    for (const run of groupRuns(leaves)) {
+      await writeAll(this.#file, Buffer.concat(run.map(encodeLeaf)), locate(run[0]?.seq ?? 1));
     }
     await this.#file.datasync();
     return leaves.map(() => undefined);
   }
 }
 
-function offsetOf(seq: number): number {
+function locate(seq: number): number {
   return (seq - 1) * recordLength;
 }
 
-function recordOf({ seq, hash }: Leaf): Buffer {
+function encodeLeaf({ seq, hash }: Leaf): Buffer {
   const bytes = Buffer.from(hash.padEnd(2 * hashLength, "0"), "hex");
   return Buffer.concat([bytes, checksum(seq, bytes)]);
 }
 
-function leafOf(seq: number, record: Buffer): Leaf | undefined {
+function decodeLeaf(seq: number, record: Buffer): Leaf | undefined {
   const bytes = record.subarray(0, hashLength);
   if (!checksum(seq, bytes).equals(record.subarray(hashLength))) return undefined;
   const hash = bytes.toString("hex");
@@ -134,7 +134,7 @@ function checksum(seq: number, bytes: Uint8Array): Buffer {
 }
 
 /** Groups the leaves into runs of consecutive sequence numbers, so that each run takes one write. */
-function runsOf(leaves: readonly Leaf[]): Leaf[][] {
+function groupRuns(leaves: readonly Leaf[]): Leaf[][] {
   const runs: Leaf[][] = [];
   for (const leaf of leaves.toSorted((one, other) => one.seq - other.seq)) {
     const run = runs.at(-1);

@@ -49,7 +49,7 @@ export interface LaneFailure {
   readonly stream: string;
   readonly error: string;
   readonly cause?: ErrorDetail["kind"] | undefined;
-  /** So many messages are unacknowledged that new ones are not even sent, and no client receives them. */
+  /** Whether so many messages are unacknowledged that new ones are not even sent, and no client receives them. */
   readonly isBlocked: boolean;
 }
 
@@ -104,18 +104,13 @@ export class NodeOutbox {
   }
 
   get failures(): LaneFailure[] {
-    return [...this.#lanes].flatMap(([stream, { error, inFlight }]) =>
-      error === undefined
-        ? []
-        : [
-            {
-              stream,
-              error: reasonOf(error),
-              cause: detailOf(error)?.kind,
-              isBlocked: inFlight >= maxInFlight,
-            },
-          ],
-    );
+    const failures: LaneFailure[] = [];
+    for (const [stream, { error, inFlight }] of this.#lanes) {
+      if (error === undefined) continue;
+      const isBlocked = inFlight >= maxInFlight;
+      failures.push({ stream, error: reasonOf(error), cause: detailOf(error)?.kind, isBlocked });
+    }
+    return failures;
   }
 
   /** Whether messages are waiting for the journal's disk, and how many it has taken. */
@@ -234,7 +229,8 @@ export class NodeOutbox {
     if (this.#isMarkerHeld || published === this.#marked) return;
     try {
       await writeFileDurably(markerPath, String(published), 0o600);
-      [this.#marked, this.#hasMarkerFailed] = [published, false];
+      this.#marked = published;
+      this.#hasMarkerFailed = false;
     } catch (error) {
       if (this.#hasMarkerFailed) return;
       this.#hasMarkerFailed = true;

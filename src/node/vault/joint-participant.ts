@@ -47,7 +47,7 @@ export class JointParticipant {
   /** What this node has encrypted to other receivers, by name. Only they can open it. */
   readonly outgoing: Map<string, SignedMessage> = new Map();
   readonly #options: ParticipantOptions;
-  /** By sender. */
+  /** The encrypted sub-shares that have arrived, by sender. */
   readonly #incoming = new Map<string, EncryptedShare>();
   #recipientKey: RecipientKey | undefined;
   #announced: Announcement | undefined;
@@ -99,7 +99,7 @@ export class JointParticipant {
   async deal(joint: JointRecord, view: string): Promise<Dealt | undefined> {
     const { node, round } = this.#options;
     requireOwn(this.#announced, joint.ready.get(node)?.event);
-    complainOf("an invalid announcement", round.wronglyReady(joint));
+    complain("an invalid announcement", round.wronglyReady(joint));
     try {
       if (joint.dealers.includes(node)) {
         this.#polynomial ??= await this.#withBase((share) =>
@@ -109,7 +109,7 @@ export class JointParticipant {
         const proof = this.#polynomial.prove(round.dealtContext(node, dealt));
         this.#dealt = { ...dealt, proof: toBase64url(proof) };
       }
-      if (sendersOf(joint).includes(node)) {
+      if (listSenders(joint).includes(node)) {
         for (const { event } of joint.ready.values()) await this.#encryptTo(joint, view, event);
       }
     } finally {
@@ -151,7 +151,7 @@ export class JointParticipant {
 
   /** The participants whose encrypted messages have not arrived. */
   missing(joint: JointRecord): string[] {
-    return sendersOf(joint).filter((node) => !this.#incoming.has(node));
+    return listSenders(joint).filter((node) => !this.#incoming.has(node));
   }
 
   /**
@@ -165,13 +165,13 @@ export class JointParticipant {
     const opened: Uint8Array[] = [];
     try {
       requireOwn(this.#dealt, joint.dealt.get(node)?.event);
-      complainOf("invalid commitments", round.wronglyDealt(joint));
+      complain("invalid commitments", round.wronglyDealt(joint));
       if (!followsFrom(recorded, round.next(joint))) {
         const text = "the new dealing does not match the dealers' commitments";
         throw new HsmError("ERR_INVALID_MESSAGE", text);
       }
-      complainOf("no sub-share", this.missing(joint));
-      for (const sender of sendersOf(joint)) {
+      complain("no sub-share", this.missing(joint));
+      for (const sender of listSenders(joint)) {
         const plain = await this.#open(sender);
         opened.push(plain);
         const end = lengthBytes + 256 * (plain[0] ?? 0) + (plain[1] ?? 0);
@@ -192,7 +192,7 @@ export class JointParticipant {
       if (result instanceof Uint8Array) return admit(next, await requireShareOf(next, result));
       const isWrong = (one: string): boolean =>
         result.dealers.includes(round.baseParty(one)) || result.leaders.includes(round.party(one));
-      throw new ParticipantError("an invalid sub-share", sendersOf(joint).filter(isWrong));
+      throw new ParticipantError("an invalid sub-share", listSenders(joint).filter(isWrong));
     } finally {
       for (const plain of opened) plain.fill(0);
       // A leftover sub-share could be combined with the new share to reveal the old one.
@@ -221,7 +221,8 @@ export class JointParticipant {
   #eraseDrawn(): void {
     this.#polynomial?.erase();
     this.#subsetKeys?.erase();
-    [this.#polynomial, this.#subsetKeys] = [undefined, undefined];
+    this.#polynomial = undefined;
+    this.#subsetKeys = undefined;
   }
 
   async #withBase<T>(use: (share: Uint8Array) => Promise<T>): Promise<T> {
@@ -230,12 +231,12 @@ export class JointParticipant {
 }
 
 /** The dealers, and the receivers that lead subset keys. */
-function sendersOf({ dealers, ready }: JointRecord): string[] {
+function listSenders({ dealers, ready }: JointRecord): string[] {
   const leaders = [...ready].filter(([, { event }]) => event.subsetKeys.length > 0);
   return [...new Set([...dealers, ...leaders.map(([node]) => node)])];
 }
 
-function complainOf(what: string, nodes: readonly string[]): void {
+function complain(what: string, nodes: readonly string[]): void {
   if (nodes.length > 0) throw new ParticipantError(what, nodes);
 }
 

@@ -35,7 +35,7 @@ export interface StoredShare {
 }
 
 export type DealingId = Pick<ShareBinding, "key" | "epoch" | "proposal">;
-/** By key id, the hashes in the names of its files. */
+/** The hashes in the names of each key's files, by key id. */
 type Files = Map<string, readonly StoredShare["proposal"][]>;
 
 /** Which shares the node has. It gives no access to them. */
@@ -51,7 +51,7 @@ export const withoutUnsealing: Unlock = (file) =>
 export class KeyStore {
   readonly #directory: string;
   readonly #secret: Uint8Array;
-  /** Of the secret's file. */
+  /** The hash of the secret's file. */
   readonly #hash: string | undefined;
   /** The file as it was at the start, if the secret is sealed. */
   readonly #sealed: SecretFile | undefined;
@@ -78,7 +78,7 @@ export class KeyStore {
     const directory = join(dataDir, "keys");
     await mkdir(directory, { recursive: true, mode: 0o700 });
     let file = await SecretFile.read(dataDir);
-    if (file === undefined && (await sharesIn(directory)).size === 0) {
+    if (file === undefined && (await listShares(directory)).size === 0) {
       const made = newSecret();
       made.secret.fill(0);
       await writeSecretFile(join(dataDir, secretName), made.file).finally(() => made.file.fill(0));
@@ -109,8 +109,9 @@ export class KeyStore {
     file: SecretFile | undefined,
     secret: Uint8Array = new Uint8Array(),
   ): Promise<KeyStore> {
-    const [directory, path] = [join(dataDir, "keys"), join(dataDir, secretName)];
-    const store = new KeyStore(directory, secret, file, await sharesIn(directory));
+    const directory = join(dataDir, "keys");
+    const path = join(dataDir, secretName);
+    const store = new KeyStore(directory, secret, file, await listShares(directory));
     if (file === undefined && store.#present.size > 0) throw secretLost(path, `${path} is missing`);
     // No other user may be able to read or replace a share.
     if (!(await stat(directory).then(() => false, isMissing)))
@@ -278,7 +279,7 @@ async function readShareFile(path: string): Promise<Buffer> {
   return bytes;
 }
 
-async function sharesIn(directory: string): Promise<Files> {
+async function listShares(directory: string): Promise<Files> {
   const files: Files = new Map();
   const names = await readdir(directory).catch((error: unknown) => {
     if (isMissing(error)) return [];

@@ -162,7 +162,7 @@ export class NodeIdentity {
   }
 }
 
-/** Without a usable secret, the node has lost its identity together with its shares. */
+/** The error of a node without a usable secret, which has lost its identity together with its shares. */
 export function identityLost(fault: string): HsmError {
   const text = `${fault}, so this node has no identity. If its data directory is not mounted, or a file was moved, put it back. If the secret is lost, replace the node (docs/operate/members.md, “Replace a node”)`;
   return withDetail(new HsmError("ERR_INVALID_CONFIG", text), { kind: "secret-lost", fault });

@@ -21,7 +21,7 @@ export const shareFileName: RegExp = /^([0-9a-f]{32})(?:-([0-9a-f]{64}))?\.share
 
 /** A file is magic ‖ salt ‖ nonce ‖ ciphertext ‖ tag. In format 1, the plaintext is the share. */
 const direct = Buffer.from("THSMKS\0\x01", "latin1");
-/** In format 2, it is a file key followed by a file of format 1 that was written under an earlier secret. */
+/** The start of a share file in format 2, whose content is a file key followed by a file of format 1 that was written under an earlier secret. */
 const wrapped = Buffer.from("THSMKS\0\x02", "latin1");
 const keyLength = 32;
 const saltEnd = direct.length + 16;
@@ -78,7 +78,7 @@ export function rewrapShareFile(
 
 /** The plaintext of format 2, from a file of either format. */
 function keyAndFile(secret: Uint8Array, key: string, file: Uint8Array): Uint8Array {
-  const fileKey = fileKeyOf(secret, key, file);
+  const fileKey = deriveFileKey(secret, key, file);
   try {
     return has(file, wrapped) ? opened(fileKey, wrapped, file) : joinSecrets([fileKey, file]);
   } finally {
@@ -93,9 +93,10 @@ function encryptedFile(
   associated: Uint8Array,
   plain: Uint8Array,
 ): Uint8Array {
-  const [salt, nonce] = [randomBytes(saltEnd - magic.length), randomBytes(headerLength - saltEnd)];
+  const salt = randomBytes(saltEnd - magic.length);
+  const nonce = randomBytes(headerLength - saltEnd);
   const header = Buffer.concat([magic, salt, nonce]);
-  const fileKey = fileKeyOf(secret, key, header);
+  const fileKey = deriveFileKey(secret, key, header);
   const ciphertext = encrypt({ key: fileKey, nonce, associated }, plain);
   const file = joinSecrets([header, ciphertext]);
   for (const used of [fileKey, ciphertext]) used.fill(0);
@@ -107,7 +108,7 @@ function opened(key: Uint8Array, associated: Uint8Array, file: Uint8Array): Uint
   return decrypt({ key, nonce, associated }, file.subarray(headerLength));
 }
 
-function fileKeyOf(secret: Uint8Array, key: string, header: Uint8Array): Uint8Array {
+function deriveFileKey(secret: Uint8Array, key: string, header: Uint8Array): Uint8Array {
   const salt = header.subarray(direct.length, saltEnd);
   return Buffer.from(hkdfSync("sha256", secret, salt, `thsm/v1 key share\0${key}`, keyLength));
 }

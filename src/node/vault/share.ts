@@ -6,7 +6,7 @@ import type { ShareBinding } from "./share-file.js";
 
 /** This node's part in one dealing. All of it is public. */
 export interface Holding {
-  /** Of the dealing's proposal. */
+  /** The hash of the dealing's proposal. */
   readonly hash: string;
   readonly binding: ShareBinding;
   /** The key as this dealing's parties see it. */

@@ -12,7 +12,7 @@ export class SigningKeys {
   readonly #store: KeyStore;
   readonly #pool: SigningPool;
   readonly #log: Logger;
-  /** By dealing: the hash of its proposal. */
+  /** The keys that are loaded or loading, by the hash of the dealing's proposal. */
   readonly #loaded = new Map<string, Promise<PoolKey>>();
   /** Those of `#loaded` that have finished loading. */
   readonly #ready = new WeakMap<Promise<PoolKey>, PoolKey>();

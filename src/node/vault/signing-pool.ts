@@ -103,7 +103,7 @@ export class SigningPool {
   #restsUntilMs = 0;
   /** Inputs that wait for a thread. */
   readonly #waiting: FairQuota;
-  /** By owner, in round-robin order. */
+  /** The waiting jobs by owner, in round-robin order. */
   readonly #queues = new Map<string, QueuedJob[]>();
   /**
    * Keys in which a thread has found a fault. No thread signs with them until the node restarts, because one
@@ -169,7 +169,8 @@ export class SigningPool {
 
   /** Overwrites the share. Resolves when no thread holds anything of it. */
   async eraseKey(key: PoolKey): Promise<void> {
-    const [{ handle }, material] = [key, this.#materials.get(key)];
+    const { handle } = key;
+    const material = this.#materials.get(key);
     if (material !== undefined) eraseSecret(material.share);
     for (const thread of [this.#main, ...this.#threads]) {
       if (thread.handles.delete(handle)) await thread.pool.run({ type: "forget", handle });
@@ -266,7 +267,7 @@ export class SigningPool {
       const isTiny =
         from === 0 && job.key.needsRound && job.price <= handoverPrice && this.#admitsTiny();
       const isInline = isTiny || (from === 0 && isCheap(job) && this.#isAtRest(job));
-      job.next += isInline ? job.encodedMessages.length : this.#portionOf(job);
+      job.next += isInline ? job.encodedMessages.length : this.#sizePortion(job);
       job.inFlight++;
       this.#waiting.give(job.owner, job.next - from);
       if (job.next < job.encodedMessages.length) this.#enqueue(job);
@@ -296,7 +297,7 @@ export class SigningPool {
   }
 
   /** The size of the next portion. A small request is divided among the idle threads. */
-  #portionOf({ key, encodedMessages, next, portion }: QueuedJob): number {
+  #sizePortion({ key, encodedMessages, next, portion }: QueuedJob): number {
     const left = encodedMessages.length - next;
     if (key.roundTags) return left;
     const idle = this.#threads.filter(({ inFlight }) => inFlight === 0).length;
@@ -325,7 +326,7 @@ export class SigningPool {
       if (signed === undefined)
         throw new HsmError("ERR_INTERNAL", "a signing thread returned no result");
       if ("code" in signed) {
-        const error = errorOf(signed);
+        const error = toError(signed);
         if (error.code === "ERR_INVALID_KEY_SHARE") this.#faults.set(key, error);
         throw error;
       }
@@ -370,6 +371,6 @@ function isCheap({ key, price, encodedMessages }: QueuedJob): boolean {
   return encodedMessages.length === 1 && price <= maxInlinePrice;
 }
 
-function errorOf({ code, message, parties }: SigningFault): HsmError {
+function toError({ code, message, parties }: SigningFault): HsmError {
   return parties === undefined ? new HsmError(code, message) : new RoundError(parties, message);
 }

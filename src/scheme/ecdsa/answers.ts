@@ -45,7 +45,9 @@ export function parseEcdsaAnswer(
   const hex = toHex(bytes);
   const numberAt = (i: number): bigint =>
     BigInt(`0x0${hex.slice(2 * i * numberLength, 2 * (i + 1) * numberLength)}`);
-  const [r, denominator, numerator] = [numberAt(0), numberAt(1), numberAt(2)];
+  const r = numberAt(0);
+  const denominator = numberAt(1);
+  const numerator = numberAt(2);
   const isInRange = r < order && denominator < order && numerator < order;
   if (bytes.length === 3 * numberLength && isInRange && r !== 0n) {
     return { index, r, denominator, numerator };
@@ -59,8 +61,8 @@ export function combineEcdsa(
   messages: readonly Uint8Array[],
   answers: readonly (readonly EcdsaAnswer[])[],
 ): (Uint8Array | undefined)[] {
-  const batch = unverified(group, messages, answers);
-  return validOnes(group, batch, arithmeticOf(group.curve).verify(batch));
+  const batch = combineShares(group, messages, answers);
+  return keepValid(group, batch, arithmeticOf(group.curve).verify(batch));
 }
 
 /** As `combineEcdsa`, but another thread verifies. */
@@ -69,12 +71,12 @@ export async function combineEcdsaInBackground(
   messages: readonly Uint8Array[],
   answers: readonly (readonly EcdsaAnswer[])[],
 ): Promise<(Uint8Array | undefined)[]> {
-  const batch = unverified(group, messages, answers);
-  return validOnes(group, batch, await arithmeticOf(group.curve).verifyInBackground(batch));
+  const batch = combineShares(group, messages, answers);
+  return keepValid(group, batch, await arithmeticOf(group.curve).verifyInBackground(batch));
 }
 
 /** Copies, because the signatures go to different callers. */
-function validOnes(
+function keepValid(
   { curve }: EcdsaGroup,
   { signatures }: SignedBatch,
   isValid: readonly boolean[],
@@ -87,7 +89,7 @@ function validOnes(
  * s = v/w for each message, with one inversion for all. The signatures cannot be verified as a batch, because r does not
  * determine the sign of R.
  */
-function unverified(
+function combineShares(
   group: EcdsaGroup,
   messages: readonly Uint8Array[],
   answers: readonly (readonly EcdsaAnswer[])[],
@@ -152,7 +154,7 @@ export function judgeEcdsa(
     all.find((one) => all.filter((other) => other.r === one.r).length > maxStolen) ?? {};
   if (r === undefined) return undefined;
   const agreed = all.filter((one) => one.r === r);
-  const culprits = partiesOf(all.filter((one) => one.r !== r));
+  const culprits = listParties(all.filter((one) => one.r !== r));
 
   const proven = provenAnswers(group, agreed);
   let found: { readonly signature: Uint8Array; readonly quorum: number[] } | undefined;
@@ -161,7 +163,7 @@ export function judgeEcdsa(
     if (quorum.every((one) => cleared.has(one))) continue;
     const [signature] = combineEcdsa(group, [message], [quorum]);
     if (signature === undefined) continue;
-    found ??= { signature, quorum: partiesOf(quorum) };
+    found ??= { signature, quorum: listParties(quorum) };
     if (proven !== undefined) break;
     // A share on the quorum's polynomials could replace any member of the quorum.
     for (const one of agreed) if (isOnPolynomials(curve.order, quorum, one)) cleared.add(one);
@@ -170,7 +172,7 @@ export function judgeEcdsa(
     const nothing = { signature: undefined, quorum: [], suspects: [] };
     return culprits.length === 0 ? undefined : { ...nothing, culprits };
   }
-  const off = partiesOf(agreed.filter((one) => !(proven ?? [...cleared]).includes(one)));
+  const off = listParties(agreed.filter((one) => !(proven ?? [...cleared]).includes(one)));
   return all.length > 3 * maxStolen
     ? { ...found, culprits: ascending([...culprits, ...off]), suspects: [] }
     : { ...found, culprits, suspects: off };
@@ -206,6 +208,6 @@ function isOnPolynomials(
   });
 }
 
-function partiesOf(answers: readonly EcdsaAnswer[]): number[] {
+function listParties(answers: readonly EcdsaAnswer[]): number[] {
   return ascending(answers.map(({ index }) => index));
 }

@@ -24,7 +24,7 @@ export function scaleOf(parties: readonly number[], degree: number): number {
   // With exactly 2t+1 parties, only windows of consecutive parties are interpolated.
   const isExact = parties.length === 2 * degree + 1;
   const denominators = isExact
-    ? windowsOf(parties, degree).map((some) => interpolation(some, 0).denominator)
+    ? listWindows(parties, degree).map((some) => interpolation(some, 0).denominator)
     : parties.map((i) =>
         parties.reduce((product, j) => (j === i ? product : product * BigInt(j - i)), 1n),
       );
@@ -32,7 +32,7 @@ export function scaleOf(parties: readonly number[], degree: number): number {
 }
 
 /** Every window of t+1 consecutive items. */
-function windowsOf<T>(list: readonly T[], degree: number): (readonly T[])[] {
+function listWindows<T>(list: readonly T[], degree: number): (readonly T[])[] {
   return list.slice(degree).map((_, i) => list.slice(i, i + degree + 1));
 }
 
@@ -116,7 +116,7 @@ function valuesAtZero(
   scale: number,
 ): (Uint8Array | undefined)[] {
   const parties = published.map(({ party }) => party);
-  const rows = windowsOf(parties, degree).map((some, first) => {
+  const rows = listWindows(parties, degree).map((some, first) => {
     const { denominator, coefficients } = interpolation(some, 0);
     const times = scale / Number(denominator);
     return parties.map((_, i) => times * Number(coefficients[i - first] ?? 0n));

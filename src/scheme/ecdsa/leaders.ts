@@ -34,7 +34,7 @@ export function ledSubsetKeys(curve: EcdsaCurve): JointSubsetKeys {
       };
     },
     isLead,
-    recorded: (plan, led) => merge(setsOf(plan), (leader, i) => led.get(leader)?.[i]),
+    recorded: (plan, led) => merge(listSets(plan), (leader, i) => led.get(leader)?.[i]),
     isPiece(plan, leader, party, commitments, piece) {
       const expected = heldBy(party, ledBy(plan, leader), commitments);
       return (
@@ -44,7 +44,7 @@ export function ledSubsetKeys(curve: EcdsaCurve): JointSubsetKeys {
       );
     },
     received(plan, party, pieces) {
-      const sets = setsOf(plan).filter(({ excluded }) => !excluded.includes(party));
+      const sets = listSets(plan).filter(({ excluded }) => !excluded.includes(party));
       return merge(sets, (leader, i) => keyAt(pieces.get(leader) ?? new Uint8Array(), i));
     },
   };
@@ -55,8 +55,8 @@ interface LedSet {
   readonly leader: number;
 }
 
-/** In the record's order. There are more than t receivers, so every set has a leader. */
-function setsOf({ threshold, parties, receivers }: JointPlan): LedSet[] {
+/** The excluded sets with their leaders, in the record's order. There are more than t receivers, so every set has a leader. */
+function listSets({ threshold, parties, receivers }: JointPlan): LedSet[] {
   return excludedSets(maxCompromisedOf(threshold), parties).map((excluded) => ({
     excluded,
     leader: receivers.find((one) => !excluded.includes(one)) ?? 0,
@@ -64,7 +64,7 @@ function setsOf({ threshold, parties, receivers }: JointPlan): LedSet[] {
 }
 
 function ledBy(plan: JointPlan, party: number): LedSet[] {
-  return setsOf(plan).filter(({ leader }) => leader === party);
+  return listSets(plan).filter(({ leader }) => leader === party);
 }
 
 function isLead(plan: JointPlan, party: number, commitments: readonly Uint8Array[]): boolean {
@@ -74,7 +74,7 @@ function isLead(plan: JointPlan, party: number, commitments: readonly Uint8Array
   );
 }
 
-/** Of one value per set, those whose set does not exclude the party. */
+/** Selects the values whose set does not exclude the party. There is one value for each set. */
 function heldBy(
   party: number,
   sets: readonly LedSet[],

@@ -64,11 +64,17 @@ function bind(addon: EllipticAddon, curve: EcdsaCurve): SigningArithmetic {
     macs: (keys, count, text) => compute("keyCommitments", count * subsetKeyLength, keys, text),
     commit(derivation) {
       const inputs = derivation.names.length / inputNameLength;
-      return compute("commit", inputs * pointLength, ...argumentsOf(derivation));
+      return compute("commit", inputs * pointLength, ...encodeDerivation(derivation));
     },
     answer(derivation, { scalar, scale, messages, points }) {
       const out = new Uint8Array(3 * messages.length);
-      const inputs = [...argumentsOf(derivation), scalar, integerBytes([scale]), messages, points];
+      const inputs = [
+        ...encodeDerivation(derivation),
+        scalar,
+        integerBytes([scale]),
+        messages,
+        points,
+      ];
       const status = addon.run("answer", algorithm, out, ...inputs);
       if (status === Status.faulty) return undefined;
       requireDone(status);
@@ -116,7 +122,7 @@ function bind(addon: EllipticAddon, curve: EcdsaCurve): SigningArithmetic {
  * Π (j − X), where j runs over the parties that the key excludes. A key yields one value for the nonce, one for the factor,
  * and the coefficients of X to X^t for each of two masks. The weights are in that order, at X = `party`.
  */
-function argumentsOf({ party, subsetKeys, excluded, context, names }: Derivation): Secret[] {
+function encodeDerivation({ party, subsetKeys, excluded, context, names }: Derivation): Secret[] {
   const weights: number[] = [];
   for (const parties of excluded) {
     const weight = parties.reduce((product, j) => product * (j - party), 1);

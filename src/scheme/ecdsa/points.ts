@@ -87,7 +87,8 @@ export function termOf(curve: EcdsaCurve, factor: bigint, point: Point): Weighte
   const k = modulo(factor, order);
   if (k < 2n ** 31n) return { factor: Number(k), point };
   if (order - k < 2n ** 31n) return { factor: Number(k - order), point };
-  const [x, next] = [multipleX(curve, k, point), multipleX(curve, k + 1n, point)];
+  const x = multipleX(curve, k, point);
+  const next = multipleX(curve, k + 1n, point);
   const product = 2n * constantB + (point.x * x - 3n) * (point.x + x) - next * (point.x - x) ** 2n;
   const [inverse = 0n] = inverses([modulo(2n * point.y, fieldPrime)], fieldPrime);
   return { factor: 1, point: { x, y: modulo(product * inverse, fieldPrime) } };
@@ -99,7 +100,7 @@ export function sumsOf(
   lists: readonly (readonly WeightedPoint[])[],
 ): (Point | undefined)[] {
   const { fieldPrime } = curve;
-  const found = lists.map((terms) => sumOf(fieldPrime, terms));
+  const found = lists.map((terms) => sumTerms(fieldPrime, terms));
   const zs = found.map(({ z }) => (z === 0n ? 1n : modulo(z, fieldPrime)));
   const inverted = inverses(zs, fieldPrime);
   return found.map(({ x, y, z }, i) => {
@@ -114,7 +115,7 @@ export function sumsOf(
 }
 
 /** Straus' method: all terms share one doubling per bit. */
-function sumOf(fieldPrime: bigint, terms: readonly WeightedPoint[]): Jacobian {
+function sumTerms(fieldPrime: bigint, terms: readonly WeightedPoint[]): Jacobian {
   const positive = terms.map(({ factor, point: { x, y } }) =>
     factor < 0 ? { factor: -factor, point: { x, y: -y } } : { factor, point: { x, y } },
   );

@@ -86,7 +86,8 @@ function verify(curve: EcdsaCurve, { publicKey, messages, signatures }: SignedBa
     { factor: shifts[i] === 0n ? 0 : 1, point: parsePoint(curve, bytes) ?? key },
   ]);
   return sumsOf(curve, terms).map((point, i) => {
-    const [r = 0n, inverse] = [halves[2 * i], inverted[2 * i + 1]];
+    const r = halves[2 * i] ?? 0n;
+    const inverse = inverted[2 * i + 1];
     if (r === 0n || point === undefined || inverse === undefined) return false;
     return multipleX(curve, (r * inverse) % order, point) % order === r;
   });

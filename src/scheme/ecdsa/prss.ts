@@ -34,7 +34,7 @@ export function prssOn(curve: EcdsaCurve): Scheme {
     },
     /** Returns the private scalar, big-endian. */
     recover(key, secrets) {
-      const { group } = ecdsaKeyOf(curve, key);
+      const { group } = requireKey(curve, key);
       const shares = secrets.map((secret) => parseEcdsaShare(secret, group));
       const scalars = shares.map(
         (share) => [share.index, revealSecret(share.secrets.scalar)] as const,
@@ -47,7 +47,7 @@ export function prssOn(curve: EcdsaCurve): Scheme {
       }
     },
     recoverFromBackups: (key, backups) =>
-      recoverScalar(ellipticGroupOf(curve), ecdsaKeyOf(curve, key).group.publicKey, backups),
+      recoverScalar(ellipticGroupOf(curve), requireKey(curve, key).group.publicKey, backups),
     deal(whole, parties, threshold) {
       return asDealt(dealEcdsaKey(curve, { parties, threshold, secret: bytesToNumber(whole) }));
     },
@@ -66,7 +66,7 @@ function asDealt({ group, shares }: DealtEcdsaKey): Dealt {
   };
 }
 
-function ecdsaKeyOf(curve: EcdsaCurve, key: PartyKey): EcdsaPartyKey {
+function requireKey(curve: EcdsaCurve, key: PartyKey): EcdsaPartyKey {
   if (key instanceof EcdsaPartyKey && key.group.curve === curve) return key;
   throw new HsmError(
     "ERR_UNSUPPORTED_MECHANISM",

@@ -29,13 +29,14 @@ export class RoundTags {
   /** Appends a tag for each other party to the first word. Every tag covers all the words. */
   attach(words: readonly Uint8Array[]): Uint8Array[] {
     const sender = this.#share.index;
-    const tags = this.#tags(sender, this.#receiversOf(sender), words);
+    const tags = this.#tags(sender, this.#listReceivers(sender), words);
     return words.map((word, i) => (i === 0 ? concatBytes([word, ...tags]) : word));
   }
 
   /** The words without their tags. Undefined if they are another party's, and its tag for this party is invalid. */
   detach(sender: number, tagged: readonly Uint8Array[]): Uint8Array[] | undefined {
-    const [own, receivers] = [this.#share.index, this.#receiversOf(sender)];
+    const own = this.#share.index;
+    const receivers = this.#listReceivers(sender);
     const [head = new Uint8Array(), ...rest] = tagged;
     const end = head.length - receivers.length * tagLength;
     if (end < 0) return undefined;
@@ -49,7 +50,7 @@ export class RoundTags {
     return isValid ? words : undefined;
   }
 
-  #receiversOf(sender: number): number[] {
+  #listReceivers(sender: number): number[] {
     return this.#parties.filter((party) => party !== sender);
   }
 

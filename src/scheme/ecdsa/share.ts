@@ -92,7 +92,8 @@ export function parseEcdsaShare(bytes: Uint8Array, group: EcdsaGroup): EcdsaShar
   const index = bytes[magic.length] ?? 0;
   const held = excludedSets(group.maxStolen, group.parties).filter((of) => !of.includes(index));
   const end = magic.length + 1 + numberLength;
-  const [scalar, keys] = [bytes.subarray(magic.length + 1, end), bytes.subarray(end)];
+  const scalar = bytes.subarray(magic.length + 1, end);
+  const keys = bytes.subarray(end);
   const isWellFormed =
     index >= 1 &&
     index <= group.parties &&

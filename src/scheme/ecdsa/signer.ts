@@ -159,7 +159,9 @@ export class EcdsaSigner implements Signer {
     for (const [at, party] of parties.entries()) {
       const heard = names.map((_, i) => rounds[i]?.words[at] ?? noState);
       const words = tags === undefined ? heard : tags.detach(party, heard);
-      const points = defined(names.map((name, i) => pointIn(words?.[i], name, curve.pointLength)));
+      const points = defined(
+        names.map((name, i) => readPoint(words?.[i], name, curve.pointLength)),
+      );
       if (points.length === names.length) published.push({ party, points: Buffer.concat(points) });
     }
     let nonces;
@@ -206,8 +208,8 @@ export class EcdsaSigner implements Signer {
   }
 }
 
-/** Undefined if the round message is missing, has the wrong length or is for another input. */
-function pointIn(
+/** R_i from a round message. Undefined if the message is missing, has the wrong length or is for another input. */
+function readPoint(
   word: Uint8Array | undefined,
   name: Uint8Array,
   pointLength: number,

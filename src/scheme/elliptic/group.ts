@@ -21,7 +21,7 @@ export interface EllipticGroup {
   scalarOf(number: bigint): Uint8Array;
   /** Does not reduce. */
   numberOf(scalar: Uint8Array): bigint;
-  /** In constant time if the addon works, as it does on every node. */
+  /** The arithmetic on secrets. It takes constant time if the addon works, as it does on every node. */
   secrets(): SecretArithmetic;
 }
 

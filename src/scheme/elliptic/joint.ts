@@ -89,7 +89,8 @@ export class EllipticJoint implements JointScheme {
     dealer: number,
     share?: Uint8Array,
   ): Promise<JointContribution> {
-    const [group, { base }] = [this.#group, plan];
+    const group = this.#group;
+    const { base } = plan;
     const secrets = group.secrets();
     const random = hedgedRandom(contributionBinding(plan, dealer, [], empty));
     const draw = (): Uint8Array => randomScalar(secrets, random);
@@ -127,7 +128,7 @@ export class EllipticJoint implements JointScheme {
     context: Uint8Array,
   ): boolean {
     if (!plan.dealers.includes(dealer) || !this.#areInRange(plan, commitments)) return false;
-    const point = plan.base === undefined ? commitments[0] : this.#keyOf(plan.base, dealer);
+    const point = plan.base === undefined ? commitments[0] : this.#readKey(plan.base, dealer);
     const binding = contributionBinding(plan, dealer, commitments, context);
     return isLogarithmProof(this.#group, point, proof, binding);
   }
@@ -144,7 +145,7 @@ export class EllipticJoint implements JointScheme {
     const total = Array.from({ length: this.#degreeOf(plan) + 1 }, (_, t) =>
       this.#group.sum(polynomials.map((one) => [1n, one[t]])),
     );
-    const old = plan.purpose === "refresh" && base !== undefined ? this.#pointsOf(base) : [];
+    const old = plan.purpose === "refresh" && base !== undefined ? this.#readPoints(base) : [];
     const points = [0, ...allParties(plan)].map((at) => {
       const point = this.#group.sum([[1n, old[at]], ...termsAt(total, at)]);
       if (point !== undefined) return point;
@@ -180,7 +181,7 @@ export class EllipticJoint implements JointScheme {
     if (dealers.length + leaders.length > 0) return { dealers, leaders };
     const summands = plan.dealers.map(subShareOf);
     if (plan.purpose === "refresh" && plan.base !== undefined) {
-      summands.push(this.#scalarIn(await requireShare(plan.base, party, share)));
+      summands.push(this.#readScalar(await requireShare(plan.base, party, share)));
     }
     const scalar = weightedSum(
       group,
@@ -196,21 +197,21 @@ export class EllipticJoint implements JointScheme {
   async proveShare(key: PartyKey, share: Uint8Array, context: Uint8Array): Promise<Uint8Array> {
     const secrets = this.#group.secrets();
     const party = share[this.#of.magic.length] ?? 0;
-    const scalar = this.#scalarIn(await requireShare(key, party, share));
+    const scalar = this.#readScalar(await requireShare(key, party, share));
     return proveLogarithm(this.#group, secrets, scalar, shareBinding(key, party, context));
   }
 
   isShareProof(key: PartyKey, party: number, proof: Uint8Array, context: Uint8Array): boolean {
     const binding = shareBinding(key, party, context);
-    return isLogarithmProof(this.#group, this.#keyOf(key, party), proof, binding);
+    return isLogarithmProof(this.#group, this.#readKey(key, party), proof, binding);
   }
 
   backupOf(_key: PartyKey, share: Uint8Array): Uint8Array {
-    return joinSecrets([this.#scalarIn(share)]);
+    return joinSecrets([this.#readScalar(share)]);
   }
 
   isBackupOf(key: PartyKey, party: number, backup: Uint8Array): boolean {
-    const point = this.#keyOf(key, party);
+    const point = this.#readKey(key, party);
     return point !== undefined && isLogarithm(this.#group.secrets(), backup, point);
   }
 
@@ -231,7 +232,7 @@ export class EllipticJoint implements JointScheme {
   ): CommittedPolynomial | undefined {
     if (commitments === undefined || !this.#areInRange(plan, commitments)) return undefined;
     if (plan.base === undefined) return commitments;
-    const key = this.#keyOf(plan.base, dealer);
+    const key = this.#readKey(plan.base, dealer);
     return [this.#group.sum([[this.#factorOf(plan, dealer), key]]), ...commitments];
   }
 
@@ -242,7 +243,7 @@ export class EllipticJoint implements JointScheme {
   }
 
   /** The public key, then each party's verification key. */
-  #pointsOf(key: PartyKey): Uint8Array[] {
+  #readPoints(key: PartyKey): Uint8Array[] {
     const bytes = key.record.numbers["public"];
     const { length } = this.#group.base;
     const { algorithm, scheme } = this.#of.scheme;
@@ -252,11 +253,11 @@ export class EllipticJoint implements JointScheme {
     return [0, ...allParties(key)].map((i) => bytes.subarray(i * length, (i + 1) * length));
   }
 
-  #keyOf(key: PartyKey, party: number): Uint8Array | undefined {
-    return party === 0 ? undefined : this.#pointsOf(key)[party];
+  #readKey(key: PartyKey, party: number): Uint8Array | undefined {
+    return party === 0 ? undefined : this.#readPoints(key)[party];
   }
 
-  #scalarIn(share: Uint8Array): Uint8Array {
+  #readScalar(share: Uint8Array): Uint8Array {
     const start = this.#of.magic.length + 1;
     return share.subarray(start, start + this.#group.scalarLength);
   }

@@ -33,7 +33,7 @@ export function requireDone(status: number): void {
   throw new HsmError("ERR_INTERNAL", `the native arithmetic failed with status ${status}`);
 }
 
-/** Only a party signs, and a party is a node, which has checked the addon at its start. */
+/** Returns the addon's arithmetic for a signer. Only nodes sign, and they check the addon at their start. */
 export function requireAddon<T>(arithmetic: T | undefined): T {
   if (arithmetic !== undefined) return arithmetic;
   throw new HsmError("ERR_INTERNAL", "signing with an elliptic key share needs the native addon");

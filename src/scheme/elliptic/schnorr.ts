@@ -11,7 +11,9 @@ export function proveLogarithm(
 ): Uint8Array {
   const point = secrets.multiplyBase(scalar);
   const nonce = randomScalar(secrets, hedgedRandom(point, binding));
-  const challenge = group.scalarOf(challengeOf(group, point, secrets.multiplyBase(nonce), binding));
+  const challenge = group.scalarOf(
+    hashChallenge(group, point, secrets.multiplyBase(nonce), binding),
+  );
   const response = secrets.multiplyAdd(challenge, scalar, nonce);
   nonce.fill(0);
   return concatBytes([challenge, response]);
@@ -32,10 +34,10 @@ export function isLogarithmProof(
     [response, group.base],
     [-challenge, point],
   ]);
-  return first !== undefined && challengeOf(group, point, first, binding) === challenge;
+  return first !== undefined && hashChallenge(group, point, first, binding) === challenge;
 }
 
-function challengeOf(
+function hashChallenge(
   { name, order }: EllipticGroup,
   point: Uint8Array,
   first: Uint8Array,

@@ -38,7 +38,8 @@ export const publicPoints: Points = {
     return encode(multiply(scalar, point));
   },
   add(one, other) {
-    const [first, second] = [decode(one), decode(other)];
+    const first = decode(one);
+    const second = decode(other);
     if (first === undefined || second === undefined) throw new RangeError("invalid point");
     return encode(add(first, second));
   },
@@ -90,9 +91,11 @@ function add(one: Point, other: Point): Point {
 function decode(bytes: Uint8Array): Point | undefined {
   if (bytes.length !== elementLength) return undefined;
   const number = bytesToNumber(bytes.toReversed());
-  const [y, isOdd] = [BigInt.asUintN(255, number), number >> 255n];
+  const y = BigInt.asUintN(255, number);
+  const isOdd = number >> 255n;
   if (y >= p) return undefined;
-  const [u, v] = [modulo(y * y - 1n, p), (d * y * y + 1n) % p];
+  const u = modulo(y * y - 1n, p);
+  const v = (d * y * y + 1n) % p;
   // The candidate for the root of u/v, without an inversion.
   let x = (u * v ** 3n * modPow(u * v ** 7n, (p - 5n) / 8n, p)) % p;
   const square = (v * x * x) % p;

@@ -115,16 +115,16 @@ export class FrostKey extends FrostPartyKey implements ThresholdKey {
     messages: readonly Uint8Array[],
     shares: readonly (readonly FrostShare[])[],
   ): (Uint8Array | undefined)[] {
-    const batch = this.#unverified(messages, shares);
-    return this.#validOnes(batch, messages.length > 1 && nativeEdwards()?.areAllValid(batch));
+    const batch = this.#sumShares(messages, shares);
+    return this.#keepValid(batch, messages.length > 1 && nativeEdwards()?.areAllValid(batch));
   }
 
   async combineInBackground(
     messages: readonly Uint8Array[],
     shares: readonly (readonly FrostShare[])[],
   ): Promise<(Uint8Array | undefined)[]> {
-    const batch = this.#unverified(messages, shares);
-    return this.#validOnes(batch, await nativeEdwards()?.areAllValidInBackground(batch));
+    const batch = this.#sumShares(messages, shares);
+    return this.#keepValid(batch, await nativeEdwards()?.areAllValidInBackground(batch));
   }
 
   /**
@@ -145,7 +145,7 @@ export class FrostKey extends FrostPartyKey implements ThresholdKey {
   }
 
   /** R ‖ Σ z_i for each message. It is empty unless every requested party has sent a share. */
-  #unverified(
+  #sumShares(
     messages: readonly Uint8Array[],
     shares: readonly (readonly FrostShare[])[],
   ): SignedMessages {
@@ -159,8 +159,8 @@ export class FrostKey extends FrostPartyKey implements ThresholdKey {
     return { publicKey: this.point, messages, signatures };
   }
 
-  /** If the batch did not pass as a whole, OpenSSL decides on each signature. */
-  #validOnes(
+  /** Keeps the valid signatures. If the batch did not pass as a whole, OpenSSL decides on each signature. */
+  #keepValid(
     { messages, signatures }: SignedMessages,
     areAllValid: boolean | undefined,
   ): (Uint8Array | undefined)[] {

@@ -31,14 +31,14 @@ export function invalidShares(
   const views = new Map<string, View | undefined>();
   return shares.filter((share) => {
     const name = Buffer.concat(share.words).toString("base64url");
-    if (!views.has(name)) views.set(name, viewOf(points, group, message, share));
+    if (!views.has(name)) views.set(name, deriveView(points, group, message, share));
     const view = views.get(name);
     return view === undefined || !isValidShare(points, group, message, share, view);
   });
 }
 
-/** Undefined if a commitment is invalid. */
-function viewOf(
+/** Derives the view from a share's commitments. Undefined if one is invalid. */
+function deriveView(
   points: Points,
   group: FrostGroup,
   message: Uint8Array,
@@ -63,7 +63,8 @@ function isValidShare(
   { index, commitment, response, signers }: FrostShare,
   view: View,
 ): boolean {
-  const [own, key] = [view.parts[signers.indexOf(index)], group.verificationKeys[index - 1]];
+  const own = view.parts[signers.indexOf(index)];
+  const key = group.verificationKeys[index - 1];
   if (own === undefined || key === undefined) return false;
   if (Buffer.compare(commitment, view.commitment) !== 0) return false;
   const factor = (challenge(group, commitment, message) * weight(signers, index)) % groupOrder;

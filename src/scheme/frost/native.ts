@@ -70,7 +70,8 @@ export function nativeEdwards(): NativeEdwards | undefined {
 
 /** Verification uses nearly all of the arithmetic. With the private key 1 and the nonce 1, s is 1 + c. */
 function passesSelfTest(native: NativeEdwards): boolean {
-  const [publicKey, message] = [basePoint, new Uint8Array()];
+  const publicKey = basePoint;
+  const message = new Uint8Array();
   const accepts = (nonce: bigint): boolean => {
     const response = (nonce + challenge({ publicKey }, basePoint, message)) % groupOrder;
     const signatures = [concatBytes([basePoint, scalarOf(response)])];

@@ -49,7 +49,7 @@ export class FrostSigner implements Signer {
   }
 
   open(messages: readonly Uint8Array[], attempt: Attempt): RoundOpening[] {
-    this.#signersOf(attempt);
+    this.#requireSigners(attempt);
     // Section 4.1 asks for fresh random bytes. These also differ between the copies of a memory snapshot.
     const random = this.#random ?? hedgedRandom(Buffer.from(attempt.request), ...messages);
     const seeds = random(messages.length * seedsLength);
@@ -78,9 +78,9 @@ export class FrostSigner implements Signer {
     try {
       const areFresh = !splitBytes(seeds, elementLength).some(isZero);
       if (!areFresh || taken.length !== messages.length) throw noncesUnavailable();
-      const signers = this.#signersOf(attempt);
+      const signers = this.#requireSigners(attempt);
       const commitments = taken.map((state, i) =>
-        this.#checked(rounds[i]?.words ?? [], signers, state.subarray(seedsLength)),
+        this.#checkCommitments(rounds[i]?.words ?? [], signers, state.subarray(seedsLength)),
       );
       const request = { group: this.#group, party: this.#party, signers, messages, commitments };
       const answers = splitBytes(
@@ -98,7 +98,7 @@ export class FrostSigner implements Signer {
     eraseSecret(this.#secret);
   }
 
-  #signersOf({ parties }: Attempt): readonly number[] {
+  #requireSigners({ parties }: Attempt): readonly number[] {
     const signers = signersOf(this.#group, parties);
     if (signers.includes(this.#party)) return signers;
     throw new HsmError(
@@ -108,7 +108,7 @@ export class FrostSigner implements Signer {
   }
 
   /** One input's commitments, if each has the right length and this party's own is in its place. */
-  #checked(
+  #checkCommitments(
     words: readonly Uint8Array[],
     signers: readonly number[],
     own: Uint8Array,

@@ -11,9 +11,9 @@ import { bytesToNumber, numberToBytes } from "./bytes.js";
 
 export type Arithmetic = "ifma" | "openssl" | "bigint";
 
-/** For one odd N. */
+/** Exponentiation modulo one odd N. */
 export interface Engine {
-  /** At least 1; may be longer than N. Overwrites the previous exponent, except in the `bigint` engine. */
+  /** Sets an exponent of at least 1, which may be longer than N. Overwrites the previous exponent, except in the `bigint` engine. */
   setExponent(exponent: bigint): void;
   /** 0 <= base < N. */
   power(base: bigint): bigint;

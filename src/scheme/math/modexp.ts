@@ -42,7 +42,7 @@ export class Exponentiator {
 interface ModulusCache {
   /** OpenSSL's RSA "keys" by exponent. */
   readonly rsa: Map<bigint, KeyObject>;
-  /** For all other exponents. Created on first use. */
+  /** The exponentiators for all other exponents, created on first use. */
   readonly others: Partial<Record<Arithmetic, Exponentiator>>;
 }
 const caches = new WeakMap<Modulus, ModulusCache>();
@@ -139,7 +139,8 @@ export function selfCheck(): { openssl: boolean } {
 function passesOpensslTest(): boolean {
   // Any odd composite will do: a product of two Mersenne primes, and an exponent longer than it.
   const key = { modulus: (2n ** 521n - 1n) * (2n ** 607n - 1n), modulusLength: 141 };
-  const [base, short] = [key.modulus / 3n, 65537n];
+  const base = key.modulus / 3n;
+  const short = 65537n;
   try {
     return (
       passesSelfTest(engines.openssl, key.modulus, key.modulus << 7n) &&

@@ -35,7 +35,7 @@ export function factorial(parties: number): bigint {
 export interface Interpolation {
   /** Above 0; divides n!. */
   readonly denominator: bigint;
-  /** In the order of the quorum. */
+  /** The numerators, in the order of the quorum. */
   readonly coefficients: readonly bigint[];
 }
 
@@ -46,7 +46,8 @@ export interface Interpolation {
  */
 export function interpolation(quorum: readonly number[], at: number): Interpolation {
   const fractions = quorum.map((i) => {
-    let [numerator, denominator] = [1n, 1n];
+    let numerator = 1n;
+    let denominator = 1n;
     for (const j of quorum) {
       if (j === i) continue;
       numerator *= BigInt(j - at);

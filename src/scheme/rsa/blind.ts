@@ -56,7 +56,9 @@ function randomUnit(modulus: bigint, random: RandomSource): readonly [bigint, bi
  */
 function montgomeryProduct(a: Uint8Array, b: Uint8Array, modulus: Uint8Array): Uint8Array {
   const k = modulus.length;
-  const [x, y, n] = [littleEndian(a), littleEndian(b), littleEndian(modulus)];
+  const x = littleEndian(a);
+  const y = littleEndian(b);
+  const n = littleEndian(modulus);
   const minusInverse = negatedInverse(n[0] ?? 0);
   const sum = new Int32Array(k + 1);
   for (let i = 0; i < k; i++) {

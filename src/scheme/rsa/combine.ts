@@ -93,7 +93,8 @@ export function tryCombine(
     modulus,
   );
   return terms.map(({ negative, a, b }, i) => {
-    const [x, denominator] = [inputs[i]?.x, denominators[i]];
+    const x = inputs[i]?.x;
+    const denominator = denominators[i];
     if (x === undefined || denominator === undefined) return undefined;
     // w = (P/Q)²; a < 0, so what is raised is (Q/P)².
     const root = (negative * denominator) % modulus;

@@ -16,7 +16,7 @@ export interface EncodingInput {
   readonly hash?: Hash;
   /** The digest; the payload to pad; or the whole block, as long as the modulus. */
   readonly data: Uint8Array;
-  /** For "pss" only, and there required: all parties must encode with the same one. May be empty. */
+  /** The salt, which "pss" requires and no other encoding takes. All parties must use the same one. It may be empty. */
   readonly salt?: Uint8Array;
 }
 

@@ -15,7 +15,8 @@ export function factorsBy(
   multiple: bigint,
 ): { readonly p: bigint; readonly q: bigint } | undefined {
   if (multiple <= 0n) return undefined;
-  let [odd, twos] = [multiple, 0];
+  let odd = multiple;
+  let twos = 0;
   for (; odd % 2n === 0n; odd /= 2n) twos++;
   const exponentiator = new Exponentiator(modulus).setExponent(odd);
   try {

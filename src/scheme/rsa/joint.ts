@@ -48,10 +48,10 @@ export const rsaJoint: JointScheme = {
   resharingsLeft: (key) => resharingsLeft(rsaKeyOf(key)),
 
   async contribute(plan, dealer, share) {
-    const group = rsaKeyOf(baseOf(plan));
-    const own = parseKeyShare(await requireShare(baseOf(plan), dealer, share), group);
+    const group = rsaKeyOf(requireBase(plan));
+    const own = parseKeyShare(await requireShare(requireBase(plan), dealer, share), group);
     const random = hedgedRandom(contributionBinding(plan, dealer, [], empty));
-    const polynomial = dealingOf(plan).contribute(own, random);
+    const polynomial = planDealing(plan).contribute(own, random);
     const { commitments } = polynomial;
     let isErased = false;
     return {
@@ -76,7 +76,7 @@ export const rsaJoint: JointScheme = {
   isContribution(plan, dealer, { commitments, proof }, context) {
     if (!plan.dealers.includes(dealer) || !areInRange(plan, commitments)) return false;
     const binding = contributionBinding(plan, dealer, commitments, context);
-    return isKnowledgeProof(rsaKeyOf(baseOf(plan)), dealer, proof, binding);
+    return isKnowledgeProof(rsaKeyOf(requireBase(plan)), dealer, proof, binding);
   },
 
   next(plan, { dealt, led }) {
@@ -85,12 +85,12 @@ export const rsaJoint: JointScheme = {
       plan.receivers.find((one) => (led.get(one) ?? []).length > 0);
     if (wrong !== undefined) throw invalidCommitments(wrong);
     const commitments = plan.dealers.map((one) => dealt.get(one) ?? []);
-    return recordOf(dealingOf(plan).next(commitments));
+    return recordOf(planDealing(plan).next(commitments));
   },
 
   async combine(plan, party, commitments, pieces, share) {
     requireReceiver(plan, party);
-    const dealing = dealingOf(plan);
+    const dealing = planDealing(plan);
     const subShareOf = (dealer: number): Uint8Array => pieces.dealt.get(dealer) ?? empty;
     const dealers = plan.dealers.filter((dealer) => {
       const own = commitments.dealt.get(dealer) ?? [];
@@ -98,7 +98,8 @@ export const rsaJoint: JointScheme = {
     });
     const leaders = plan.receivers.filter((one) => (pieces.led.get(one) ?? empty).length > 0);
     if (dealers.length + leaders.length > 0) return { dealers, leaders };
-    const old = plan.purpose === "refresh" ? await requireShare(baseOf(plan), party, share) : empty;
+    const old =
+      plan.purpose === "refresh" ? await requireShare(requireBase(plan), party, share) : empty;
     return dealing.add(party, plan.dealers.map(subShareOf), old);
   },
 
@@ -128,7 +129,7 @@ export const rsaJoint: JointScheme = {
 };
 
 function resharingFault(plan: JointPlan): string | undefined {
-  const group = rsaKeyOf(baseOf(plan));
+  const group = rsaKeyOf(requireBase(plan));
   const advice = "use thsm key redeal --dealer";
   if (!isExponent(group.publicExponent, plan.parties)) {
     return `${plan.parties} nodes cannot sign with public exponent ${group.publicExponent}: use fewer nodes, or roll the key over`;
@@ -139,17 +140,17 @@ function resharingFault(plan: JointPlan): string | undefined {
   return `another resharing would make the key shares longer than ${maxResharedBits} bits: ${advice}`;
 }
 
-function baseOf({ base }: JointPlan): PartyKey {
+function requireBase({ base }: JointPlan): PartyKey {
   if (base === undefined) throw new HsmError("ERR_UNSUPPORTED_MECHANISM", needsDealer);
   return base;
 }
 
 function areInRange(plan: JointPlan, commitments: readonly Uint8Array[]): boolean {
-  return areCommitments({ ...rsaKeyOf(baseOf(plan)), threshold: plan.threshold }, commitments);
+  return areCommitments({ ...rsaKeyOf(requireBase(plan)), threshold: plan.threshold }, commitments);
 }
 
-function dealingOf(plan: JointPlan): RsaDealing {
-  const group = rsaKeyOf(baseOf(plan));
+function planDealing(plan: JointPlan): RsaDealing {
+  const group = rsaKeyOf(requireBase(plan));
   const { reshared } = group;
   if (plan.purpose === "redeal") return resharingOf(group, plan, resharingStep(group, plan));
   if (reshared !== undefined) return resharingOf(group, plan, refreshStep(group, reshared));

@@ -21,7 +21,7 @@ import type { GroupKey, ProofContext, RandomSource, SignatureShare } from "../ty
 const domain = Buffer.from("thsm/v1/shoup-share-proof");
 const version = 1;
 export const nonceExtraBytes = 64;
-/** With s_i < 2^L: z = s_i·c + r < 2^{L+512} + 2^{L+256}, one bit more than r. */
+/** How much longer a response is than the share. With s_i < 2^L: z = s_i·c + r < 2^{L+512} + 2^{L+256}, one bit more than r. */
 export const responseExtraBytes: number = nonceExtraBytes + 1;
 
 interface Statement {
@@ -54,7 +54,7 @@ export function proveShare(
   random: RandomSource,
 ): Uint8Array {
   const { modulusLength: length } = group;
-  const statement = statementOf(group, encodedMessage, share);
+  const statement = buildStatement(group, encodedMessage, share);
   const longest = secretLength(group);
   const nonceBytes = random(longest + nonceExtraBytes);
   const nonce = bytesToNumber(nonceBytes);
@@ -65,7 +65,7 @@ export function proveShare(
     x: exponentiator.power(statement.base),
   };
   exponentiator.erase();
-  const challenge = challengeOf(group, share.index, statement, commitment, context);
+  const challenge = hashChallenge(group, share.index, statement, commitment, context);
   return concatBytes([
     Uint8Array.of(version),
     numberToBytes(commitment.v, length),
@@ -97,8 +97,8 @@ export function verifyShareProof(
   if (v <= 0n || v >= modulus || x <= 0n || x >= modulus) return false;
   if (z <= 0n || z >> BigInt(8 * (longest + nonceExtraBytes)) > 1n) return false;
 
-  const statement = statementOf(group, encodedMessage, share);
-  const challenge = challengeOf(group, share.index, statement, { v, x }, context);
+  const statement = buildStatement(group, encodedMessage, share);
+  const challenge = hashChallenge(group, share.index, statement, { v, x }, context);
   const holds = (base: bigint, committed: bigint, element: bigint): boolean =>
     publicPower(group, base, z) === (committed * publicPower(group, element, challenge)) % modulus;
   return (
@@ -107,7 +107,7 @@ export function verifyShareProof(
   );
 }
 
-function statementOf(
+function buildStatement(
   group: GroupKey,
   encodedMessage: Uint8Array,
   share: SignatureShare,
@@ -121,7 +121,7 @@ function statementOf(
 }
 
 /** The Fiat-Shamir challenge c. */
-function challengeOf(
+function hashChallenge(
   group: GroupKey,
   index: number,
   statement: Statement,

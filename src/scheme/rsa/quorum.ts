@@ -76,11 +76,11 @@ function judge(
   quorum: readonly SignatureShare[],
 ): Omit<QuorumResult, "signature"> {
   const others = shares.filter((share) => !quorum.includes(share));
-  const wrong = partiesOf(others.filter((share) => !liesOnPolynomial(group, quorum, share)));
+  const wrong = listParties(others.filter((share) => !liesOnPolynomial(group, quorum, share)));
   const isMany = shares.length - wrong.length >= 2 * group.threshold - 2;
   const certain = isMany && provesByOthers(group);
   return {
-    quorum: partiesOf(quorum),
+    quorum: listParties(quorum),
     culprits: certain ? wrong : [],
     suspects: certain ? [] : wrong,
   };
@@ -142,6 +142,6 @@ function countSubsets(items: number, size: number): number {
   return count;
 }
 
-function partiesOf(shares: readonly SignatureShare[]): number[] {
+function listParties(shares: readonly SignatureShare[]): number[] {
   return ascending(shares.map(({ index }) => index));
 }

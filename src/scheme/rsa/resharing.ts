@@ -51,7 +51,8 @@ export function resharingOf(base: GroupKey, plan: JointPlan, step: Step): RsaDea
   const factorOf = (dealer: number): bigint => step.factors[dealers.indexOf(dealer)] ?? 0n;
   /** Comes from the base record, so a dealer cannot change the key. */
   const constantOf = (dealer: number): bigint => {
-    const [key, factor] = [verificationKey(base, dealer), 2n * factorOf(dealer)];
+    const key = verificationKey(base, dealer);
+    const factor = 2n * factorOf(dealer);
     return productOfPowers(
       [factor < 0n ? [inverse(key, modulus) ?? 0n, -factor] : [key, factor]],
       modulus,

@@ -42,10 +42,10 @@ export const shoupIntegers: RsaScheme = {
     }
   },
   recoverFromBackups: (key, backups) => recoverFromShares(shoupIntegers, key, backups),
-  primesOf: privateKeyOf,
+  primesOf: parsePrivateKey,
   canDeal: (key, parties) => isExponent(rsaKeyOf(key).publicExponent, parties),
   deal(whole, parties, threshold) {
-    return asDealt(dealOverIntegers({ ...privateKeyOf(whole), parties, threshold }));
+    return asDealt(dealOverIntegers({ ...parsePrivateKey(whole), parties, threshold }));
   },
 };
 
@@ -64,7 +64,7 @@ export function privateKeyBytes({ p, q, publicExponent }: RsaPrivateKey): Uint8A
   return bytes;
 }
 
-function privateKeyOf(whole: Uint8Array): RsaPrivateKey {
+function parsePrivateKey(whole: Uint8Array): RsaPrivateKey {
   const middle = (exponentLength + whole.length) / 2;
   return {
     publicExponent: bytesToNumber(whole.subarray(0, exponentLength)),
