@@ -1,16 +1,16 @@
 /**
  * @module AES-256-GCM, SHAKE256, HMAC-SHA256 and X25519 for secrets. Node's functions leave copies of their keys and
- * output in memory, so the addon is preferred. Without it, Node.js decides.
+ * output in memory, so the addon is preferred. Programs other than nodes may lack it, and then use those functions.
  */
 import {
   createCipheriv,
   createDecipheriv,
-  createHash,
   createHmac,
   createPrivateKey,
   createPublicKey,
   diffieHellman,
 } from "node:crypto";
+import { HsmError } from "../errors.js";
 import { loadElliptic, Status } from "./elliptic.js";
 import { joinSecrets, secretBytes, withSecret, type Secret } from "./secrets.js";
 
@@ -53,13 +53,11 @@ export function decrypt(
   }
 }
 
-/** The caller erases the result. */
+/** SHAKE256, which only nodes use. The caller erases the result. @throws HsmError `ERR_INTERNAL` without the addon */
 export function shake(length: number, ...parts: readonly Uint8Array[]): Uint8Array {
   const out = secretBytes(length);
   if (loadElliptic()?.run("shake", "", out, ...parts) === Status.done) return out;
-  const hash = createHash("shake256", { outputLength: length });
-  for (const part of parts) hash.update(part);
-  return hash.digest();
+  throw new HsmError("ERR_INTERNAL", "the native addon cannot compute SHAKE256");
 }
 
 /** The caller erases the result. */

@@ -1,5 +1,6 @@
 /** @module The addon's elliptic arithmetic against the reference code and libsodium, and its handles. */
 import { spawn } from "node:child_process";
+import { createHash } from "node:crypto";
 import { once } from "node:events";
 import { setImmediate } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
@@ -319,14 +320,14 @@ describe("the native addon for elliptic curve arithmetic", function () {
     };
     const plain = Uint8Array.from(chance.bytes(166));
     const sealed = encrypt(parameters, plain);
-    const digest = toHex(shake(200, plain, sealed));
+    const digest = createHash("shake256", { outputLength: 200 }).update(plain).update(sealed);
+    expect(toHex(shake(200, plain, sealed))).to.equal(digest.digest("hex"));
     for (const isNative of [true, false]) {
       if (!isNative) replace.value(must(loadElliptic()), "run", () => Status.failed);
       expect([encrypt(parameters, plain), decrypt(parameters, sealed)]).to.deep.equal([
         sealed,
         plain,
       ]);
-      expect(toHex(shake(200, plain, sealed))).to.equal(digest);
       for (const at of [0, 181])
         expect(() => decrypt(parameters, mutated(sealed, at, 1))).to.throw();
     }
