@@ -1,4 +1,4 @@
-/** @module A node computes with its shares only in constant time, and does not start on a machine that cannot. */
+/** @module A node needs constant-time elliptic arithmetic and exponentiation, and does not start on a machine that lacks them. */
 import { HsmError, withDetail } from "../../errors.js";
 import { ellipticFile, loadElliptic } from "../../native/elliptic.js";
 import { ecdsaCurves } from "../../scheme/ecdsa/curves.js";
