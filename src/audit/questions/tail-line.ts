@@ -3,13 +3,12 @@ import { oneLine } from "../../util/one-line.js";
 import type { Admitted } from "../checks/admit.js";
 import type { FindingFacts } from "../checks/findings.js";
 import { describePurge, describeReceipt } from "../checks/purge-text.js";
-import { custodianSetText } from "../../identity/custodian.js";
-import { namedCustodianSet } from "../../keys/backups.js";
 import { namedText } from "../../evidence/named.js";
 import type { KeptStream } from "../../streams/wire/subjects.js";
-import { optionsOf } from "../../keys/redeal.js";
 import { senderOf } from "../../streams/wire/cluster-events.js";
-import { statementId } from "../../ceremony/statement-text.js";
+import type { AuditEvent } from "../../streams/wire/audit-events.js";
+import { omitUndefined } from "../../util/defined-fields.js";
+import { describeKeyEvent, isFailedStep } from "./key-event-text.js";
 
 /** One stored message. */
 export interface TailLine {
@@ -45,13 +44,7 @@ export interface TailContext {
 }
 
 /** The fields of a message that identify what it is about. */
-export interface MessageTopic {
-  readonly client?: string;
-  readonly session?: string;
-  readonly rid?: string;
-  readonly key?: string;
-  readonly node?: string;
-}
+export type MessageTopic = Pick<TailLine, "client" | "session" | "rid" | "key" | "node">;
 
 /** The line for a verified message. */
 export function tailLine(
@@ -62,22 +55,23 @@ export function tailLine(
 ): TailLine {
   const { time, seq } = admitted.message;
   const { type, text, isFailure = false, parties } = describe(admitted, names);
-  return {
+  const { application, label } = names;
+  return omitUndefined({
     time,
     stream,
     seq,
     type,
-    ...(client === undefined ? {} : { client }),
-    ...(names.application === undefined ? {} : { application: names.application }),
-    ...(session === undefined ? {} : { session }),
-    ...(rid === undefined ? {} : { rid }),
-    ...(key === undefined ? {} : { key }),
-    ...(names.label === undefined ? {} : { label: names.label }),
-    ...(node === undefined ? {} : { node }),
-    ...(parties === undefined ? {} : { nodes: namesOf(parties, names) }),
+    client,
+    application,
+    session,
+    rid,
+    key,
+    label,
+    node,
+    nodes: parties && namesOf(parties, names),
     isFailure,
     text,
-  };
+  });
 }
 
 /** The line for an invalid entry, with the reason. */
@@ -148,7 +142,13 @@ function describe(admitted: Admitted, names: TailContext): Description {
       text: `unknown event type from a newer version on ${admitted.message.subject}`,
     };
   }
-  const { body } = admitted;
+  if (admitted.kind === "audit") return describeAuditEvent(admitted.body, names);
+  const { type } = admitted.body;
+  if (admitted.kind === "object") return { type, text: type.replace("-", " ") };
+  return { type, text: describeKeyEvent(admitted.body), isFailure: isFailedStep(admitted.body) };
+}
+
+function describeAuditEvent(body: AuditEvent, names: TailContext): Description {
   const { type } = body;
   switch (type) {
     case "session-opened":
@@ -190,175 +190,8 @@ function describe(admitted: Admitted, names: TailContext): Description {
       return { type, text: `signs a checkpoint of ${body.size} requests` };
     case "checkpoint-tree":
       return { type, text: `publishes the tree of its checkpoint of ${body.size} requests` };
-    case "rejected":
-      return { type, text: `key REJECTED, ${body.code}: ${body.reason}`, isFailure: true };
-    case "abandoned":
-      return { type, text: `key ABANDONED: ${body.reason}`, isFailure: true };
-    case "proposed":
-    case "ready":
-    case "accepted":
-    case "activated":
-    case "relabelled":
-    case "destroyed":
-    case "erased":
-      return { type, text: `key ${type}` };
-    case "kept":
-      return { type, text: "key kept: its scheduled deletion is cancelled" };
-    case "revived":
-      return { type, text: "key revived: its destruction is cancelled" };
-    case "undestroyable":
-      return { type, text: "key is undestroyable: only node administrators can erase its shares" };
-    case "erasure-scheduled": {
-      const when =
-        body.seconds === undefined
-          ? "its administrator erases them"
-          : `${body.seconds} s have passed`;
-      return { type, text: `keeps its shares until ${when}` };
-    }
-    case "closed":
-      return { type, text: "has cancelled the erasure of its shares" };
-    case "statement-submitted":
-      return { type, text: `submits statement ${statementId(body.text)}` };
-    case "statement-vetoed":
-      return { type, text: `delivers a veto of statement ${statementId(body.text)}` };
-    case "skr-expected":
-      return { type, text: `will report the SKR of statement ${body.statement}` };
-    case "skr-written":
-      return { type, text: `has written an SKR under statement ${body.statement}` };
-    case "statement-closed":
-      return { type, text: `has stored the veto of statement ${body.statement}` };
-    case "guard-continued":
-      return { type, text: `agrees that approvals stay valid under guard ${body.statement}` };
-    case "guard-confirmed":
-      return { type, text: `agrees to guard ${body.statement}` };
-    case "guard-rejected":
-      return { type, text: `rejects guard ${body.statement}` };
-    case "guard-bound":
-      return { type, text: `has stored guard ${body.statement}` };
-    case "node-settings":
-      return {
-        type,
-        text: `runs with a deletion delay of ${body.destroyDelaySeconds} s and the clients ${body.members.join(",")}`,
-      };
-    case "share-proved":
-      return { type, text: "new share proved" };
-    case "zone-known":
-      return { type, text: "enforces the key's zone restriction" };
-    case "redeal-proposed": {
-      const to = `${body.threshold} of ${body.parties.join(",")}`;
-      return { type, text: `requests a redeal to ${to}: ${body.reason}` };
-    }
-    case "reshare-proposed":
-    case "redeal-wished": {
-      const to = `${body.threshold} of ${body.parties.join(",")}`;
-      const guard = namedCustodianSet(body);
-      const how = [
-        ...(body.type === "reshare-proposed" ? ["without a dealer"] : []),
-        ...(optionsOf(body).restores === undefined ? [] : ["from a backup"]),
-        ...(guard === undefined ? [] : [`recoverable by ${custodianSetText(guard)}`]),
-        ...(body.clients === undefined ? [] : [`for the clients ${body.clients.join(",")}`]),
-      ].join(", ");
-      return { type, text: `requests a redeal to ${to}, ${how}: ${body.reason}` };
-    }
-    case "redeal-vouched":
-      return { type, text: "has received a custodian's approval and part of the backup" };
-    case "backed-up": {
-      const guard = namedCustodianSet(body);
-      return {
-        type,
-        text: `key BACKED UP${guard === undefined ? "" : `: recoverable by ${custodianSetText(guard)}`}`,
-      };
-    }
-    case "redeal-known":
-    case "redeal-seen":
-      return { type, text: "acknowledges the redeal request" };
-    case "redeal-approved":
-      return { type, text: "its administrator APPROVES the redeal" };
-    case "redeal-vetoed":
-      return { type, text: "its administrator REJECTS the redeal", isFailure: true };
-    case "redeal-released":
-      return { type, text: "releases its share to the dealer" };
-    case "redeal-ended":
-      return { type, text: `redeal cancelled: ${body.reason}`, isFailure: true };
-    case "redealt":
-      return {
-        type,
-        text: `redeals the key to ${body.parties.join(",")} as epoch ${body.epoch}`,
-      };
-    case "redealt-rejected":
-      return { type, text: `new share REJECTED, ${body.code}: ${body.reason}`, isFailure: true };
-    case "redealt-ready":
-    case "redealt-accepted":
-    case "redealt-confirmed":
-      return { type, text: `new share ${type.slice("redealt-".length)}` };
-    case "joint-activated":
-    case "redealt-activated":
-      return { type, text: "key signs with its new shares" };
-    case "redealt-erased":
-      return { type, text: "old share erased" };
-    case "refresh-proposed":
-      return { type, text: "requests a refresh of the key's shares" };
-    case "joint-known":
-    case "refresh-known":
-      return { type, text: "supports refreshes of this key" };
-    case "refresh-ready":
-      return { type, text: "is ready for the refresh" };
-    case "refresh-refused":
-      return { type, text: `REFUSES the refresh: ${body.reason}`, isFailure: true };
-    case "joint-dealt":
-    case "refresh-dealt":
-      return { type, text: "has dealt its sub-shares" };
-    case "refresh-ended":
-      return { type, text: `refresh cancelled: ${body.reason}`, isFailure: true };
-    case "refreshed":
-      return {
-        type,
-        text: `publishes the public record of the refreshed shares, epoch ${body.epoch}`,
-      };
-    case "joint-rejected":
-    case "refreshed-rejected":
-      return { type, text: `new share REJECTED, ${body.code}: ${body.reason}`, isFailure: true };
-    case "refreshed-accepted":
-    case "refreshed-confirmed":
-      return { type, text: `new share ${type.slice("refreshed-".length)}` };
-    case "refreshed-activated":
-      return { type, text: "key signs with its refreshed shares" };
-    case "refreshed-erased":
-      return { type, text: "old share erased" };
-    case "joint-proposed": {
-      const guard = namedCustodianSet(body);
-      const backup = guard === undefined ? "" : `, recoverable by ${custodianSetText(guard)}`;
-      return { type, text: `asks the nodes to deal new shares to each other${backup}` };
-    }
-    case "joint-ready":
-      return { type, text: "is ready for its sub-shares" };
-    case "joint-refused":
-      return { type, text: `ENDS the attempt: ${body.reason}`, isFailure: true };
-    case "joint-ended":
-      return { type, text: `attempt cancelled: ${body.reason}`, isFailure: true };
-    case "joint-recorded":
-      return {
-        type,
-        text: `publishes the public record of the nodes' ${body.purpose}, epoch ${body.epoch}`,
-      };
-    case "joint-accepted":
-    case "joint-confirmed":
-      return { type, text: `new share ${type.slice("joint-".length)}` };
-    case "joint-erased":
-      return { type, text: "share erased" };
-    case "public-relabelled":
-    case "public-removed":
-      return { type, text: type.replace("-", " key object ") };
-    case "bound":
-      return { type, text: `key is a session key: it is destroyed by ${body.ends} at the latest` };
-    case "let-go":
-      return { type, text: `key is scheduled for deletion at ${body.ends}` };
     case "node-started":
-    case "object-stored":
-    case "object-described":
-    case "object-relabelled":
-    case "object-removed":
-      return { type, text: type.replace("-", " ") };
+      return { type, text: "node started" };
   }
 }
 

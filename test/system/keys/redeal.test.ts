@@ -254,10 +254,10 @@ describe("a key that is redealt to other nodes", function () {
     "has an audit log that shows who requested, approved, refused and dealt each redeal, and which nodes erased shares",
     async () => {
       const untold = new Set([
-        "c1: requests a redeal to 2 of n8,n6,n3",
+        "c1: requests a redeal, 2 of n8,n6,n3",
         "n7: its administrator APPROVES the redeal",
         "n5: its administrator REJECTS the redeal",
-        "c1: redeals the key to n8,n6,n3 as epoch 4",
+        "c1: publishes the public record of the redeal, 2 of n8,n6,n3, epoch 4",
         "n7: share erased",
       ]);
       const live = await openLive(auditorConfigOf(cluster.dir));

@@ -1,0 +1,15 @@
+/** @module Builds records whose optional fields are absent instead of undefined. */
+
+/** A field that may be undefined becomes optional. */
+export type DefinedFields<T> = {
+  [Name in keyof T as undefined extends T[Name] ? never : Name]: T[Name];
+} & {
+  [Name in keyof T as undefined extends T[Name] ? Name : never]?: Exclude<T[Name], undefined>;
+};
+
+/** Copies the fields that are not undefined, in their order. */
+export function omitUndefined<const T extends object>(fields: T): DefinedFields<T> {
+  const defined = Object.entries(fields).filter(([, value]) => value !== undefined);
+  // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the filter does what the type describes
+  return Object.fromEntries(defined) as DefinedFields<T>;
+}
