@@ -77,6 +77,7 @@ class Parties {
     const body = { kind: "sign", encoding: this.encoding, inputs: [toHex(data)] };
     const result = { type: "result", quorum: [1, 2, 3], signatures: [signature] };
     const signing = {
+      request: body,
       attempts: [...new Set(answers.map(({ attempt }) => attempt.request))].map((hash) => ({
         hash,
         body,

@@ -20,22 +20,21 @@ import type { CeremonyRrsig } from "./transcript.js";
 export function rrsigsOf(
   statement: SignStatement,
   proposal: Proposal,
-  { attempts: [first], answers, closing }: Signing,
+  { request, seq, answers, closing }: Signing,
   { unrecorded, surplus }: SigningAssessment,
 ): CeremonyRrsig[] {
-  if (first === undefined) return [];
-  const { client, session, rid } = first.body;
+  const { client, session, rid } = request;
   const recorded = closing?.body.type === "result" ? closing.body.signatures : [];
   const origin = {
     client,
     session,
     rid,
-    seq: first.seq,
-    time: timeNear(first.body, closing?.body.time),
+    seq,
+    time: timeNear(request, closing?.body.time),
     nodes: [...new Set(answers.map(({ node }) => node))].toSorted(),
   };
   const hash = mechanismOf(statement.key.algorithm)?.hash;
-  const preimages = unlessRefused(() => preimagesOf(first.body).map(asBuffer)) ?? [];
+  const preimages = unlessRefused(() => preimagesOf(request).map(asBuffer)) ?? [];
   return preimages.flatMap((data, index) => {
     const bundle = coveringBundle(statement, data);
     if (bundle === undefined) return [];

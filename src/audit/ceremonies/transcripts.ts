@@ -36,7 +36,7 @@ export class Transcripts {
   add(item: AuditItem): void {
     if (item.type === "event") this.#addEvent(item.event);
     if (item.type !== "signing" || item.verdict === undefined) return;
-    const record = this.#keys.record(item.signing.attempts[0]?.body.key ?? "");
+    const record = this.#keys.record(item.signing.request.key);
     if (record === undefined) return;
     for (const { id, statement } of signStatementsOf(record)) {
       const one = this.#collected.get(id);

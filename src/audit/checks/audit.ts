@@ -202,8 +202,7 @@ export class Audit {
 
   /** The job that verifies a signing. Undefined if it is out of scope, already verified, or has no usable key. */
   jobOf(signing: Signing): SigningJob | undefined {
-    const request = signing.attempts[0]?.body;
-    if (request === undefined) return undefined;
+    const { request } = signing;
     const key = this.#keys.get(request.key, request.epoch, request.dealing);
     const isAsked = request.kind === "test" || isSigningInScope(this.#options.scope, signing);
     const isOfLaterScheme = key !== undefined && key.key === undefined;
@@ -220,10 +219,10 @@ export class Audit {
   }
 
   /** Whether an earlier audit verified all messages of the signing and found nothing wrong. */
-  #isJudged({ attempts, answers, closing }: Signing, recombine: boolean): boolean {
+  #isJudged({ request, attempts, answers, closing }: Signing, recombine: boolean): boolean {
     // Always verify tests, because activations depend on them, and open requests, whose outcome only shares
     // show.
-    if (closing === undefined || attempts[0]?.body.kind === "test") return false;
+    if (closing === undefined || request.kind === "test") return false;
     const usesSlot = attempts.some(({ seat, body }) => seat !== body.rid);
     if (usesSlot && this.#positions?.knowsSeats !== true) return false;
     if (attempts[0]?.whole !== undefined && this.#positions?.knowsParts !== true) return false;
@@ -237,8 +236,7 @@ export class Audit {
 
   /** Records the verdict on a signing. `verdict` is undefined if there was no job. */
   conclude(signing: Signing, verdict: SigningAssessment | undefined): void {
-    const request = signing.attempts[0]?.body;
-    if (request === undefined) return;
+    const { request } = signing;
     if (signing.closing?.body.type === "result") this.#results++;
     const key = this.#keys.get(request.key, request.epoch, request.dealing);
     const isSelected = isSigningInScope(this.#options.scope, signing);
@@ -248,9 +246,8 @@ export class Audit {
     const context = { cluster: this.#cluster, blames: this.#blames, report: this.#report };
     if (isAsked) reportSigning(signing, key, verdict, context);
     // A signing without a closing event is verified again anyway.
-    const { seq } = signing.attempts[0] ?? {};
     const isToRemember = this.#output.reports > before && signing.closing !== undefined;
-    if (isToRemember && seq !== undefined) this.#again.THSM_REQ.push(seq);
+    if (isToRemember) this.#again.THSM_REQ.push(signing.seq);
     if (this.#options.signings === true && isAsked) {
       this.#output.add({ type: "signing", signing, verdict });
     }

@@ -46,15 +46,15 @@ export function timeNear(
 /** Whether a signing's signatures are to be verified. Its time is when it was closed, or expired. */
 export function isSigningInScope(
   scope: AuditScope | undefined,
-  { attempts: [first], closing }: Signing,
+  { request, closing }: Signing,
 ): boolean {
-  if (scope === undefined || first === undefined) return true;
-  const { key, session, rid } = first.body;
+  if (scope === undefined) return true;
+  const { key, session, rid } = request;
   return (
     (scope.requests?.has(rid) ?? true) &&
     (scope.key ?? key) === key &&
     (scope.session ?? session) === session &&
-    isWithin(scope, timeNear(first.body, closing?.body.time))
+    isWithin(scope, timeNear(request, closing?.body.time))
   );
 }
 

@@ -14,14 +14,14 @@ import type { Signing } from "./signing-record.js";
 
 type About = Pick<FindingFacts, "client" | "key" | "rid" | "session" | "time">;
 
-/** The job that verifies a signing. Undefined if the request or a usable key is missing. */
+/** The job that verifies a signing. Undefined if there is no usable key. */
 export function jobOf(
   signing: Signing,
   key: AuditedKey | undefined,
   recombine: boolean,
 ): SigningJob | undefined {
-  const terms = signing.attempts[0]?.body;
-  if (terms === undefined || key?.key === undefined) return undefined;
+  const terms = signing.request;
+  if (key?.key === undefined) return undefined;
   const result = resultOf(signing);
   return {
     key: key.key,
@@ -36,7 +36,7 @@ export function jobOf(
 
 /** Whether every input of the signing is known to have a valid signature. */
 export function isSigned(signing: Signing, verdict: SigningAssessment): boolean {
-  return verdict.valid === signing.attempts[0]?.body.inputs.length;
+  return verdict.valid === signing.request.inputs.length;
 }
 
 export interface ReportContext {
@@ -52,12 +52,11 @@ export function reportSigning(
   verdict: SigningAssessment | undefined,
   { cluster, blames, report }: ReportContext,
 ): void {
-  const request = signing.attempts[0];
-  if (request === undefined) return;
-  const { rid, client, key: keyId, session, expires } = request.body;
-  const time = timeNear(request.body, signing.closing?.body.time);
+  const { request } = signing;
+  const { rid, client, key: keyId, session, expires } = request;
+  const time = timeNear(request, signing.closing?.body.time);
   const about = { client, key: keyId, rid, session, time };
-  const atRequest = { ...about, stream: "THSM_REQ", seq: [request.seq] } as const;
+  const atRequest = { ...about, stream: "THSM_REQ", seq: [signing.seq] } as const;
   const subject = `request ${rid} of client ${client}, valid until ${expires},`;
 
   if (key === undefined) {
@@ -66,7 +65,7 @@ export function reportSigning(
   }
   const made = verdict?.unrecorded.length ?? 0;
   const isFailed = signing.closing?.body.type === "failure";
-  if (request.body.kind === "sign" && (signing.closing === undefined || (isFailed && made > 0))) {
+  if (request.kind === "sign" && (signing.closing === undefined || (isFailed && made > 0))) {
     const ended = isFailed ? "is recorded as failed" : "has no recorded result";
     const what =
       made > 0
@@ -74,7 +73,7 @@ export function reportSigning(
         : "and no stored shares combine to a signature";
     report(
       { ...atRequest, code: "AUDIT_REQUEST_WITHOUT_RESULT", text: `${subject} ${ended}, ${what}` },
-      isFailed ? undefined : lackAt(request.stored, "THSM_AUDIT"),
+      isFailed ? undefined : lackAt(signing.stored, "THSM_AUDIT"),
     );
   }
   const result = resultOf(signing);
@@ -162,7 +161,7 @@ function reportResult(facts: ResultFacts): void {
         // Stored acknowledgements identify the finding by its text without the causes.
         { ...missed, ...(isShown && { node }), text, basis: missed.text },
         // The shares of a later attempt are left out if that request is missing.
-        lackAt(signing.attempts[0]?.stored, "THSM_SHARE", "THSM_REQ"),
+        lackAt(signing.stored, "THSM_SHARE", "THSM_REQ"),
       );
     }
   } else if (verdict !== undefined && verdict.otherQuorum.length > 0) {
@@ -247,12 +246,12 @@ function reportShares(
  * that cannot be verified is skipped, because it has its own finding.
  */
 function reportFalseBlame(
-  { answers, attempts, closing }: Signing,
+  { request, stored, answers, attempts, closing }: Signing,
   { culprits, suspects, wrongProofs, recombined }: SigningAssessment,
   { culprits: blamed = [], client, rid, time }: SigningResult,
   { blames, about, report }: Pick<ResultFacts, "blames" | "about" | "report">,
 ): void {
-  if (recombined !== attempts[0]?.body.inputs.length) return;
+  if (recombined !== request.inputs.length) return;
   const [seq, wrong] = [closing?.seq ?? 0, [...culprits, ...suspects, ...wrongProofs]];
   for (const node of blamed) {
     const answer = answers.find((one) => one.node === node);
@@ -271,7 +270,7 @@ function reportFalseBlame(
         node,
         text: `client ${client} reported node ${node} as a culprit in request ${rid} at ${time}, but ${what}`,
       },
-      answer ? undefined : lackAt(attempts[0]?.stored, ...rotatedStreams),
+      answer ? undefined : lackAt(stored, ...rotatedStreams),
     );
   }
 }

@@ -36,6 +36,10 @@ export interface Closing extends MessageReference {
 }
 
 export interface Signing {
+  /** The request of the first attempt, its entry in THSM_REQ, and its time by the server's clock. */
+  readonly request: SignRequest;
+  readonly seq: number;
+  readonly stored: string;
   readonly attempts: AuditedAttempt[];
   /** The first usable answer of each party. */
   readonly answers: AuditedAnswer[];

@@ -11,9 +11,12 @@ import { timeNear } from "./scope.js";
 import type { AuditedAttempt, Signing } from "./signing-record.js";
 
 /** Whether all expected messages have been read. */
-export function isComplete({ attempts, closing }: Signing, { record }: AuditedKey): boolean {
+export function isComplete(
+  { request, attempts, closing }: Signing,
+  { record }: AuditedKey,
+): boolean {
   // Only a `sign` request has a closing event.
-  if (closing === undefined && attempts[0]?.body.kind === "sign") return false;
+  if (closing === undefined && request.kind === "sign") return false;
   return attempts.every(({ body, answered }) =>
     body.parties.every((party) => answered.has(record.dealing.parties[party - 1] ?? "")),
   );

@@ -261,7 +261,16 @@ export class Signings {
   }
 
   #begin(read: Read<SignRequest>, name?: string): void {
-    const signing: Signing = { attempts: [], answers: [], queued: false, settled: false };
+    const { seq, time: stored } = read.message;
+    const signing: Signing = {
+      request: read.body,
+      seq,
+      stored,
+      attempts: [],
+      answers: [],
+      queued: false,
+      settled: false,
+    };
     this.#join(read, signing, name);
     if (this.#isKept(signing)) return;
     this.#heldInputs += inputsOf(signing);
@@ -276,8 +285,8 @@ export class Signings {
     }
   }
 
-  #isKept({ attempts }: Signing): boolean {
-    return this.#options.kept?.has(attempts[0]?.body.rid ?? "") === true;
+  #isKept({ request }: Signing): boolean {
+    return this.#options.kept?.has(request.rid) === true;
   }
 
   /** Handles a request that refers to an earlier one: a further attempt, or a request for share proofs. */
@@ -380,9 +389,8 @@ export class Signings {
     return key !== undefined && isComplete(signing, key);
   }
 
-  #keyOf({ attempts }: Signing): AuditedKey | undefined {
-    const request = attempts[0]?.body;
-    return request && this.#options.keys.get(request.key, request.epoch, request.dealing);
+  #keyOf({ request }: Signing): AuditedKey | undefined {
+    return this.#options.keys.get(request.key, request.epoch, request.dealing);
   }
 
   #settle(signing: Signing): void {
@@ -419,8 +427,8 @@ function duplicateNameOf(named: RequestName, hash: string): string {
   return `${nameOf(named)} ${hash}`;
 }
 
-function inputsOf({ attempts }: Signing): number {
-  return attempts[0]?.body.inputs.length ?? 0;
+function inputsOf({ request }: Signing): number {
+  return request.inputs.length;
 }
 
 /** How a closing event differs from its request, if it does. */

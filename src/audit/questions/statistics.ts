@@ -202,10 +202,9 @@ export class Statistics {
   }
 
   #signing(signing: Signing, verdict: SigningAssessment | undefined): void {
-    const { attempts, closing } = signing;
-    const request = attempts[0]?.body;
+    const { request, attempts, closing } = signing;
     // An audit verifies the tests of keys in any scope.
-    if (request === undefined || !isSigningInScope(this.#scope, signing)) return;
+    if (!isSigningInScope(this.#scope, signing)) return;
     for (const { body, answered } of attempts) this.#answers(body, answered);
     if (request.kind === "test") this.tests++;
     if (request.kind === "explain") this.explanations++;
