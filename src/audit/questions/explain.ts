@@ -8,12 +8,17 @@ import type { Finding } from "../checks/findings.js";
 import { findTargets, type Target, type Unrecorded } from "./find.js";
 import { namedText } from "../../evidence/named.js";
 import type { Question } from "./question.js";
-import type { SigningAssessment } from "../../evidence/recombine.js";
-import type { Signing } from "../checks/signing-record.js";
 import type { HistorySource } from "../history/sources.js";
 import { replayHistory, type VerifyOptions } from "../checks/verify.js";
 import { NameIndex } from "./name-index.js";
 import type { KeptStream } from "../../streams/wire/subjects.js";
+import { omitUndefined } from "../../util/defined-fields.js";
+import {
+  viewSigning,
+  type JudgedSigning,
+  type SigningSummary,
+  type SigningView,
+} from "./signing-view.js";
 
 /** One message of a signing. */
 export interface Step {
@@ -40,28 +45,14 @@ export interface NodePart {
   readonly isInQuorum: boolean;
 }
 
-export interface SigningStory {
-  readonly client: string;
-  readonly rid: string;
-  readonly session: string;
-  /** The name that the application reported. */
-  readonly application?: string;
+export interface SigningStory extends SigningSummary {
   readonly token?: string;
-  readonly key: string;
-  readonly label?: string;
   readonly threshold?: number;
-  readonly kind: string;
-  readonly encoding: string;
-  readonly hash?: string;
   /** Hex. */
   readonly inputs: readonly string[];
   readonly outcome: "signed" | "failed" | "open";
-  readonly code?: string;
   readonly reason?: string;
   readonly nodes: readonly NodePart[];
-  /** Nodes whose shares were combined. */
-  readonly quorum: readonly string[];
-  readonly elapsedMs?: number;
   /** The result's signatures, or else those recombined from the stored shares, in base64. */
   readonly signatures: readonly { readonly signature: string; readonly isValid: boolean }[];
   /** How many signatures were recombined from the stored shares. */
@@ -92,16 +83,15 @@ export async function explainSignings(
   options: Pick<VerifyOptions, "threads" | "onProgress" | "signal"> = {},
 ): Promise<Explanation> {
   const history: Finding[] = [];
+  const names = new NameIndex();
   const unrecorded = async function* (signatures: readonly string[]): AsyncGenerator<Unrecorded> {
     const wanted = { ...options, recombine: false, signings: true } as const;
     for await (const item of replayHistory(source, cluster, wanted)) {
       if (item.type === "finding" && item.finding.severity === "finding") {
         history.push(item.finding);
       } else if (item.type === "signing") {
-        const [request] = item.signing.attempts;
-        const { unrecorded: first = [], surplus = [] } = item.verdict ?? {};
-        const made = [...first, ...surplus].filter((one) => signatures.includes(one));
-        if (request !== undefined && made.length > 0) yield { request: request.body, made };
+        const made = viewSigning(item, names).unrecorded.filter((one) => signatures.includes(one));
+        if (made.length > 0) yield { request: item.signing.request, made };
       }
     }
   };
@@ -109,7 +99,6 @@ export async function explainSignings(
   // "No such signing" is only meaningful together with the findings on the log's integrity.
   if (targets.length === 0) return { stories: [], otherFindings: history, unknown };
   const builders = targets.map((target) => new StoryBuilder(target));
-  const names = new NameIndex();
   const otherFindings: Finding[] = [];
   const requests = new Set(targets.flatMap((target) => [...target.requests]));
   const scope = { requests };
@@ -119,7 +108,7 @@ export async function explainSignings(
       names.see(item.event);
       for (const builder of builders) builder.event(item.event, names);
     } else if (item.type === "signing") {
-      for (const builder of builders) builder.signing(item.signing, item.verdict);
+      for (const builder of builders) builder.signing(item);
     } else {
       const { finding } = item;
       const isTaken = builders.filter((builder) => builder.finding(finding)).length > 0;
@@ -140,9 +129,7 @@ class StoryBuilder {
     string,
     { rid: string; storedMs: number; code: string | undefined; reason: string | undefined }[]
   >();
-  readonly #askedMs = new Map<string, number>();
-  #signing: Signing | undefined;
-  #verdict: SigningAssessment | undefined;
+  #judged: JudgedSigning | undefined;
 
   constructor(target: Target) {
     this.#target = target;
@@ -152,7 +139,6 @@ class StoryBuilder {
     const { client, requests } = this.#target;
     if (body === undefined || !("rid" in body) || body.rid === undefined) return;
     if (body.client !== client || !requests.has(body.rid)) return;
-    const storedMs = Date.parse(message.time);
     const step = (by: string, text: string): void => {
       const { seq, hash, time: stored } = message;
       this.#steps.push({ stream, seq, hash, stored, by, text });
@@ -160,7 +146,6 @@ class StoryBuilder {
     if ("inputs" in body) {
       const nodes = names.parties(body, body.parties).join(", ");
       const what = { sign: "signature", test: "test signature", explain: "share proof" }[body.kind];
-      this.#askedMs.set(body.rid, storedMs);
       const text =
         body.attempt > 1
           ? `also asked ${nodes} (attempt ${body.attempt})`
@@ -168,8 +153,8 @@ class StoryBuilder {
       step(`client ${client}`, `${text}, valid until ${body.expires}`);
     } else if ("kind" in body) {
       const { node, rid, kind, code, reason } = body;
-      const answer = { rid, storedMs, code, reason };
-      this.#answers.set(node, [...(this.#answers.get(node) ?? []), answer]);
+      const storedMs = Date.parse(message.time);
+      this.#answers.getOrInsert(node, []).push({ rid, storedMs, code, reason });
       const sent = kind === "explanation" ? "share proofs" : kind;
       const what = kind === "refusal" ? `refused: ${reason} (${code})` : `answered with ${sent}`;
       step(`node ${node}`, what);
@@ -184,11 +169,9 @@ class StoryBuilder {
     }
   }
 
-  signing(signing: Signing, verdict: SigningAssessment | undefined): void {
-    const { client, rid } = signing.attempts[0]?.body ?? {};
-    if (client !== this.#target.client || rid !== this.#target.rid) return;
-    this.#signing = signing;
-    this.#verdict = verdict;
+  signing(judged: JudgedSigning): void {
+    const { client, rid } = judged.signing.request;
+    if (client === this.#target.client && rid === this.#target.rid) this.#judged = judged;
   }
 
   /** Whether the finding is about this signing. */
@@ -202,71 +185,54 @@ class StoryBuilder {
 
   /** Undefined if none of its requests has a valid client signature. */
   story(names: NameIndex): SigningStory | undefined {
-    const signing = this.#signing;
-    const first = signing?.attempts[0]?.body;
-    if (signing === undefined || first === undefined) return undefined;
-    const { client, rid, session, key, kind, encoding, hash, inputs } = first;
-    const { application, token } = names.session(first) ?? {};
-    const { label } = names.key(key) ?? {};
-    const { threshold } = names.dealing(first) ?? {};
-    const closing = signing.closing?.body;
-    const result = closing?.type === "result" ? closing : undefined;
-    const failure = closing?.type === "failure" ? closing : undefined;
-    const quorum = names.parties(first, result?.quorum ?? []);
-    const wrong = this.#verdict?.wrongSignatures ?? [];
+    if (this.#judged === undefined) return undefined;
+    const view = viewSigning(this.#judged, names);
+    const { signing, verdict, summary, outcome, result, failure, asked, recorded } = view;
+    const { request } = signing;
+    const recombined = (verdict?.unrecorded ?? []).map((signature) => ({
+      signature,
+      isValid: true,
+    }));
     return {
-      client,
-      rid,
-      session,
-      ...(application === undefined ? {} : { application }),
-      ...(token === undefined ? {} : { token }),
-      key,
-      ...(label === undefined ? {} : { label }),
-      ...(threshold === undefined ? {} : { threshold }),
-      kind,
-      encoding,
-      ...(hash === undefined ? {} : { hash }),
-      inputs,
-      outcome: result !== undefined ? "signed" : failure !== undefined ? "failed" : "open",
-      ...(failure === undefined ? {} : { code: failure.code, reason: failure.reason }),
-      nodes: this.#parts(signing, names, quorum),
-      quorum,
-      ...(result === undefined ? {} : { elapsedMs: result.elapsedMs }),
-      signatures: (result?.signatures ?? this.#verdict?.unrecorded ?? []).map(
-        (signature, index) => ({
-          signature: Buffer.from(signature, "base64url").toString("base64"),
-          isValid: this.#verdict !== undefined && !wrong.includes(index + 1),
-        }),
-      ),
-      recombined: this.#verdict?.recombined ?? 0,
-      culprits: names.parties(first, this.#verdict?.culprits ?? []),
+      ...summary,
+      ...omitUndefined({
+        token: names.session(request)?.token,
+        threshold: names.dealing(request)?.threshold,
+        reason: failure?.reason,
+      }),
+      inputs: request.inputs,
+      outcome,
+      nodes: asked.map((node) => this.#describeNode(node, view, names)),
+      signatures: (result === undefined ? recombined : recorded).map(({ signature, isValid }) => ({
+        signature: Buffer.from(signature, "base64url").toString("base64"),
+        isValid,
+      })),
+      recombined: verdict?.recombined ?? 0,
+      culprits: names.parties(request, verdict?.culprits ?? []),
       steps: this.#steps.toSorted((one, other) => (one.stored < other.stored ? -1 : 1)),
       findings: this.#findings,
     };
   }
 
-  #parts({ attempts }: Signing, names: NameIndex, quorum: readonly string[]): NodePart[] {
-    const nodes = new Set(attempts.flatMap(({ body }) => names.parties(body, body.parties)));
-    return [...nodes].map((node) => {
-      const answers = this.#answers.get(node) ?? [];
-      const asked = attempts
-        .filter(({ body }) => names.parties(body, body.parties).includes(node))
-        .map(({ body: { attempt, rid } }) => {
-          const answer = answers.find((one) => one.rid === rid);
-          const afterMs = (answer?.storedMs ?? 0) - (this.#askedMs.get(rid) ?? 0);
-          return { attempt, ...(answer === undefined ? {} : { answeredAfterMs: afterMs }) };
-        });
-      const [answer] = answers;
-      const { code, reason } = answer ?? {};
-      const did = answer === undefined ? "silence" : code === undefined ? "shares" : "refusal";
-      return {
-        node,
-        asked,
-        did,
-        ...(code === undefined ? {} : { code }),
-        ...(reason === undefined ? {} : { reason }),
-        isInQuorum: quorum.includes(node),
-      };
+  #describeNode(node: string, { signing, summary }: SigningView, names: NameIndex): NodePart {
+    const answers = this.#answers.get(node) ?? [];
+    const asked = signing.attempts
+      .filter(({ body }) => names.parties(signing.request, body.parties).includes(node))
+      .map(({ body: { attempt, rid }, stored }) => {
+        const answer = answers.find((one) => one.rid === rid);
+        if (answer === undefined) return { attempt };
+        return { attempt, answeredAfterMs: answer.storedMs - Date.parse(stored) };
+      });
+    const [answer] = answers;
+    const { code, reason } = answer ?? {};
+    const did = answer === undefined ? "silence" : code === undefined ? "shares" : "refusal";
+    return omitUndefined({
+      node,
+      asked,
+      did,
+      code,
+      reason,
+      isInQuorum: summary.quorum.includes(node),
     });
   }
 }

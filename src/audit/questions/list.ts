@@ -1,40 +1,27 @@
 /** @module Every signing of a history, each as one line. */
 import { oneLine } from "../../util/one-line.js";
 import type { Cluster } from "../../identity/cluster.js";
-import type { SigningResult } from "../../streams/wire/audit-events.js";
 import type { Finding } from "../checks/findings.js";
-import type { SigningAssessment } from "../../evidence/recombine.js";
 import { namedText } from "../../evidence/named.js";
 import { isSigningInScope } from "../checks/scope.js";
-import type { Signing } from "../checks/signing-record.js";
 import type { HistorySource } from "../history/sources.js";
 import { replayHistory, type VerifyOptions } from "../checks/verify.js";
 import { NameIndex } from "./name-index.js";
+import { omitUndefined } from "../../util/defined-fields.js";
+import { viewSigning, type SigningSummary, type SigningView } from "./signing-view.js";
 
 /** One signing. */
-export interface SigningLine {
+export interface SigningLine extends SigningSummary {
   /** When it ended, by the client's clock, or its expiry if it has no closing event. */
   readonly time: string;
-  readonly client: string;
-  readonly application?: string;
-  readonly session: string;
-  readonly rid: string;
   /** The entry of its first request in THSM_REQ. */
   readonly seq: number;
-  readonly key: string;
   readonly label: string;
-  readonly kind: string;
-  readonly encoding: string;
-  readonly hash?: string;
   readonly inputs: number;
   readonly attempts: number;
   /** The nodes that were asked, in order. */
   readonly asked: readonly string[];
-  /** Nodes whose shares were combined. */
-  readonly quorum: readonly string[];
   readonly outcome: "signed" | "failed" | "open" | "wrong";
-  readonly code?: string;
-  readonly elapsedMs?: number;
   /** The nodes that the client blames in its result. */
   readonly culprits?: readonly string[];
   readonly suspects?: readonly string[];
@@ -65,8 +52,8 @@ export async function* listSignings(
     else if (item.type === "finding") yield item;
     // Key tests are verified even when out of scope, so filter them here.
     else if (isSigningInScope(options.scope, item.signing)) {
-      const line = lineOf(item.signing, item.verdict, names);
-      if (line === undefined || line.client !== (client ?? line.client)) continue;
+      const line = buildLine(viewSigning(item, names));
+      if (line.client !== (client ?? line.client)) continue;
       if (node !== undefined && !line.asked.includes(node)) continue;
       if (failures !== true || line.outcome !== "signed") yield { type: "signing", line };
     }
@@ -89,52 +76,31 @@ export function formatSigningLine(line: SigningLine): string {
   return oneLine(text);
 }
 
-function lineOf(
-  { attempts, closing }: Signing,
-  verdict: SigningAssessment | undefined,
-  names: NameIndex,
-): SigningLine | undefined {
-  const [first] = attempts;
-  if (first === undefined) return undefined;
-  const { client, session, rid, key, kind, encoding, hash, inputs, expires } = first.body;
-  const body = closing?.body;
-  const result = body?.type === "result" ? body : undefined;
-  const application = names.session(first.body)?.application;
-  const asked = attempts.flatMap((attempt) => names.parties(first.body, attempt.body.parties));
-  // A key test has no closing event, so its shares decide the outcome.
-  const isTested = kind !== "sign" && verdict?.valid === inputs.length;
-  const isRight = verdict !== undefined && verdict.wrongSignatures.length === 0;
-  const closed = result === undefined ? "failed" : isRight ? "signed" : "wrong";
+function buildLine(view: SigningView): SigningLine {
+  const { signing, summary, asked, result } = view;
+  const { request, seq, attempts, closing } = signing;
   return {
-    time: body?.time ?? expires,
-    client,
-    ...(application === undefined ? {} : { application }),
-    session,
-    rid,
-    seq: first.seq,
-    key,
-    label: names.key(key)?.label ?? "",
-    kind,
-    encoding,
-    ...(hash === undefined ? {} : { hash }),
-    inputs: inputs.length,
+    time: closing?.body.time ?? request.expires,
+    ...summary,
+    label: summary.label ?? "",
+    seq,
+    inputs: request.inputs.length,
     attempts: attempts.length,
-    asked: [...new Set(asked)],
-    quorum: result === undefined ? [] : names.parties(first.body, result.quorum),
-    outcome: body === undefined ? (isTested ? "signed" : "open") : closed,
-    ...(body?.type === "failure" ? { code: body.code } : {}),
-    ...(result === undefined ? {} : reportedFields(result)),
+    asked,
+    outcome: judgeOutcome(view),
+    ...omitUndefined({ culprits: result?.culprits, suspects: result?.suspects }),
   };
 }
 
-function reportedFields({
-  elapsedMs,
-  culprits,
-  suspects,
-}: SigningResult): Pick<SigningLine, "elapsedMs" | "culprits" | "suspects"> {
-  return {
-    elapsedMs,
-    ...(culprits === undefined ? {} : { culprits }),
-    ...(suspects === undefined ? {} : { suspects }),
-  };
+function judgeOutcome({
+  signing,
+  verdict,
+  outcome,
+  recorded,
+}: SigningView): SigningLine["outcome"] {
+  if (recorded.some(({ isValid }) => !isValid)) return "wrong";
+  // A key test has no closing event, so its shares decide the outcome.
+  const { kind, inputs } = signing.request;
+  const isTested = outcome === "open" && kind !== "sign" && verdict?.valid === inputs.length;
+  return isTested ? "signed" : outcome;
 }

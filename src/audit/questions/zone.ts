@@ -23,6 +23,7 @@ import { replayHistory, type VerifyOptions } from "../checks/verify.js";
 import { NameIndex } from "./name-index.js";
 import { readZone } from "./zone-file.js";
 import { ForeignKeys, selectorOf } from "./zone-foreign.js";
+import { viewSigning, type SigningView } from "./signing-view.js";
 
 /** An RRSIG that is not recorded, or is recorded but invalid. */
 export interface ZoneFinding extends Omit<Rrsig, "signature"> {
@@ -71,9 +72,7 @@ type Wanted = Omit<Rrsig, "signature"> & { state: "missing" | "found" | "wrong" 
 
 interface KeyTally {
   inZone: number;
-  elsewhere: number;
-  first?: string;
-  last?: string;
+  elsewhere: ZoneKeyReport["elsewhere"];
   failed: number;
 }
 
@@ -111,10 +110,7 @@ interface Zone {
 async function read(file: string, foreignKeys: ForeignKeys): Promise<Zone> {
   const wanted = new Map<string, Wanted[]>();
   const want = ({ signature, ...rrsig }: Rrsig): void => {
-    const name = nameOf(signature);
-    const same = wanted.get(name);
-    if (same === undefined) wanted.set(name, [{ ...rrsig, state: "missing" }]);
-    else same.push({ ...rrsig, state: "missing" });
+    wanted.getOrInsert(nameOf(signature), []).push({ ...rrsig, state: "missing" });
   };
   const keys = new Map<string, Map<string, ZoneKey>>();
   // Verified at the end, because an RRset may follow its signature.
@@ -126,10 +122,7 @@ async function read(file: string, foreignKeys: ForeignKeys): Promise<Zone> {
     const key = record.type === "DNSKEY" ? zoneKeyOf(record) : undefined;
     if (key !== undefined) {
       const selector = selectorOf(key.owner, key.algorithm, key.keyTag);
-      keys.set(
-        selector,
-        (keys.get(selector) ?? new Map<string, ZoneKey>()).set(key.publicKey, key),
-      );
+      keys.getOrInsert(selector, new Map()).set(key.publicKey, key);
     }
     if (record.type !== "RRSIG") continue;
     rrsigs++;
@@ -165,35 +158,28 @@ class ZoneMatcher {
       if (item.finding.severity === "finding") this.#historyFindings++;
       const { until = "" } = item.finding.gap ?? {};
       if (until > this.#gapUntil) this.#gapUntil = until;
-    } else {
-      const { signing, verdict } = item;
-      const closing = signing.closing?.body;
-      const request = signing.attempts[0]?.body;
-      if (request?.kind !== "sign") return;
-      const tally = this.#tallyOf(request.key);
-      // The client may have crashed after returning the signature and before recording the result.
-      const unrecorded = [...(verdict?.unrecorded ?? []), ...(verdict?.surplus ?? [])];
-      const made = unrecorded.flatMap((one) => this.#zone.wanted.get(nameOf(one)) ?? []);
-      for (const record of made) record.state = "found";
-      tally.inZone += made.length;
-      if (closing?.type !== "result") {
-        if (made.length === 0) tally.failed++;
-        return;
+    } else if (item.signing.request.kind === "sign") this.#match(viewSigning(item, this.#names));
+  }
+
+  #match({ summary, result, recorded, unrecorded }: SigningView): void {
+    const tally = this.#tallyOf(summary.key);
+    const made = unrecorded.flatMap((one) => this.#zone.wanted.get(nameOf(one)) ?? []);
+    for (const record of made) record.state = "found";
+    tally.inZone += made.length;
+    if (result === undefined) {
+      if (made.length === 0) tally.failed++;
+      return;
+    }
+    for (const { signature, isValid } of recorded) {
+      const records = this.#zone.wanted.get(nameOf(signature)) ?? [];
+      for (const record of records) {
+        // One record that verifies is enough, whatever others claim.
+        if (record.state !== "found") record.state = isValid ? "found" : "wrong";
       }
-      for (const [index, signature] of closing.signatures.entries()) {
-        const isValid = verdict?.wrongSignatures.includes(index + 1) === false;
-        const records = this.#zone.wanted.get(nameOf(signature)) ?? [];
-        for (const record of records) {
-          // One record that verifies is enough, whatever others claim.
-          if (record.state !== "found") record.state = isValid ? "found" : "wrong";
-        }
-        if (records.length > 0) tally.inZone += records.length;
-        else {
-          tally.elsewhere++;
-          tally.first ??= closing.time;
-          tally.last = closing.time;
-        }
-      }
+      tally.inZone += records.length;
+      if (records.length > 0) continue;
+      const { count, first = result.time } = tally.elsewhere;
+      tally.elsewhere = { count: count + 1, first, last: result.time };
     }
   }
 
@@ -271,29 +257,17 @@ class ZoneMatcher {
     });
     const inUse = [...this.#tallies].filter(([, { inZone }]) => inZone > 0).map(([key]) => key);
     return [...new Set([...published.map(({ key }) => key), ...inUse])].map((key) => {
-      const { inZone, elsewhere, first, last, failed } = this.#tallyOf(key);
       return {
         key,
         label: this.#names.key(key)?.label ?? "",
         keyTags: published.filter((one) => one.key === key).map(({ keyTag }) => keyTag),
-        inZone,
-        elsewhere: {
-          count: elsewhere,
-          ...(first === undefined ? {} : { first }),
-          ...(last === undefined ? {} : { last }),
-        },
-        failed,
+        ...this.#tallyOf(key),
       };
     });
   }
 
   #tallyOf(key: string): KeyTally {
-    let tally = this.#tallies.get(key);
-    if (tally === undefined) {
-      tally = { inZone: 0, elsewhere: 0, failed: 0 };
-      this.#tallies.set(key, tally);
-    }
-    return tally;
+    return this.#tallies.getOrInsert(key, { inZone: 0, elsewhere: { count: 0 }, failed: 0 });
   }
 }
 
