@@ -5,7 +5,7 @@ import { openWorkstation } from "../../deployment/workstation.js";
 import { changeRoster, type RosterFlags, type RosterResult } from "../roster/change.js";
 import { custodiansToPropose } from "../cluster/keys-plan.js";
 import { changesRoster } from "../roster/proposal.js";
-import { installEverywhere } from "./files.js";
+import { joinEverywhere } from "./files.js";
 
 /** @throws HsmError as `changeRoster` */
 export async function changeAtOnce(
@@ -23,7 +23,7 @@ export async function changeAtOnce(
   };
   const result = await changeRoster(given, { ...flags, ...terms });
   const { dir } = result;
-  await installEverywhere(await openWorkstation(dir));
+  await joinEverywhere(await openWorkstation(dir));
   const steps = [
     `All folders have the change. Restart the cluster: thsm dev down --dir ${dir} && thsm dev up --detach --dir ${dir}`,
     "If the nodes have changed, move the keys: thsm key redeal --all",
