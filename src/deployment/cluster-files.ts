@@ -10,6 +10,7 @@ import { caFolder } from "./cluster-certificates.js";
 import { folder, ofRole, type ClusterPlan } from "./cluster-plan.js";
 import { type PartRole, type PublicPart } from "./public-part.js";
 import { writeFileDurably } from "../identity/secret-file.js";
+import { omitUndefined } from "../util/defined-fields.js";
 
 /** These files decide whom a program trusts, so only the owner may write them, regardless of the umask. */
 export const settingsMode = 0o644;
@@ -55,11 +56,7 @@ export async function writeConfigs(
   const { destroyDelayDays = 0 } = plan;
   const delay = destroyDelayDays === 0 ? {} : { destroyDelayDays };
   const daemon = { version: 1, client: "client.toml", socket: plan.socket, ...metricsSetting };
-  const optional = { threshold, pinSource, pinAttemptsFile };
-  const client = {
-    ...member,
-    ...Object.fromEntries(Object.entries(optional).filter(([, value]) => value !== undefined)),
-  };
+  const client = { ...member, ...omitUndefined({ threshold, pinSource, pinAttemptsFile }) };
   const configs: Record<PartRole, (name: string) => Readonly<Record<string, object>>> = {
     node: (name) => ({
       "node.toml": { ...member, name, dataDir: plan.dataDir, ...delay, ...metricsSetting },

@@ -12,6 +12,7 @@ import {
   type PartRole,
   type PublicPart,
 } from "./public-part.js";
+import { omitUndefined } from "../util/defined-fields.js";
 
 export interface MemberPlan {
   readonly dir: string;
@@ -44,9 +45,7 @@ export async function createMember(plan: MemberPlan): Promise<PublicPart> {
   const tlsRequest = await request(isServer ? at("tls", "server.key") : at("key.pem"));
   const routeRequest = isServer ? await request(at("tls", "route.key")) : undefined;
   const part = { role, name, identity, login, archiver, hosts, tlsRequest, routeRequest };
-  return checkedPart(
-    Object.fromEntries(Object.entries(part).filter(([, value]) => value !== undefined)),
-  );
+  return checkedPart(omitUndefined(part));
 }
 
 /** Generates an NKey, writes its seed and returns its public key. */

@@ -17,6 +17,7 @@ import { printMessage } from "../../process/terminal.js";
 import { actingFor } from "../../process/service-user.js";
 import { installedConfig } from "../../deployment/layouts.js";
 import { auditorConfigOf, ensureNats } from "../dev/cluster.js";
+import { omitUndefined } from "../../util/defined-fields.js";
 
 export interface SourceFlags {
   readonly as?: string;
@@ -61,10 +62,12 @@ export async function withHistory<T>(
       configFile,
       onIgnored: (path) =>
         printMessage(`warning: ignored ${path}: it is unreadable, or not signed by this auditor`),
-      ...(flags.offline === undefined ? {} : { exportDir: flags.offline }),
-      ...(flags.server === undefined ? {} : { server: flags.server }),
-      ...(flags.archive === undefined ? {} : { archive: flags.archive }),
-      ...(flags.with === undefined ? {} : { with: flags.with }),
+      ...omitUndefined({
+        exportDir: flags.offline,
+        server: flags.server,
+        archive: flags.archive,
+        with: flags.with,
+      }),
     });
     try {
       return await action(history);
