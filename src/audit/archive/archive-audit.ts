@@ -10,7 +10,7 @@ import { parseJson, validated } from "../../validation/validate.js";
 import { findingId } from "../checks/acknowledged.js";
 import { isAbsence, isReported, type Finding } from "../checks/findings.js";
 import { auditReport, type AuditReport } from "../checks/report.js";
-import { verifyHistory, type VerifyOptions } from "../checks/verify.js";
+import { consumeAudit, verifyHistory, type VerifyOptions } from "../checks/verify.js";
 import { readAcknowledgements } from "../history/acknowledgements.js";
 import { readBookmark, writeBookmark } from "../history/bookmark.js";
 import type { Mark } from "../history/positions.js";
@@ -147,14 +147,13 @@ async function verify(
   const findings: Finding[] = [];
   const absences = byStream(() => 0);
   const run = verifyHistory(source, cluster, { ...options, onMark: (next) => (mark = next) });
-  for (;;) {
-    const { done, value } = await run.next();
-    if (done === true) return { report: auditReport(value, findings), mark, absences };
-    const { code, stream, seq } = value;
+  const summary = await consumeAudit(run, (finding) => {
+    const { code, stream, seq } = finding;
     if (isAbsence(code) && stream !== "THSM_DEAL")
       absences[stream] = Math.max(absences[stream], seq[0] ?? 0);
     // Damage is reported last, and explains the others.
     const isListed = findings.length < maxFindings || code.startsWith("AUDIT_ARCHIVE_");
-    if (isReported(value) && isListed) findings.push(value);
-  }
+    if (isReported(finding) && isListed) findings.push(finding);
+  });
+  return { report: auditReport(summary, findings), mark, absences };
 }

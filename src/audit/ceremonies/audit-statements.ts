@@ -2,7 +2,7 @@
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { isReported, type Finding } from "../checks/findings.js";
-import { replayHistory, type VerifyOptions } from "../checks/verify.js";
+import { consumeAudit, replayHistory, type VerifyOptions } from "../checks/verify.js";
 import type { HistorySource } from "../history/sources.js";
 import { KeyOperations, type KeyOperation } from "../questions/key-operations.js";
 import type { Transcript } from "./transcript.js";
@@ -35,19 +35,17 @@ export async function auditStatements(
     events: true,
     signings: true,
   });
-  let step = await run.next();
-  for (; step.done !== true; step = await run.next()) {
-    const item = step.value;
+  const summary = await consumeAudit(run, (item) => {
     if (item.type === "event") operations.add(item.event);
     if (item.type === "finding" && isReported(item.finding)) findings.push(item.finding);
     transcripts.add(item);
-  }
-  const { messages, last } = step.value.streams.THSM_REQ;
+  });
+  const { messages, last } = summary.streams.THSM_REQ;
   return {
     transcripts: transcripts.list().filter(({ statement }) => statement.keyId === key),
     operations: operations.list().filter((one) => one.key === key),
     findings,
-    open: step.value.findings,
+    open: summary.findings,
     isPartial: messages < last,
   };
 }

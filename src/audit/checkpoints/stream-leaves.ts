@@ -4,6 +4,7 @@
  */
 import { leafOfMessage, emptyLeaf } from "../../checkpoint/checkpoint.js";
 import { hashLength, type GrowingTree } from "../../checkpoint/merkle.js";
+import { Runs } from "../checks/runs.js";
 
 const leavesPerChunk = 4096;
 
@@ -18,9 +19,13 @@ interface LeafRange {
 export class StreamLeaves {
   // Chunks avoid the copying and the unused space of one growing buffer.
   readonly #chunks: Buffer[] = [];
-  readonly #runs: LeafRange[] = [{ first: 0, at: 0 }];
+  readonly #runs = new Runs<LeafRange>();
   #size = 0;
   #count = 0;
+
+  constructor() {
+    this.#runs.insert({ first: 0, at: 0 });
+  }
 
   get size(): number {
     return this.#size;
@@ -28,8 +33,7 @@ export class StreamLeaves {
 
   /** The last entry of the last gap that begins among the first `size` entries, or 0. */
   gapEnd(size: number): number {
-    const index = this.#runAt(size - 1);
-    const [run, next] = [this.#runs[index], this.#runs[index + 1]];
+    const { before: run, after: next } = this.#runs.around(size - 1);
     if (run === undefined) return 0;
     return next !== undefined && size - run.first > next.at - run.at ? next.first : run.first;
   }
@@ -37,7 +41,7 @@ export class StreamLeaves {
   /** Adds the next entry. `hash` is undefined for a malformed entry, which gets the same leaf as a missing one. */
   entry(seq: number, hash: string | undefined): void {
     if (seq <= this.#size) return;
-    if (seq - 1 > this.#size) this.#runs.push({ first: seq - 1, at: this.#count });
+    if (seq - 1 > this.#size) this.#runs.insert({ first: seq - 1, at: this.#count });
     this.#size = seq;
     const at = (this.#count++ % leavesPerChunk) * hashLength;
     if (at === 0) this.#chunks.push(Buffer.alloc(leavesPerChunk * hashLength));
@@ -64,8 +68,7 @@ export class StreamLeaves {
   /** The leaf at `index`, and a lower bound on how often it repeats from there. */
   #from(index: number): { readonly leaf: Uint8Array; readonly count: number } {
     if (index >= this.#size) throw new RangeError(`no leaf ${index}`);
-    const found = this.#runAt(index);
-    const [run, next] = [this.#runs[found], this.#runs[found + 1]];
+    const { before: run, after: next } = this.#runs.around(index);
     const place = (run?.at ?? 0) + index - (run?.first ?? 0);
     if (next !== undefined && place >= next.at) {
       return { leaf: emptyLeaf, count: next.first - index };
@@ -73,16 +76,5 @@ export class StreamLeaves {
     const at = (place % leavesPerChunk) * hashLength;
     const chunk = this.#chunks[Math.floor(place / leavesPerChunk)] ?? emptyLeaf;
     return { leaf: chunk.subarray(at, at + hashLength), count: 1 };
-  }
-
-  /** The position of the last run that starts at leaf `index` or before. */
-  #runAt(index: number): number {
-    let [low, high] = [0, this.#runs.length];
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      if ((this.#runs[middle]?.first ?? 0) <= index) low = middle + 1;
-      else high = middle;
-    }
-    return low - 1;
   }
 }

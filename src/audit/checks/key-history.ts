@@ -2,7 +2,7 @@
  * @module Replays THSM_KEY with the life-cycle rules that nodes and clients use. It also reports unauthorised
  * events, invalid public records, and events that no honest node publishes.
  */
-import { HsmError } from "../../errors.js";
+import { HsmError, unlessRefused } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { fromBase64url } from "../../util/encoding.js";
 import { followsFrom, isKnownScheme } from "../../keys/group-key.js";
@@ -29,7 +29,6 @@ import {
 } from "../../keys/key-record.js";
 import { KeyTracker } from "../../keys/key-tracker.js";
 import { baseOf } from "../../keys/redeal.js";
-import type { Proposal } from "../../streams/wire/key-event.js";
 import { isStep, stepOf, type KeyEvent, type StepEvent } from "../../streams/wire/keys.js";
 import type { ShareMessage } from "../../streams/wire/shares.js";
 import { schemeOf, type ThresholdKey } from "../../scheme/index.js";
@@ -234,7 +233,7 @@ export class KeyHistory {
   #register(record: KeyRecord): string | undefined {
     const { keyId, proposal, dealing, isAuthorised } = record;
     const isKnown = isKnownScheme(proposal) && !isBlank(proposal);
-    const key = isKnown ? keyOf(proposal) : undefined;
+    const key = isKnown ? unlessRefused(() => thresholdKeyOf(proposal)) : undefined;
     if (isKnown && key === undefined) return "the key's public values are out of range";
     const nothing = {
       activation: undefined,
@@ -341,13 +340,4 @@ function dishonestEventFault(before: KeyRecord, body: KeyEvent): string | undefi
     return "the node had already answered this dealing";
   }
   return undefined;
-}
-
-function keyOf(proposal: Proposal): ThresholdKey | undefined {
-  try {
-    return thresholdKeyOf(proposal);
-  } catch (error) {
-    if (error instanceof HsmError) return undefined;
-    throw error;
-  }
 }

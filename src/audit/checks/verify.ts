@@ -88,6 +88,18 @@ export async function* replayHistory(
   }
 }
 
+/** Passes each item of `verifyHistory` or `replayHistory` to `onItem`, and returns the summary, which `for await` drops. */
+export async function consumeAudit<Item>(
+  audit: AsyncGenerator<Item, AuditSummary>,
+  onItem: (item: Item) => void,
+): Promise<AuditSummary> {
+  for (;;) {
+    const step = await audit.next();
+    if (step.done === true) return step.value;
+    onItem(step.value);
+  }
+}
+
 /** Passes batches through the cryptographic checks, first in, first out. */
 class Pipeline {
   readonly #audit: Audit;

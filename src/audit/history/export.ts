@@ -4,8 +4,7 @@
  * the same log always gives the same bytes.
  */
 import { createHash, hash } from "node:crypto";
-import { createReadStream } from "node:fs";
-import { access } from "node:fs/promises";
+import { createReadStream, existsSync } from "node:fs";
 import { join } from "node:path";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
@@ -62,7 +61,7 @@ export async function writeHistory(
   { compress = false, onProgress }: ExportOptions = {},
 ): Promise<void> {
   await mkdir(directory, { recursive: true });
-  if (await exists(manifestOf(directory))) {
+  if (existsSync(manifestOf(directory))) {
     const text = `${directory} already contains a complete export: specify another directory`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
@@ -70,7 +69,7 @@ export async function writeHistory(
   const writeBounds = (found: object): Promise<void> =>
     writeFileDurably(boundsFile, `${JSON.stringify(found, omitOvertaken, 2)}\n`);
   const current = await source.bounds();
-  if (!(await exists(boundsFile))) await writeBounds(current);
+  if (!existsSync(boundsFile)) await writeBounds(current);
   const bounds = await readBounds(boundsFile);
   const total = keptStreams.reduce((sum, stream) => sum + bounds[stream].last, 0);
   let before = 0;
@@ -101,7 +100,7 @@ function omitOvertaken(name: string, value: unknown): unknown {
 export async function importHistory(directory: string, target: string): Promise<Manifest> {
   const manifest = await readManifest(directory);
   await mkdir(target, { recursive: true });
-  if (await exists(manifestOf(target))) {
+  if (existsSync(manifestOf(target))) {
     const text = `${target} already contains an audit log: specify another directory`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
@@ -134,7 +133,7 @@ export function checkedExport(directory: string): HistorySource {
 
 async function damageOf(directory: string): Promise<Damage[]> {
   // An incomplete export has no manifest.
-  if (!(await exists(manifestOf(directory)))) return [];
+  if (!existsSync(manifestOf(directory))) return [];
   const manifest = await readManifest(directory);
   const found: Damage[] = [];
   for (const stream of keptStreams) {
@@ -188,7 +187,7 @@ interface StreamJob {
 async function writeStream(job: StreamJob, onSeq: (seq: number) => void): Promise<void> {
   const { directory, stream, compress } = job;
   const plain = fileOf(directory, stream);
-  if ((await exists(plain)) || (await exists(`${plain}.gz`))) return;
+  if (existsSync(plain) || existsSync(`${plain}.gz`)) return;
   const part = partOf(directory, stream);
   const from = await resumePoint(part, job);
   const lines = Readable.from(linesFrom(job, from, onSeq));
@@ -218,7 +217,7 @@ async function* linesFrom(
 
 /** Truncates a partial last line, and returns the sequence number to resume from. */
 async function resumePoint(part: string, { source, stream }: StreamJob): Promise<number> {
-  if (!(await exists(part))) return 1;
+  if (!existsSync(part)) return 1;
   const { end, line } = await lastLine(part);
   await truncate(part, end);
   if (line === undefined) return 1;
@@ -327,13 +326,4 @@ function manifestOf(directory: string): string {
 
 function partOf(directory: string, stream: KeptStream): string {
   return `${fileOf(directory, stream)}.part`;
-}
-
-async function exists(path: string): Promise<boolean> {
-  try {
-    await access(path);
-    return true;
-  } catch {
-    return false;
-  }
 }

@@ -4,6 +4,7 @@
  * @module
  */
 import {
+  consumeAudit,
   KeyOperations,
   replayHistory,
   Statistics,
@@ -56,9 +57,7 @@ export async function collectReport(
     acknowledged: new Set<string>(),
   };
   const run = replayHistory(source, cluster, { ...options, events: true, signings: true });
-  let step = await run.next();
-  while (step.done !== true) {
-    const item = step.value;
+  const summary = await consumeAudit(run, (item) => {
     if (item.type === "event") operations.add(item.event);
     transcripts.add(item);
     if (item.type === "finding") {
@@ -71,15 +70,14 @@ export async function collectReport(
       if (node !== undefined && code === "AUDIT_SUSPECT_SHARE") suspects.add(node);
       if (node !== undefined && severity === "finding") named.add(node);
     } else statistics.add(item);
-    step = await run.next();
-  }
+  });
   const isWanted = (key: string | undefined): boolean => key === (options.scope?.key ?? key);
   return {
     cluster: cluster.name,
     madeAt: new Date(),
     scope: asked,
     isRecombined: options.recombine ?? true,
-    summary: step.value,
+    summary,
     statistics,
     findings,
     codes,
