@@ -147,7 +147,7 @@ describe("a client's PIN", function () {
 
     it("does not pass behind simultaneous guesses that lock it", async () => {
       const logins = ["0000", "0001", "0002", "1234"].map((pin) => lock.open(pin));
-      const codes = await Promise.all(logins.map((one) => one.catch(({ code }) => code)));
+      const codes = await Promise.all(logins.map((one) => one.catch((error) => error.code)));
       expect(codes).to.deep.equal([...Array(3).fill("ERR_WRONG_PIN"), "ERR_PIN_LOCKED"]);
     });
 

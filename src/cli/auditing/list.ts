@@ -17,7 +17,7 @@ import {
 } from "./source.js";
 import { command, type Row } from "../row.js";
 import { print } from "../run.js";
-import { withoutUndefined } from "../../util/without-undefined.js";
+import { omitUndefined } from "../../util/defined-fields.js";
 
 export const auditList: Row = command({
   description: "list signing requests with their time, client, key, nodes and outcome",
@@ -41,7 +41,7 @@ Examples:
   exitCodes: { 0: "no findings", 2: "the audit log could not be read", 3: "at least one finding" },
   async run(flags, context) {
     const { client, node, failures } = flags;
-    const filter = withoutUndefined({ client, node, failures });
+    const filter = omitUndefined({ client, node, failures });
     const scope = scopeOf(flags);
     const { source, cluster } = await openLog(flags, context);
     // The lines are the progress, so only the ending is shown.

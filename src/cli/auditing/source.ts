@@ -11,7 +11,7 @@ import { auditThreads, maxAuditThreads } from "../../process/cores.js";
 import { timeOf } from "../../util/time.js";
 import type { Context, Input, Parameter, Result } from "../row.js";
 import { withHistory, type SourceFlags } from "../../procedures/auditing/history.js";
-import { withoutUndefined } from "../../util/without-undefined.js";
+import { omitUndefined } from "../../util/defined-fields.js";
 
 export const auditorFlag = {
   "--as <file>":
@@ -75,7 +75,7 @@ export function scopeOf({ since, until, session, key }: Input<typeof scopeFlags>
   const untilMs = until === undefined ? undefined : timeOf(until);
   if (sinceMs !== undefined && untilMs !== undefined && sinceMs >= untilMs)
     throw new HsmError("ERR_INVALID_ARGUMENT", "the period is empty: choose a later --until");
-  return withoutUndefined({ sinceMs, untilMs, session, key });
+  return omitUndefined({ sinceMs, untilMs, session, key });
 }
 
 /** A mistyped key, session or date must not pass as a clean result. `matches` counts requests and findings. */

@@ -10,7 +10,7 @@ import { HsmError } from "../../errors.js";
 import { majorityOf } from "../../util/threshold.js";
 import { printMessage } from "../../process/terminal.js";
 import type { Input, Parsed } from "../row.js";
-import { withoutUndefined } from "../../util/without-undefined.js";
+import { omitUndefined } from "../../util/defined-fields.js";
 
 export const backupFlags: {
   "--custodians <files...>": string;
@@ -39,7 +39,7 @@ export async function backupIn(flags: Input<typeof backupFlags>): Promise<{ back
       `note: all ${custodians.length} custodians are needed: if one of them loses their key file or code, the backup cannot be opened`,
     );
   }
-  return { backup: { custodians, directory, ...withoutUndefined({ opening }) } };
+  return { backup: { custodians, directory, ...omitUndefined({ opening }) } };
 }
 
 function parseCustodianThreshold(text: string): number {

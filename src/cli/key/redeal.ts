@@ -42,7 +42,7 @@ import { command, type Context, type Input, type Parsed, type Row } from "../row
 import { durationFlag, listFlag } from "../flags.js";
 import { openUnlockedClient } from "../login.js";
 import { untilInterrupted } from "../run.js";
-import { withoutUndefined } from "../../util/without-undefined.js";
+import { omitUndefined } from "../../util/defined-fields.js";
 
 const procedureHelp = `
 The administrators of k nodes that currently hold a key must approve, each by
@@ -143,7 +143,7 @@ Examples:
       const cluster = await readCluster(await clusterFileOf(context));
       const nodes = flags.nodes ?? cluster.parties.map(({ name }) => name);
       const clients = flags.client.length === 0 ? undefined : flags.client;
-      const terms = { nodes, repair, ...withoutUndefined({ threshold, clients }) };
+      const terms = { nodes, repair, ...omitUndefined({ threshold, clients }) };
       const due = keys.filter((one) => !isFinished(one, terms, flags));
       announceResume(due.length, flags.resume);
       return due.map(({ keyId }) => Object.assign({ keyId }, terms));
@@ -173,7 +173,7 @@ Example:
     const lost = flags.lost === true ? [old] : [];
     const findWishes = async (client: HsmClient): Promise<RedealWish[]> => {
       const wishes = replacementsOf(await lastingKeys(client, token), old, next);
-      return wishes.map((one) => Object.assign(one, withoutUndefined({ threshold })));
+      return wishes.map((one) => Object.assign(one, omitUndefined({ threshold })));
     };
     await redeal(context, { ...flags, reason, lost }, findWishes, {
       token,
