@@ -78,7 +78,11 @@ export class IdentityLock {
       this.#remembered = { salt, masked: mask(ticket, pin, salt) };
       return ticket;
     };
-    return await this.#attempts.count(attempt, signal, this.#key && (() => this.#reopen(pin)));
+    return await this.#attempts.count(
+      attempt,
+      signal,
+      this.#remembered && (() => this.#reopen(pin)),
+    );
   }
 
   /** Knot logs in for each event of a zone, so the PIN that has opened the identity needs no second key derivation. */
@@ -173,7 +177,8 @@ export class IdentityLock {
 /** Combines a ticket with a keyed hash of the PIN. A second call undoes that. */
 function mask(ticket: Uint8Array, pin: string | Uint8Array, salt: Buffer): Buffer {
   const bytes = createHmac("sha256", salt).update(pin).digest();
-  for (const [i, byte] of ticket.entries()) bytes.writeUInt8(bytes.readUInt8(i) ^ byte, i);
+  // An iterator would leave each byte of the ticket in an object that nothing erases.
+  for (let i = 0; i < bytes.length; i++) bytes[i] = (bytes[i] ?? 0) ^ (ticket[i] ?? 0);
   return bytes;
 }
 

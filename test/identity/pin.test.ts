@@ -135,6 +135,26 @@ describe("a client's PIN", function () {
       expect(await isCounted("1234")).to.equal(true);
     });
 
+    it("is compared without an iterator over the ticket, whose results would stay in memory", async () => {
+      const iterated: string[] = [];
+      const names = ["entries", "values", Symbol.iterator] as const;
+      for (const name of names) {
+        const original: () => unknown = Uint8Array.prototype[name];
+        const value = function (this: Uint8Array) {
+          iterated.push(this.toHex());
+          return original.call(this);
+        };
+        Object.defineProperty(Buffer.prototype, name, { value, configurable: true });
+      }
+      try {
+        lock.close();
+        for (const _ of [1, 2]) await lock.open("1234");
+      } finally {
+        for (const name of names) Reflect.deleteProperty(Buffer.prototype, name);
+      }
+      expect(iterated).to.not.include(ticket.toHex());
+    });
+
     it("does not pass once another process has locked or changed it", async () => {
       const other = await lockOf();
       for (const pin of ["0000", "0001", "0002"]) await failure(other.open(pin), "ERR_WRONG_PIN");
