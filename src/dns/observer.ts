@@ -56,9 +56,9 @@ export function readApex(zone: string, answer: Answer): WireRecord[] | Lack {
   if (answer === "silent") return "no-answer";
   if (answer.rcode === rcodes.servfail) return "servfail";
   const { isAuthoritative, rcode, records } = answer;
-  const isOfParent = records.some(({ owner, type }) => type === "SOA" && owner !== zone);
-  if (!isAuthoritative || rcode !== rcodes.noError || isOfParent) return "refused";
-  return records.filter(({ owner }) => owner === zone);
+  const own = records.filter(({ owner }) => owner === zone);
+  const isOfParent = own.length === 0 && records.some(({ type }) => type === "SOA");
+  return !isAuthoritative || rcode !== rcodes.noError || isOfParent ? "refused" : own;
 }
 
 /** The same for the answers to the questions for SOA and DNSKEY, which count only together. */

@@ -16,6 +16,8 @@ export interface Output {
 }
 
 const usualSeconds = 60;
+/** A machine report must end in time, also if two commands hang. */
+export const shortSeconds = 30;
 /** For a command that waits while Knot signs, which takes half an hour for a million delegations. */
 export const signingSeconds = 7200;
 
@@ -63,23 +65,25 @@ export function configFlag(path: string): string {
 
 export class Control {
   readonly #flags: readonly string[];
+  readonly #seconds: number;
 
-  protected constructor(...flags: string[]) {
+  protected constructor(flags: readonly string[], seconds: number = usualSeconds) {
     this.#flags = flags;
+    this.#seconds = seconds;
   }
 
   /** The socket works even while the configuration file has an error. */
   static atSocket(socket: string): Control {
-    return new Control("-s", socket, "-t", "0");
+    return new Control(["-s", socket, "-t", "0"]);
   }
 
   /** For a caller that cannot wait long. knotc loads the modules that the configuration names, so it must run as Knot's user. */
   static ofConfig(path: string): Control {
-    return new Control(configFlag(path), path, "-t", "5");
+    return new Control([configFlag(path), path, "-t", "5"], shortSeconds);
   }
 
   attempt(...command: string[]): Promise<Output> {
-    return runTool("knotc", [...this.#flags, "--", ...command]);
+    return runTool("knotc", [...this.#flags, "--", ...command], this.#seconds);
   }
 
   /** Waits until Knot has done the work. */
@@ -117,9 +121,11 @@ export class Control {
     const { text, errors } = output;
     if (errors.length === 0 && text.trim() === "")
       return { text, errors: [busy], isUnfinished: true, records: [] };
+    const faults = errors.filter((one) => !/^[[(]/.test(one));
+    // After a fault, the last line may be cut.
+    if (faults.length > 0) return { ...output, errors: faults, records: [] };
     const lines = text.match(/(?<=^\[\S+\] )\S+ \d+ (RRSIG )?(SOA|DNSKEY) .*/gm) ?? [];
-    const records = await apexRecordsIn(lines);
-    return { ...output, errors: errors.filter((one) => !/^[[(]/.test(one)), records };
+    return { text, errors: [], records: await apexRecordsIn(lines) };
   }
 
   async settings(): Promise<KnotSettings> {

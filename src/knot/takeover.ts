@@ -61,7 +61,13 @@ export class Takeover {
   async run(): Promise<TakeoverResult> {
     this.#options.onProgress?.("reading Knot's configuration");
     const start = await this.#signer.exclusively(() => this.#begin());
-    const outcome = start ?? (await this.#awaitSecondaries());
+    const outcome =
+      start ??
+      (await this.#awaitSecondaries().catch((error: unknown) => {
+        // The claims are stored, so the service completes the takeover.
+        this.#obstacles = [{ reason: reasonOf(error), remedy: readLog }];
+        return "incomplete" as const;
+      }));
     const zones = this.#zones.map(({ name }) => name);
     return { outcome, zones, adopted: this.#adopted, obstacles: this.#obstacles };
   }

@@ -69,11 +69,8 @@ export class Versions {
           const both = answers[at]?.[index] ?? [];
           const found = readVersion(absolute(zone, "."), both);
           const version = typeof found === "string" ? undefined : this.#versionIn(id, zone, found);
-          // A server that loads the zone between the two questions has not shown that it lacks the zone.
-          const [soa, keys] = both;
           if (version !== undefined) versions.push(version);
-          else if (!(soa instanceof Object && keys instanceof Object && soa.rcode === keys.rcode))
-            silent.push(id);
+          else if (!isOneAnswer(both)) silent.push(id);
         }
         return [zone, { versions, silent, isAnswered: silent.length < secondaries.length }];
       }),
@@ -112,6 +109,12 @@ export class Versions {
     this.#known.set(`${server} ${zone}`, version);
     return version;
   }
+}
+
+/** A server that loads or drops the zone between the two questions has not shown that it lacks the zone. */
+function isOneAnswer([soa, keys]: readonly Answer[]): boolean {
+  if (!(soa instanceof Object && keys instanceof Object)) return false;
+  return soa.rcode === keys.rcode && soa.isAuthoritative === keys.isAuthoritative;
 }
 
 /** Each zone's serial at the first of its primaries that answers. */
@@ -179,7 +182,7 @@ function ask(
   zones: readonly string[],
   types: readonly number[],
 ): Promise<Answer[][]> {
-  const totalMs = 25_000 + 20 * zones.length * types.length;
+  const totalMs = addresses.length * (25_000 + 20 * zones.length * types.length);
   const how = types.includes(queryTypes.ds) ? asParent : undefined;
   return new Observer(addresses, totalMs, how).askApexes(zones, types);
 }

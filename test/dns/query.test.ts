@@ -5,7 +5,9 @@ import { createServer, type AddressInfo, type Server, type Socket } from "node:n
 import { expect } from "chai";
 import { assert, nat, property } from "fast-check";
 import { wireOf } from "../../src/dns/names.js";
+import { Observer, readApex } from "../../src/dns/observer.js";
 import { answersUdp, askServer, isServerAddress, replyIn } from "../../src/dns/query.js";
+import { Versions } from "../../src/knot/versions.js";
 import { reservePort } from "../support/ports.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 
@@ -150,5 +152,39 @@ describe("the DNS query client", () => {
   it("accepts only numeric IP addresses for servers", () => {
     const texts = ["::1", "192.0.2.1@5353", "localhost", "192.0.2.1:53", "::1@0", "/run/socket"];
     expect(texts.filter(isServerAddress)).to.deep.equal(["::1", "192.0.2.1@5353"]);
+  });
+
+  describe("behind the observer of zones", () => {
+    it("uses the first address that replies", async () => {
+      const address = await serve((queries, socket) => {
+        for (const query of queries) socket.write(framed(answerTo(query)));
+      });
+      const observer = new Observer([`127.0.0.1@${await reservePort()}`, address], 60_000);
+      const answers = await observer.askApexes(["a.test.", "b.test."], [6]);
+      expect(readApex("b.test.", answers[1]?.[0])).to.have.lengthOf(1);
+      expect(readApex("other.test.", answers[1]?.[0])).to.equal("refused");
+    });
+
+    it("keeps a zone's records beside another zone's SOA record", () => {
+      const key = { owner: "a.test.", type: "DNSKEY", data: Buffer.alloc(8) };
+      const records = [key, { ...key, owner: "test.", type: "SOA" }];
+      const reply = { rcode: 0, isAuthoritative: true, records };
+      expect(readApex("a.test.", reply)).to.deep.equal([key]);
+    });
+
+    for (const referred of ["SOA", "DNSKEY"]) {
+      it(`takes a secondary for silent if it has the zone, but refers the question for ${referred}`, async () => {
+        const address = await serve((queries, socket) => {
+          for (const query of queries) {
+            const answer = answerTo(query);
+            const isSoa = query.readUInt16BE(query.length - 15) === 6;
+            if (isSoa === (referred === "SOA")) answer.writeUInt16BE(0x80_00, 2);
+            socket.write(framed(answer));
+          }
+        });
+        const all = await new Versions().published([{ id: "s", addresses: [address] }], ["a."]);
+        expect(all.get("a.")).to.deep.equal({ versions: [], silent: ["s"], isAnswered: false });
+      });
+    }
   });
 });

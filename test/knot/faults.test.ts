@@ -23,7 +23,7 @@ class DroppingKnot extends Control {
   #dropped: string | undefined;
 
   constructor(dropped: string) {
-    super();
+    super([]);
     this.#dropped = dropped;
   }
 
@@ -69,6 +69,13 @@ describe("the control of a Knot signer in an active/standby pair", () => {
     );
     expect(knot.isFrozen).to.equal(false);
     expect(readdirSync(dir)).to.deep.equal([]);
+  });
+
+  it("does not parse the output of a knotc that has not finished", async () => {
+    const control = Control.atSocket("");
+    const output = { text: "[a.] a. 60 RRSIG SOA 13", errors: ["too slow"], isUnfinished: true };
+    control.attempt = () => Promise.resolve(output);
+    expect(await control.apexes()).to.deep.equal({ ...output, records: [] });
   });
 
   it("ignores a forged key list whose serial is so high that no takeover could exceed it", async () => {

@@ -3,7 +3,13 @@ import { join } from "node:path";
 import { absolute, keymgrZone } from "../../../dns/names.js";
 import type { WireRecord } from "../../../dns/query.js";
 import { codeOf } from "../../../errors.js";
-import { Control, runTool, statesIn, type ZoneStatus } from "../../../knot/control.js";
+import {
+  Control,
+  runTool,
+  shortSeconds,
+  statesIn,
+  type ZoneStatus,
+} from "../../../knot/control.js";
 import { keyLinesIn, roleOf, type KeyLine } from "../../../knot/key-lines.js";
 import type { KnotEntry } from "../../../knot/settings.js";
 import { open } from "../../../process/files.js";
@@ -65,7 +71,7 @@ async function askKnot(
   const hasKeys = statOf(join(database, "data.mdb")) !== undefined;
   const keymgr = async (...args: string[]): Promise<string | undefined> => {
     if (!hasKeys) return undefined;
-    const { text: out, errors } = await runTool("keymgr", ["-D", database, ...args]);
+    const { text: out, errors } = await runTool("keymgr", ["-D", database, ...args], shortSeconds);
     if (errors.length === 0) return out;
     const text = publicly`could not read Knot's keys with keymgr: ${errors[0]}`;
     run.report("UNCHECKED", text, `${runAs()}keymgr -l`, database);
