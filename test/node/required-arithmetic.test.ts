@@ -65,6 +65,19 @@ describe("a machine that lacks a protection for key shares", function () {
     });
   }
 
+  it("lets neither thsm join nor thsm node seal stop a node that could not start again", async () => {
+    const urlOf = (path: string): string => JSON.stringify(new URL(path, import.meta.url));
+    const script = `
+      await import(${urlOf("faulty-arithmetic.js?fault=p256")});
+      const { requireServices } = await import(${urlOf("../../src/procedures/join/services.js")});
+      const { NodeUnit } = await import(${urlOf("../../src/procedures/seal/node-unit.js")});
+      const report = (error) => console.log(error.message);
+      await requireServices({ role: "node", dir: "none" }).catch(report);
+      await new NodeUnit("thsm-test-none").whileStopped(async () => {}).catch(report);`;
+    const { text } = await run(process.execPath, ["--input-type=module", "--eval", script]);
+    expect(text.match(/fails its self-test/g), text).to.have.lengthOf(2);
+  });
+
   it("generates keys, signs, audits and exports backups without the addon", async () => {
     const custodians = await createCustodians(cluster, ["anna", "bert", "carla"]);
     const backups = cluster.path("backups");

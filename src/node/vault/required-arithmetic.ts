@@ -14,10 +14,11 @@ export function requireArithmetic(): void {
   if (loadElliptic() === undefined) refuse(`the addon ${ellipticFile} does not load: ${reinstall}`);
   if (!nativeEdwards() || !ecdsaCurves.every((curve) => nativeEcdsa(curve)))
     refuse(`the addon ${ellipticFile} fails its self-test: ${reinstall}`);
-  if (!selfCheck().openssl)
-    refuse(
-      "OpenSSL cannot exponentiate here: use the Node.js of the package or of nodejs.org, without FIPS mode",
-    );
+  if (!selfCheck().openssl) {
+    const text =
+      "a node needs constant-time arithmetic, but OpenSSL cannot exponentiate here: use the Node.js of the package or of nodejs.org, without FIPS mode";
+    throw new HsmError("ERR_INVALID_CONFIG", text);
+  }
 }
 
 function refuse(reason: string): never {

@@ -3,6 +3,7 @@ import { execFile } from "node:child_process";
 import { existsSync } from "node:fs";
 import { promisify } from "node:util";
 import { HsmError, reasonOf } from "../../errors.js";
+import { requireArithmetic } from "../../node/index.js";
 import { printMessage } from "../../process/terminal.js";
 import { ownerOf } from "../../process/trust.js";
 import { runProgram } from "../../process/run-program.js";
@@ -14,13 +15,14 @@ const reportService = "thsm-report.service";
 /** The users of the DNS servers that Debian packages. */
 const applicationUsers = ["knot", "bind", "pdns", "opendnssec"];
 
-/** Call this before anything is written. @throws HsmError `ERR_INVALID_ARGUMENT` */
+/** Call this before anything is written. @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_CONFIG` */
 export async function requireServices(
   { role, dir }: Host,
   state: string | undefined,
 ): Promise<void> {
   const layout = layouts[role];
   if (layout.user === undefined) return;
+  if (role === "node") requireArithmetic();
   if (process.geteuid?.() !== 0) refuse("run this command as root");
   if (dir !== layout.dir) refuse(`the units of this role use ${layout.dir}: move ${dir} there`);
   if (state !== undefined && state !== layout.state)

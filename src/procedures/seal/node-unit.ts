@@ -7,7 +7,7 @@ import { promisify } from "node:util";
 import { layouts, sealCredential, sealDropIn } from "../../deployment/layouts.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
-import { credentialName } from "../../node/index.js";
+import { credentialName, requireArithmetic } from "../../node/index.js";
 import { mkdir, rm } from "../../process/files.js";
 
 const commandMs = 120_000;
@@ -60,6 +60,8 @@ export class NodeUnit {
 
   /** Stops the node for the action. Returns whether it runs again, or undefined if it was meant to be stopped. */
   async whileStopped(action: () => Promise<void>): Promise<boolean | undefined> {
+    // The running process may be of an earlier release, which did not need it.
+    requireArithmetic();
     // An interrupted run has left an enabled unit stopped.
     const isWanted =
       (await this.#property("ActiveState")) !== "inactive" ||
