@@ -28,7 +28,7 @@ export class IdentityLock {
   /** The tail of the queue of recovery passphrase checks. */
   #recoveryQueue: Promise<unknown> = Promise.resolve();
   #key: IdentityKey | undefined;
-  /** The ticket of the last right PIN, masked by that PIN. Memory so holds neither of them. */
+  /** The ticket of the last right PIN, masked by that PIN, so that neither stays in memory. */
   #remembered: { readonly salt: Buffer; readonly masked: Buffer } | undefined;
   #collecting: NodeJS.Timeout | undefined;
 
