@@ -199,8 +199,10 @@ for (const algorithm of ["P-256", "RSA"]) {
         const run = new DoctorRun();
         await checkAccounting(run, auditor);
         expect(run.warnings.map(({ warning }) => warning)).to.deep.equal(["ksk-unchecked"]);
-        expect((await findings()).map(({ code }) => code)).to.deep.equal(["AUDIT_KSK_GAP"]);
-        await acknowledge("AUDIT_KSK_GAP");
+        // The acknowledgement of the signers' own RSA keys was part of that state.
+        const codes = ["AUDIT_KSK_GAP", ...(isRsa ? ["AUDIT_KSK_UNKNOWN_KEY"] : [])];
+        expect((await findings()).map(({ code }) => code)).to.deep.equal(codes);
+        for (const code of codes) await acknowledge(code);
       });
 
       needs(slow).using(step)(

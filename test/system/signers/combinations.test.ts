@@ -64,11 +64,12 @@ needs(newerKnot).describe(
       await dns.inStep();
       await signer2.shell("thsm knot takeover --wait 100 --except example.com");
       await dns.update();
-      expect(await rolesOf(signer1)).to.deep.equal(["active paused", "standby paused"]);
-      expect(await rolesOf(signer2)).to.deep.equal(["standby paused", "active paused"]);
+      expect(await rolesOf(signer1)).to.deep.equal(["active automatic", "standby paused"]);
+      expect(await rolesOf(signer2)).to.deep.equal(["standby paused", "active automatic"]);
       await addZone("third");
-      expect((await rolesOf(signer1))[2]).to.equal("shadow paused");
-      expect((await rolesOf(signer2))[2]).to.equal("new paused");
+      await dns.inStep();
+      expect((await rolesOf(signer1))[2]).to.equal("standby paused");
+      expect((await rolesOf(signer2))[2]).to.equal("active automatic");
       await dns.takeOver();
       await dns.inStep();
       expect(await rolesOf(signer2)).to.deep.equal(Array(3).fill("active automatic"));
