@@ -138,7 +138,7 @@ Examples:
     const { all = false, threshold, repair } = flags;
     requireKeysOrAll(wanted, all);
     const backup = await backupIn(flags);
-    const findWishes = async (client: HsmClient): Promise<RedealWish[]> => {
+    const findRequests = async (client: HsmClient): Promise<RedealWish[]> => {
       const keys = await selectKeys(client, flags.token, wanted);
       const cluster = await readCluster(await clusterFileOf(context));
       const nodes = flags.nodes ?? cluster.parties.map(({ name }) => name);
@@ -148,7 +148,7 @@ Examples:
       announceResume(due.length, flags.resume);
       return due.map(({ keyId }) => Object.assign({ keyId }, terms));
     };
-    await redeal(context, flags, findWishes, all ? redealTask(flags) : undefined, backup);
+    await redeal(context, flags, findRequests, all ? redealTask(flags) : undefined, backup);
   },
 });
 
@@ -171,11 +171,11 @@ Example:
   async run({ old, new: next, ...flags }, context) {
     const { token, threshold, reason = `${next} in place of ${old}` } = flags;
     const lost = flags.lost === true ? [old] : [];
-    const findWishes = async (client: HsmClient): Promise<RedealWish[]> => {
-      const wishes = replacementsOf(await lastingKeys(client, token), old, next);
-      return wishes.map((one) => Object.assign(one, omitUndefined({ threshold })));
+    const findRequests = async (client: HsmClient): Promise<RedealWish[]> => {
+      const requests = replacementsOf(await lastingKeys(client, token), old, next);
+      return requests.map((one) => Object.assign(one, omitUndefined({ threshold })));
     };
-    await redeal(context, { ...flags, reason, lost }, findWishes, {
+    await redeal(context, { ...flags, reason, lost }, findRequests, {
       token,
       concerns: ({ parties }) => parties.includes(old),
       command: (other) =>
@@ -187,14 +187,14 @@ Example:
 async function redeal(
   context: Context,
   flags: Input<typeof moveFlags> & { readonly lost: readonly string[] },
-  findWishes: (client: HsmClient) => Promise<RedealWish[]>,
+  findRequests: (client: HsmClient) => Promise<RedealWish[]>,
   task: ClusterTask | undefined,
   backup: Pick<RedealOptions, "backup"> = {},
 ): Promise<void> {
   const { reason = "another choice of nodes", lost, dealer: usesDealer = false } = flags;
   const terms = { reason, lost, usesDealer, timeoutMs: Math.round(flags.wait * 60_000), ...backup };
   await showRedeal(context, task, async (client, run, onPlanned) => {
-    const options = { wishes: await findWishes(client), ...terms, ...run };
+    const options = { wishes: await findRequests(client), ...terms, ...run };
     return await redealKeys(client, options, flags.dir, onPlanned);
   });
 }
