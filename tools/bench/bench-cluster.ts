@@ -3,7 +3,7 @@
  * syncs and agents, 3 of 5 nodes, an archiving auditor and the PKCS#11 daemon.
  */
 import { execFile, type ChildProcess } from "node:child_process";
-import { existsSync, mkdtempSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { rename, writeFile } from "node:fs/promises";
 import { availableParallelism, cpus, tmpdir } from "node:os";
 import { join } from "node:path";
@@ -13,7 +13,6 @@ import { findNatsServer } from "../../src/procedures/dev/programs.js";
 import type { Build } from "../faults/build.js";
 import { daemonName, FaultCluster } from "../faults/cluster.js";
 import { agentNames, auditorHost, clientHost, serverNames } from "../faults/hosts.js";
-import { pin } from "../faults/install.js";
 import { loopback } from "../faults/network.js";
 import { nodeVersionOf } from "./builds.js";
 import { note } from "./command-line.js";
@@ -62,7 +61,7 @@ export class BenchCluster {
       ...process.env,
       ...hosts.moduleEnv,
       THSM_CONFIG: hosts.clientConfig,
-      THSM_PIN: pin,
+      THSM_PIN: readPin(root),
       XDG_CACHE_HOME: this.path("cache", clientHost),
     };
     process.prependOnceListener("exit", () => {
@@ -91,7 +90,7 @@ export class BenchCluster {
       : await FaultCluster.start(options, build);
     await hosts.startMembers();
     await hosts.startArchiving();
-    await writeFile(join(dir, "cluster", clientHost, "pin"), pin, { mode: 0o600 });
+    await writeFile(join(dir, "cluster", clientHost, "pin"), readPin(dir), { mode: 0o600 });
     return new BenchCluster(build, dir, hosts, await openLive(hosts.auditorConfig));
   }
 
@@ -186,4 +185,9 @@ export function removeAtExit(dir: string): void {
 
 function remove(dir: string): void {
   rmSync(dir, { recursive: true, force: true, maxRetries: 5 });
+}
+
+/** Each build's installer chooses its own PIN. */
+function readPin(dir: string): string {
+  return readFileSync(join(dir, "pin"), "utf8").trim();
 }
