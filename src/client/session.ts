@@ -1,8 +1,9 @@
 /**
- * @module A session: one application's connection to one token. It enforces the deadline of each call, and
- * passes the inputs to its lanes.
+ * @module A session: one application's connection to one token. It checks each call, enforces its deadline,
+ * and puts it into the queue for its key's nodes. The queue passes batches of calls to `signRequest`.
  */
 import { randomBytes } from "node:crypto";
+import { setMaxListeners } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
 import { HsmError } from "../errors.js";
 import { toBase64url } from "../util/encoding.js";
@@ -12,14 +13,17 @@ import { needsPreimage, testOf } from "../keys/policy.js";
 import { connectedForMs, isConnected } from "../streams/connection/connection.js";
 import { maxSaltBytes } from "../streams/wire/fields.js";
 import type { CallOptions, DecryptInput, SignInput, SigningSession } from "./api.js";
-import { requireAllowed } from "./signing/allowed-input.js";
-import { Call, type CallContext } from "./signing/call.js";
-import { CallItem, type Task } from "./signing/call-item.js";
-import { Lanes, type LanesContext } from "./signing/lanes.js";
-import { Outage } from "./signing/outage.js";
+import type { Bus } from "./bus.js";
+import { atMost } from "./deadline.js";
 import { requirePadding, unpad } from "./padding.js";
+import { requireAllowed, type Task } from "./signing/allowed-input.js";
+import { Call, type CallContext } from "./signing/call.js";
+import type { Limits } from "./signing/lane.js";
+import { Outage } from "./signing/outage.js";
+import { nameQueue, SigningQueue, type Sender } from "./signing/queue.js";
 import { SessionRecord } from "./signing/session-record.js";
-import type { Outcome } from "./signing/work.js";
+import { signRequest, type SignContext } from "./signing/sign.js";
+import type { Outcome, Work } from "./signing/work.js";
 
 const closeMs = 2000;
 /** After a reconnect, every live node's heartbeat arrives within this time. */
@@ -29,9 +33,12 @@ const retryMs = 250;
 type TaskFor = (key: ThresholdKey, record: KeyRecord) => Task;
 
 /** What a session needs of its client. */
-export interface SessionContext extends LanesContext {
+export interface SessionContext extends Limits {
+  readonly bus: Bus;
   readonly client: string;
   readonly timeoutMs: number;
+  /** Called for each request of an application. */
+  readonly onSigning?: () => void;
   readonly onUse?: (record: KeyRecord) => void;
   readonly onClosed?: () => void;
 }
@@ -40,10 +47,10 @@ export class Session implements SigningSession {
   readonly id: string = toBase64url(randomBytes(16));
   readonly token: string;
   readonly #context: SessionContext;
-  readonly #auditTrail: SessionRecord;
-  readonly #lanes: Lanes;
+  readonly #signing: SignContext;
+  readonly #sender: Sender;
   readonly #calls: CallContext;
-  readonly #outage = new Outage();
+  readonly #ending = new AbortController();
   readonly #stopListening: () => void;
   #closing: Promise<void> | undefined;
   #deadlineError: HsmError | undefined;
@@ -51,13 +58,26 @@ export class Session implements SigningSession {
   constructor(context: SessionContext, token: string, application: string) {
     this.#context = context;
     this.token = token;
-    this.#auditTrail = new SessionRecord(context.bus, context.client, this.id, token, application);
-    this.#lanes = new Lanes(context, this.id, this.#auditTrail);
+    const { bus, client, onSigning } = context;
+    const { signal } = this.#ending;
+    // Every run in progress listens to this signal.
+    setMaxListeners(0, signal);
+    const auditTrail = new SessionRecord(bus, client, this.id, token, application);
+    this.#signing = { bus, session: this.id, auditTrail, signal, running: new Set() };
+    this.#sender = {
+      sign: (works) => {
+        onSigning?.();
+        return signRequest(this.#signing, works);
+      },
+      openedBy: (deadlineMs) => auditTrail.openedBy(deadlineMs),
+      outage: new Outage(),
+    };
     this.#calls = {
-      measures: context.bus.calls,
+      measures: bus.calls,
+      open: new Set(),
       late: (timeoutMs) => this.#timeoutError(timeoutMs),
     };
-    this.#stopListening = context.bus.collector.listen(this.id);
+    this.#stopListening = bus.collector.listen(this.id);
   }
 
   sign(input: SignInput, options: CallOptions = {}): Promise<Uint8Array> {
@@ -76,7 +96,7 @@ export class Session implements SigningSession {
       requirePadding(group, input);
       const { ciphertext: data, unblind } = blind(group, input.ciphertext, randomBytes);
       const finish = (power: Uint8Array): Uint8Array => unpad(unblind(power), input, identity);
-      return { input: { encoding: "decrypt", data }, salt: undefined, finish };
+      return { input: { encoding: "decrypt", data }, finish };
     });
   }
 
@@ -88,11 +108,12 @@ export class Session implements SigningSession {
   }
 
   /**
-   * Puts the call into its lane. Returns without awaiting the result, so a waiting call retains no async frame.
+   * Puts the call into its queue. Returns without awaiting the result, so a waiting call retains no async frame.
    */
   async #enqueue(call: Call, keyId: string, taskFor: TaskFor): Promise<void> {
     this.#requireOpen();
-    const { identity, outbox } = this.#context.bus;
+    const { bus, window, batch, onUse } = this.#context;
+    const { identity, outbox } = bus;
     identity.require();
     if (outbox.isFull)
       throw new HsmError(
@@ -100,14 +121,26 @@ export class Session implements SigningSession {
         "too many results wait for THSM_AUDIT: run thsm status",
       );
     const record = await this.#activeRecord(keyId, call.deadlineMs);
-    const key = this.#context.bus.keys.key(record);
-    if (!this.#isOutage(record)) this.#outage.over();
-    const startMs = this.#outage.begin();
+    const key = bus.keys.key(record);
+    const { outage } = this.#sender;
+    if (!this.#isOutage(record)) outage.over();
+    outage.begin();
     const task = taskFor(key, record);
     requireAllowed(task, record);
-    this.#context.onUse?.(record);
-    const item = new CallItem(call, key, task, this.#outage, startMs);
-    this.#lanes.add(record, key, task.input, item);
+    onUse?.(record);
+    const { input, salt, preimage } = task;
+    const { encoding, hash, data } = input;
+    const encoded = key.encode({ ...input, ...(salt === undefined ? {} : { salt }) });
+    // A raw block may well be out of range. Report that at once, instead of after the wait in the queue.
+    if (encoding === "raw") key.requireSignable(encoded);
+    call.finish = task.finish;
+    const create = (): SigningQueue => new SigningQueue({ window, batch }, bus.health.distance);
+    const queue = bus.queues.getOrInsertComputed(nameQueue(record), create);
+    queue.add(
+      this.#sender,
+      { record, key, encoding, hash },
+      { call, data, encoded, salt, preimage },
+    );
   }
 
   /**
@@ -146,15 +179,11 @@ export class Session implements SigningSession {
   /** Makes the test signature that shows that a proposed dealing works. */
   async test(record: KeyRecord, digest: Uint8Array, deadlineMs: number): Promise<Outcome> {
     const key = this.#context.bus.keys.key(record);
-    const { encoding, hash } = testOf(record.proposal);
-    const encoded = key.encode({
-      encoding,
-      ...(hash === undefined ? {} : { hash }),
-      data: digest,
-    });
-    const item = { data: digest, encoded, salt: undefined };
-    const outcome = await this.#lanes.run("test", record, key, encoding, hash, [item], deadlineMs);
-    await this.#auditTrail.openedBy(deadlineMs);
+    const test = testOf(record.proposal);
+    const inputs = [{ data: digest, encoded: key.encode({ ...test, data: digest }) }];
+    const work: Work = { kind: "test", record, key, ...test, inputs, deadlineMs };
+    const outcome = await signRequest(this.#signing, [work])[0];
+    await this.#sender.openedBy(deadlineMs);
     return outcome;
   }
 
@@ -166,9 +195,15 @@ export class Session implements SigningSession {
   /** Ends the runs first, so that their results precede the session's closing event. */
   async #close(): Promise<void> {
     const waitMs = isConnected(this.#context.bus.connection) ? closeMs : 0;
-    await this.#lanes.close(waitMs);
+    const { auditTrail, running } = this.#signing;
+    const { open } = this.#calls;
+    await atMost(waitMs, [...Array.from(open, (call) => call.result), ...running]);
+    this.#ending.abort();
+    const closed = new HsmError("ERR_ABORTED", "the session was closed");
+    for (const call of open) call.fail(closed);
+    await atMost(waitMs, running);
     this.#stopListening();
-    await this.#auditTrail.close(waitMs);
+    await auditTrail.close(waitMs);
     this.#context.onClosed?.();
   }
 

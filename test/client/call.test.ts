@@ -1,8 +1,7 @@
 /** A call ends once, is counted once, and leaves nothing behind. */
 import { getEventListeners } from "node:events";
 import { expect } from "chai";
-import { Call } from "../../src/client/signing/call.js";
-import { CallMeasures } from "../../src/client/signing/calls.js";
+import { Call, CallMeasures } from "../../src/client/signing/call.js";
 import { HsmError } from "../../src/errors.js";
 import { failure } from "../support/errors.js";
 
@@ -12,9 +11,10 @@ const timers = () => process.getActiveResourcesInfo().filter((one) => one === "T
 describe("a client call", () => {
   let measures: CallMeasures;
   let abort: AbortController;
+  const open = new Set<Call>();
   const call = (timeoutMs: number) =>
     new Call(
-      { measures, late: (ms) => new HsmError("ERR_DEADLINE", `${ms}`) },
+      { measures, open, late: (ms) => new HsmError("ERR_DEADLINE", `${ms}`) },
       timeoutMs,
       abort.signal,
     );
@@ -27,7 +27,7 @@ describe("a client call", () => {
     ended.succeed(signature);
     ended.fail(new Error("again"));
     abort.abort();
-    expect(measures.inFlight).to.equal(0);
+    expect([measures.inFlight, open.size]).to.deep.equal([0, 0]);
     expect(measures.whole.count).to.equal(results);
     expect(Object.fromEntries(measures.failures.all)).to.deep.equal(failures);
   }
@@ -40,6 +40,19 @@ describe("a client call", () => {
     expect(timers()).to.equal(before);
     expect(await one.result).to.equal(signature);
     expectCounted(one, 1, {});
+  });
+
+  it("fails if the nodes' result cannot be converted, and converts nothing once it is over", async () => {
+    const one = call(Infinity);
+    let conversions = 0;
+    one.finish = () => {
+      conversions++;
+      throw new HsmError("ERR_INVALID_ARGUMENT", "wrong padding");
+    };
+    one.succeed(signature);
+    await failure(one.result, "ERR_INVALID_ARGUMENT");
+    expectCounted(one, 0, { ERR_INVALID_ARGUMENT: 1 });
+    expect(conversions).to.equal(1);
   });
 
   for (const timeoutMs of [10, -1000, Number.NaN]) {

@@ -22,7 +22,8 @@ describe("the client during an outage", () => {
 
   /** As a session does. */
   async function during(work: () => Promise<string>): Promise<string> {
-    const startMs = outage.begin();
+    const startMs = nowMs;
+    outage.begin();
     try {
       const result = await work();
       outage.over();

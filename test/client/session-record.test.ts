@@ -6,7 +6,8 @@ import { join } from "node:path";
 import { setImmediate as turn } from "node:timers/promises";
 import type { Bus } from "../../src/client/bus.js";
 import { ClientOutbox } from "../../src/client/outbox/outbox.js";
-import { SessionRecord, type PublishedRequest } from "../../src/client/signing/session-record.js";
+import { SessionRecord } from "../../src/client/signing/session-record.js";
+import type { PublishedRequest } from "../../src/client/signing/work.js";
 import { silentLogger } from "../../src/log.js";
 import type { SignedMessage } from "../../src/streams/wire/envelope.js";
 import { PublishError, type PublishLimits } from "../../src/streams/access/publish.js";
@@ -82,8 +83,8 @@ describe("a client's recording of a session in the audit log", () => {
           const { version: _, client: _c, session: _s, seq: _n, ...fields } = body;
           return Object.assign(fields, { key: one });
         });
-        for (const [index, asked] of record.requestAll(all, Date.now() + 60_000).entries()) {
-          const { rid, key: failedKey } = all[index]!;
+        for (const asked of record.request([all[0]!, ...all.slice(1)], Date.now() + 60_000)) {
+          const { rid, key: failedKey } = asked.fields;
           const failed = {
             type: "failure" as const,
             rid,
@@ -131,21 +132,21 @@ describe("a client's recording of a session in the audit log", () => {
     const ask = (): PublishedRequest => {
       const { body } = history.request({ client: "", id: "", token: "", requests: 0 }, {});
       const { version: _, client: _c, session: _s, seq: _n, ...fields } = body;
-      const asked = record.request(fields, Date.now() + 60_000);
+      const [asked] = record.request([fields], Date.now() + 60_000);
       asked.stored.catch(() => undefined);
       return asked;
     };
     for (let i = 0; i < 5; i++) {
       const refused = ask();
       expect(refused.slot?.number).to.equal(0);
-      refused.leave(() => new Promise(() => undefined));
+      void refused.leave(() => new Promise(() => undefined));
       expect(await refused.isTaken).to.equal(false);
       await turn();
     }
     fate = new PublishError("ERR_BROKER_UNREACHABLE", "no answer", true);
     const doubtful = ask();
     let silent = (): void => undefined;
-    doubtful.leave(() => new Promise((resolve) => (silent = resolve)));
+    void doubtful.leave(() => new Promise((resolve) => (silent = resolve)));
     expect(await doubtful.isTaken).to.equal(true);
     await turn();
     expect(ask().slot?.number, "taken").to.equal(1);

@@ -372,6 +372,26 @@ describe("a client that signs with a 3-of-5 key", () => {
     expect(new Set(inputs).size).to.equal(2);
   });
 
+  it("still signs a closing session's queued calls", async () => {
+    const narrow = await connect({ configFile: await cluster.clientConfig("bob", "window = 1") });
+    const one = await narrow.openSession("zones", "test");
+    const release = holdAnswers(nodes);
+    const first = one.sign(input());
+    await untilAsked();
+    const queued = one.sign(input());
+    // A slow machine must not end the grace period.
+    const startTimer = setTimeout;
+    const withoutGrace = (callback: () => void, ms: number, ...rest: []): NodeJS.Timeout =>
+      startTimer(callback, ms === 2000 ? hourMs : ms, ...rest);
+    replace.value(globalThis, "setTimeout", withoutGrace as never);
+    const closed = one.close();
+    replace.value(globalThis, "setTimeout", startTimer);
+    release();
+    expect(await Promise.all([first, queued])).to.have.length(2);
+    await closed;
+    await narrow.close();
+  });
+
   it("ends a session's pending signings before its closing event, and closes promptly", async () => {
     for (const node of nodes) node.behaviour = "silent";
     const signing = session.sign(input(), { timeoutMs: 20_000 });

@@ -6,10 +6,11 @@ import { createHash, randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Msg, MsgHdrs, NatsConnection } from "nats";
 import type { Charge } from "../../src/client/blame/blame-book.js";
+import { chooseParties } from "../../src/client/signing/attempt-strategies.js";
 import type { Answer } from "../../src/client/signing/collector.js";
 import { NodeHealth } from "../../src/client/signing/node-health.js";
-import { SigningRun } from "../../src/client/signing/signing-run.js";
-import type { RunContext, Work } from "../../src/client/signing/work.js";
+import { SigningRun, type RunContext } from "../../src/client/signing/signing-run.js";
+import type { Work } from "../../src/client/signing/work.js";
 import { within } from "../../src/client/deadline.js";
 import { HsmError, RoundError } from "../../src/errors.js";
 import { Cluster } from "../../src/identity/cluster.js";
@@ -138,19 +139,14 @@ export class SimulatedNodes {
       record,
       key,
       encoding,
-      hash: undefined,
-      salts: undefined,
-      inputs: [data],
-      encoded: [encoded],
+      inputs: [{ data, encoded }],
       deadlineMs: Date.now() + timeoutMs,
     };
     const requests: SignRequest[] = [];
-    const run = new SigningRun(work, {
+    const bus = {
       cluster: fiveNodes,
-      session: "s".repeat(22),
       health: this.health,
       log: silentLogger,
-      signal: new AbortController().signal,
       book: { isCulprit: () => false, charge: (one: Charge) => this.charges.push(one) },
       collector: {
         expect: ({ hash }: SignedMessage, _: string, waiter: (answer: Answer) => void) =>
@@ -158,22 +154,28 @@ export class SimulatedNodes {
         forget: ({ hash }: SignedMessage) => this.#waiters.delete(hash),
         fetch: () => Promise.resolve(),
       },
-      publish: (request: SignRequest) => {
-        requests.push(request);
-        const hash = toHex(randomBytes(32));
-        for (const party of request.parties) void this.#serve(party, request, hash, encoded);
-        if (this.acknowledgementMs !== undefined) {
-          const limits = { deadlineMs: work.deadlineMs, late: unacknowledged };
-          return {
-            message: { hash },
-            stored: within(delay(this.acknowledgementMs(request)), limits),
-          };
-        }
-        const outageMs = this.outageUntilMs - Date.now();
-        return { message: { hash }, stored: outageMs > 0 ? delay(outageMs) : Promise.resolve() };
-      },
-    } as unknown as RunContext);
-    const [signature = new Uint8Array()] = (await run.run()).signatures;
+    };
+    const publish = (fields: SignRequest): object => {
+      requests.push(fields);
+      const message = { hash: toHex(randomBytes(32)) };
+      for (const party of fields.parties) void this.#serve(party, fields, message.hash, encoded);
+      if (this.acknowledgementMs !== undefined) {
+        const limits = { deadlineMs: work.deadlineMs, late: unacknowledged };
+        return { fields, message, stored: within(delay(this.acknowledgementMs(fields)), limits) };
+      }
+      const outageMs = this.outageUntilMs - Date.now();
+      return { fields, message, stored: outageMs > 0 ? delay(outageMs) : Promise.resolve() };
+    };
+    const context = {
+      bus,
+      session: "s".repeat(22),
+      signal: new AbortController().signal,
+      auditTrail: { request: (parts: SignRequest[]) => parts.map(publish) },
+    } as unknown as RunContext;
+    const run = new SigningRun(work, context);
+    const first = run.draftRequest(chooseParties(run.attempts, []));
+    const outcome = await run.combine(context.auditTrail.request([first], work.deadlineMs));
+    const [signature = new Uint8Array()] = outcome.signatures;
     if (!key.verify(encoded, signature)) throw new Error("the signature is invalid");
     return { requests, run };
   }

@@ -3,9 +3,18 @@ import { HsmError } from "../../errors.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { limitsViolation } from "../../keys/limits.js";
 import { needsPreimage, zoneFault } from "../../keys/policy.js";
+import type { SigningInput } from "../../scheme/index.js";
 import { maxInputBytes } from "../../streams/wire/fields.js";
 import { toHex } from "../../util/encoding.js";
-import type { Task } from "./call-item.js";
+
+/** The operation that a call needs from the nodes. */
+export interface Task {
+  readonly input: Pick<SigningInput, "encoding" | "hash" | "data">;
+  readonly salt?: Uint8Array | undefined;
+  readonly preimage?: Uint8Array | undefined;
+  /** Converts the nodes' result into the caller's. */
+  readonly finish?: (theirs: Uint8Array) => Uint8Array;
+}
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_REFUSED_BY_POLICY` */
 export function requireAllowed(task: Task, record: KeyRecord): void {

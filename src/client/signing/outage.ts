@@ -33,10 +33,10 @@ export class Outage {
   }
 
   /**
-   * Call this before each attempt, and `over` or `failed` after it. Returns the start time.
+   * Call this before each attempt, and `over` or `failed` after it.
    * @throws the most recent error while the breaker is open
    */
-  begin(): number {
+  begin(): void {
     const startMs = this.#now();
     if (this.#known !== undefined && startMs - this.#known.askedMs > pauseMs) this.over();
     const known = this.#known;
@@ -45,10 +45,9 @@ export class Outage {
       if (startMs < known.nextTryMs) throw known.newest;
       known.nextTryMs = startMs + betweenTriesMs;
     }
-    return startMs;
   }
 
-  /** `startMs` is what `begin` has returned. */
+  /** `startMs` is when the failed call began. */
   failed(startMs: number, error: unknown): void {
     if (!(error instanceof HsmError && outageCodes.has(error.code))) return;
     const { sinceMs = startMs, nextTryMs = 0 } = this.#known ?? {};

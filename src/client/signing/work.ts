@@ -1,28 +1,34 @@
-/** @module The input, context and outcome of a signing run. */
-import type { Cluster } from "../../identity/cluster.js";
-import type { Logger } from "../../log.js";
+/** @module The input, the requests and the outcome of a signing run. */
+import type { KeyRecord } from "../../keys/key-record.js";
 import type { Combined, ThresholdKey } from "../../scheme/index.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
-import type { KeyRecord } from "../../keys/key-record.js";
 import type { RequestKind, SignRequest } from "../../streams/wire/requests.js";
-import type { BlameBook } from "../blame/blame-book.js";
-import type { Collector } from "./collector.js";
-import type { NodeHealth } from "./node-health.js";
 import type { Written } from "../../streams/wire/written.js";
+import type { Slot } from "./slots.js";
 
-/** What to sign, ready to be put in a request. */
-export interface Work {
-  readonly kind: RequestKind;
+/** One value to sign. */
+export interface Input {
+  readonly data: Uint8Array;
+  /** The data in the key's encoding, which the signature must match. */
+  readonly encoded: Uint8Array;
+  /** Only for PSS. */
+  readonly salt?: Uint8Array | undefined;
+  /** Only for a key whose nodes must check it. */
+  readonly preimage?: Uint8Array | undefined;
+}
+
+/** A key, and the way in which it signs. Inputs can share a batch if this is the same. */
+export interface KeyUse {
   readonly record: KeyRecord;
   readonly key: ThresholdKey;
   readonly encoding: string;
-  readonly hash: string | undefined;
-  readonly inputs: readonly Uint8Array[];
-  /** For a key that needs them: one per input. */
-  readonly preimages?: readonly Uint8Array[] | undefined;
-  /** For PSS: one per input. */
-  readonly salts: readonly Uint8Array[] | undefined;
-  readonly encoded: readonly Uint8Array[];
+  readonly hash?: string | undefined;
+}
+
+/** A batch of inputs, ready to be put in a request. */
+export interface Work extends KeyUse {
+  readonly kind: RequestKind;
+  readonly inputs: readonly Input[];
   readonly deadlineMs: number;
 }
 
@@ -35,30 +41,18 @@ export type RequestTerms = Omit<
   "kind" | "rid" | "parties" | "expires" | "attempt" | "of"
 >;
 
-/** What a run needs of its session. */
-export interface RunContext {
-  readonly cluster: Cluster;
-  readonly session: string;
-  readonly collector: Collector;
-  readonly health: NodeHealth;
-  readonly log: Logger;
-  /** Fires when the session closes. */
-  readonly signal: AbortSignal;
-  readonly book: BlameBook;
-  /** Publishes a request with the session's next number, or throws. `stored` resolves once it is stored. */
-  readonly publish: (fields: RequestFields, deadlineMs: number) => SentRequest;
-  /** Set if the first request waits to be published together with those of other runs. */
-  readonly together?:
-    | {
-        readonly rank: NodeHealth["rank"];
-        readonly publish: (fields: RequestFields) => Promise<SentRequest>;
-      }
-    | undefined;
-}
-
-export interface SentRequest {
+/** A request that is on its way, or one part of a request for several keys. */
+export interface PublishedRequest {
+  readonly fields: RequestFields;
   readonly message: SignedMessage;
+  /** Undefined if the request has a subject of its own instead of a slot. */
+  readonly slot: Slot | undefined;
+  /** Releases the slot. `silence` is called once the request is stored, and the slot is free when it resolves. */
+  readonly leave: (silence: () => Promise<void>) => Promise<void>;
+  /** Settles once the stream has it, or the deadline has passed. */
   readonly stored: Promise<unknown>;
+  /** Whether the request is or may be stored. If so, the outbox makes sure that it is. */
+  readonly isTaken: Promise<boolean>;
 }
 
 export interface Outcome extends Combined {

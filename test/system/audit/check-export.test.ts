@@ -32,7 +32,7 @@ needs(cryptography).describe(
           { keyId: await generate({ algorithm: "p384" }), encoding: "ecdsa", data },
           { keyId: await generate({ algorithm: "ed25519" }), encoding: "eddsa", data },
         ];
-        // The first two calls go alone, and only keys of one scheme share a request.
+        // Only keys of one scheme share a request.
         for (const size of [32, 48, 32, 48]) {
           const keyId = await generate({ algorithm: "p256" });
           inputs.push({ keyId, encoding: "ecdsa", data: randomBytes(size) });

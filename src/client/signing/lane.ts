@@ -1,0 +1,182 @@
+/**
+ * @module A session's calls for one use of one key, and the rule for its next batch. A request costs as much as
+ * dozens of its signatures, so the callers fill as few requests as possible, and wait for each other to do so.
+ * Between distant sites, no caller waits for an earlier request, because that would cost several round trips.
+ */
+import { needsGuard } from "../../keys/guard-record.js";
+import { needsPreimage } from "../../keys/policy.js";
+import type { Call } from "./call.js";
+import { LastShortfall } from "./shortfall.js";
+import type { Input, KeyUse } from "./work.js";
+
+/** Keeps a request within the message size limit of every stream, and its evidence small enough to publish. */
+const maxBytes = 12 * 1024;
+/** The evidence for RSA and ECDSA has several requests, each of which repeats the preimages. */
+const maxBytesWithPreimages = 6 * 1024;
+/** The weight of the newest request in the mean duration. */
+const newestWeight = 1 / 8;
+/** A call with less time left than this many mean durations is likely to time out. */
+const timeFactor = 3;
+/** The window grows by this factor if requests spend most of their time in transit. */
+const distantFactor = 4;
+/** A smaller group of callers is not split between distant sites. */
+const unsplitGroup = 16;
+
+/** How long a batch waits for further calls. Each wait follows the mean duration of a request, and so its size. */
+export const waitMs = {
+  /** For callers that were just answered, and call again one by one. */
+  returning: (meanMs: number): number => Math.min(50, meanMs / 2),
+  /** For the callers of a request in flight, which may be stuck. */
+  inFlight: (meanMs: number): number => Math.min(250, 2 * meanMs),
+  otherKeys: (meanMs: number): number => Math.min(10, meanMs / 10),
+  distant: (meanMs: number): number => Math.min(50, Math.max(10, meanMs / 10)),
+};
+
+/** The client's settings of the same names. */
+export interface Limits {
+  readonly window: number;
+  readonly batch: number;
+}
+
+export interface QueuedCall extends Input {
+  readonly call: Call;
+}
+
+/** The calls that a lane would send next. Times are by the monotonic clock, except for the deadline. */
+export interface Batch {
+  readonly lane: Lane;
+  readonly inputs: readonly QueuedCall[];
+  readonly bytes: number;
+  /** The latest deadline of the calls. */
+  readonly deadlineMs: number;
+  /** When the lane's oldest waiting call began. */
+  readonly sinceMs: number;
+  /** A batch is planned again until it is sent, so this is also when it was sent. */
+  readonly plannedMs: number;
+  /** When the batch stops waiting for more calls. */
+  readonly dueMs: number;
+}
+
+export class Lane {
+  readonly use: KeyUse;
+  readonly maxInputs: number;
+  readonly lastShortfall: LastShortfall = new LastShortfall();
+  /** The exponentially weighted mean duration of a request. Zero while it is unknown. */
+  meanMs: number;
+  readonly #window: number;
+  readonly #maxBytes: number;
+  #waiting: QueuedCall[] = [];
+  /** Oldest first. */
+  #inFlight: Batch[] = [];
+  /** How many callers were just answered and have not called again, and until when they are expected. */
+  #returning = 0;
+  #returnByMs = 0;
+
+  constructor(use: KeyUse, { window, batch }: Limits, meanMs: number) {
+    this.use = use;
+    this.maxInputs = limitInputs(use, batch);
+    this.meanMs = meanMs;
+    this.#window = window;
+    this.#maxBytes = needsPreimage(use.record) ? maxBytesWithPreimages : maxBytes;
+  }
+
+  get isBusy(): boolean {
+    return this.#waiting.length + this.#inFlight.length > 0;
+  }
+
+  countReturning(nowMs: number): number {
+    return nowMs < this.#returnByMs ? this.#returning : 0;
+  }
+
+  add(queued: QueuedCall): void {
+    this.#waiting.push(queued);
+    if (this.#returning > 0) this.#returning -= 1;
+  }
+
+  /** Plans the next batch. Undefined if no call waits, or if the window is full. */
+  plan(nowMs: number, isDistant: boolean): Batch | undefined {
+    if (this.#inFlight.length >= this.#window * (isDistant ? distantFactor : 1)) return undefined;
+    this.#waiting = this.#waiting.filter(({ call }) => !call.isOver);
+    const sinceMs = this.#waiting[0]?.call.startMs;
+    if (sinceMs === undefined) return undefined;
+    const { size, untilMs } = this.#aim(this.countReturning(nowMs), sinceMs, isDistant);
+    const from = this.#findServable(size);
+    const inputs: QueuedCall[] = [];
+    let isFull = this.#waiting.length >= size;
+    let bytes = 0;
+    let deadlineMs = 0;
+    for (const queued of this.#waiting.slice(from, from + size)) {
+      const own = queued.data.length + (queued.salt?.length ?? 0) + (queued.preimage?.length ?? 0);
+      // A single input may exceed the limit.
+      if (inputs.length > 0 && bytes + own > this.#maxBytes) {
+        isFull = true;
+        break;
+      }
+      inputs.push(queued);
+      bytes += own;
+      deadlineMs = Math.max(deadlineMs, queued.call.deadlineMs);
+    }
+    const dueMs = isFull ? nowMs : untilMs;
+    return { lane: this, inputs, bytes, deadlineMs, sinceMs, plannedMs: nowMs, dueMs };
+  }
+
+  /** Counts the batch as in flight. It must be the one that was planned last. */
+  begin(batch: Batch): void {
+    const from = this.#waiting.findIndex((queued) => queued === batch.inputs[0]);
+    this.#waiting.splice(from, batch.inputs.length);
+    this.#inFlight.push(batch);
+  }
+
+  end(batch: Batch): void {
+    const nowMs = performance.now();
+    const weight = this.meanMs === 0 ? 1 : newestWeight;
+    this.meanMs += (nowMs - batch.plannedMs - this.meanMs) * weight;
+    this.#inFlight = this.#inFlight.filter((other) => other !== batch);
+    this.#returning = this.countReturning(nowMs) + batch.inputs.length;
+    this.#returnByMs = nowMs + waitMs.returning(this.meanMs);
+  }
+
+  /** Decides how many calls the next batch should have, and until when it waits for them. */
+  #aim(returning: number, sinceMs: number, isDistant: boolean): { size: number; untilMs: number } {
+    const { maxInputs, meanMs } = this;
+    const expected = this.#waiting.length + returning;
+    const callers = this.#inFlight.reduce((sum, { inputs }) => sum + inputs.length, expected);
+    if (isDistant) {
+      // Callers that were answered together stay together. Beyond the usual window, a batch also waits for others.
+      const group = this.#inFlight.length < this.#window ? expected : maxInputs;
+      // Each caller waits for its whole request to be computed. One request stays free for latecomers.
+      const part = Math.ceil(callers / Math.max(1, this.#window - 1));
+      const size = Math.min(maxInputs, group, Math.max(unsplitGroup, part));
+      return { size, untilMs: sinceMs + waitMs.distant(meanMs) };
+    }
+    const requests = Math.min(this.#window, Math.ceil(callers / maxInputs));
+    const size = Math.min(maxInputs, Math.ceil(callers / requests));
+    let untilMs = returning > 0 ? this.#returnByMs : 0;
+    const newest = this.#inFlight.at(-1);
+    // A second caller would lose more time than the shared request saves.
+    if (newest !== undefined && this.#inFlight.length >= requests && callers > 2)
+      untilMs = Math.max(untilMs, newest.plannedMs + waitMs.inFlight(meanMs));
+    return { size, untilMs };
+  }
+
+  /**
+   * Finds the oldest call that can still be served in time. Under overload, strict FIFO would reach each
+   * call just as it expires, and none would succeed. If all are late, the newest have the best chance.
+   */
+  #findServable(size: number): number {
+    const servedMs = Date.now() + timeFactor * this.meanMs;
+    const first = this.#waiting.findIndex(({ call }) => call.deadlineMs > servedMs);
+    return first < 0 ? Math.max(0, this.#waiting.length - size) : first;
+  }
+}
+
+/** The most inputs that a batch for this key may have. */
+function limitInputs({ record, key }: KeyUse, batch: number): number {
+  // Only the nodes check a guard, and they refuse a request as a whole. They do the same above the rate limit.
+  if (needsGuard(record)) return 1;
+  const { maxInputs, rateLimit = Infinity } = record.proposal;
+  // A round makes a request dearer, so its batches are larger. The evidence against a node must still fit into a
+  // report. It has every answer, and an Ed25519 share grows with the threshold.
+  const roundFactor = key.threshold <= 3 && key.parties <= 5 ? 4 : 2;
+  return Math.min(key.needsRound ? roundFactor * batch : batch, maxInputs, rateLimit);
+}

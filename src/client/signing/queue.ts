@@ -1,0 +1,224 @@
+/**
+ * @module The queue in which a client's calls wait for one set of nodes. Sessions take turns, and each turn sends one
+ * request: the next batch of one key (`lane.ts`), or the small batches of several keys.
+ */
+import { HsmError } from "../../errors.js";
+import { needsGuard } from "../../keys/guard-record.js";
+import type { KeyRecord } from "../../keys/key-record.js";
+import type { ThresholdKey } from "../../scheme/index.js";
+import { mapParts, maxParts, type NonEmpty } from "../../streams/wire/parts.js";
+import type { Distance } from "./distance.js";
+import { Lane, waitMs, type Batch, type Limits, type QueuedCall } from "./lane.js";
+import type { Outage } from "./outage.js";
+import type { KeyUse, Outcome, Work } from "./work.js";
+
+/** The limits of a request for several keys. The evidence against a node has whole requests and answers, and must fit into a report. */
+const maxSharedInputs = 16;
+const maxSharedBytes = 6 * 1024;
+/** The period in which signed inputs are counted. It is far longer than any round trip, so latency does not limit throughput. */
+const recentMs = 1000;
+
+/** What the queue needs of a session. */
+export interface Sender {
+  /** Has the batches signed in one request. */
+  readonly sign: (works: NonEmpty<Work>) => readonly Promise<Outcome>[];
+  /** Resolves when the session may return signatures. */
+  readonly openedBy: (deadlineMs: number) => Promise<void>;
+  readonly outage: Outage;
+}
+
+/** Keys have the same queue if the same nodes would be asked for them. Schemes are separate, so that a stalled round does not delay RSA. */
+export function nameQueue({ proposal, dealing }: KeyRecord): string {
+  return [proposal.scheme, dealing.threshold, dealing.parties, dealing.holders].join(" ");
+}
+
+export class SigningQueue {
+  readonly #limits: Limits;
+  readonly #distance: Pick<Distance, "isLong">;
+  /** Each session's lanes. Sessions and lanes are in the order of their turns. */
+  readonly #sessions = new Map<Sender, Map<string, Lane>>();
+  /** The number of inputs that the nodes are working on. */
+  readonly #inFlight = new WeakMap<ThresholdKey, number>();
+  /** The recently signed batches, oldest first. `#signed` is the sum of their inputs. */
+  readonly #recent: { readonly atMs: number; readonly inputs: number }[] = [];
+  #signed = 0;
+  /** The mean duration in the lane that was answered last. A new lane starts with it. */
+  #meanMs = 0;
+  #isScheduled = false;
+  /** The one wait of the queue, which ends when the first incomplete request is due. */
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(limits: Limits, distance: Pick<Distance, "isLong">) {
+    this.#limits = limits;
+    this.#distance = distance;
+  }
+
+  add(sender: Sender, use: KeyUse, queued: QueuedCall): void {
+    const lanes = this.#sessions.getOrInsertComputed(sender, () => new Map());
+    const create = (): Lane => new Lane(use, this.#limits, this.#meanMs);
+    lanes.getOrInsertComputed(nameLane(use), create).add(queued);
+    this.#schedule();
+  }
+
+  /** Defers sending to the end of this event loop turn, so that simultaneous calls share a request. */
+  readonly #schedule = (): void => {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    setImmediate(() => this.#sendDue());
+  };
+
+  /** Sends every request that is due, and then waits for the next one. */
+  #sendDue(): void {
+    this.#isScheduled = false;
+    clearTimeout(this.#timer);
+    const nowMs = performance.now();
+    while ((this.#recent[0]?.atMs ?? nowMs) < nowMs - recentMs)
+      this.#signed -= this.#recent.shift()?.inputs ?? 0;
+    let wakeMs = Infinity;
+    for (const [sender, lanes] of this.#sessions) {
+      const { batches, dueMs } = this.#planRequest(lanes, nowMs);
+      if (lanes.size === 0) this.#sessions.delete(sender);
+      const [first, ...others] = batches;
+      if (first === undefined) {
+        wakeMs = Math.min(wakeMs, dueMs);
+        continue;
+      }
+      // This loop reaches the session again, after all others.
+      moveToEnd(this.#sessions, sender);
+      for (const { lane } of batches) moveToEnd(lanes, nameLane(lane.use));
+      this.#send(sender, [first, ...others]);
+    }
+    if (wakeMs < Infinity) this.#timer = setTimeout(this.#schedule, Math.ceil(wakeMs - nowMs));
+  }
+
+  /** Returns the batches of the session's next request. If none is due, `dueMs` is when one will be. Drops idle lanes. */
+  #planRequest(lanes: Map<string, Lane>, nowMs: number): { batches: Batch[]; dueMs: number } {
+    const busy: Lane[] = [];
+    for (const [name, lane] of lanes) {
+      if (lane.isBusy) busy.push(lane);
+      else if (lane.countReturning(nowMs) === 0) lanes.delete(name);
+    }
+    const batches: Batch[] = [];
+    let dueMs = Infinity;
+    for (const lane of busy) {
+      const batch = this.#hasCapacity(lane) ? lane.plan(nowMs, this.#distance.isLong) : undefined;
+      if (batch === undefined) continue;
+      if (batch.dueMs > nowMs) dueMs = Math.min(dueMs, batch.dueMs);
+      else if (!isSmall(batch)) return { batches: [batch], dueMs };
+      else if (!fit([...batches, batch])) return { batches, dueMs };
+      else if (batches.every((other) => mayShare(other, batch))) batches.push(batch);
+    }
+    // One request is computed while the other is published or combined. So with two keys, nothing waits.
+    if (batches.length >= Math.min(maxParts, busy.length / 2)) return { batches, dueMs };
+    for (const { lane, sinceMs } of batches)
+      dueMs = Math.min(dueMs, sinceMs + waitMs.otherKeys(lane.meanMs));
+    return { batches: dueMs <= nowMs ? batches : [], dueMs };
+  }
+
+  /**
+   * Limits a key's inputs in flight, for all sessions together, to what the nodes sign in a second. More would queue
+   * on the nodes, appear late, and be sent to further nodes that are just as busy. Here, a timeout costs nothing.
+   */
+  #hasCapacity({ use, maxInputs }: Lane): boolean {
+    const allowed = Math.max(this.#limits.window * maxInputs, this.#signed);
+    return (this.#inFlight.get(use.key) ?? 0) < allowed;
+  }
+
+  #send(sender: Sender, batches: NonEmpty<Batch>): void {
+    // After a call has failed here, the request is planned again without it.
+    for (const { lane, inputs } of batches) if (failUnsignable(lane.use.key, inputs)) return;
+    const works = mapParts(batches, ({ lane, inputs, deadlineMs }): Work => {
+      return { ...lane.use, kind: "sign", inputs, deadlineMs };
+    });
+    const request = Promise.try(sender.sign, works);
+    for (const [index, batch] of batches.entries()) {
+      const outcome = request.then((outcomes) => outcomes[index]);
+      void this.#answer(sender, batch, outcome);
+    }
+  }
+
+  /** Counts the batch as in flight, and passes its outcome to its calls. */
+  async #answer(
+    sender: Sender,
+    batch: Batch,
+    outcome: Promise<Outcome | undefined>,
+  ): Promise<void> {
+    const { lane, inputs, deadlineMs, sinceMs } = batch;
+    lane.begin(batch);
+    this.#count(lane, inputs.length);
+    try {
+      // The wait for the session's opening is not the nodes' work, so it delays no other session.
+      const signed = await outcome.finally(() => {
+        this.#count(lane, -inputs.length);
+        this.#schedule();
+      });
+      this.#recent.push({ atMs: performance.now(), inputs: inputs.length });
+      this.#signed += inputs.length;
+      await sender.openedBy(deadlineMs);
+      sender.outage.over();
+      for (const [index, { call }] of inputs.entries()) {
+        const signature = signed?.signatures[index];
+        if (signature === undefined) call.fail(new HsmError("ERR_INTERNAL", "signature missing"));
+        else call.succeed(signature);
+      }
+    } catch (error) {
+      const cause = lane.lastShortfall.causeOf(error, deadlineMs);
+      sender.outage.failed(sinceMs, cause);
+      for (const { call } of inputs) call.fail(cause);
+    }
+    lane.end(batch);
+    this.#meanMs = lane.meanMs;
+    this.#schedule();
+  }
+
+  #count({ use }: Lane, inputs: number): void {
+    this.#inFlight.set(use.key, (this.#inFlight.get(use.key) ?? 0) + inputs);
+  }
+}
+
+function nameLane({ record, encoding, hash = "" }: KeyUse): string {
+  return `${record.dealing.hash} ${encoding} ${hash} ${needsGuard(record)}`;
+}
+
+function moveToEnd<Key, Value>(map: Map<Key, Value>, key: Key): void {
+  const value = map.get(key);
+  map.delete(key);
+  if (value !== undefined) map.set(key, value);
+}
+
+/** Whether the batch leaves room for another key. A guard makes each node read THSM_KEY first, which would delay that key. */
+function isSmall(batch: Batch): boolean {
+  return fit([batch, batch]) && !needsGuard(batch.lane.use.record);
+}
+
+function fit(batches: readonly Batch[]): boolean {
+  let inputs = 0;
+  let bytes = 0;
+  for (const batch of batches) {
+    inputs += batch.inputs.length;
+    bytes += batch.bytes;
+  }
+  return batches.length <= maxParts && inputs <= maxSharedInputs && bytes <= maxSharedBytes;
+}
+
+/** The parts of a request have different keys. Their timeouts are within a factor of two, because the longest decides how long a round waits. */
+function mayShare(one: Batch, other: Batch): boolean {
+  const ratio = (one.deadlineMs - Date.now()) / (other.deadlineMs - Date.now());
+  const isAlike = one.deadlineMs === other.deadlineMs || (ratio >= 1 / 2 && ratio <= 2);
+  return isAlike && one.lane.use.record.keyId !== other.lane.use.record.keyId;
+}
+
+/**
+ * Fails the calls whose input the key cannot sign, because nodes refuse a request as a whole. Returns true if there were any.
+ * The check is costly, so it is made once for a batch, and only when that is sent.
+ */
+function failUnsignable(key: ThresholdKey, inputs: readonly QueuedCall[]): boolean {
+  try {
+    key.requireSignable(...inputs.map(({ encoded }) => encoded));
+    return false;
+  } catch (error) {
+    if (inputs.length > 1) return inputs.filter((one) => failUnsignable(key, [one])).length > 0;
+    inputs[0]?.call.fail(error);
+    return true;
+  }
+}
