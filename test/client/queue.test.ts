@@ -490,6 +490,29 @@ describe("the client's queue of signing calls", () => {
       expect(requests.filter(({ parts }) => parts[0]?.work.encoding === "other")).to.have.length(4);
     });
 
+    it("gives a single call its turn, although another encoding always has a full batch", async () => {
+      start(4, 16);
+      await callTogether(250);
+      await callTogether(1, { use: { ...usualKey, encoding: "other" } });
+      await serve(2, 2000);
+      expect(requests.map(({ parts }) => parts[0]?.work.encoding)).to.include("other");
+    });
+
+    it("keeps a session's turn for this key while it signs with another key", async () => {
+      openSession("b");
+      await clock.advance(0);
+      await callTogether(1);
+      const other = useOf("other");
+      let served = "";
+      for (let i = 0; i < 6; i++) {
+        await callTogether(1, { use: other });
+        const at = open.findIndex(({ work }) => work.key === other.key);
+        open.splice(at, 1)[0]?.answer();
+        served += await serve(1, 2000);
+      }
+      expect(served).to.contain("a");
+    });
+
     it("keeps as many signatures in flight as were completed in the last second", async () => {
       for (const name of "abcdefghij") openSession(name);
       await serve(30, 110);

@@ -1,6 +1,6 @@
 /**
- * @module The queue in which a client's calls wait for one set of nodes. Sessions take turns, and each turn sends one
- * request: the next batch of one key (`lane.ts`), or the small batches of several keys.
+ * @module The queue in which a client's calls wait for one set of nodes. Lanes (`lane.ts`) take turns, and each turn sends
+ * one request: the lane's next batch, and if that is small, the small batches of the session's other keys.
  */
 import { HsmError } from "../../errors.js";
 import { needsGuard } from "../../keys/guard-record.js";
@@ -27,6 +27,12 @@ export interface Sender {
   readonly outage: Outage;
 }
 
+interface PlannedRequest {
+  readonly batches: NonEmpty<Batch>;
+  /** When the request stops waiting for more calls. */
+  readonly dueMs: number;
+}
+
 /** Keys have the same queue if the same nodes would be asked for them. Schemes are separate, so that a stalled round does not delay RSA. */
 export function nameQueue({ proposal, dealing }: KeyRecord): string {
   return [proposal.scheme, dealing.threshold, dealing.parties, dealing.holders].join(" ");
@@ -35,8 +41,10 @@ export function nameQueue({ proposal, dealing }: KeyRecord): string {
 export class SigningQueue {
   readonly #limits: Limits;
   readonly #distance: Pick<Distance, "isLong">;
-  /** Each session's lanes. Sessions and lanes are in the order of their turns. */
-  readonly #sessions = new Map<Sender, Map<string, Lane>>();
+  /** All lanes, in the order of their turns. A lane keeps its place until it sends, so none can starve another. */
+  readonly #turns = new Map<Lane, Sender>();
+  /** Each session's lanes by name, in the same order. */
+  readonly #sessions = new WeakMap<Sender, Map<string, Lane>>();
   /** The number of inputs that the nodes are working on. */
   readonly #inFlight = new WeakMap<ThresholdKey, number>();
   /** The recently signed batches, oldest first. `#signed` is the sum of their inputs. */
@@ -54,10 +62,15 @@ export class SigningQueue {
   }
 
   add(sender: Sender, use: KeyUse, queued: QueuedCall): void {
-    const lanes = this.#sessions.getOrInsertComputed(sender, () => new Map());
     const create = (): Lane => new Lane(use, this.#limits, this.#meanMs);
-    lanes.getOrInsertComputed(nameLane(use), create).add(queued);
+    const lane = this.#lanesOf(sender).getOrInsertComputed(nameLane(use), create);
+    lane.add(queued);
+    this.#turns.set(lane, sender);
     this.#schedule();
+  }
+
+  #lanesOf(sender: Sender): Map<string, Lane> {
+    return this.#sessions.getOrInsertComputed(sender, () => new Map());
   }
 
   /** Defers sending to the end of this event loop turn, so that simultaneous calls share a request. */
@@ -75,44 +88,57 @@ export class SigningQueue {
     while ((this.#recent[0]?.atMs ?? nowMs) < nowMs - recentMs)
       this.#signed -= this.#recent.shift()?.inputs ?? 0;
     let wakeMs = Infinity;
-    for (const [sender, lanes] of this.#sessions) {
-      const { batches, dueMs } = this.#planRequest(lanes, nowMs);
-      if (lanes.size === 0) this.#sessions.delete(sender);
-      const [first, ...others] = batches;
-      if (first === undefined) {
-        wakeMs = Math.min(wakeMs, dueMs);
+    /** The sessions whose small batches wait for other keys. */
+    const gathering = new Set<Sender>();
+    for (const [lane, sender] of this.#turns) {
+      const lanes = this.#lanesOf(sender);
+      if (!lane.isBusy && lane.countReturning(nowMs) === 0) {
+        this.#turns.delete(lane);
+        lanes.delete(nameLane(lane.use));
         continue;
       }
-      // This loop reaches the session again, after all others.
-      moveToEnd(this.#sessions, sender);
-      for (const { lane } of batches) moveToEnd(lanes, nameLane(lane.use));
-      this.#send(sender, [first, ...others]);
+      const first = this.#planBatch(lane, nowMs);
+      if (first === undefined) continue;
+      let request: PlannedRequest = { batches: [first], dueMs: first.dueMs };
+      if (first.dueMs <= nowMs && isSmall(first)) {
+        if (gathering.has(sender)) continue;
+        request = this.#addOtherKeys(first, lanes, nowMs);
+        if (request.dueMs > nowMs) gathering.add(sender);
+      }
+      if (request.dueMs > nowMs) {
+        wakeMs = Math.min(wakeMs, request.dueMs);
+        continue;
+      }
+      // This loop reaches these lanes again, after all others.
+      for (const batch of request.batches) {
+        moveToEnd(this.#turns, batch.lane);
+        moveToEnd(lanes, nameLane(batch.lane.use));
+      }
+      this.#send(sender, request.batches);
     }
     if (wakeMs < Infinity) this.#timer = setTimeout(this.#schedule, Math.ceil(wakeMs - nowMs));
   }
 
-  /** Returns the batches of the session's next request. If none is due, `dueMs` is when one will be. Drops idle lanes. */
-  #planRequest(lanes: Map<string, Lane>, nowMs: number): { batches: Batch[]; dueMs: number } {
-    const busy: Lane[] = [];
-    for (const [name, lane] of lanes) {
-      if (lane.isBusy) busy.push(lane);
-      else if (lane.countReturning(nowMs) === 0) lanes.delete(name);
-    }
-    const batches: Batch[] = [];
-    let dueMs = Infinity;
-    for (const lane of busy) {
-      const batch = this.#hasCapacity(lane) ? lane.plan(nowMs, this.#distance.isLong) : undefined;
-      if (batch === undefined) continue;
-      if (batch.dueMs > nowMs) dueMs = Math.min(dueMs, batch.dueMs);
-      else if (!isSmall(batch)) return { batches: [batch], dueMs };
-      else if (!fit([...batches, batch])) return { batches, dueMs };
-      else if (batches.every((other) => mayShare(other, batch))) batches.push(batch);
+  #planBatch(lane: Lane, nowMs: number): Batch | undefined {
+    return this.#hasCapacity(lane) ? lane.plan(nowMs, this.#distance.isLong) : undefined;
+  }
+
+  /** Fills the request of a small batch with those of the session's other keys. */
+  #addOtherKeys(first: Batch, lanes: Map<string, Lane>, nowMs: number): PlannedRequest {
+    const batches: [Batch, ...Batch[]] = [first];
+    let busy = 0;
+    for (const lane of lanes.values()) {
+      if (!lane.isBusy) continue;
+      busy += 1;
+      const batch = lane === first.lane ? undefined : this.#planBatch(lane, nowMs);
+      if (batch === undefined || batch.dueMs > nowMs || !isSmall(batch)) continue;
+      if (!fit([...batches, batch])) return { batches, dueMs: nowMs };
+      if (batches.every((other) => mayShare(other, batch))) batches.push(batch);
     }
     // One request is computed while the other is published or combined. So with two keys, nothing waits.
-    if (batches.length >= Math.min(maxParts, busy.length / 2)) return { batches, dueMs };
-    for (const { lane, sinceMs } of batches)
-      dueMs = Math.min(dueMs, sinceMs + waitMs.otherKeys(lane.meanMs));
-    return { batches: dueMs <= nowMs ? batches : [], dueMs };
+    if (batches.length >= Math.min(maxParts, busy / 2)) return { batches, dueMs: nowMs };
+    const ends = batches.map(({ lane, sinceMs }) => sinceMs + waitMs.otherKeys(lane.meanMs));
+    return { batches, dueMs: Math.min(...ends) };
   }
 
   /**
