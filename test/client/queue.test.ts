@@ -521,6 +521,14 @@ describe("the client's queue of signing calls", () => {
       expect(open).to.have.length(2);
     });
 
+    it("keeps no more than a second of the nodes' work in flight if several keys are overloaded", async () => {
+      for (const use of ["w", "x", "y", "z"].map((name) => useOf(name)))
+        for (const name of "abcdefghij") openSession(name, {}, use);
+      await serve(200, 55);
+      // The nodes answer 19 requests in a second.
+      expect(open.length).to.be.within(8, 25);
+    });
+
     it("continues after failed signatures, without changing its estimate of the nodes' capacity", async () => {
       for (const name of "abc") openSession(name);
       expect(await serve(12, 1, new Error("no"))).not.to.contain("-");

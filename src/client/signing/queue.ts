@@ -27,6 +27,12 @@ export interface Sender {
   readonly outage: Outage;
 }
 
+/** How many inputs of one key the nodes are working on, and how many they have signed recently. */
+interface Load {
+  inFlight: number;
+  signed: number;
+}
+
 interface PlannedRequest {
   readonly batches: NonEmpty<Batch>;
   /** When the request stops waiting for more calls. */
@@ -45,11 +51,9 @@ export class SigningQueue {
   readonly #turns = new Map<Lane, Sender>();
   /** Each session's lanes by name, in the same order. */
   readonly #sessions = new WeakMap<Sender, Map<string, Lane>>();
-  /** The number of inputs that the nodes are working on. */
-  readonly #inFlight = new WeakMap<ThresholdKey, number>();
-  /** The recently signed batches, oldest first. `#signed` is the sum of their inputs. */
-  readonly #recent: { readonly atMs: number; readonly inputs: number }[] = [];
-  #signed = 0;
+  readonly #loads = new WeakMap<ThresholdKey, Load>();
+  /** The recently signed batches, oldest first. */
+  readonly #recent: { readonly atMs: number; readonly inputs: number; readonly load: Load }[] = [];
   /** The mean duration in the lane that was answered last. A new lane starts with it. */
   #meanMs = 0;
   #isScheduled = false;
@@ -85,8 +89,10 @@ export class SigningQueue {
     this.#isScheduled = false;
     clearTimeout(this.#timer);
     const nowMs = performance.now();
-    while ((this.#recent[0]?.atMs ?? nowMs) < nowMs - recentMs)
-      this.#signed -= this.#recent.shift()?.inputs ?? 0;
+    while (this.#recent[0] !== undefined && this.#recent[0].atMs < nowMs - recentMs) {
+      this.#recent[0].load.signed -= this.#recent[0].inputs;
+      this.#recent.shift();
+    }
     let wakeMs = Infinity;
     /** The sessions whose small batches wait for other keys. */
     const gathering = new Set<Sender>();
@@ -142,12 +148,12 @@ export class SigningQueue {
   }
 
   /**
-   * Limits a key's inputs in flight, for all sessions together, to what the nodes sign in a second. More would queue
-   * on the nodes, appear late, and be sent to further nodes that are just as busy. Here, a timeout costs nothing.
+   * Limits a key's inputs in flight, for all sessions together, to what the nodes sign with it in a second. More
+   * would queue on the nodes, appear late, and be sent to further nodes that are just as busy. Here, a timeout costs nothing.
    */
   #hasCapacity({ use, maxInputs }: Lane): boolean {
-    const allowed = Math.max(this.#limits.window * maxInputs, this.#signed);
-    return (this.#inFlight.get(use.key) ?? 0) < allowed;
+    const { inFlight, signed } = this.#loadOf(use);
+    return inFlight < Math.max(this.#limits.window * maxInputs, signed);
   }
 
   #send(sender: Sender, batches: NonEmpty<Batch>): void {
@@ -171,15 +177,16 @@ export class SigningQueue {
   ): Promise<void> {
     const { lane, inputs, deadlineMs, sinceMs } = batch;
     lane.begin(batch);
-    this.#count(lane, inputs.length);
+    const load = this.#loadOf(lane.use);
+    load.inFlight += inputs.length;
     try {
       // The wait for the session's opening is not the nodes' work, so it delays no other session.
       const signed = await outcome.finally(() => {
-        this.#count(lane, -inputs.length);
+        load.inFlight -= inputs.length;
         this.#schedule();
       });
-      this.#recent.push({ atMs: performance.now(), inputs: inputs.length });
-      this.#signed += inputs.length;
+      this.#recent.push({ atMs: performance.now(), inputs: inputs.length, load });
+      load.signed += inputs.length;
       await sender.openedBy(deadlineMs);
       sender.outage.over();
       for (const [index, { call }] of inputs.entries()) {
@@ -197,8 +204,8 @@ export class SigningQueue {
     this.#schedule();
   }
 
-  #count({ use }: Lane, inputs: number): void {
-    this.#inFlight.set(use.key, (this.#inFlight.get(use.key) ?? 0) + inputs);
+  #loadOf({ key }: KeyUse): Load {
+    return this.#loads.getOrInsertComputed(key, () => ({ inFlight: 0, signed: 0 }));
   }
 }
 
