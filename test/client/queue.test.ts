@@ -273,6 +273,17 @@ describe("the client's queue of signing calls", () => {
       expect(inTime).to.be.above(0.7 * rounds * batch);
     });
 
+    it("sends a call with little time left if the batch has room for it", async () => {
+      start(4, 16);
+      await learn(40);
+      call({ timeoutMs: 100 });
+      for (let round = 0; round < 8; round++) {
+        await callTogether(3);
+        await answer(40);
+      }
+      expect(ends.slice(0, 4)).to.deep.equal([1, 2, 3, 4]);
+    });
+
     it("fails only the call whose input cannot be signed", async () => {
       start(1, 4);
       for (const number of [1, unsignable, 3]) call({}, number);

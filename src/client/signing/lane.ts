@@ -161,12 +161,13 @@ export class Lane {
 
   /**
    * Finds the oldest call that can still be served in time. Under overload, strict FIFO would reach each
-   * call just as it expires, and none would succeed. If all are late, the newest have the best chance.
+   * call just as it expires, and none would succeed. The newest late calls fill any room that is left.
    */
   #findServable(size: number): number {
     const servedMs = Date.now() + timeFactor * this.meanMs;
     const first = this.#waiting.findIndex(({ call }) => call.deadlineMs > servedMs);
-    return first < 0 ? Math.max(0, this.#waiting.length - size) : first;
+    const last = Math.max(0, this.#waiting.length - size);
+    return first < 0 ? last : Math.min(first, last);
   }
 }
 
