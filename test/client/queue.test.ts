@@ -347,6 +347,12 @@ describe("the client's queue of signing calls", () => {
       expect(sent()).to.deep.equal([[1], [2], [3], [4], [5], [6], [7], [8]]);
     });
 
+    it("does not queue callers either if the key's policy allows only one input in a request", async () => {
+      start(4, 16, true);
+      await callTogether(16, { use: useOf("k", { proposal: { maxInputs: 1 } }) });
+      expect(requests).to.have.length(16);
+    });
+
     it("combines a session's first calls into few requests", async () => {
       start(4, 64, true);
       await callOneByOne(64, 0.5);

@@ -60,6 +60,8 @@ export interface Batch {
 export class Lane {
   readonly use: KeyUse;
   readonly maxInputs: number;
+  /** This many of the key's inputs may always be in flight. The key's policy limits only the size of a request. */
+  readonly minCapacity: number;
   readonly lastShortfall: LastShortfall = new LastShortfall();
   /** The exponentially weighted mean duration of a request. Zero while it is unknown. */
   meanMs: number;
@@ -74,7 +76,11 @@ export class Lane {
 
   constructor(use: KeyUse, { window, batch }: Limits, meanMs: number) {
     this.use = use;
-    this.maxInputs = limitInputs(use, batch);
+    const { maxInputs, rateLimit = Infinity } = use.record.proposal;
+    const most = limitInputs(use, batch);
+    // Nodes would refuse a batch above the rate limit as a whole.
+    this.maxInputs = Math.min(most, maxInputs, rateLimit);
+    this.minCapacity = window * most;
     this.meanMs = meanMs;
     this.#window = window;
     this.#maxBytes = needsPreimage(use.record) ? maxBytesWithPreimages : maxBytes;
@@ -171,13 +177,12 @@ export class Lane {
   }
 }
 
-/** The most inputs that a batch for this key may have. */
+/** The most inputs that a batch for this key may have, if its policy allows it. */
 function limitInputs({ record, key }: KeyUse, batch: number): number {
-  // Only the nodes check a guard, and they refuse a request as a whole. They do the same above the rate limit.
+  // Only the nodes check a guard, and they refuse a request as a whole.
   if (needsGuard(record)) return 1;
-  const { maxInputs, rateLimit = Infinity } = record.proposal;
   // A round makes a request dearer, so its batches are larger. The evidence against a node must still fit into a
   // report. It has every answer, and an Ed25519 share grows with the threshold.
   const roundFactor = key.threshold <= 3 && key.parties <= 5 ? 4 : 2;
-  return Math.min(key.needsRound ? roundFactor * batch : batch, maxInputs, rateLimit);
+  return key.needsRound ? roundFactor * batch : batch;
 }

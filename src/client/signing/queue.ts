@@ -151,9 +151,9 @@ export class SigningQueue {
    * Limits a key's inputs in flight, for all sessions together, to what the nodes sign with it in a second. More
    * would queue on the nodes, appear late, and be sent to further nodes that are just as busy. Here, a timeout costs nothing.
    */
-  #hasCapacity({ use, maxInputs }: Lane): boolean {
+  #hasCapacity({ use, minCapacity }: Lane): boolean {
     const { inFlight, signed } = this.#loadOf(use);
-    return inFlight < Math.max(this.#limits.window * maxInputs, signed);
+    return inFlight < Math.max(minCapacity, signed);
   }
 
   #send(sender: Sender, batches: NonEmpty<Batch>): void {
