@@ -3,7 +3,6 @@ import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { createServer } from "node:net";
 import { dirname } from "node:path";
-import { setTimeout as delay } from "node:timers/promises";
 import type { NatsConnection } from "nats";
 import { isolates } from "../deployment/nats-config.js";
 import { isWrittenByAgent, type ServerConf } from "../deployment/server-conf.js";
@@ -12,6 +11,7 @@ import { readIfPresent, syncDirectory, writeFileDurably } from "../identity/secr
 import type { Logger } from "../log.js";
 import { isConnected } from "../streams/connection/connection.js";
 import { rename, rm } from "../process/files.js";
+import { waitAtMost } from "../util/waiting.js";
 import { signalServer, testConfiguration } from "./server-process.js";
 
 /** How long a server gets to start or to reload. */
@@ -143,10 +143,10 @@ async function echoes(connection: NatsConnection, subject: string): Promise<bool
     callback: (error, message) => void (isHeard ||= error === null && message.string() === nonce),
   });
   connection.publish(subject, nonce);
-  await Promise.race([
+  await waitAtMost(
+    loadMs,
     connection.flush().catch(() => undefined),
-    delay(loadMs, undefined, { ref: false }),
-  ]);
+  );
   subscription.unsubscribe();
   return isHeard;
 }

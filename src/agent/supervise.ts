@@ -3,7 +3,6 @@ import { spawn, type ChildProcess } from "node:child_process";
 import type { Readable, Writable } from "node:stream";
 import { readFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { setTimeout as delay } from "node:timers/promises";
 import { agentFiles, readAgentConfig } from "../deployment/agent-config.js";
 import { isolates } from "../deployment/nats-config.js";
 import { restrictsLogins } from "../deployment/server-conf.js";
@@ -12,6 +11,7 @@ import type { Logger } from "../log.js";
 import { limitServerCores } from "../process/cores.js";
 import { mkdir } from "../process/files.js";
 import { harmlessEnvironment, isImpersonating } from "../process/users.js";
+import { pause } from "../util/waiting.js";
 import { natsServerProgram } from "./server-process.js";
 
 const restartMs = 2000;
@@ -35,7 +35,7 @@ export async function supervise(configFile: string, log: Logger, stop: AbortSign
     const reason = await run(process.execPath, args, signal);
     if (!signal.aborted)
       log.error({ event: "agent-exited", reason }, "the agent has exited; restarting it");
-    await delay(restartMs, undefined, { signal }).catch(() => undefined);
+    await pause(restartMs, signal);
   }
   agentEnded.abort();
   const reason = await server;
@@ -51,7 +51,7 @@ async function runServer(conf: string, log: Logger, signal: AbortSignal): Promis
       { event: "server-conf-incomplete", path: conf },
       "waiting for a complete server.conf",
     );
-    await delay(restartMs, undefined, { signal }).catch(() => undefined);
+    await pause(restartMs, signal);
     if (signal.aborted) return "it never started";
   }
   const wasIsolated = isolates(await read());
@@ -59,7 +59,7 @@ async function runServer(conf: string, log: Logger, signal: AbortSignal): Promis
   const reason = await run(natsServerProgram(), ["-c", conf], signal);
   // The agent stops an isolated server instead of reloading it.
   if (!wasIsolated && !isolates(await read())) return reason;
-  await delay(restartMs, undefined, { signal }).catch(() => undefined);
+  await pause(restartMs, signal);
   return await runServer(conf, log, signal);
 }
 

@@ -1,8 +1,8 @@
 /** @module After a command has failed to reach the cluster, the doctor's checks name the cause. */
-import { setTimeout as delay } from "node:timers/promises";
 import { installedRoleOf } from "../deployment/layouts.js";
 import { printMessage } from "../process/terminal.js";
 import { usedConfig } from "../process/service-user.js";
+import { waitAtMost } from "../util/waiting.js";
 
 const symptoms = /^ERR_(BROKER|BROKER_UNREACHABLE|DEADLINE|QUORUM_NOT_REACHED|STREAM_FULL)$/;
 const limitMs = 30_000;
@@ -22,7 +22,7 @@ export async function explainFailure(code: string): Promise<boolean> {
     import("./doctor.js"),
   ]);
   const checks = examine([file], {}, "failure").catch(() => ({ findings: [] }));
-  const run = await Promise.race([checks, delay(limitMs, undefined, { ref: false })]);
+  const run = await waitAtMost(limitMs, checks);
   const causes = (run?.findings ?? []).filter(
     (one) => one.code !== "UNCHECKED" && !faults[one.code].isRisk,
   );

@@ -1,6 +1,5 @@
 /** @module The implementation of `HsmClient`. It connects in the background and gives every call a deadline. */
 import { setMaxListeners } from "node:events";
-import { setTimeout as delay } from "node:timers/promises";
 import { parseStatement } from "../ceremony/statement-text.js";
 import type { Dnskey } from "../dns/dnskey.js";
 import { describeError, HsmError, reasonOf } from "../errors.js";
@@ -85,6 +84,7 @@ import { objectOf, relabelObject, removeObject, storeObject } from "./token-obje
 import { whileAdvancing, within } from "./deadline.js";
 import { Replacements } from "./redeal/replacements.js";
 import { sendPulses } from "../streams/channels/report-relay.js";
+import { pause, waitAtMost } from "../util/waiting.js";
 
 const keygenMs = 1_200_000;
 const connectMs = 10_000;
@@ -587,7 +587,7 @@ export class Client implements HsmClient {
     this.#dealers.close();
     // Let key generations and redeals record their cancellation before the connection closes.
     const ended = Promise.all([this.#maker.ended(), Promise.allSettled(this.#changes)]);
-    await Promise.race([ended, delay(abandonMs, undefined, { ref: false })]);
+    await waitAtMost(abandonMs, ended);
     this.#overdue?.close();
     this.#expiring?.close();
     this.#watcher?.close();
@@ -651,7 +651,7 @@ export class Client implements HsmClient {
             { event: "cannot-read-the-keys-yet", error: describeError(error) },
             "cannot read the keys from NATS yet; retrying",
           );
-        await delay(retryMs, undefined, { signal }).catch(() => undefined);
+        await pause(retryMs, signal);
       }
     }
     this.#overdue = new OverdueKeys({

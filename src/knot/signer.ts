@@ -1,8 +1,8 @@
 /** @module A signer: collects what its decisions rest on, and sends its lists of keys to the other signer. */
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { writeFileDurably } from "../identity/secret-file.js";
 import { stampOf } from "../util/file-stamp.js";
+import { poll } from "../util/waiting.js";
 import { Control } from "./control.js";
 import { Kasp } from "./kasp.js";
 import { isSame, listsInZone, zoneFileOf, type KeyList } from "./key-lists.js";
@@ -162,10 +162,11 @@ export class Signer {
   /** The other signer may have taken over while this one was down. A blocking command would occupy a busy Knot's control thread. */
   async #fetchCopies(zone: string, stored: number | undefined): Promise<void> {
     await this.control.run("zone-retransfer", zone);
-    for (const endMs = performance.now() + copyMs; performance.now() < endMs; await sleep(100)) {
-      const status = await this.control.run("zone-status", zone);
-      if (!status.includes(`serial: ${stored ?? "-"} `) || !/running|pending/.test(status)) return;
-    }
+    await poll(
+      () => this.control.run("zone-status", zone),
+      (status) => !status.includes(`serial: ${stored ?? "-"} `) || !/running|pending/.test(status),
+      { everyMs: 100, limitMs: copyMs },
+    );
   }
 
   /** A standby returns what it has applied, which shows the active signer that the standby is current. */

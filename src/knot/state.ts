@@ -1,10 +1,10 @@
 /** @module What a signer remembers across reboots, and the lock that keeps its service and a takeover apart. */
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { HsmError, unlessRefused } from "../errors.js";
 import { readIfPresent, writeFileDurably } from "../identity/secret-file.js";
 import { tryLock } from "../native/kernel.js";
 import { mkdir, open, rename } from "../process/files.js";
+import { pollUntil } from "../util/waiting.js";
 import { parseJson, validated } from "../validation/validate.js";
 import {
   Equals,
@@ -86,12 +86,9 @@ export async function withLock<T>(directory: string, action: () => Promise<T>): 
   await mkdir(directory, { recursive: true, mode: 0o750 });
   const handle = await open(directory, "r");
   try {
-    const endMs = performance.now() + 1000 * signingSeconds;
-    while (!(await tryLock(handle.fd, "exclusive"))) {
-      if (performance.now() > endMs)
-        throw new HsmError("ERR_CONFLICT", `another thsm knot command still holds ${directory}`);
-      await sleep(50);
-    }
+    const polling = { everyMs: 50, limitMs: 1000 * signingSeconds };
+    if (!(await pollUntil(() => tryLock(handle.fd, "exclusive"), polling)))
+      throw new HsmError("ERR_CONFLICT", `another thsm knot command still holds ${directory}`);
     return await action();
   } finally {
     await handle.close();

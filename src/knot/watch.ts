@@ -1,7 +1,7 @@
 /** @module The service beside Knot. It repeats failed signing, and on a signer of docs/guides/setup.md it also maintains the zones, the roles and the keys. */
 import type { FileHandle } from "node:fs/promises";
-import { setTimeout as sleep } from "node:timers/promises";
 import type { Logger } from "../log.js";
+import { pause } from "../util/waiting.js";
 import type { ZoneStatus } from "./control.js";
 import type { Failover } from "./failover.js";
 import { marks } from "./marks.js";
@@ -77,9 +77,7 @@ export class Watch {
         this.#templates !== (await this.#readTemplates())
       )
         return;
-      await sleep(1000 * Math.min(left, shortSeconds), undefined, { signal }).catch(
-        () => undefined,
-      );
+      await pause(1000 * Math.min(left, shortSeconds), signal);
     }
   }
 

@@ -10,6 +10,7 @@ import type { Cluster } from "../identity/cluster.js";
 import type { Logger } from "../log.js";
 import { connectNats } from "../streams/connection/connection.js";
 import { keepCertificate } from "../streams/connection/renewals.js";
+import { pauseInBackground } from "../util/waiting.js";
 import type { NodeConfig } from "./config.js";
 
 const startRetryMs = 1000;
@@ -104,7 +105,7 @@ export async function watchConnection(
   for await (const status of connection.status()) {
     if (status.type !== "reconnect") continue;
     while (!connection.isClosed() && (await afterReconnect().then(() => false, needsRepeat)))
-      await delay(1000, undefined, { ref: false });
+      await pauseInBackground(1000);
   }
   onFailure(new HsmError("ERR_BROKER_UNREACHABLE", "the connection to NATS was closed"));
 }

@@ -1,9 +1,9 @@
 /** @module Starts and stops the daemon. It listens early, and retries the cluster connection indefinitely. */
-import { setTimeout as delay } from "node:timers/promises";
 import type { HsmClient } from "../client/index.js";
 import { describeError, HsmError } from "../errors.js";
 import { serveMetrics, type MetricsEndpoint } from "../metrics/endpoint.js";
 import type { Metric } from "../metrics/open-metrics.js";
+import { pause, waitAtMost } from "../util/waiting.js";
 import { daemonMetrics } from "./metrics.js";
 import { RefreshTimer } from "./refresh-timer.js";
 import { Pkcs11Server, type ServerOptions } from "./server.js";
@@ -36,7 +36,7 @@ export async function runDaemon(options: DaemonOptions): Promise<void> {
   const refreshes = new RefreshTimer({ days: options.refreshDays, client: () => client, log });
   const connecting = connectWithRetry(options).then((connected) => (client = connected));
   try {
-    await Promise.race([connecting, delay(listenDelayMs, undefined, { ref: false })]);
+    await waitAtMost(listenDelayMs, connecting);
     await server.listen();
     if (options.metrics !== undefined) {
       const collect = async (): Promise<Metric[]> =>
@@ -81,7 +81,7 @@ async function connectWithRetry(options: DaemonOptions): Promise<HsmClient | und
         "cluster unreachable",
       );
     }
-    await delay(delayMs, undefined, { signal }).catch(() => undefined);
+    await pause(delayMs, signal);
   }
   return undefined;
 }

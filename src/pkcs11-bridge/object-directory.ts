@@ -1,6 +1,6 @@
 /** @module Answers searches from an index that follows the client's keys. Until the client has read them, searches get the saved ones. */
 import { randomBytes } from "node:crypto";
-import { setImmediate, setTimeout as delay } from "node:timers/promises";
+import { setImmediate } from "node:timers/promises";
 import { isDeepStrictEqual } from "node:util";
 import type {
   CallOptions,
@@ -10,6 +10,7 @@ import type {
   KeySummary,
   TokenObject,
 } from "../client/index.js";
+import { waitAtMost } from "../util/waiting.js";
 import { isTransient } from "./errors-to-ckr.js";
 import {
   compact,
@@ -165,11 +166,7 @@ export class ObjectDirectory {
     const entries = visible(this.#index, context, token, selector);
     await inTurns(entries, (entry) => this.#encode(entry));
     // An application can use only keys that it was sent. So its keys are on disk, whenever the power fails.
-    if (this.#file?.isBehind === true)
-      await Promise.race([
-        this.#file.write(),
-        delay(this.#file.maxWaitMs, undefined, { ref: false }),
-      ]);
+    if (this.#file?.isBehind === true) await waitAtMost(this.#file.maxWaitMs, this.#file.write());
     return { current, objects: entries.flatMap(({ objects = [] }) => objects) };
   }
 

@@ -5,12 +5,12 @@ import { chmodSync } from "node:fs";
 import { lstat, readFile, readlink } from "node:fs/promises";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { dirname } from "node:path";
-import { setTimeout as delay } from "node:timers/promises";
 import { requireSafeDirectory, type HsmClient } from "../client/index.js";
 import { HsmError, withDetail } from "../errors.js";
 import type { Logger } from "../log.js";
 import { Counts } from "../metrics/measures.js";
 import { unlink, requireMayWrite } from "../process/files.js";
+import { pauseInBackground } from "../util/waiting.js";
 import { Applications, type ApplicationLimits } from "./application.js";
 import { Connection } from "./connection.js";
 import { allCalls } from "./calls/all.js";
@@ -128,7 +128,7 @@ export class Pkcs11Server {
         () => saveMs,
         () => saveRetryMs,
       );
-      await delay(pauseMs, undefined, { signal, ref: false }).catch(() => undefined);
+      await pauseInBackground(pauseMs, signal);
     }
   }
 

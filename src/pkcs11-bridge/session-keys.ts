@@ -4,10 +4,10 @@
  * daemon.
  */
 import { createHash } from "node:crypto";
-import { setTimeout as delay } from "node:timers/promises";
 import type { HsmClient, KeyBond, KeyInfo } from "../client/index.js";
 import { describeError } from "../errors.js";
 import type { Logger } from "../log.js";
+import { pauseInBackground } from "../util/waiting.js";
 import type { ObjectDirectory } from "./object-directory.js";
 
 /** The part of an `Application` that its session keys depend on. */
@@ -69,7 +69,7 @@ export async function endSessionKeysAfterDisconnect(
 ): Promise<void> {
   const all = await Promise.all(client.tokens.map((token) => ownKeys(client, application, token)));
   if (all.flat().length === 0) return;
-  await delay(reconnectMs, undefined, { ref: false });
+  await pauseInBackground(reconnectMs);
   if (application.sockets > 0 || isStopping()) return;
   await Promise.all(client.tokens.map((token) => endSessionKeys(client, application, token)));
 }

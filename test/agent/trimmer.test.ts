@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { jetstreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
 import { connect, type NatsConnection } from "nats";
-import { sleepUnlessAborted } from "../../src/agent/session.js";
+import { pause } from "../../src/util/waiting.js";
 import { planTrim } from "../../src/agent/trim-plan.js";
 import { Trimmer } from "../../src/agent/trimmer.js";
 import { Warnings } from "../../src/agent/warnings.js";
@@ -196,7 +196,7 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
       connection,
       auditors: connection,
       name: "agent",
-      pace: { next: (signal) => sleepUnlessAborted(100, signal), hurry: () => undefined, turn: 0 },
+      pace: { next: (signal) => pause(100, signal), hurry: () => undefined, turn: 0 },
       // The trimmer reads this once for each stream of a pass.
       get serverName() {
         trims += 1;
@@ -285,7 +285,7 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
       connection,
       auditors: connection,
       name: "agent",
-      pace: { next: (signal) => sleepUnlessAborted(20, signal), hurry: () => undefined, turn: 0 },
+      pace: { next: (signal) => pause(20, signal), hurry: () => undefined, turn: 0 },
       get serverName() {
         if (isBroken) throw new Error("broken");
         return "";

@@ -2,7 +2,6 @@
  * @module Checks in the background that the shares used in signatures reach THSM_SHARE. A node could send a
  * valid share to the client alone, and so hide it from the audit. Under load, a random sample is checked.
  */
-import { setTimeout as delay } from "node:timers/promises";
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { Logger } from "../../log.js";
@@ -10,6 +9,7 @@ import type { SignedMessage } from "../../streams/wire/envelope.js";
 import { readShares, verifySender } from "../../streams/wire/open.js";
 import type { StreamReader } from "../../streams/access/read.js";
 import { streamNames } from "../../streams/wire/subjects.js";
+import { waitAtMost } from "../../util/waiting.js";
 import type { Answer } from "../signing/collector.js";
 import type { Slot } from "../signing/slots.js";
 import type { BlameBook, Charge } from "./blame-book.js";
@@ -167,7 +167,7 @@ export class StoredCheck {
       for (const due of open) due.checkAtMs = 0;
       await this.#check();
     };
-    await Promise.race([checkOpen(), delay(timeoutMs, undefined, { ref: false })]);
+    await waitAtMost(timeoutMs, checkOpen());
   }
 
   close(): void {

@@ -16,6 +16,7 @@ import {
   wantedIn,
   wantSubject,
 } from "../../streams/channels/backup-relay.js";
+import { pauseInBackground } from "../../util/waiting.js";
 
 /** With at most one file every 5 ms, answers take under a quarter of a member's budget, and leave the link to signing. */
 const bytesPerMs = 1024;
@@ -92,7 +93,7 @@ export class BackupServer {
           "cannot send backup files to an auditor",
         );
       });
-      await delay(restMs, undefined, { ref: false });
+      await pauseInBackground(restMs);
       if (signal.aborted) return;
     }
     this.#isAnswering = false;

@@ -5,11 +5,11 @@
 import { existsSync } from "node:fs";
 import { readdir } from "node:fs/promises";
 import { join, resolve } from "node:path";
-import { setTimeout as delay } from "node:timers/promises";
 import { saveKeyState } from "../../custodians/key-state.js";
 import { describeError } from "../../errors.js";
 import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
 import { mkdir } from "../../process/files.js";
+import { pauseInBackground } from "../../util/waiting.js";
 import type { Bus } from "../bus.js";
 import { backupName } from "../changes/backup.js";
 
@@ -54,7 +54,7 @@ export class SavedStates {
     for (const { keyId, token, owner } of this.#bus.keys.summaries())
       if (owner === undefined && this.#bus.cluster.mayUse(this.#client, token)) keyIds.add(keyId);
     for (const keyId of keyIds) {
-      await delay(sweepPauseMs, undefined, { ref: false });
+      await pauseInBackground(sweepPauseMs);
       if (this.#isClosed) return;
       await this.#enqueue(keyId);
     }

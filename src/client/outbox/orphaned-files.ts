@@ -2,7 +2,6 @@
  * @module Recovers the outbox files of this client's dead processes. It republishes their pending messages
  * unchanged, and closes their open sessions once the identity is unlocked.
  */
-import { setTimeout as delay } from "node:timers/promises";
 import { describeError, HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { ProcessFile } from "../../identity/process-file.js";
@@ -12,6 +11,7 @@ import type { SignedMessage } from "../../streams/wire/envelope.js";
 import { readAuditEvent, readRequests, verifySender } from "../../streams/wire/open.js";
 import type { StreamReader } from "../../streams/access/read.js";
 import { formatSubject, parseSubject, streamNames } from "../../streams/wire/subjects.js";
+import { pauseInBackground } from "../../util/waiting.js";
 import type { IdentityLock } from "../identity-lock.js";
 import { SessionChain, type SessionEventFields } from "../signing/session-chain.js";
 import { parseLine, type Line, type SessionHead, type PendingResult } from "./lines.js";
@@ -248,7 +248,7 @@ export class OrphanedFiles {
       } catch (error) {
         const isUnreachable = error instanceof HsmError && error.code === "ERR_BROKER_UNREACHABLE";
         if (!isUnreachable || reader.isClosed) throw error;
-        await delay(retryMs, undefined, { ref: false });
+        await pauseInBackground(retryMs);
       }
     }
   }

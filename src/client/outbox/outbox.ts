@@ -2,7 +2,6 @@
  * @module Publishes a client's messages reliably: retries through outages, and leaves the rest to the next
  * process. Duplicates are harmless, because every reader treats identical bytes as one message.
  */
-import { setTimeout as delay } from "node:timers/promises";
 import { describeError, HsmError } from "../../errors.js";
 import type { Logger } from "../../log.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
@@ -13,6 +12,7 @@ import {
   type Stored,
 } from "../../streams/access/publish.js";
 import type { StreamName } from "../../streams/wire/subjects.js";
+import { pauseInBackground, waitAtMost } from "../../util/waiting.js";
 import { atMost } from "../deadline.js";
 import { forgottenLine, headLine, messageLine, type SessionHead } from "./lines.js";
 import { OutboxFile } from "./outbox-file.js";
@@ -171,7 +171,7 @@ export class ClientOutbox {
     if (this.#open.size === 0) return;
     this.#flush();
     const idle = new Promise<void>((resolve) => this.#idle.push(resolve));
-    await Promise.race([idle, delay(timeMs, undefined, { ref: false })]);
+    await waitAtMost(timeMs, idle);
   }
 
   /** Messages that are not stored stay on disk for the next process. */
@@ -271,7 +271,7 @@ export class ClientOutbox {
         return;
       }
       this.#refused(lane, entry, error);
-      await delay(retryMs, undefined, { signal, ref: false }).catch(() => undefined);
+      await pauseInBackground(retryMs, signal);
     }
   }
 

@@ -1,10 +1,10 @@
 /** @module Listens to the nodes' heartbeats for `thsm status`. */
-import { setTimeout as delay } from "node:timers/promises";
 import type { Heartbeat } from "../../streams/wire/beats.js";
 import { listenForHeartbeats } from "../../streams/channels/heartbeats.js";
 import { statusProbeSubject } from "../../streams/wire/subjects.js";
 import type { NodeStatus } from "./types.js";
 import { atMost } from "../../client/deadline.js";
+import { pauseInBackground } from "../../util/waiting.js";
 import type { Viewer } from "./viewer.js";
 
 /** Nodes send a heartbeat every second. */
@@ -52,7 +52,7 @@ export function listen(
   const all = new Promise<void>((resolve) => {
     const end = async (): Promise<void> => {
       const restMs = isCalling ? copyMs : everybodyMs - (performance.now() - beganMs);
-      await delay(Math.max(0, restMs), undefined, { ref: false });
+      await pauseInBackground(Math.max(0, restMs));
       if (cluster.parties.every(isSettled)) resolve();
     };
     listenForHeartbeats(cluster, connection, (body) => {

@@ -3,11 +3,11 @@
  * sign.
  */
 import { randomBytes } from "node:crypto";
-import { setTimeout as delay } from "node:timers/promises";
 import { describeError } from "../../errors.js";
 import { toBase64url } from "../../util/encoding.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import { softwareVersion } from "../../package.js";
+import { pause } from "../../util/waiting.js";
 import { connectUnlessStopped, type BrokerOptions } from "../broker.js";
 import { beatMs, HeartbeatSender } from "./heartbeats.js";
 
@@ -31,7 +31,7 @@ export async function sendFullDiskHeartbeats(
     });
     while (!signal.aborted) {
       heartbeats.beat({ queued: 0, activeKeys: 0, software: softwareVersion, lacks: "room" });
-      await delay(beatMs, undefined, { signal }).catch(() => undefined);
+      await pause(beatMs, signal);
     }
     await connection.close();
   } catch (error) {

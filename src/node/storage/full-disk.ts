@@ -4,9 +4,9 @@
  */
 import { open, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { setTimeout as delay } from "node:timers/promises";
 import { describeError } from "../../errors.js";
 import type { Logger } from "../../log.js";
+import { pause } from "../../util/waiting.js";
 
 export interface FullDiskOptions {
   /** The directory that needs free space. */
@@ -60,7 +60,7 @@ function isDiskFull(error: unknown): boolean {
 
 async function waitForSpace({ directory, signal, pollMs }: FullDiskOptions): Promise<void> {
   do {
-    await delay(pollMs ?? defaultPollMs, undefined, { signal }).catch(() => undefined);
+    await pause(pollMs ?? defaultPollMs, signal);
   } while (!signal.aborted && !(await hasSpace(directory)));
 }
 

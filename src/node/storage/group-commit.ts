@@ -3,8 +3,8 @@
  * permanent, because the file's contents are then unknown, and a retried sync may succeed without writing
  * anything. Only a restart, which reads the file, can recover.
  */
-import { setTimeout as delay } from "node:timers/promises";
 import { HsmError } from "../../errors.js";
+import { pause } from "../../util/waiting.js";
 
 export interface GroupCommitOptions<T, R> {
   /** Names the file in errors: "the journal". */
@@ -62,7 +62,7 @@ export class GroupCommit<T, R> {
     try {
       while (this.#pending.length > 0) {
         if (gatherMs === 0) await Promise.resolve();
-        else await delay(gatherMs, undefined, { signal }).catch(() => undefined);
+        else await pause(gatherMs, signal);
         batch = this.#pending;
         this.#pending = [];
         const results = await write(batch.map(({ item }) => item));

@@ -4,7 +4,6 @@
  * deduplicate.
  */
 import { setMaxListeners } from "node:events";
-import { setTimeout as delay } from "node:timers/promises";
 import { describeError, HsmError, reasonOf, detailOf, type ErrorDetail } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { every } from "../../util/every.js";
@@ -16,6 +15,7 @@ import type { Journal } from "./journal.js";
 import type { JournalEntry, WrittenEntry } from "../../streams/files/journal-segments.js";
 import type { Unchained } from "../../streams/wire/written.js";
 import type { AuditEvent } from "../../streams/wire/audit-events.js";
+import { pause } from "../../util/waiting.js";
 
 const tryMs = 10_000;
 const firstRetryMs = 250;
@@ -206,7 +206,7 @@ export class NodeOutbox {
         if (error instanceof HsmError && error.code === "ERR_BROKER_UNREACHABLE") {
           retryMs = firstRetryMs;
         }
-        await delay(retryMs, undefined, { signal }).catch(() => undefined);
+        await pause(retryMs, signal);
       }
     }
     reject(closed());

@@ -1,5 +1,5 @@
 /** @module What the commands on a node's console have in common: each shows a decision, stores it, and waits for the node. */
-import { setTimeout as delay } from "node:timers/promises";
+import { pollUntil } from "../../util/waiting.js";
 
 export interface ConsoleSite {
   readonly dataDir: string;
@@ -24,11 +24,6 @@ export interface Decision {
 const nodeTimeoutMs = 5000;
 
 /** Returns false if the node has not done it in time. */
-export async function waitForNode(isDone: () => Promise<boolean>): Promise<boolean> {
-  const deadlineMs = performance.now() + nodeTimeoutMs;
-  while (!(await isDone())) {
-    if (performance.now() >= deadlineMs) return false;
-    await delay(100);
-  }
-  return true;
+export function waitForNode(isDone: () => Promise<boolean>): Promise<boolean> {
+  return pollUntil(isDone, { everyMs: 100, limitMs: nodeTimeoutMs });
 }

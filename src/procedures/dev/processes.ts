@@ -9,9 +9,9 @@ import { spawn } from "node:child_process";
 import { closeSync, openSync } from "node:fs";
 import { readFile, readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { codeOf, ErrorWithLog, HsmError, type HsmErrorCode } from "../../errors.js";
 import { mkdir, rm, writeFile, requireMayWrite } from "../../process/files.js";
+import { pollUntil } from "../../util/waiting.js";
 
 const stopMs = 8000;
 
@@ -135,13 +135,8 @@ export class Processes {
         );
   }
 
-  async #exitsWithin(name: string, limitMs: number): Promise<boolean> {
-    const deadline = performance.now() + limitMs;
-    while ((await this.find(name)) !== undefined) {
-      if (performance.now() > deadline) return false;
-      await sleep(10);
-    }
-    return true;
+  #exitsWithin(name: string, limitMs: number): Promise<boolean> {
+    return pollUntil(async () => (await this.find(name)) === undefined, { everyMs: 10, limitMs });
   }
 
   async #read(name: string): Promise<ProcessRecord | undefined> {

@@ -2,13 +2,13 @@
 import { execFile } from "node:child_process";
 import { existsSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { layouts, sealCredential, sealDropIn } from "../../deployment/layouts.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { credentialName, requireArithmetic } from "../../node/index.js";
 import { mkdir, rm } from "../../process/files.js";
+import { pollUntil } from "../../util/waiting.js";
 
 const commandMs = 120_000;
 /** By then, a node that still runs has unsealed its secret, although it may be waiting for NATS. */
@@ -78,16 +78,21 @@ export class NodeUnit {
   /** The unit's sandbox can stop a command that works outside it. */
   async #hasStarted(): Promise<boolean> {
     const run = await this.#property("InvocationID");
-    for (const deadline = Date.now() + startMs; Date.now() < deadline; await sleep(500)) {
-      const isSameRun = (await this.#property("InvocationID")) === run;
-      if (!isSameRun || (await this.#property("ActiveState")) !== "active") return false;
-      const words = ["--output=cat", `_SYSTEMD_INVOCATION_ID=${run}`];
-      const log = await promisify(execFile)("journalctl", words, { timeout: commandMs }).catch(
-        () => undefined,
-      );
-      if (log?.stdout.includes('"event":"serving"') === true) break;
-    }
-    return true;
+    let isRunning = true;
+    await pollUntil(
+      async () => {
+        const isSameRun = (await this.#property("InvocationID")) === run;
+        isRunning = isSameRun && (await this.#property("ActiveState")) === "active";
+        if (!isRunning) return true;
+        const words = ["--output=cat", `_SYSTEMD_INVOCATION_ID=${run}`];
+        const log = await promisify(execFile)("journalctl", words, { timeout: commandMs }).catch(
+          () => undefined,
+        );
+        return log?.stdout.includes('"event":"serving"') === true;
+      },
+      { everyMs: 500, limitMs: startMs },
+    );
+    return isRunning;
   }
 
   async #property(name: string): Promise<string> {

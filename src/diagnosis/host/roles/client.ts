@@ -1,7 +1,6 @@
 /** @module A client's own files: everything that a login, a new key and its backup need. */
 import { existsSync } from "node:fs";
 import { dirname } from "node:path";
-import { setTimeout as delay } from "node:timers/promises";
 import { custodianSetOf } from "../../../client/changes/backup.js";
 import {
   readClientConfig,
@@ -15,6 +14,7 @@ import { adviceFor } from "../../../error-advice.js";
 import type { Cluster } from "../../../identity/cluster.js";
 import { generationFault } from "../../../identity/key-settings.js";
 import { custodianSetFault } from "../../../keys/backups.js";
+import { poll } from "../../../util/waiting.js";
 import { remedy } from "../../remedies.js";
 import type { DoctorRun } from "../doctor-run.js";
 import { checkDirectory } from "../files/directories.js";
@@ -166,10 +166,11 @@ async function checkAttempts(
   const unlock = `thsm --config ${shellQuote(path)} pin unlock`;
   const state = await run.attempt("PIN_LOCKED", unlock, async () => {
     const lock = await IdentityLock.of(config);
-    for (const endMs = performance.now() + loginMs; ; await delay(50)) {
-      const now = await lock.pinState();
-      if (now.wrong === 0 || performance.now() > endMs) return now;
-    }
+    return await poll(
+      () => lock.pinState(),
+      ({ wrong }) => wrong === 0,
+      { everyMs: 50, limitMs: loginMs },
+    );
   });
   if (state?.left === 0) {
     const text = publicly`the PIN is locked after ${state.wrong} wrong attempts; first find the application that tried them: its name is beside ERR_WRONG_PIN in the daemon's log`;

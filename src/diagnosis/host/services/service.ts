@@ -1,11 +1,11 @@
 /** @module One of our programs as a service of this machine, and what its own user can find out about it. */
 import { readdir, stat } from "node:fs/promises";
 import { basename, join } from "node:path";
-import { setTimeout as delay } from "node:timers/promises";
 import { failureFileOf, recoveredMs, type ServiceProgram } from "../../../process/last-failure.js";
 import { othersAmong, resolvePath, statOf } from "../../../process/trust.js";
 import type { Owner } from "../../../process/users.js";
 import { readSmallFile } from "../../../util/small-file.js";
+import { poll } from "../../../util/waiting.js";
 import type { DoctorRun } from "../doctor-run.js";
 import { restartUnits, runAs, shellQuote, type Restart } from "../fix-commands.js";
 import { describeProcess, readProc, readSystemFile, type Running } from "./processes.js";
@@ -67,11 +67,8 @@ export async function readLastError(
   };
   const saved = await read();
   if (first === undefined || saved === undefined) return saved;
-  for (const endMs = performance.now() + recoveredMs; performance.now() < endMs; await delay(200)) {
-    const now = await read();
-    if (now !== saved) return now;
-  }
-  return undefined;
+  const latest = await poll(read, (text) => text !== saved, { everyMs: 200, limitMs: recoveredMs });
+  return latest === saved ? undefined : latest;
 }
 
 /** Ignores times in the future: they come from another machine's clock, and a restart would not clear them. */

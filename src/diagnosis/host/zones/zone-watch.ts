@@ -1,7 +1,7 @@
 /** @module Checks every watched zone on all its servers, compares their keys with the cluster's, and reports the faults. */
-import { setTimeout as delay } from "node:timers/promises";
 import { groupKeys } from "../../../util/key-groups.js";
 import { secondsIn } from "../../../util/time.js";
+import { waitAtMost } from "../../../util/waiting.js";
 import { findZoneKeys, type OwnKey } from "./zone-keys.js";
 import { zoneKeyName } from "../../key-names.js";
 import { urgencyOf, wordsOf, worstOf, zoneCauses } from "../../zone-causes.js";
@@ -228,10 +228,10 @@ async function compareKeys(
   ]);
   const found = await (marks.length === 0
     ? []
-    : Promise.race([
+    : waitAtMost(
+        askMs,
         findZoneKeys({ configFile: path, marks }).catch(() => undefined),
-        delay(askMs, undefined, { ref: false }),
-      ]));
+      ));
   const own = found && new Map(found.map((key) => [key.mark, key]));
   for (const entry of own === undefined ? [] : due) {
     // A key that the cluster has lost is still the zone's, and status must miss it.
