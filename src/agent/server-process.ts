@@ -1,12 +1,9 @@
 /** @module Finds the nats-server program, tests a configuration with it, and signals the running server. */
-import { execFile } from "node:child_process";
 import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
-import { promisify } from "node:util";
 import { packagedServer } from "../deployment/agent-config.js";
 import { HsmError, reasonOf } from "../errors.js";
-
-const testMs = 30_000;
+import { explainExit, runProgram } from "../process/run-program.js";
 
 export function natsServerProgram(): string {
   return (
@@ -16,19 +13,10 @@ export function natsServerProgram(): string {
 
 /** @throws HsmError `ERR_INVALID_CONFIG` */
 export async function testConfiguration(file: string): Promise<void> {
-  try {
-    await promisify(execFile)(natsServerProgram(), ["-t", "-c", file], {
-      timeout: testMs,
-      killSignal: "SIGKILL",
-    });
-  } catch (cause) {
-    const reason = reasonOf(cause).trim().split("\n").at(-1);
-    throw new HsmError(
-      "ERR_INVALID_CONFIG",
-      `the new server.conf fails nats-server -t, so the old one stays: ${reason}`,
-      { cause },
-    );
-  }
+  const reason = explainExit(await runProgram(natsServerProgram(), ["-t", "-c", file]));
+  if (reason === undefined) return;
+  const text = `the new server.conf fails nats-server -t, so the old one stays: ${reason}`;
+  throw new HsmError("ERR_INVALID_CONFIG", text);
 }
 
 /** Signal 0 only checks that it runs. @throws HsmError `ERR_BROKER_UNREACHABLE` if the file names no running server */

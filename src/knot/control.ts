@@ -31,7 +31,7 @@ export async function runTool(
   if (program === undefined) return { text: "", errors: [`${tool} is not installed`] };
   // knotc would rewrite its history file after each line of input.
   const env = input === undefined ? {} : { HOME: "/dev/null" };
-  const result = await runProgram(program, args, env, seconds, input);
+  const result = await runProgram(program, args, { env, seconds, input });
   const { code, out: text, error, unfinished } = result;
   // Other lines, and a value that Knot quotes, may have a TSIG key or a PIN.
   const errors =

@@ -12,15 +12,42 @@ export interface ProgramResult {
   readonly unfinished?: string | undefined;
 }
 
+export interface ProgramOptions {
+  /** Added to the environment. */
+  readonly env?: NodeJS.ProcessEnv | undefined;
+  /** The deadline. The default is 30. */
+  readonly seconds?: number;
+  readonly input?: string | Uint8Array | undefined;
+}
+
 /** As `runProgram`. @throws HsmError `ERR_DEADLINE` if the program gave no verdict */
 export async function runToEnd(
   program: string,
   args: readonly string[],
-  settings?: NodeJS.ProcessEnv,
+  options?: ProgramOptions,
 ): Promise<ProgramResult> {
-  const result = await runProgram(program, args, settings);
+  const result = await runProgram(program, args, options);
   if (result.unfinished !== undefined) throw new HsmError("ERR_DEADLINE", result.unfinished);
   return result;
+}
+
+/** Why the program has failed, from the last line of its errors. Undefined if it has succeeded. */
+export function explainExit({ code, error, unfinished }: ProgramResult): string | undefined {
+  if (code === 0) return undefined;
+  return unfinished ?? (error.trim().split("\n").at(-1) || `it ended with ${code ?? "a crash"}`);
+}
+
+/**
+ * Runs a tool that changes the host, such as systemctl, and returns its output.
+ * @throws HsmError `ERR_INVALID_CONFIG` if it fails
+ */
+export async function runSystemTool(program: string, ...args: string[]): Promise<string> {
+  const env = { PATH: `${process.env["PATH"]}:/usr/sbin` };
+  const result = await runProgram(program, args, { env, seconds: 120 });
+  if (result.code === 0) return result.out;
+  const reason = result.error.trim().replaceAll("\n", ": ") || explainExit(result);
+  const text = `${program} ${args.join(" ")} failed: ${reason}. Remove the cause, and repeat this command`;
+  throw new HsmError("ERR_INVALID_CONFIG", text);
 }
 
 /**
@@ -30,9 +57,7 @@ export async function runToEnd(
 export function runProgram(
   program: string,
   args: readonly string[],
-  settings: NodeJS.ProcessEnv = {},
-  seconds: number = 30,
-  input?: string,
+  { env, seconds = 30, input }: ProgramOptions = {},
 ): Promise<ProgramResult> {
   const isOthers = isImpersonating();
   const ids = [`--reuid=${process.geteuid?.()}`, `--regid=${process.getegid?.()}`];
@@ -42,7 +67,7 @@ export function runProgram(
     timeout: 1000 * seconds,
     killSignal: "SIGKILL",
     detached: isOthers,
-    env: { ...(isOthers ? harmlessEnvironment() : process.env), ...settings },
+    env: { ...(isOthers ? harmlessEnvironment() : process.env), ...env },
   });
   // The exit code tells why a program has not read its input.
   child.stdin?.on("error", () => undefined).end(input);
@@ -50,6 +75,12 @@ export function runProgram(
   let error = "";
   child.stdout?.setEncoding("utf8").on("data", (text: string) => (out += text));
   child.stderr?.setEncoding("utf8").on("data", (text: string) => (error += text));
+  // The children of a killed program may keep its pipes open.
+  child.once("exit", () => {
+    if (!child.killed) return;
+    child.stdout?.destroy();
+    child.stderr?.destroy();
+  });
   return new Promise((resolve) => {
     const end = (code: number | null, how?: string): void =>
       resolve({ code, out, error, unfinished: how && `${basename(program)} ${how}` });

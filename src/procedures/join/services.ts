@@ -1,16 +1,13 @@
 /** @module Gives a host's files to its service's user, and starts its systemd units. */
-import { execFile } from "node:child_process";
 import { existsSync } from "node:fs";
-import { promisify } from "node:util";
-import { HsmError, reasonOf } from "../../errors.js";
+import { HsmError } from "../../errors.js";
 import { requireArithmetic } from "../../node/index.js";
 import { printMessage } from "../../process/terminal.js";
 import { ownerOf } from "../../process/trust.js";
-import { runProgram } from "../../process/run-program.js";
 import { type Host, asHost } from "./host.js";
 import { layouts, reportTimer } from "../../deployment/layouts.js";
+import { runProgram, runSystemTool } from "../../process/run-program.js";
 
-const commandMs = 120_000;
 const reportService = "thsm-report.service";
 /** The users of the DNS servers that Debian packages. */
 const applicationUsers = ["knot", "bind", "pdns", "opendnssec"];
@@ -39,22 +36,30 @@ export async function startServices({ role, dir }: Host, restarts: boolean): Pro
   const { user, units, state } = layouts[role];
   if (user === undefined) return false;
   const states = (): Promise<string> =>
-    run("systemctl", "show", "--property=ActiveState,UnitFileState", ...units, reportTimer);
+    runSystemTool(
+      "systemctl",
+      "show",
+      "--property=ActiveState,UnitFileState",
+      ...units,
+      reportTimer,
+    );
   const before = await states();
   let changed = ownerOf([dir])?.name !== user || !existsSync(state);
   // chown changes the directory last, so a repetition after a crash still gets here. -P follows no link.
   for (const one of role === "node" && existsSync(state) ? [state, dir] : [dir])
-    if (ownerOf([one])?.name !== user) await run("chown", "-R", "-P", `${user}:`, `${one}/`);
+    if (ownerOf([one])?.name !== user)
+      await runSystemTool("chown", "-R", "-P", `${user}:`, `${one}/`);
   // chmod may follow a link that appears while it runs. The doctor reports a file that the user cannot change.
   await asHost(dir, () => runProgram("chmod", ["-R", "go-w", `${dir}/`]));
-  if (!existsSync(state)) await run("install", "-d", "-o", user, "-g", user, "-m", "700", state);
+  if (!existsSync(state))
+    await runSystemTool("install", "-d", "-o", user, "-g", user, "-m", "700", state);
   // Debian's unit would keep the port.
   if (role === "server" && (await succeeds("systemctl", "cat", "nats-server.service")))
-    await run("systemctl", "disable", "--now", "nats-server.service");
+    await runSystemTool("systemctl", "disable", "--now", "nats-server.service");
   for (const name of role === "client" ? applicationUsers : []) {
-    const groups: string = await run("id", "-nG", name).catch(() => user);
+    const groups: string = await runSystemTool("id", "-nG", name).catch(() => user);
     if (groups.trim().split(" ").includes(user)) continue;
-    await run("usermod", "-aG", user, name);
+    await runSystemTool("usermod", "-aG", user, name);
     changed = true;
     printMessage(
       `added the user ${name} to the group ${user}, so that it can reach the daemon after its next restart`,
@@ -63,9 +68,9 @@ export async function startServices({ role, dir }: Host, restarts: boolean): Pro
   await succeeds("systemctl", "reset-failed", ...units);
   // The socket stays open, so that applications only wait.
   const services = units.filter((unit) => unit.endsWith(".service"));
-  if (restarts && services.length > 0) await run("systemctl", "try-restart", ...services);
-  await run("systemctl", "enable", "--now", ...units);
-  await run("systemctl", "enable", "--now", reportTimer);
+  if (restarts && services.length > 0) await runSystemTool("systemctl", "try-restart", ...services);
+  await runSystemTool("systemctl", "enable", "--now", ...units);
+  await runSystemTool("systemctl", "enable", "--now", reportTimer);
   return changed || before !== (await states());
 }
 
@@ -76,21 +81,8 @@ export async function reportAgain(hosts: readonly Host[]): Promise<void> {
   await succeeds("systemctl", "restart", reportService);
 }
 
-async function run(program: string, ...words: string[]): Promise<string> {
-  const env = { ...process.env, PATH: `${process.env["PATH"]}:/usr/sbin` };
-  try {
-    return (await promisify(execFile)(program, words, { timeout: commandMs, env })).stdout;
-  } catch (cause) {
-    throw new HsmError(
-      "ERR_INVALID_CONFIG",
-      `${reasonOf(cause).trim().replaceAll("\n", ": ")}. Remove the cause, and repeat thsm join`,
-      { cause },
-    );
-  }
-}
-
 function succeeds(program: string, ...words: string[]): Promise<boolean> {
-  return run(program, ...words).then(
+  return runSystemTool(program, ...words).then(
     () => true,
     () => false,
   );

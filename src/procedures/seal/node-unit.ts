@@ -1,16 +1,13 @@
 /** @module The systemd unit of an installed node, and the drop-in that gives it its credential. Root runs this. */
-import { execFile } from "node:child_process";
 import { existsSync } from "node:fs";
 import { basename, dirname, resolve } from "node:path";
-import { promisify } from "node:util";
 import { layouts, sealCredential, sealDropIn } from "../../deployment/layouts.js";
-import { HsmError, reasonOf } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { credentialName, requireArithmetic } from "../../node/index.js";
 import { mkdir, rm } from "../../process/files.js";
+import { runSystemTool } from "../../process/run-program.js";
 import { pollUntil } from "../../util/waiting.js";
 
-const commandMs = 120_000;
 /** By then, a node that still runs has unsealed its secret, although it may be waiting for NATS. */
 const startMs = 35_000;
 
@@ -49,13 +46,13 @@ export class NodeUnit {
     ];
     await mkdir(dirname(this.#dropIn), { recursive: true });
     await writeFileDurably(this.#dropIn, `${lines.join("\n")}\n`, 0o644);
-    await systemctl("daemon-reload");
+    await runSystemTool("systemctl", "daemon-reload");
   }
 
   /** The credential itself stays, in case the directory was not the one that it seals. */
   async withholdCredential(): Promise<void> {
     await rm(this.#dropIn, { force: true });
-    await systemctl("daemon-reload");
+    await runSystemTool("systemctl", "daemon-reload");
   }
 
   /** Stops the node for the action. Returns whether it runs again, or undefined if it was meant to be stopped. */
@@ -66,11 +63,11 @@ export class NodeUnit {
     const isWanted =
       (await this.#property("ActiveState")) !== "inactive" ||
       (await this.#property("UnitFileState")) === "enabled";
-    await systemctl("stop", this.name);
+    await runSystemTool("systemctl", "stop", this.name);
     try {
       await action();
     } finally {
-      if (isWanted) await systemctl("start", this.name).catch(() => undefined);
+      if (isWanted) await runSystemTool("systemctl", "start", this.name).catch(() => undefined);
     }
     return isWanted ? await this.#hasStarted() : undefined;
   }
@@ -85,10 +82,8 @@ export class NodeUnit {
         isRunning = isSameRun && (await this.#property("ActiveState")) === "active";
         if (!isRunning) return true;
         const words = ["--output=cat", `_SYSTEMD_INVOCATION_ID=${run}`];
-        const log = await promisify(execFile)("journalctl", words, { timeout: commandMs }).catch(
-          () => undefined,
-        );
-        return log?.stdout.includes('"event":"serving"') === true;
+        const log = await runSystemTool("journalctl", ...words).catch(() => "");
+        return log.includes('"event":"serving"');
       },
       { everyMs: 500, limitMs: startMs },
     );
@@ -96,15 +91,8 @@ export class NodeUnit {
   }
 
   async #property(name: string): Promise<string> {
-    return (await systemctl("show", "--value", "--property", name, this.name)).trim();
-  }
-}
-
-async function systemctl(...words: string[]): Promise<string> {
-  try {
-    return (await promisify(execFile)("systemctl", words, { timeout: commandMs })).stdout;
-  } catch (cause) {
-    const text = `${reasonOf(cause).trim().replaceAll("\n", ": ")}. Remove the cause, and repeat this command`;
-    throw new HsmError("ERR_INVALID_CONFIG", text, { cause });
+    return (
+      await runSystemTool("systemctl", "show", "--value", "--property", name, this.name)
+    ).trim();
   }
 }

@@ -1,15 +1,12 @@
 /** @module A random sealing key in a systemd credential that only this machine's TPM decrypts. Root runs this. */
-import { execFile } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { existsSync } from "node:fs";
 import { dirname } from "node:path";
-import { promisify } from "node:util";
-import { HsmError, reasonOf } from "../../errors.js";
+import { HsmError } from "../../errors.js";
 import { readIfPresent, writeSecretFile } from "../../identity/secret-file.js";
 import { credentialName, keyFromProgram } from "../../node/index.js";
 import { mkdir } from "../../process/files.js";
-
-const commandMs = 60_000;
+import { explainExit, runProgram } from "../../process/run-program.js";
 
 /** Whether the kernel has a TPM 2.0, or systemd was told of another one. The libraries for it may still be missing. */
 export function hasTpm(): boolean {
@@ -43,13 +40,11 @@ async function encryptNewKey(): Promise<string> {
   const words = ["encrypt", ...policy, `--name=${credentialName}`, "-", "-"];
   const key = randomBytes(32);
   try {
-    const running = promisify(execFile)("systemd-creds", words, { timeout: commandMs });
-    running.child.stdin?.on("error", () => undefined).end(key);
-    return (await running).stdout;
-  } catch (cause) {
-    const reason = reasonOf(cause).trim().split("\n").at(-1);
+    const result = await runProgram("systemd-creds", words, { seconds: 60, input: key });
+    const reason = explainExit(result);
+    if (reason === undefined) return result.out;
     const text = `cannot seal a key with the TPM: ${reason}. systemd-creds has-tpm2 shows what is missing; Debian's package tpm2-tools has the libraries. Without a TPM, run thsm node seal --command`;
-    throw new HsmError("ERR_INVALID_CONFIG", text, { cause });
+    throw new HsmError("ERR_INVALID_CONFIG", text);
   } finally {
     key.fill(0);
   }

@@ -32,7 +32,7 @@ export async function runOwnProgram(
     run.report("PROGRAM_UNREADABLE", text, `namei -l ${file}`);
     return undefined;
   }
-  return await runToEnd(process.execPath, [file, ...args], settings);
+  return await runToEnd(process.execPath, [file, ...args], { env: settings });
 }
 
 /** What a service prints for a check of its own configuration. @throws if it has crashed */
