@@ -14,6 +14,7 @@ import { join } from "node:path";
 import { codeOf, HsmError, reasonOf, withDetail } from "../errors.js";
 import { tryLock } from "../native/kernel.js";
 import { link, open, rename, rm, unlink } from "../process/files.js";
+import { readProcessStat } from "../process/proc-stat.js";
 import { isMissing } from "./secret-file.js";
 
 export type Release = () => Promise<void>;
@@ -170,18 +171,11 @@ async function describeProcess(pid: number): Promise<string> {
     // EPERM means that the process exists and belongs to another user.
     if (codeOf(error) !== "EPERM") return "";
   }
-  try {
-    const stat = await readFile(`/proc/${pid}/stat`, "utf8");
-    // The fields behind the command's closing parenthesis; the start time is number 22 of all.
-    const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-    // A zombie holds no locks.
-    if (fields[0] === "Z" || fields[0] === "X") return "";
-    const started = fields[19] ?? "";
-    const boot = await readFile("/proc/sys/kernel/random/boot_id", "utf8");
-    return `${pid} ${started} ${boot.trim()}`;
-  } catch {
-    return String(pid);
-  }
+  const stat = await readProcessStat(pid);
+  // A zombie holds no locks.
+  if (stat?.isZombie === true) return "";
+  const boot = await readFile("/proc/sys/kernel/random/boot_id", "utf8").catch(() => undefined);
+  return stat && boot ? `${pid} ${stat.startTicks} ${boot.trim()}` : String(pid);
 }
 
 /** Links `draft` to `path`; false when that exists. The file is complete from its first instant. */

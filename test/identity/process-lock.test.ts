@@ -109,6 +109,7 @@ describe("the lock of a data directory", () => {
       "native/kernel.js",
       "process/conceal.js",
       "process/files.js",
+      "process/proc-stat.js",
       "process/trust.js",
       "process/users.js",
       "util/small-file.js",

@@ -11,6 +11,7 @@ import { readFile, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { codeOf, ErrorWithLog, HsmError, type HsmErrorCode } from "../../errors.js";
 import { mkdir, rm, writeFile, requireMayWrite } from "../../process/files.js";
+import { readProcessStat } from "../../process/proc-stat.js";
 import { pollUntil } from "../../util/waiting.js";
 
 const stopMs = 8000;
@@ -167,17 +168,10 @@ function signal(pid: number, name: NodeJS.Signals): void {
 
 /** Returns undefined if the process has exited. */
 async function startTimeOf(pid: number): Promise<string | undefined> {
-  try {
-    const stat = await readFile(`/proc/${pid}/stat`, "utf8");
-    // The program's name, in parentheses, may contain anything. The next field is number 3 in proc(5).
-    const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-    const [state, threads, startTime] = [fields[0], Number(fields[17]), fields[19]];
-    // The state is that of the main thread, which SIGKILL ends at once. Another thread may still wait for the disk,
-    // and the process keeps its locks and ports until that thread ends.
-    return (state === "Z" || state === "X") && threads <= 1 ? undefined : startTime;
-  } catch {
-    return undefined;
-  }
+  const stat = await readProcessStat(pid);
+  // SIGKILL ends the main thread at once. Another thread may still wait for the disk,
+  // and the process keeps its locks and ports until that thread ends.
+  return stat?.isZombie === true && stat.threads <= 1 ? undefined : stat?.startTicks;
 }
 
 function isProcessRecord(record: unknown): record is ProcessRecord {

@@ -1,6 +1,7 @@
 /** @module The processes that run with a configuration file, from /proc. */
 import { readdir, readFile, readlink } from "node:fs/promises";
 import { basename, resolve } from "node:path";
+import { readProcessStat } from "../../../process/proc-stat.js";
 import { resolvePath, statOf } from "../../../process/trust.js";
 import { userWith, type Owner } from "../../../process/users.js";
 
@@ -61,14 +62,14 @@ export async function describeProcess(pid: number): Promise<Running | undefined>
   // Any user can start a set-uid program under another name.
   if (uid === undefined || gid === undefined || (realUid !== uid && realUid !== 0))
     return undefined;
-  const stat = await readProc(pid, "stat");
-  const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
+  const stat = await readProcessStat(pid);
+  if (stat === undefined) return undefined;
   const [, bootSeconds] = /^btime (\d+)/m.exec(await readSystemFile("/proc/stat")) ?? [];
   return {
     pid,
     user: { ...userWith(uid, gid), gid, groups: [gid, ...numbers("Groups")] },
-    startedMs: 1000 * Number(bootSeconds) + tickMs * Number(fields[19]),
-    isFrozen: fields[0] === "T",
+    startedMs: 1000 * Number(bootSeconds) + tickMs * Number(stat.startTicks),
+    isFrozen: stat.isFrozen,
   };
 }
 
