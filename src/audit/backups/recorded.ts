@@ -1,6 +1,5 @@
 /** @module The backups that THSM_KEY records. A snapshot keeps their list, so that a run unpacks only the keys that have changed. */
 import { join } from "node:path";
-import { unlessRefused } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { isFinished } from "../../keys/backups.js";
 import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
@@ -9,7 +8,6 @@ import { silentLogger } from "../../log.js";
 import type { StreamReader } from "../../streams/access/read.js";
 import { SnapshotFile } from "../../streams/files/snapshot-file.js";
 import { Snapshots } from "../../streams/files/snapshots.js";
-import { allKeys, streamNames } from "../../streams/wire/subjects.js";
 
 /** The backup of a completed dealing. */
 export interface Recorded {
@@ -62,16 +60,10 @@ export async function withRecordedBackups<T>(
     log: silentLogger,
   });
   try {
-    const applied = await snapshots.resume();
+    await snapshots.resume();
     const changed = new Set<string>();
     tracker.table.onChange(({ keyId }) => changed.add(keyId));
-    const last = await reader.lastSeq(streamNames.keys, allKeys);
-    for await (const entry of reader.replay(streamNames.keys, applied + 1, last)) {
-      if (!("message" in entry)) continue;
-      snapshots.note(entry.message);
-      // An invalid event changes no key. The audit reports it.
-      unlessRefused(() => tracker.apply(entry.message));
-    }
+    await snapshots.catchUp((message) => tracker.apply(message));
     for (const record of tracker.table.select(({ keyId }) => changed.has(keyId))) {
       const recorded = recordedOf(record);
       if (recorded.length > 0) backups.set(record.keyId, recorded);

@@ -1,5 +1,4 @@
 /** @module Reads the state of all keys once, for `thsm status`, starting from its own snapshot or that of the host's service. */
-import { unlessRefused } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { presentBackup } from "../../keys/backups.js";
 import { needsResharing } from "../../keys/dealing.js";
@@ -18,7 +17,6 @@ import {
   snapshotPath,
 } from "../../streams/files/snapshot-file.js";
 import { Snapshots, type Snapshot } from "../../streams/files/snapshots.js";
-import { allKeys, streamNames } from "../../streams/wire/subjects.js";
 import type { KeyNames } from "../key-names.js";
 import type { CurrentBackup, NamedRecord, View } from "./view.js";
 import type { Viewer } from "./viewer.js";
@@ -61,14 +59,8 @@ export async function readKeys(
     log: silentLogger,
   });
   try {
-    const applied = await snapshots.resume();
-    const last = await reader.lastSeq(streamNames.keys, allKeys);
-    for await (const entry of reader.replay(streamNames.keys, applied + 1, last)) {
-      if (!("message" in entry)) continue;
-      snapshots.note(entry.message);
-      // An invalid event changes no key. The audit reports it.
-      unlessRefused(() => tracker.apply(entry.message));
-    }
+    await snapshots.resume();
+    await snapshots.catchUp((message) => tracker.apply(message));
     snapshots.saveIfDue();
     return { tracker, history: tracker.times };
   } finally {

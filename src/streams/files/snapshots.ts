@@ -4,7 +4,7 @@
  * dishonest server once hid, and must be compared with the stream. Each comparison reads a few blocks of it, in turn.
  */
 import { hash } from "node:crypto";
-import { describeError, HsmError } from "../../errors.js";
+import { describeError, HsmError, unlessRefused } from "../../errors.js";
 import type { Logger } from "../../log.js";
 import { dayMs } from "../../util/durations.js";
 import type { StoredMessage } from "../wire/envelope.js";
@@ -122,6 +122,21 @@ export class Snapshots<State = unknown> {
     log.info({ event: "snapshot-loaded", seq }, "continuing from a snapshot of THSM_KEY");
     this.#checkIn(firstCheckMs);
     return seq;
+  }
+
+  /**
+   * After `resume`, applies the events that THSM_KEY has beyond the snapshot. For a command that reads the keys once.
+   * @throws HsmError `ERR_BROKER_UNREACHABLE`
+   */
+  async catchUp(apply: (message: StoredMessage) => unknown): Promise<void> {
+    const { reader } = this.#options;
+    const last = await reader.lastSeq(streamNames.keys, allKeys);
+    for await (const entry of reader.replay(streamNames.keys, this.#position.seq + 1, last)) {
+      if (!("message" in entry)) continue;
+      this.note(entry.message);
+      // An invalid event changes no key. The audit reports it.
+      unlessRefused(() => apply(entry.message));
+    }
   }
 
   /** Call this for each message, in stream order. */
