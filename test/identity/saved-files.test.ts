@@ -21,7 +21,6 @@ const forms: Record<string, (text: string) => string | Buffer> = {
   "CR alone": (text) => text.replaceAll("\n", "\r"),
   "UTF-16": (text) => utf16(`\uFEFF${text.replaceAll("\n", "\r\n")}`),
   "big-endian UTF-16": (text) => utf16(`\uFEFF${text}`).swap16(),
-  "UTF-16 without a mark": utf16,
   "trailing blanks": (text) => text.replace(/\n$/, " \t\n"),
   "an extra line": (text) => `${text}\n`,
   "ten times the size": (text) => text + "\n".repeat(10 * text.length),
@@ -89,7 +88,7 @@ login = "UDCTYRMY5FH7722MI3C2P4HWJW5RNNCQEYVKXP6W77KGIGIXEIK6IRWO"`);
     expect(extrasOf("1234\r")).to.deep.equal(["a carriage return"]);
     expect(extrasOf("1234 \n")).to.deep.equal(["leading or trailing blanks"]);
     expect(extrasOf("1234\n\n")).to.deep.equal(["an extra line"]);
-    expect(extrasOf(utf16("1234\n"))).to.deep.equal(["UTF-16 encoding"]);
+    expect(extrasOf(utf16("\uFEFF1234\n"))).to.deep.equal(["UTF-16 encoding"]);
   });
 
   it("reads the first line of a PIN or passphrase file", async () => {
