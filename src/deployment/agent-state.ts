@@ -1,10 +1,8 @@
 /** @module What a running agent has applied, in a file for `thsm agent` and `thsm doctor`, which need no login for it. */
 import { hash } from "node:crypto";
 import { join } from "node:path";
-import { unlessRefused } from "../errors.js";
 import { isLocked } from "../identity/process-lock.js";
-import { readIfPresent } from "../identity/secret-file.js";
-import { parseJson, validated } from "../validation/validate.js";
+import { readStateFile } from "../identity/state-file.js";
 import { IsArray, IsInt, IsString } from "../validation/validators.js";
 import { agentFiles, type AgentConfig } from "./agent-config.js";
 
@@ -26,8 +24,5 @@ export function settingsDigest(config: AgentConfig): string {
 /** Undefined if no agent is running. */
 export async function readAgentState(dir: string): Promise<AgentState | undefined> {
   if (!(await isLocked(dir, agentFiles.lock))) return undefined;
-  const bytes = await readIfPresent(join(dir, agentFiles.state));
-  const state =
-    bytes && unlessRefused(() => validated(AgentState, parseJson(bytes), "ERR_INVALID_CONFIG"));
-  return state ?? new AgentState();
+  return (await readStateFile(AgentState, join(dir, agentFiles.state))) ?? new AgentState();
 }

@@ -1,10 +1,9 @@
 /** @module Reads evidence from a file: a misbehaviour event's payload, or only its `node` and `messages`. */
-import { HsmError, reasonOf } from "../errors.js";
+import { readNamedJson } from "../identity/state-file.js";
 import { IsName } from "../streams/wire/fields.js";
 import { IsCarriedList, unpack, type CarriedMessage } from "../streams/wire/carried.js";
 import type { SignedMessage } from "../streams/wire/envelope.js";
-import { parseJson, validated } from "../validation/validate.js";
-import { readSmallFile } from "../util/small-file.js";
+import { validatedKnown } from "../validation/validate.js";
 
 class EvidenceFile {
   @IsName() readonly node!: string;
@@ -17,20 +16,10 @@ export interface EvidenceInFile {
 }
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` for a file that cannot be read, or holds no evidence */
-export async function readEvidence(path: string): Promise<EvidenceInFile> {
-  try {
-    const plain = parseJson(await readSmallFile(path));
-    const fields = Object.entries(typeof plain === "object" && plain !== null ? plain : {});
+export function readEvidence(path: string): Promise<EvidenceInFile> {
+  return readNamedJson(path, "does not contain evidence", (plain) => {
     // The event's other fields are only the client's claims.
-    const wanted = Object.fromEntries(
-      fields.filter(([field]) => field === "node" || field === "messages"),
-    );
-    const { node, messages } = validated(EvidenceFile, wanted, "ERR_INVALID_ARGUMENT");
+    const { node, messages } = validatedKnown(EvidenceFile, plain, "ERR_INVALID_ARGUMENT");
     return { node, messages: messages.map(unpack) };
-  } catch (cause) {
-    const why = reasonOf(cause);
-    throw new HsmError("ERR_INVALID_ARGUMENT", `${path} does not contain evidence: ${why}`, {
-      cause,
-    });
-  }
+  });
 }

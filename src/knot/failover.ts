@@ -1,9 +1,8 @@
 /** @module Lets the standby take over by itself, with every check and without any flag that overrides one. */
-import { readFile } from "node:fs/promises";
 import { reasonOf } from "../errors.js";
+import { readStateFile } from "../identity/state-file.js";
 import type { Logger } from "../log.js";
 import { hourMs } from "../util/durations.js";
-import { parseJson, validated } from "../validation/validate.js";
 import { IsInt, IsOptional } from "../validation/validators.js";
 import type { Obstacle } from "./obstacles.js";
 import { problemOf, type Problem } from "./problems.js";
@@ -119,10 +118,6 @@ export class Failover {
 
 /** Undefined unless it is current. */
 async function readPeerView(file: string): Promise<PeerView | undefined> {
-  try {
-    const view = validated(PeerView, parseJson(await readFile(file)), "ERR_INVALID_MESSAGE");
-    return Math.abs(Date.now() - view.checkedMs) < currentMs ? view : undefined;
-  } catch {
-    return undefined;
-  }
+  const view = await readStateFile(PeerView, file).catch(() => undefined);
+  return view && Math.abs(Date.now() - view.checkedMs) < currentMs ? view : undefined;
 }

@@ -83,6 +83,14 @@ export function parseJson(bytes: Uint8Array): unknown {
   }
 }
 
+/** Undefined unless the bytes are JSON that `validated` accepts. */
+export function parseIfValid<T extends object>(
+  type: new () => T,
+  bytes: Uint8Array,
+): T | undefined {
+  return unlessRefused(() => validated(type, parseJson(bytes), "ERR_INVALID_MESSAGE"));
+}
+
 function describe(error: ValidationError): string {
   return Object.values(error.constraints ?? { nested: `${error.property} is invalid` }).join(", ");
 }

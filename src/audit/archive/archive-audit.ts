@@ -1,12 +1,12 @@
 /** @module Audits an archive, daily in part and weekly as a whole, and remembers the outcome until the next audit. */
 import { stat, readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { HsmError, unlessRefused } from "../../errors.js";
+import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { readIfPresent, writeFileDurably } from "../../identity/secret-file.js";
+import { writeFileDurably } from "../../identity/secret-file.js";
+import { readStateFile } from "../../identity/state-file.js";
 import { IsCount, IsTime, MayBeAbsent } from "../../streams/wire/fields.js";
 import { dayMs, hourMs } from "../../util/durations.js";
-import { parseJson, validated } from "../../validation/validate.js";
 import { findingId } from "../checks/acknowledged.js";
 import { isAbsence, isReported, type Finding } from "../checks/findings.js";
 import { auditReport, type AuditReport } from "../checks/report.js";
@@ -42,11 +42,8 @@ function outcomeFile(directory: string): string {
 }
 
 /** Undefined if an audit is due. */
-export async function readLastAudit(directory: string): Promise<LastAudit | undefined> {
-  const bytes = await readIfPresent(outcomeFile(directory));
-  return (
-    bytes && unlessRefused(() => validated(LastAudit, parseJson(bytes), "ERR_INVALID_ARGUMENT"))
-  );
+export function readLastAudit(directory: string): Promise<LastAudit | undefined> {
+  return readStateFile(LastAudit, outcomeFile(directory));
 }
 
 /** Makes an audit due, also for the next run if this one is killed. */

@@ -5,12 +5,13 @@
  */
 import { join } from "node:path";
 import { unlessRefused } from "../../errors.js";
-import { readIfPresent, writeFileDurably } from "../../identity/secret-file.js";
+import { writeFileDurably } from "../../identity/secret-file.js";
+import { readStateFile } from "../../identity/state-file.js";
 import { rm } from "../../process/files.js";
 import type { StoredMessage } from "../../streams/wire/envelope.js";
 import { IsCount, IsTime, MayBeAbsent } from "../../streams/wire/fields.js";
 import { keptStreams, keySubject, type KeptStream } from "../../streams/wire/subjects.js";
-import { parseJson, validated } from "../../validation/validate.js";
+import { parseJson } from "../../validation/validate.js";
 import { recentMs } from "../checks/recent.js";
 import { byStream, liveHistory, type HistorySource } from "../history/sources.js";
 import type { Archiver } from "./append.js";
@@ -80,9 +81,7 @@ export async function dueRepeat(
   { archive: { directory }, connection }: Archiver,
   audit: string,
 ): Promise<Repeat | undefined> {
-  const bytes = await readIfPresent(awaitedFile(directory));
-  const awaited =
-    bytes && unlessRefused(() => validated(Awaited, parseJson(bytes), "ERR_INVALID_ARGUMENT"));
+  const awaited = await readStateFile(Awaited, awaitedFile(directory));
   // An earlier release made that audit, or a run was killed between the two files.
   if (awaited?.audit !== audit) return { repeats: 1 };
   const { signedBefore, fromSegment, repeats } = awaited;

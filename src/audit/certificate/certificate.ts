@@ -1,6 +1,7 @@
 /** @module A certificate of generation: the signed events with which the nodes generated a key, from its proposal to their confirmations. */
-import { HsmError, reasonOf, unlessRefused } from "../../errors.js";
+import { HsmError, unlessRefused } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
+import { readNamedJson } from "../../identity/state-file.js";
 import { isBlank } from "../../keys/dealing.js";
 import { jointsOf, type JointRecord, type KeyRecord } from "../../keys/key-record.js";
 import { KeyTracker } from "../../keys/key-tracker.js";
@@ -10,8 +11,7 @@ import type { SignedMessage } from "../../streams/wire/envelope.js";
 import type { KeyEventType } from "../../streams/wire/keys.js";
 import { StreamReader } from "../../streams/access/read.js";
 import { keySubject, streamNames } from "../../streams/wire/subjects.js";
-import { decodeText, readSmallFile } from "../../util/small-file.js";
-import { parseJson, validated } from "../../validation/validate.js";
+import { validated } from "../../validation/validate.js";
 import { Equals } from "../../validation/validators.js";
 
 export class KeyCertificate {
@@ -101,12 +101,8 @@ function isComplete(record: KeyRecord | undefined): boolean {
 }
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` for a file that cannot be read, or holds no certificate */
-export async function readCertificate(path: string): Promise<KeyCertificate> {
-  try {
-    const text = decodeText(await readSmallFile(path));
-    return validated(KeyCertificate, parseJson(Buffer.from(text)), "ERR_INVALID_ARGUMENT");
-  } catch (cause) {
-    const text = `${path} is not a file from thsm key certificate: ${reasonOf(cause)}`;
-    throw new HsmError("ERR_INVALID_ARGUMENT", text, { cause });
-  }
+export function readCertificate(path: string): Promise<KeyCertificate> {
+  return readNamedJson(path, "is not a file from thsm key certificate", (plain) =>
+    validated(KeyCertificate, plain, "ERR_INVALID_ARGUMENT"),
+  );
 }

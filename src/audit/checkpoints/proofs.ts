@@ -12,15 +12,15 @@ import {
 } from "../../checkpoint/merkle.js";
 import { formatNote, parseNote, type Note } from "../../checkpoint/note.js";
 import { RequestTree } from "../../checkpoint/request-tree.js";
-import { HsmError, reasonOf, unlessRefused } from "../../errors.js";
+import { HsmError, unlessRefused } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { carry, IsCarriedList, unpack, type CarriedMessage } from "../../streams/wire/carried.js";
 import { verifyMessage, type SignedMessage } from "../../streams/wire/envelope.js";
 import { IsList } from "../../streams/wire/fields.js";
 import { readRequests } from "../../streams/wire/open.js";
-import { parseJson, validated } from "../../validation/validate.js";
+import { validated } from "../../validation/validate.js";
 import { checkpointIn, signedBy } from "../../checkpoint/checkpoint-note.js";
-import { readSmallFile } from "../../util/small-file.js";
+import { readNamedJson } from "../../identity/state-file.js";
 import type { HistorySource } from "../history/sources.js";
 import { Equals, IsInt, IsString, MaxLength, Min } from "../../validation/validators.js";
 import { StreamLeaves } from "./stream-leaves.js";
@@ -126,20 +126,12 @@ export async function proveConsistency(
 }
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` for a file that cannot be read, or holds no proof */
-export async function readProof(path: string): Promise<Proof> {
-  try {
-    const plain = parseJson(await readSmallFile(path));
-    const isInclusion =
-      typeof plain === "object" && plain !== null && Reflect.get(plain, "type") === "inclusion";
-    return isInclusion
+export function readProof(path: string): Promise<Proof> {
+  return readNamedJson(path, "does not contain a valid proof", (plain) =>
+    Object(plain).type === "inclusion"
       ? validated(InclusionProof, plain, "ERR_INVALID_ARGUMENT")
-      : validated(ConsistencyProof, plain, "ERR_INVALID_ARGUMENT");
-  } catch (cause) {
-    const why = reasonOf(cause);
-    throw new HsmError("ERR_INVALID_ARGUMENT", `${path} does not contain a valid proof: ${why}`, {
-      cause,
-    });
-  }
+      : validated(ConsistencyProof, plain, "ERR_INVALID_ARGUMENT"),
+  );
 }
 
 /** Whether a proof holds, and at least `witnesses` nodes have signed its checkpoints. */

@@ -4,9 +4,8 @@
  * a crash can only leave it behind.
  */
 import { join } from "node:path";
-import { unlessRefused } from "../../errors.js";
 import { readIfPresent, writeSecretFile } from "../../identity/secret-file.js";
-import { parseJson, validated } from "../../validation/validate.js";
+import { parseIfValid } from "../../validation/validate.js";
 import { IsArray, IsString, Matches } from "../../validation/validators.js";
 import { confirmCommand } from "../../approvals/requests.js";
 
@@ -37,10 +36,7 @@ export class Inventory {
   static async read(dataDir: string): Promise<Inventory> {
     const path = join(dataDir, "inventory");
     const bytes = (await readIfPresent(path)) ?? Buffer.from("{}");
-    return new Inventory(
-      path,
-      unlessRefused(() => validated(InventoryFile, parseJson(bytes), "ERR_JOURNAL")),
-    );
+    return new Inventory(path, parseIfValid(InventoryFile, bytes));
   }
 
   get counts(): [name: string, count: number][] {

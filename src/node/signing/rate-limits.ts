@@ -4,15 +4,10 @@
  */
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
-import { HsmError, unlessRefused } from "../../errors.js";
-import {
-  eraseDrafts,
-  eraseFile,
-  readIfPresent,
-  writeSecretFile,
-} from "../../identity/secret-file.js";
+import { HsmError } from "../../errors.js";
+import { eraseDrafts, eraseFile, writeSecretFile } from "../../identity/secret-file.js";
+import { readStateFile } from "../../identity/state-file.js";
 import { IsTime } from "../../streams/wire/fields.js";
-import { parseJson, validated } from "../../validation/validate.js";
 import { IsNumber, Min } from "../../validation/validators.js";
 import type { KeyEntry } from "../keys/key-directory.js";
 
@@ -137,9 +132,7 @@ export class RateLimits {
 
   async #load(key: string, limit: number, periodSeconds: number): Promise<Bucket> {
     const bucket = { limit, periodMs: periodSeconds * 1000, left: limit, reserved: 0 };
-    const bytes = await readIfPresent(this.#path(key));
-    const saved =
-      bytes && unlessRefused(() => validated(SavedBucket, parseJson(bytes), "ERR_JOURNAL"));
+    const saved = await readStateFile(SavedBucket, this.#path(key));
     // A damaged file must not stop the key. Like a deleted one, it refills the bucket once.
     if (saved === undefined) return { ...bucket, atMs: performance.now() };
     const { left, time } = saved;

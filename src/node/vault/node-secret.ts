@@ -4,12 +4,12 @@
  */
 import { createHash, hkdfSync, randomBytes } from "node:crypto";
 import { join } from "node:path";
-import { HsmError, reasonOf, unlessRefused, withDetail } from "../../errors.js";
+import { HsmError, reasonOf, withDetail } from "../../errors.js";
 import { normalizedRecoveryCode } from "../../identity/recovery-code.js";
 import { isMissing, readSecretFile } from "../../identity/secret-file.js";
 import { joinSecrets } from "../../native/secrets.js";
 import { decrypt, encrypt, type GcmParameters } from "../../native/symmetric.js";
-import { parseJson, validated } from "../../validation/validate.js";
+import { parseIfValid } from "../../validation/validate.js";
 import { Equals, IsOptional, IsString, Matches } from "../../validation/validators.js";
 import { fetchSealingKey, type Seal, type Fetch } from "./sealing-key.js";
 
@@ -43,9 +43,7 @@ export class SecretFile {
     this.path = path;
     this.hash = hashOf(bytes);
     const content =
-      bytes.length === secretLength
-        ? joinSecrets([bytes])
-        : unlessRefused(() => validated(SealedSecret, parseJson(bytes), "ERR_INVALID_CONFIG"));
+      bytes.length === secretLength ? joinSecrets([bytes]) : parseIfValid(SealedSecret, bytes);
     if (content === undefined)
       throw secretLost(path, `${path}: expected ${secretLength} bytes or a sealed secret`);
     this.#content = content;

@@ -10,9 +10,11 @@ import { closeSync, openSync } from "node:fs";
 import { readFile, readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { codeOf, ErrorWithLog, HsmError, type HsmErrorCode } from "../../errors.js";
+import { readStateFile } from "../../identity/state-file.js";
 import { mkdir, rm, writeFile, requireMayWrite } from "../../process/files.js";
 import { readProcessStat } from "../../process/proc-stat.js";
 import { pollUntil } from "../../util/waiting.js";
+import { IsInt, IsString } from "../../validation/validators.js";
 
 const stopMs = 8000;
 
@@ -24,10 +26,10 @@ export interface ProcessPlan {
   readonly env?: NodeJS.ProcessEnv;
 }
 
-interface ProcessRecord {
-  readonly pid: number;
-  /** Field 22 of /proc/<pid>/stat, which detects a reused pid. */
-  readonly startTime: string;
+class ProcessRecord {
+  @IsInt() readonly pid!: number;
+  /** In clock ticks since the boot. It detects a reused pid. */
+  @IsString() readonly startTime!: string;
 }
 
 /** The processes of one cluster directory. */
@@ -140,15 +142,8 @@ export class Processes {
     return pollUntil(async () => (await this.find(name)) === undefined, { everyMs: 10, limitMs });
   }
 
-  async #read(name: string): Promise<ProcessRecord | undefined> {
-    try {
-      const record: unknown = JSON.parse(
-        await readFile(join(this.#records, `${name}.json`), "utf8"),
-      );
-      return isProcessRecord(record) ? record : undefined;
-    } catch {
-      return undefined;
-    }
+  #read(name: string): Promise<ProcessRecord | undefined> {
+    return readStateFile(ProcessRecord, join(this.#records, `${name}.json`)).catch(() => undefined);
   }
 }
 
@@ -172,15 +167,4 @@ async function startTimeOf(pid: number): Promise<string | undefined> {
   // SIGKILL ends the main thread at once. Another thread may still wait for the disk,
   // and the process keeps its locks and ports until that thread ends.
   return stat?.isZombie === true && stat.threads <= 1 ? undefined : stat?.startTicks;
-}
-
-function isProcessRecord(record: unknown): record is ProcessRecord {
-  return (
-    typeof record === "object" &&
-    record !== null &&
-    "pid" in record &&
-    typeof record.pid === "number" &&
-    "startTime" in record &&
-    typeof record.startTime === "string"
-  );
 }
