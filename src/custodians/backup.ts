@@ -58,6 +58,7 @@ import {
 import type { CustodianKey } from "./custodian-key.js";
 import { decrypt, encrypt, type GcmParameters } from "../native/symmetric.js";
 import { joinSecrets } from "../native/secrets.js";
+import { omitUndefined } from "../util/defined-fields.js";
 
 /** The cleartext header. */
 export class BackupHead {
@@ -147,11 +148,7 @@ export function subjectOf({
     maxInputs: proposal.maxInputs,
     proofs,
     client,
-    ...(zone === undefined ? {} : { zone }),
-    ...(limits === undefined ? {} : { limits }),
-    ...(imported === undefined ? {} : { imported }),
-    ...(requires === undefined ? {} : { requires }),
-    ...(clients === undefined ? {} : { clients }),
+    ...omitUndefined({ zone, limits, imported, requires, clients }),
     ...(rateLimit === undefined || ratePeriodSeconds === undefined
       ? {}
       : { rateLimit, ratePeriodSeconds }),

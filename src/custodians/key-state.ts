@@ -23,6 +23,7 @@ import {
 } from "../streams/wire/fields.js";
 import { unlessRefused } from "../errors.js";
 import { rm } from "../process/files.js";
+import { omitUndefined } from "../util/defined-fields.js";
 import { parseJson, validatedKnown } from "../validation/validate.js";
 import { Equals, IsBoolean, IsIn, Matches, MaxLength } from "../validation/validators.js";
 import { publicKeyText } from "./backup.js";
@@ -67,7 +68,7 @@ export function stateOf(record: KeyRecord): SavedKeyState | undefined {
     key: keyId,
     publicKey,
     state: state === "active" ? state : "destroyed",
-    ...(ends !== undefined && { ends }),
+    ...omitUndefined({ ends }),
     backups: backups.slice(-mostBackups),
     token: proposal.token,
     label,

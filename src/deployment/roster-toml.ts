@@ -5,6 +5,7 @@ import { parseCluster, type ClusterFile, type Role } from "../identity/cluster.j
 import type { Roster } from "../identity/roster.js";
 import { storeRosters } from "../identity/roster-files.js";
 import { writeFileDurably } from "../identity/secret-file.js";
+import { omitUndefined } from "../util/defined-fields.js";
 
 /** The settings that no roster covers. */
 export interface LocalSettings {
@@ -28,7 +29,7 @@ export function clusterFileOf(
     version: 1,
     name,
     servers: [...servers],
-    ...(tlsCa !== undefined && { tlsCa }),
+    ...omitUndefined({ tlsCa }),
     node: entries("node"),
     client: entries("client"),
     operator: entries("operator"),

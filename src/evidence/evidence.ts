@@ -12,6 +12,7 @@ import { readKeyEvent } from "../streams/wire/open.js";
 import type { SignRequest } from "../streams/wire/requests.js";
 import type { ShareMessage } from "../streams/wire/shares.js";
 import { streamNames } from "../streams/wire/subjects.js";
+import { omitUndefined } from "../util/defined-fields.js";
 import {
   Exhibits,
   invalidEvidence,
@@ -237,7 +238,7 @@ function arithmeticVerdict(
         guilt: "wrong-share",
         text: `${about} with an invalid share for input ${index + 1}, as the other nodes' shares prove${unless}`,
         shown: [hash],
-        ...(maxHostile === undefined ? {} : { maxHostile }),
+        ...omitUndefined({ maxHostile }),
       };
     }
     if (suspects.includes(party)) suspectInput ??= index;

@@ -6,6 +6,7 @@
 import { settingsKey } from "../streams/wire/erasures.js";
 import { neverEnds } from "../streams/wire/key-attributes.js";
 import { isStep, type KeyEvent, type StepEvent } from "../streams/wire/keys.js";
+import { omitUndefined } from "../util/defined-fields.js";
 import { recordBackup } from "./backups.js";
 import { advanceChange, requestChange } from "./change.js";
 import { afterParty, newDealing, wasActivated, type PartyKeyEvent } from "./dealing.js";
@@ -156,10 +157,7 @@ function setAttribute(
     case "relabelled":
       return { ...before, label: event.label ?? label, id: event.id ?? id };
     case "public-relabelled": {
-      const names = {
-        ...(event.label === undefined ? {} : { label: event.label }),
-        ...(event.id === undefined ? {} : { id: event.id }),
-      };
+      const names = omitUndefined({ label: event.label, id: event.id });
       return { ...before, publicNames: { ...publicNames, ...names } };
     }
     case "public-removed":

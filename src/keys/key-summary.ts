@@ -1,5 +1,6 @@
 /** @module What a member knows of every key without unpacking its record. Pure. */
 import { Proposal } from "../streams/wire/key-event.js";
+import { omitUndefined } from "../util/defined-fields.js";
 import { hasWeakBackup, presentBackup } from "./backups.js";
 import { isBlank, isConfirmable, newDealing, wasActivated, type DealingRecord } from "./dealing.js";
 import { needsGuard } from "./guard-record.js";
@@ -40,7 +41,7 @@ export function summaryOf(record: KeyRecord): KeySummary {
     ends,
     token: proposal.token,
     algorithm: proposal.algorithm,
-    ...(proposal.zone !== undefined && { zone: proposal.zone }),
+    ...omitUndefined({ zone: proposal.zone }),
     letGo: [...record.letGo],
     dealtAt: proposal.time,
     hasOpenChange,

@@ -13,6 +13,7 @@ import { runDaemon } from "./daemon.js";
 import { SavedObjects } from "./saved-objects.js";
 import { inheritedSocket } from "./service-manager.js";
 import { reportFailure } from "../process/last-failure.js";
+import { omitUndefined } from "../util/defined-fields.js";
 
 interface Options {
   readonly config: string;
@@ -59,10 +60,7 @@ async function serve({ config: path, stayUnlocked = false }: Options): Promise<v
     allowSha1: config.allowSha1,
     allowImport: config.allowImport,
     stayUnlocked: config.stayUnlocked ?? stayUnlocked,
-    ...(keepDestroyedDays === undefined ? {} : { keepDestroyedDays }),
-    ...(refreshDays === undefined ? {} : { refreshDays }),
-    ...(inherited === undefined ? {} : { inherited }),
-    ...(metrics === undefined ? {} : { metrics }),
+    ...omitUndefined({ keepDestroyedDays, refreshDays, inherited, metrics }),
     savedObjects: await SavedObjects.of(clientConfig, log),
     log,
     signal: stop.signal,

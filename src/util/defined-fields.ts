@@ -9,7 +9,10 @@ export type DefinedFields<T> = {
 
 /** Copies the fields that are not undefined, in their order. */
 export function omitUndefined<const T extends object>(fields: T): DefinedFields<T> {
-  const defined = Object.entries(fields).filter(([, value]) => value !== undefined);
-  // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the filter does what the type describes
-  return Object.fromEntries(defined) as DefinedFields<T>;
+  const defined: Record<string, unknown> = {};
+  for (const name in fields) {
+    if (fields[name] !== undefined) defined[name] = fields[name];
+  }
+  // oxlint-disable-next-line typescript/no-unsafe-type-assertion -- the loop does what the type describes
+  return defined as DefinedFields<T>;
 }

@@ -1,5 +1,6 @@
 /** @module The last result of the accounting for KSKs, for `thsm audit ksk` and the metrics. */
 import type { MemberFile } from "../../members/member.js";
+import { omitUndefined } from "../../util/defined-fields.js";
 import { readAuditor } from "../auditor.js";
 import { findingId } from "../checks/acknowledged.js";
 import { toFinding, type Finding } from "../checks/findings.js";
@@ -66,7 +67,7 @@ export function reportOf(
   const text = `no request has been checked ${checked ? `since ${checked}` : "yet"}: see systemctl status thsm-monitor`;
   return {
     version: 1,
-    ...(checked !== undefined && { checked }),
+    ...omitUndefined({ checked }),
     findings: [
       // An auditor may join before the NATS servers have started.
       ...(Math.abs(nowMs - (checkedMs ?? sinceMs)) > staleMs ? [unchecked(text, "stopped")] : []),
@@ -80,7 +81,7 @@ export function reportOf(
       keys: keys.map((key) => ({
         name: describeKey(zone, key),
         firstServed: new Date(key.firstMs).toISOString(),
-        ...(key.origin !== undefined && { origin: key.origin }),
+        ...omitUndefined({ origin: key.origin }),
       })),
     })),
   };

@@ -17,6 +17,7 @@ import { publicKeyDer } from "../../keys/public-key.js";
 import type { Read } from "../checks/admit.js";
 import { toHex } from "../../util/encoding.js";
 import { checkpointIn, signedBy } from "../../checkpoint/checkpoint-note.js";
+import { omitUndefined } from "../../util/defined-fields.js";
 import type { FindingCode, Reporter } from "../checks/findings.js";
 import type { KeyHistory } from "../checks/key-history.js";
 import type { SavedCheckpoint } from "../history/sources.js";
@@ -303,7 +304,7 @@ export class CheckpointCheck {
       basis: `${who} ${basis}`,
       stream: "THSM_AUDIT",
       seq,
-      ...(node === undefined ? {} : { node }),
+      ...omitUndefined({ node }),
       text: `${seq.length > 0 ? `the checkpoint of ${who}` : who} ${what}`,
     });
   }

@@ -11,6 +11,7 @@ import type { ArithmeticTask } from "./arithmetic-worker.js";
 import { packClaims } from "./claims.js";
 import { judgeAll, type SigningAssessment } from "../../evidence/recombine.js";
 import type { SigningJob } from "../../evidence/signing-job.js";
+import { omitUndefined } from "../../util/defined-fields.js";
 
 export interface Arithmetic {
   /** How many message batches may be in flight before the oldest is awaited. */
@@ -87,7 +88,7 @@ class Threads implements Arithmetic {
           party,
           attempt: key.mixesAttempts ? anyAttempt : attempt,
           shares,
-          ...(proofs === undefined ? {} : { proofs }),
+          ...omitUndefined({ proofs }),
         })),
         ...(result === undefined
           ? {}

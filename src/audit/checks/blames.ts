@@ -8,6 +8,7 @@ import { streamNames } from "../../streams/wire/subjects.js";
 import type { Read } from "./admit.js";
 import { weigh } from "../../evidence/evidence.js";
 import { messagesOf } from "../../evidence/ledger.js";
+import { omitUndefined } from "../../util/defined-fields.js";
 import type { FindingCode, Reporter } from "./findings.js";
 
 export class Blames {
@@ -41,7 +42,7 @@ export class Blames {
         stream: streamNames.audit,
         seq: [message.seq],
         node: body.node,
-        ...(client === undefined ? {} : { client }),
+        ...omitUndefined({ client }),
         text,
       });
     if (body.type === "node-cleared") {

@@ -10,6 +10,7 @@ import type { SigningAssessment } from "../../evidence/recombine.js";
 import { timeNear } from "./scope.js";
 import { judgeRoundMessages, type RoundVerdict } from "../../evidence/round-messages.js";
 import type { SigningJob } from "../../evidence/signing-job.js";
+import { omitUndefined } from "../../util/defined-fields.js";
 import type { Signing } from "./signing-record.js";
 
 type About = Pick<FindingFacts, "client" | "key" | "rid" | "session" | "time">;
@@ -27,7 +28,7 @@ export function jobOf(
     key: key.key,
     terms,
     answers: signing.answers,
-    ...(result === undefined ? {} : { result }),
+    ...omitUndefined({ result }),
     // Always recombine tests, because activations depend on them. Without a result, only shares show what was
     // signed.
     recombine: recombine || terms.kind === "test" || result === undefined,

@@ -12,6 +12,7 @@ import type { SigningFailure, SigningResult } from "../../streams/wire/audit-eve
 import type { SignRequest } from "../../streams/wire/requests.js";
 import type { ShareMessage } from "../../streams/wire/shares.js";
 import { sameTerms } from "../../evidence/signing-job.js";
+import { omitUndefined } from "../../util/defined-fields.js";
 import type { Read } from "./admit.js";
 import { lackAt, type Lack, type Reporter } from "./findings.js";
 import type { AuditedKey, KeyHistory } from "./key-history.js";
@@ -175,7 +176,7 @@ export class Signings {
       );
       if (known === undefined) {
         const { seq, hash } = message;
-        const proven = proofs === undefined ? {} : { proofs };
+        const proven = omitUndefined({ proofs });
         const { parties } = attempt.body;
         const asked = { request: attempt.hash, parties };
         signing.answers.push({ party, node, shares, heard, seq, hash, attempt: asked, ...proven });

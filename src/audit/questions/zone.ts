@@ -18,6 +18,7 @@ import {
   type ZoneRecord,
 } from "../../dns/master-file.js";
 import { keyRrsetTypes } from "../../dns/verify-rrsig.js";
+import { omitUndefined } from "../../util/defined-fields.js";
 import type { HistorySource } from "../history/sources.js";
 import { replayHistory, type VerifyOptions } from "../checks/verify.js";
 import { NameIndex } from "./name-index.js";
@@ -218,7 +219,7 @@ class ZoneMatcher {
       {
         ...rrsig,
         code: isWrong ? "ZONE_SIGNATURE_WRONG" : "ZONE_SIGNATURE_NOT_RECORDED",
-        ...(key === undefined ? {} : { key }),
+        ...omitUndefined({ key }),
         text: `${what}; ${isWrong ? "the signature is recorded but does not verify" : `no client of the cluster requested it${unless}`}`,
       },
     ];

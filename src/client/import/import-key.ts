@@ -14,6 +14,7 @@ import type { Bus } from "../bus.js";
 import { defaultPolicyOf } from "../keygen/key-proposal.js";
 import { limitsOf } from "../keygen/policy-limits.js";
 import { open } from "../../process/files.js";
+import { omitUndefined } from "../../util/defined-fields.js";
 import { dnskeysOf } from "./dnskeys.js";
 import { ImportDealer } from "./foreign-dealer.js";
 import type { ForeignKey, KeyFileOptions } from "./read-key.js";
@@ -49,7 +50,7 @@ export async function importKey(
     const leastBits = options.allowShort === true ? minModulusBits : usualBits;
     const found = await readKey(
       dealer,
-      { ...(path === undefined ? {} : { path }), parties, leastBits },
+      { ...omitUndefined({ path }), parties, leastBits },
       options,
       signal,
     );

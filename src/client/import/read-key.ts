@@ -13,6 +13,7 @@ import {
   type KeyAlgorithm,
   type Scheme,
 } from "../../scheme/index.js";
+import { omitUndefined } from "../../util/defined-fields.js";
 import { copiesOf } from "./copies.js";
 import { wholeOf } from "./elliptic-key.js";
 import { parseKeyFile, type KeyInFile } from "./key-file.js";
@@ -87,7 +88,7 @@ export async function readKey(
     dnskey: dnskeyOf(found),
     publicKey,
     ...(found.kind === "rsa" ? { modulusBits: (found.p * found.q).toString(2).length } : {}),
-    ...(algorithm === undefined ? {} : { algorithm }),
+    ...omitUndefined({ algorithm }),
     copies: path === undefined ? [] : await copiesOf(path, isSame, passphrase),
   };
   return {

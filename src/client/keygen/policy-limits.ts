@@ -3,6 +3,7 @@ import { dnssecAlgorithmOf } from "../../dns/ecdsa-curves.js";
 import { typeNumber, typeOf } from "../../dns/names.js";
 import { HsmError } from "../../errors.js";
 import type { Limits } from "../../keys/limits.js";
+import { omitUndefined } from "../../util/defined-fields.js";
 import { ascending } from "../../util/threshold.js";
 import type { KeyAlgorithm, KeyPolicy } from "../api.js";
 
@@ -45,6 +46,6 @@ export function policyOfLimits(limits: Limits | undefined): Partial<KeyPolicy> {
     dnssecAlgorithm: algorithm,
     ...(types === undefined ? {} : { types: types.map(typeOf) }),
     ...(exceptTypes === undefined ? {} : { exceptTypes: exceptTypes.map(typeOf) }),
-    ...(maxValidity === undefined ? {} : { maxValidity }),
+    ...omitUndefined({ maxValidity }),
   };
 }

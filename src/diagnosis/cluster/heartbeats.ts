@@ -4,6 +4,7 @@ import { listenForHeartbeats } from "../../streams/channels/heartbeats.js";
 import { statusProbeSubject } from "../../streams/wire/subjects.js";
 import type { NodeStatus } from "./types.js";
 import { atMost } from "../../client/deadline.js";
+import { omitUndefined } from "../../util/defined-fields.js";
 import { pauseInBackground } from "../../util/waiting.js";
 import type { Viewer } from "./viewer.js";
 
@@ -101,11 +102,7 @@ export function statusFromHeartbeats({
     activeKeys,
     clockMs,
     ...(isTwice ? { isTwice } : {}),
-    ...(software === undefined ? {} : { software }),
-    ...(signed === undefined ? {} : { signed }),
-    ...(rate === undefined ? {} : { sharesPerSecond: rate }),
-    ...(halted === undefined ? {} : { halted }),
-    ...(lacks === undefined ? {} : { lacks }),
+    ...omitUndefined({ software, signed, sharesPerSecond: rate, halted, lacks }),
   };
 }
 

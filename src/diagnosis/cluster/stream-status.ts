@@ -5,6 +5,7 @@ import { clusterFaultsOf } from "../../streams/layout/faults.js";
 import { lastsMs, usageOf } from "../../streams/layout/stream-usage.js";
 import { rangeOf } from "../../streams/topics/receipts.js";
 import type { Fault } from "../../streams/wire/finding.js";
+import { omitUndefined } from "../../util/defined-fields.js";
 import type { StreamStatus } from "./types.js";
 import type { View } from "./view.js";
 
@@ -28,7 +29,7 @@ export function describeStreams(view: View): StreamStatus[] {
     const leftMs = forecastMs ?? lastsMs({ ...figures, since: state.first_ts }, view.nowMs);
     return {
       ...figures,
-      ...(leftMs !== undefined && { lastsMs: leftMs }),
+      ...omitUndefined({ lastsMs: leftMs }),
       away: cluster?.replicas?.flatMap(({ name, offline }) => (offline ? name : [])) ?? [],
       ...(config.deny_purge && evicts(config) && { deniesPurge: true }),
       ...(config.republish && { republishes: true }),

@@ -6,6 +6,7 @@ import {
   type MachineReport,
   type ReportedZone,
 } from "../../streams/channels/machine-report.js";
+import { omitUndefined } from "../../util/defined-fields.js";
 import { neededKeysOf, zoneKeyName, type ZoneKey } from "../key-names.js";
 import {
   isRemoved,
@@ -167,7 +168,7 @@ function describeZone(zone: string, check: Check, cause: ZoneCause | undefined):
     }),
     ...(rollovers && { rollovers }),
     ...(awaitsDs && { awaitsDs }),
-    ...(serial !== undefined && { serial }),
+    ...omitUndefined({ serial }),
     ...(servers.length > 0 && { servers }),
   };
 }

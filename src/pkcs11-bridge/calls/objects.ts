@@ -8,6 +8,7 @@ import type {
   ObjectFields,
   StoreObjectOptions,
 } from "../../client/index.js";
+import { omitUndefined } from "../../util/defined-fields.js";
 import { cka, cko, ckr } from "../ckr.js";
 import { CkrError } from "../ckr-error.js";
 import type { ObjectDirectory, ListedObject } from "../object-directory.js";
@@ -222,7 +223,7 @@ async function keyWithPublicKey(
 function namesIn({ label, id }: Requests["relabel"]): Names {
   return {
     ...(label === undefined ? {} : { label: labelText(label) }),
-    ...(id === undefined ? {} : { id }),
+    ...omitUndefined({ id }),
   };
 }
 

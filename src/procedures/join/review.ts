@@ -32,6 +32,7 @@ import {
   row,
 } from "../../identity/roster-text.js";
 import { readConfig } from "../../identity/settings-file.js";
+import { omitUndefined } from "../../util/defined-fields.js";
 import { newestOf } from "../roster/proposal.js";
 import { majorityOf } from "../../util/threshold.js";
 import { requireSafeGrowth } from "./growth.js";
@@ -209,7 +210,7 @@ async function withLosses(host: Host, fresh: Review, takesSettings: boolean): Pr
   const kept = {
     destroyDelayDays: own.destroyDelayDays,
     ...(keys && { keys }),
-    ...(own.threshold !== undefined && { threshold: own.threshold }),
+    ...omitUndefined({ threshold: own.threshold }),
   };
   const lowered = loweredLines(own, isKept ? kept : settings, newestOf(rosters).parties.length);
   return { ...fresh, lines: [...fresh.lines, ...lowered] };

@@ -7,6 +7,7 @@ import {
   type KeyAlgorithm,
   type RateLimit,
 } from "../../client/index.js";
+import { omitUndefined } from "../../util/defined-fields.js";
 
 export interface PolicyChoices {
   readonly algorithm?: KeyAlgorithm;
@@ -46,13 +47,7 @@ export function policyOf(choices: PolicyChoices): NonNullable<GenerateKeyOptions
       : { encodings: allEncodings }),
     ...(isAlgorithmUnknown && allHashes.join() === safe.join() ? {} : { hashes: allHashes }),
     proofs,
-    ...(maxInputs === undefined ? {} : { maxInputs }),
-    ...(client === undefined ? {} : { clients: client }),
-    ...(rate === undefined ? {} : { rate }),
-    ...(zone === undefined ? {} : { zone }),
-    ...(types === undefined ? {} : { types }),
-    ...(exceptTypes === undefined ? {} : { exceptTypes }),
-    ...(maxValidity === undefined ? {} : { maxValidity }),
+    ...omitUndefined({ maxInputs, clients: client, rate, zone, types, exceptTypes, maxValidity }),
   };
 }
 

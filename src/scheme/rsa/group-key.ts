@@ -3,6 +3,7 @@
  * keys VK, VK_i of Shoup 2000, section 3.
  */
 import { HsmError } from "../../errors.js";
+import { omitUndefined } from "../../util/defined-fields.js";
 import { isValidThreshold } from "../../util/threshold.js";
 import { bitLength, bytesToNumber, numberToBytes } from "../math/bytes.js";
 import { areNonDegenerate, isCoprime } from "../math/inverse.js";
@@ -77,8 +78,7 @@ export function parseGroupKey(bytes: GroupKeyBytes, sharing?: Sharing): GroupKey
     verificationBase,
     verificationKeys: Object.freeze(verificationKeys),
     ...(isGenerated ? {} : { sharing }),
-    ...(root === undefined ? {} : { verificationRoot: root }),
-    ...(reshared === undefined ? {} : { reshared }),
+    ...omitUndefined({ verificationRoot: root, reshared }),
   });
 }
 

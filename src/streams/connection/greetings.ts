@@ -3,6 +3,7 @@
  * name and version, even while the servers do not form a cluster.
  */
 import { connect, type Socket } from "node:net";
+import { omitUndefined } from "../../util/defined-fields.js";
 import { explainFailure, type FailureKind } from "./connect-failure.js";
 
 export interface Greeting {
@@ -100,8 +101,7 @@ function parseGreeting(line: string): Pick<Greeting, "name" | "version" | "hasJe
   const version = textOf(info, "version");
   const hasStorage = info instanceof Object && Reflect.get(info, "jetstream") === true;
   return {
-    ...(name === undefined ? {} : { name }),
-    ...(version === undefined ? {} : { version }),
+    ...omitUndefined({ name, version }),
     ...(hasStorage ? {} : { hasJetStream: false }),
   };
 }

@@ -1,4 +1,5 @@
 /** @module The one form in which nodes, agents and hosts report what they have found in themselves. */
+import { omitUndefined } from "../../util/defined-fields.js";
 import { Matches } from "../../validation/validators.js";
 import { IsText, MayBeAbsent } from "./fields.js";
 
@@ -65,8 +66,7 @@ export function faultsIn(report?: { readonly findings: readonly ReportedFinding[
     code: faultCodes.find((one) => one === code) ?? "node-fault",
     stops: stops === "rounds" || stops === "signing" ? stops : "nothing",
     text,
-    ...(stream !== undefined && { stream }),
-    ...(server !== undefined && { server }),
+    ...omitUndefined({ stream, server }),
   }));
 }
 
