@@ -122,6 +122,18 @@ export function asHsmError(error: unknown, code: HsmErrorCode, message: string):
   return error instanceof HsmError ? error : new HsmError(code, message, { cause: error });
 }
 
+/** `what` failed because of `cause`, whose reason ends the message. */
+export function wrapError(code: HsmErrorCode, what: string, cause: unknown): HsmError {
+  return new HsmError(code, `${what}: ${reasonOf(cause)}`, { cause });
+}
+
+export function hasCode<Code extends HsmErrorCode>(
+  error: unknown,
+  code: Code,
+): error is HsmError & { readonly code: Code } {
+  return error instanceof HsmError && error.code === code;
+}
+
 /** A short text for a log line or a terminal: message and code, no stack. */
 export function describeError(error: unknown): string {
   return error instanceof HsmError ? `${error.message} (${error.code})` : reasonOf(error);
@@ -157,6 +169,16 @@ export function unlessRefused<T>(action: () => T): T | undefined {
     return action();
   } catch (error) {
     if (error instanceof HsmError) return undefined;
+    throw error;
+  }
+}
+
+/** Returns an `HsmError` instead of throwing it. */
+export function catchRefusal<T>(action: () => T): T | HsmError {
+  try {
+    return action();
+  } catch (error) {
+    if (error instanceof HsmError) return error;
     throw error;
   }
 }

@@ -7,7 +7,7 @@ import {
   type Checkpoint,
 } from "./checkpoint.js";
 import { parseNote, type Note } from "./note.js";
-import { HsmError, reasonOf } from "../errors.js";
+import { HsmError, wrapError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { normalizedText, readSmallFile } from "../util/small-file.js";
 
@@ -19,7 +19,7 @@ export async function readCheckpoint(path: string): Promise<Note> {
   try {
     return parseNote(normalizedText(await readSmallFile(path)));
   } catch (cause) {
-    throw new HsmError("ERR_INVALID_ARGUMENT", `${path}: ${reasonOf(cause)}`, { cause });
+    throw wrapError("ERR_INVALID_ARGUMENT", path, cause);
   }
 }
 

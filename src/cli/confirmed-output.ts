@@ -5,7 +5,7 @@
  */
 // oxlint-disable-next-line no-restricted-imports -- Only for standard output.
 import { closeSync, fdatasyncSync, fstatSync, openSync, readSync, writeFileSync } from "node:fs";
-import { codeOf, HsmError, reasonOf } from "../errors.js";
+import { codeOf, wrapError, type HsmError } from "../errors.js";
 
 export class ConfirmedOutput {
   readonly #isFile: boolean = fstatSync(process.stdout.fd).isFile();
@@ -66,6 +66,5 @@ function toStream(text: string, signal: AbortSignal): Promise<boolean> {
 }
 
 function unwritable(cause: unknown): HsmError {
-  const text = `cannot write to standard output: ${reasonOf(cause)}`;
-  return new HsmError("ERR_INVALID_ARGUMENT", text, { cause });
+  return wrapError("ERR_INVALID_ARGUMENT", "cannot write to standard output", cause);
 }

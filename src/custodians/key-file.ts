@@ -6,7 +6,7 @@
 import { randomBytes } from "node:crypto";
 import { access, constants, stat } from "node:fs/promises";
 import { join } from "node:path";
-import { asHsmError, HsmError, reasonOf } from "../errors.js";
+import { asHsmError, HsmError, reasonOf, wrapError } from "../errors.js";
 import { custodianFingerprint, custodianKey, type Custodian } from "../identity/custodian.js";
 import { toBase64url } from "../util/encoding.js";
 import { seedLength } from "../identity/identity-key.js";
@@ -169,7 +169,7 @@ export async function openCustodian(
 /** Checks no permissions, because files on removable media have no reliable owner. The code protects the seed. */
 async function readKeyFile(path: string): Promise<KeyFile> {
   const bytes = await readSavedFile(path, "key file").catch((cause: unknown) => {
-    throw new HsmError("ERR_INVALID_CONFIG", `cannot read ${path}: ${reasonOf(cause)}`, { cause });
+    throw wrapError("ERR_INVALID_CONFIG", `cannot read ${path}`, cause);
   });
   try {
     return validated(KeyFile, parseJson(bytes), "ERR_INVALID_CONFIG");

@@ -3,7 +3,7 @@
  * envelopes, with zeros for each envelope that does not open. The caller erases every part and key.
  */
 import { randomBytes } from "node:crypto";
-import { HsmError } from "../errors.js";
+import { hasCode, HsmError } from "../errors.js";
 import { partLength, schemeOf, type Scheme } from "../scheme/index.js";
 import { quorums } from "../scheme/rsa/quorum.js";
 import { jointSchemeOf } from "../scheme/party-schemes.js";
@@ -136,5 +136,5 @@ function sliceOf(part: Uint8Array, at: number): Uint8Array {
 }
 
 function isDamage(error: unknown): boolean {
-  return error instanceof HsmError && error.code === "ERR_INVALID_KEY_SHARE";
+  return hasCode(error, "ERR_INVALID_KEY_SHARE");
 }

@@ -3,7 +3,7 @@ import { createPublicKey } from "node:crypto";
 import { readdir } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import type { Dnskey } from "../dns/dnskey.js";
-import { HsmError, reasonOf } from "../errors.js";
+import { HsmError, reasonOf, wrapError } from "../errors.js";
 import { dnskeyOf } from "../keys/public-key.js";
 import { groupKeys, listText } from "../util/key-groups.js";
 import { backupHash, publicKeyIn } from "./backup.js";
@@ -55,7 +55,7 @@ export async function readSavedKeys(
       dnskeys.set(file.publicKey, dnskey);
       backups.push({ path, bytes, hash: backupHash(bytes), file });
     } catch (cause) {
-      fault ??= new HsmError("ERR_INVALID_ARGUMENT", `${path}: ${reasonOf(cause)}`, { cause });
+      fault ??= wrapError("ERR_INVALID_ARGUMENT", path, cause);
       onRemark?.(`${path}: skipped: ${reasonOf(cause)}`);
     }
   }

@@ -3,7 +3,7 @@
  * that writes it is not trusted, so it has only validated values, and no paths or configuration text.
  */
 import { hash, X509Certificate } from "node:crypto";
-import { HsmError, reasonOf, unlessRefused } from "../errors.js";
+import { HsmError, unlessRefused, wrapError } from "../errors.js";
 import { Cluster, ClusterFile } from "../identity/cluster.js";
 import { userNKey } from "../identity/names.js";
 import type { Roster } from "../identity/roster.js";
@@ -89,11 +89,7 @@ export function parseBundle(text: string, source: string): Bundle {
     }
     return { file, cluster: new Cluster(Object.assign(members, { keys }), "/") };
   } catch (cause) {
-    throw new HsmError(
-      code,
-      `${source} is not a complete bundle from thsm cluster: ${reasonOf(cause)}`,
-      { cause },
-    );
+    throw wrapError(code, `${source} is not a complete bundle from thsm cluster`, cause);
   }
 }
 

@@ -15,7 +15,7 @@ import {
 } from "node:crypto";
 import { isIP } from "node:net";
 import forge from "node-forge";
-import { HsmError, reasonOf } from "../errors.js";
+import { HsmError, wrapError } from "../errors.js";
 import { certificateDays } from "../streams/connection/certificates.js";
 import { dayMs } from "../util/durations.js";
 
@@ -83,7 +83,7 @@ export class Authority {
       this.#keyId = keyIdOf(cert.publicKey.export({ type: "spki", format: "der" }));
       this.pem = pem;
     } catch (cause) {
-      throw new HsmError("ERR_INVALID_CONFIG", `invalid CA: ${reasonOf(cause)}`, { cause });
+      throw wrapError("ERR_INVALID_CONFIG", "invalid CA", cause);
     }
   }
 

@@ -3,7 +3,7 @@
  * clearance cancels only reports that are both stored and dated before it, because a NATS administrator can
  * store an old one again. A node counts as a culprit only if the evidence proves it.
  */
-import { HsmError } from "../errors.js";
+import { unlessRefused } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import type { BlameVerdict, Misbehaviour } from "../streams/wire/audit-events.js";
 import { unpack } from "../streams/wire/carried.js";
@@ -115,12 +115,7 @@ export class Ledger {
 /** The event's evidence, without malformed messages. */
 export function messagesOf({ messages = [] }: Misbehaviour): SignedMessage[] {
   return messages.flatMap((one) => {
-    try {
-      return [unpack(one)];
-    } catch (error) {
-      if (error instanceof HsmError) return [];
-      throw error;
-    }
+    return unlessRefused(() => [unpack(one)]) ?? [];
   });
 }
 

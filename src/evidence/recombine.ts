@@ -2,7 +2,7 @@
  * @module Recombines recorded shares into signatures, which is nearly all of an audit's cost. Inputs and
  * outputs are plain values, so that it can run on any thread.
  */
-import { HsmError } from "../errors.js";
+import { catchRefusal, HsmError } from "../errors.js";
 import { toBase64url } from "../util/encoding.js";
 import { encodedInputs } from "../keys/inputs.js";
 import type { PartyShare } from "../scheme/index.js";
@@ -45,13 +45,13 @@ export function judge(job: SigningJob): SigningAssessment {
  * verdict.
  */
 export function judgeAll(jobs: readonly SigningJob[]): SigningAssessment[] {
-  const messages = jobs.map((job) => unlessRefused(() => encodedInputs(job.terms, job.key)));
+  const messages = jobs.map((job) => catchRefusal(() => encodedInputs(job.terms, job.key)));
   const inOrder = recordedQuorums(jobs, messages);
   return jobs.map((job, at) => {
     const encoded = messages[at];
     if (encoded === undefined || encoded instanceof HsmError) return unencodable(job, encoded);
     const tally = new VerdictBuilder();
-    const refused = unlessRefused(() => {
+    const refused = catchRefusal(() => {
       for (const [index, message] of encoded.entries()) {
         if (inOrder[at]?.has(index) === true) tally.countValid();
         else judgeInput(job, index, message, tally);
@@ -64,15 +64,6 @@ export function judgeAll(jobs: readonly SigningJob[]): SigningAssessment[] {
 function unencodable({ result }: SigningJob, error: HsmError | undefined): SigningAssessment {
   const wrongSignatures = result?.signatures.map((_, index) => index + 1) ?? [];
   return { ...new VerdictBuilder().result(), wrongSignatures, unencodable: error?.message ?? "" };
-}
-
-function unlessRefused<T>(of: () => T): T | HsmError {
-  try {
-    return of();
-  } catch (error) {
-    if (error instanceof HsmError) return error;
-    throw error;
-  }
 }
 
 class VerdictBuilder {

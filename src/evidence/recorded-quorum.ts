@@ -2,7 +2,7 @@
  * @module The fast path of an audit: the answers are exactly the recorded quorum's, have no proofs, and
  * combine to the recorded signatures.
  */
-import { HsmError } from "../errors.js";
+import { HsmError, unlessRefused } from "../errors.js";
 import type { PartyShare, ThresholdKey } from "../scheme/index.js";
 import { bytesOf, setsOf, type SigningJob } from "./signing-job.js";
 
@@ -63,14 +63,11 @@ function isQuorum(job: SigningJob): boolean {
 }
 
 function sharesOf({ key, answers }: SigningJob, index: number): PartyShare[] | undefined {
-  try {
-    return answers.map(({ party, shares, attempt }) =>
+  return unlessRefused(() =>
+    answers.map(({ party, shares, attempt }) =>
       key.parseShare(party, bytesOf(shares[index] ?? "") ?? new Uint8Array(), attempt),
-    );
-  } catch (error) {
-    if (error instanceof HsmError) return undefined;
-    throw error;
-  }
+    ),
+  );
 }
 
 /** Returns nothing if a message is out of range for the modulus. Each input then takes the slow path. */
@@ -78,13 +75,7 @@ function combined(
   key: ThresholdKey,
   candidates: readonly Candidate[],
 ): readonly (Uint8Array | undefined)[] {
-  try {
-    return key.combineAll(
-      candidates.map(({ encoded }) => encoded),
-      candidates.map(({ shares }) => shares),
-    );
-  } catch (error) {
-    if (error instanceof HsmError) return [];
-    throw error;
-  }
+  const messages = candidates.map(({ encoded }) => encoded);
+  const shares = candidates.map((candidate) => candidate.shares);
+  return unlessRefused(() => key.combineAll(messages, shares)) ?? [];
 }

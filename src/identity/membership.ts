@@ -1,5 +1,5 @@
 /** @module The members and tokens of a cluster at one time, and the rules that every such list must meet. */
-import { HsmError, reasonOf } from "../errors.js";
+import { HsmError, wrapError } from "../errors.js";
 import { fromBase64url, toBase64url } from "../util/encoding.js";
 import { maxParties } from "../util/threshold.js";
 import { Setting } from "../validation/setting.js";
@@ -175,7 +175,7 @@ export function at<T>(place: string, read: () => T): T {
   try {
     return read();
   } catch (cause) {
-    throw new HsmError("ERR_INVALID_CONFIG", `${place}: ${reasonOf(cause)}`, { cause });
+    throw wrapError("ERR_INVALID_CONFIG", place, cause);
   }
 }
 

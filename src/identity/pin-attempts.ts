@@ -6,11 +6,17 @@
 import { createHash } from "node:crypto";
 import { basename, dirname } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { HsmError, WrongPinError, reasonOf } from "../errors.js";
+import { hasCode, HsmError, reasonOf, WrongPinError } from "../errors.js";
 import { parseJson, validated } from "../validation/validate.js";
 import { Equals, IsInt, Max, Min } from "../validation/validators.js";
 import { lockDirectory, type Release } from "./process-lock.js";
-import { eraseDrafts, isMissing, readSecretFile, writeSecretFile } from "./secret-file.js";
+import {
+  eraseDrafts,
+  isMissing,
+  isMissingSecret,
+  readSecretFile,
+  writeSecretFile,
+} from "./secret-file.js";
 
 /** The delay after one wrong PIN. It doubles with each further one. */
 const firstDelayMs = 250;
@@ -96,7 +102,7 @@ export class PinAttempts {
       await this.#write(0);
       return result;
     } catch (error) {
-      if (error instanceof HsmError && error.code === "ERR_WRONG_PIN") {
+      if (hasCode(error, "ERR_WRONG_PIN")) {
         if (!this.#isKnown(keyHash)) {
           throw new WrongPinError(left - 1, `${error.message}; ${leftText(left - 1)}`);
         }
@@ -182,7 +188,7 @@ export class PinAttempts {
     try {
       bytes = await readSecretFile(this.#path);
     } catch (error) {
-      if (error instanceof HsmError && isMissing(error.cause)) return 0;
+      if (isMissingSecret(error)) return 0;
       throw error;
     }
     try {

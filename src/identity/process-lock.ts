@@ -11,7 +11,7 @@
 import { randomBytes } from "node:crypto";
 import { readdir, readFile, type FileHandle } from "node:fs/promises";
 import { join } from "node:path";
-import { codeOf, HsmError, reasonOf, withDetail } from "../errors.js";
+import { codeOf, hasCode, HsmError, withDetail, wrapError } from "../errors.js";
 import { tryLock } from "../native/kernel.js";
 import { link, open, rename, rm, unlink } from "../process/files.js";
 import { readProcessStat } from "../process/proc-stat.js";
@@ -62,7 +62,7 @@ export async function isLocked(directory: string, name: string = "lock"): Promis
     if (newest !== undefined) await requireFree(directory, `${name}.${newest}`);
     return false;
   } catch (error) {
-    if (error instanceof HsmError && error.code === "ERR_CONFLICT") return true;
+    if (hasCode(error, "ERR_CONFLICT")) return true;
     throw error;
   }
 }
@@ -154,9 +154,7 @@ async function lockFile(
   try {
     return await tryLock(fd, kind);
   } catch (error) {
-    throw new HsmError("ERR_INVALID_CONFIG", `cannot lock ${directory}: ${reasonOf(error)}`, {
-      cause: error,
-    });
+    throw wrapError("ERR_INVALID_CONFIG", `cannot lock ${directory}`, error);
   }
 }
 

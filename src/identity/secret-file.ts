@@ -17,7 +17,7 @@ import {
 } from "node:fs/promises";
 /* oxlint-enable no-restricted-imports */
 import { dirname, join } from "node:path";
-import { codeOf, HsmError, reasonOf, withDetail, withPath } from "../errors.js";
+import { codeOf, HsmError, reasonOf, withDetail, withPath, wrapError } from "../errors.js";
 import { readOpenFile } from "../util/small-file.js";
 import {
   byDirectoryOwner,
@@ -46,7 +46,7 @@ export async function readSecretFile(
     // Non-blocking, so that opening a named pipe does not hang.
     file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
   } catch (cause) {
-    throw new HsmError("ERR_INVALID_CONFIG", `cannot read ${path}: ${reasonOf(cause)}`, { cause });
+    throw wrapError("ERR_INVALID_CONFIG", `cannot read ${path}`, cause);
   }
   try {
     // Check the open file, so that it cannot be swapped between check and use.
@@ -100,7 +100,7 @@ function orRefuse<T>(what: string, look: () => T): T {
   try {
     return look();
   } catch (cause) {
-    throw new HsmError("ERR_INVALID_CONFIG", `${what}: ${reasonOf(cause)}`, { cause });
+    throw wrapError("ERR_INVALID_CONFIG", what, cause);
   }
 }
 
@@ -278,6 +278,11 @@ export async function syncDirectory(path: string): Promise<void> {
   } finally {
     await directory.close();
   }
+}
+
+/** Whether `readSecretFile` failed because the file does not exist. */
+export function isMissingSecret(error: unknown): boolean {
+  return error instanceof HsmError && isMissing(error.cause);
 }
 
 export function isMissing(error: unknown): boolean {

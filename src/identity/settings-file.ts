@@ -6,7 +6,7 @@ import type { Stats } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { basename, dirname, resolve } from "node:path";
 import { parse, TomlError } from "smol-toml";
-import { HsmError, reasonOf } from "../errors.js";
+import { hasCode, HsmError, reasonOf } from "../errors.js";
 import { decodeText, readOpenFile, readSmallFile } from "../util/small-file.js";
 import { validated } from "../validation/validate.js";
 import { getMetadataStorage, IsNotEmpty, IsString } from "../validation/validators.js";
@@ -112,7 +112,7 @@ export async function readConfig<T extends object>(
 
 /** Wraps `cause` in an error that names the file. */
 export function settingsError(path: string, cause: unknown): HsmError {
-  if (cause instanceof HsmError && cause.code === "ERR_UNTRUSTED_FILE") return cause;
+  if (hasCode(cause, "ERR_UNTRUSTED_FILE")) return cause;
   return new HsmError("ERR_INVALID_CONFIG", fileProblem(path, cause), { cause });
 }
 

@@ -1,5 +1,5 @@
 /** @module Reads small JSON files: the state that a program keeps for itself, and files that a user names. */
-import { HsmError, reasonOf } from "../errors.js";
+import { wrapError } from "../errors.js";
 import { decodeText, readSmallFile } from "../util/small-file.js";
 import { parseIfValid, parseJson } from "../validation/validate.js";
 import { readIfPresent } from "./secret-file.js";
@@ -29,6 +29,6 @@ export async function readNamedJson<T>(
     const text = decodeText(await readSmallFile(path));
     return parse(parseJson(Buffer.from(text)));
   } catch (cause) {
-    throw new HsmError("ERR_INVALID_ARGUMENT", `${path} ${fault}: ${reasonOf(cause)}`, { cause });
+    throw wrapError("ERR_INVALID_ARGUMENT", `${path} ${fault}`, cause);
   }
 }

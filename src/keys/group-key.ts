@@ -1,6 +1,6 @@
 /** @module The validated public values of a recorded key, which nodes use to sign and others use to verify. */
 import { isEcdsa } from "../dns/ecdsa-curves.js";
-import { HsmError } from "../errors.js";
+import { HsmError, unlessRefused } from "../errors.js";
 import { fromBase64url, toBase64url } from "../util/encoding.js";
 import { openPartyKey, partySchemeOf } from "../scheme/party-schemes.js";
 import type { PartyKey, PublicRecord } from "../scheme/scheme.js";
@@ -63,12 +63,7 @@ export function pointOf(
   open: (proposal: Proposal) => PartyKey = partyKeyOf,
 ): Uint8Array | undefined {
   if (proposal.algorithm === "rsa" || !isKnownScheme(proposal)) return undefined;
-  try {
-    return open(proposal).point;
-  } catch (error) {
-    if (error instanceof HsmError) return undefined;
-    throw error;
-  }
+  return unlessRefused(() => open(proposal).point);
 }
 
 /** The public key as in a DNSKEY record, base64url; for RSA, only the modulus. Undefined for an unknown scheme. */

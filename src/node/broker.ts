@@ -5,7 +5,7 @@
 import { once } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
 import type { NatsConnection } from "nats";
-import { describeError, HsmError } from "../errors.js";
+import { describeError, hasCode, HsmError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import type { Logger } from "../log.js";
 import { connectNats } from "../streams/connection/connection.js";
@@ -57,7 +57,7 @@ export async function retryWhileUnreachable(
       await unlessStopped(signal, step());
       return;
     } catch (error) {
-      if (!(error instanceof HsmError) || error.code !== "ERR_BROKER_UNREACHABLE") throw error;
+      if (!hasCode(error, "ERR_BROKER_UNREACHABLE")) throw error;
       const reason = describeError(error);
       if (reason !== lastReason)
         log.warn({ event: "waiting-for-the-streams", error: reason }, "waiting for the streams");
@@ -92,7 +92,7 @@ export async function watchConnection(
 ): Promise<void> {
   /** Whether to compare again after this error. After a power cut, the streams may get their leaders much later. They may also have lost messages then. */
   const needsRepeat = (error: unknown): boolean => {
-    if (error instanceof HsmError && error.code === "ERR_JOURNAL") {
+    if (hasCode(error, "ERR_JOURNAL")) {
       onFailure(error);
       return false;
     }
@@ -100,7 +100,7 @@ export async function watchConnection(
       { event: "cannot-compare-the-streams-with-the-journal", error: describeError(error) },
       "cannot compare the streams with the journal",
     );
-    return error instanceof HsmError && error.code === "ERR_BROKER_UNREACHABLE";
+    return hasCode(error, "ERR_BROKER_UNREACHABLE");
   };
   for await (const status of connection.status()) {
     if (status.type !== "reconnect") continue;

@@ -1,7 +1,7 @@
 /** @module Checks a node's data directory without NATS. It changes nothing, so the node may be running. */
 import { access, constants, readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { HsmError, reasonOf, withDetail } from "../errors.js";
+import { HsmError, reasonOf, withDetail, wrapError } from "../errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { isMissing } from "../identity/secret-file.js";
 import { ActiveShares, type ActiveShare, type ShareList } from "../keys/active-shares.js";
@@ -95,17 +95,14 @@ export async function checkStateFiles(dataDir: string): Promise<void> {
   requireMayWrite(join(dataDir, "lock"));
   const entries = await readdir(dataDir, { withFileTypes: true }).catch((cause: unknown) => {
     if (isMissing(cause)) return undefined;
-    throw new HsmError("ERR_INVALID_CONFIG", `cannot read ${dataDir}: ${reasonOf(cause)}`, {
-      cause,
-    });
+    throw wrapError("ERR_INVALID_CONFIG", `cannot read ${dataDir}`, cause);
   });
   if (entries === undefined) return;
   const written = new Set(["keys", "journal", "rates", "active", keyLogName]);
   const paths = entries.filter(({ name }) => written.has(name)).map(({ name }) => name);
   for (const path of [dataDir, ...paths.map((name) => join(dataDir, name))]) {
     await access(path, constants.R_OK | constants.W_OK).catch((cause: unknown) => {
-      const text = `this user cannot write to ${path}: ${reasonOf(cause)}`;
-      throw new HsmError("ERR_INVALID_CONFIG", text, { cause });
+      throw wrapError("ERR_INVALID_CONFIG", `this user cannot write to ${path}`, cause);
     });
   }
   const { refusal } = await Inventory.read(dataDir);

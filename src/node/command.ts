@@ -3,7 +3,15 @@ import { once } from "node:events";
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { parseArgs } from "node:util";
-import { codeOf, describeError, HsmError, reasonOf, detailOf } from "../errors.js";
+import {
+  codeOf,
+  describeError,
+  detailOf,
+  hasCode,
+  HsmError,
+  reasonOf,
+  wrapError,
+} from "../errors.js";
 import { collectSooner, limitHeapGrowth } from "../process/heap.js";
 import { readCluster, requireRoster, type Cluster } from "../identity/cluster.js";
 import { readIdentityFile } from "../identity/identity-file.js";
@@ -187,8 +195,7 @@ async function unlock(loaded: Loaded, log: Logger): Promise<Unlocked> {
 /** `thsm join` keeps a copy of the bundle, from which it writes a missing file again. */
 function adviseJoin(path: string, cause: unknown): never {
   const bundle = join(dirname(path), "cluster.bundle");
-  if (!(cause instanceof HsmError) || cause.code !== "ERR_INVALID_CONFIG" || !existsSync(bundle))
-    throw cause;
+  if (!hasCode(cause, "ERR_INVALID_CONFIG") || !existsSync(bundle)) throw cause;
   const command = `mv ${path} ${path}.old; thsm join ${bundle}`;
   throw new HsmError(
     cause.code,
@@ -314,11 +321,7 @@ async function lockDataDir(dataDir: string): Promise<void> {
   } catch (cause) {
     const code = codeOf(cause);
     if (code !== "EROFS" && code !== "EACCES" && code !== "EPERM") throw cause;
-    throw new HsmError(
-      "ERR_INVALID_CONFIG",
-      `this user cannot write to dataDir ${dataDir}: ${reasonOf(cause)}`,
-      { cause },
-    );
+    throw wrapError("ERR_INVALID_CONFIG", `this user cannot write to dataDir ${dataDir}`, cause);
   }
 }
 

@@ -8,7 +8,14 @@ import {
   requireSafeDirectory,
   type HsmClient,
 } from "../client/index.js";
-import { describeError, HsmError, detailOf, withDetail, type ErrorDetail } from "../errors.js";
+import {
+  describeError,
+  detailOf,
+  hasCode,
+  HsmError,
+  withDetail,
+  type ErrorDetail,
+} from "../errors.js";
 import { loadAddon } from "../native/kernel.js";
 import { silentLogger, type Logger } from "../log.js";
 import { requireMayWrite } from "../process/files.js";
@@ -128,7 +135,7 @@ function tryAddon(): ReturnType<typeof loadAddon> | undefined {
 async function checkSocket(path: string, mode: string): Promise<string> {
   if (await isListening(path)) return `a daemon listens on ${path}`;
   await requireSafeDirectory(dirname(path), "a socket").catch((error: unknown) => {
-    if (!(error instanceof HsmError) || error.code !== "ERR_INVALID_CONFIG") throw error;
+    if (!hasCode(error, "ERR_INVALID_CONFIG")) throw error;
     const text = `the directory ${dirname(path)} does not exist: create it, or enable thsm-pkcs11d.socket, which creates it`;
     throw withDetail(configError(text), { kind: "socket-directory" });
   });

@@ -1,5 +1,5 @@
 /** @module Maps `HsmError` codes to PKCS#11 return values. */
-import { HsmError, type HsmErrorCode } from "../errors.js";
+import { hasCode, HsmError, type HsmErrorCode } from "../errors.js";
 import { ckr } from "./ckr.js";
 import { CkrError } from "./ckr-error.js";
 import type { OpName } from "./rpc/ops.js";
@@ -89,5 +89,5 @@ export function ckrOf(error: unknown, op: OpName): number {
 
 /** Whether the module should wait and resend the call. */
 export function isTransient(error: unknown): boolean {
-  return error instanceof HsmError && error.code === "ERR_BROKER_UNREACHABLE";
+  return hasCode(error, "ERR_BROKER_UNREACHABLE");
 }

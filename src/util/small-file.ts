@@ -1,6 +1,6 @@
 /** @module Reads a file that must fit in memory, up to a limit, and decodes text as editors save it. */
 import { constants, open, stat, type FileHandle } from "node:fs/promises";
-import { HsmError, reasonOf, withPath } from "../errors.js";
+import { HsmError, withPath, wrapError } from "../errors.js";
 
 /** Bookmarks are the longest: 400,000 numbers at most. */
 const defaultMaxBytes = 16 << 20;
@@ -91,8 +91,6 @@ export function normalizedText(bytes: Uint8Array): string {
 /** For the `catch` of reading a file that the user has named. */
 export function cannotRead(path: string): (cause: unknown) => never {
   return (cause) => {
-    throw new HsmError("ERR_INVALID_ARGUMENT", `cannot read ${path}: ${reasonOf(cause)}`, {
-      cause,
-    });
+    throw wrapError("ERR_INVALID_ARGUMENT", `cannot read ${path}`, cause);
   };
 }

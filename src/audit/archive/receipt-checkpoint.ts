@@ -3,7 +3,7 @@ import { emptyLeaf, leafOfMessage } from "../../checkpoint/checkpoint.js";
 import { checkpointIn } from "../../checkpoint/checkpoint-note.js";
 import { parseNote } from "../../checkpoint/note.js";
 import { RequestTree } from "../../checkpoint/request-tree.js";
-import { HsmError } from "../../errors.js";
+import { hasCode } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { Archived } from "../../streams/wire/receipt-event.js";
 import { witnessedTree } from "../../streams/topics/receipts.js";
@@ -59,7 +59,7 @@ async function newestWitnessed(
     try {
       return await witnessedCheckpoint(recent, cluster, majorityOf(nodes.length), counts);
     } catch (error) {
-      if (!(error instanceof HsmError && error.code === "ERR_QUORUM_NOT_REACHED")) throw error;
+      if (!hasCode(error, "ERR_QUORUM_NOT_REACHED")) throw error;
     }
   }
   return undefined;

@@ -4,7 +4,7 @@
  */
 import { dirname } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { HsmError, reasonOf } from "../../errors.js";
+import { hasCode, HsmError, wrapError } from "../../errors.js";
 import { lockDirectory, type Release } from "../../identity/process-lock.js";
 import { syncDirectory } from "../../identity/secret-file.js";
 import { silentLogger } from "../../log.js";
@@ -258,7 +258,7 @@ async function lock(directory: string, deadline: number): Promise<Release> {
     await syncDirectory(directory);
     return await lockDirectory(directory);
   } catch (cause) {
-    if (cause instanceof HsmError && cause.code === "ERR_CONFLICT") {
+    if (hasCode(cause, "ERR_CONFLICT")) {
       if (performance.now() < deadline) {
         await delay(250);
         return await lock(directory, deadline);
@@ -269,10 +269,6 @@ async function lock(directory: string, deadline: number): Promise<Release> {
         { cause },
       );
     }
-    throw new HsmError(
-      "ERR_INVALID_CONFIG",
-      `cannot write to the archive ${directory}: ${reasonOf(cause)}`,
-      { cause },
-    );
+    throw wrapError("ERR_INVALID_CONFIG", `cannot write to the archive ${directory}`, cause);
   }
 }

@@ -4,7 +4,7 @@
  */
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { HsmError, reasonOf } from "../../errors.js";
+import { wrapError } from "../../errors.js";
 import { isMissing, syncDirectory, writeFileDurably } from "../../identity/secret-file.js";
 import { mkdir } from "../../process/files.js";
 import { normalizedText, readSmallFile } from "../../util/small-file.js";
@@ -75,7 +75,6 @@ export async function saveCheckpoint(archive: string, newest: Segment | undefine
       await syncDirectory(archive);
     await writeFileDurably(path, checkpoint, 0o644);
   } catch (cause) {
-    const text = `cannot save the checkpoint ${path}: ${reasonOf(cause)}`;
-    throw new HsmError("ERR_INVALID_CONFIG", text, { cause });
+    throw wrapError("ERR_INVALID_CONFIG", `cannot save the checkpoint ${path}`, cause);
   }
 }

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { createGzip } from "node:zlib";
-import { HsmError, reasonOf } from "../../errors.js";
+import { hasCode, HsmError, reasonOf } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { parseJson, validated } from "../../validation/validate.js";
 import type { Entry } from "../../streams/access/read.js";
@@ -140,7 +140,7 @@ async function damageOf(directory: string): Promise<Damage[]> {
     try {
       for await (const _ of verifiedLines(directory, stream, manifest[stream]));
     } catch (error) {
-      if (!(error instanceof HsmError && error.code === "ERR_AUDIT_MISMATCH")) throw error;
+      if (!hasCode(error, "ERR_AUDIT_MISMATCH")) throw error;
       found.push({ stream, text: error.message });
     }
   }

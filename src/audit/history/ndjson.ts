@@ -6,7 +6,7 @@ import { createReadStream, existsSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { pipeline, type Readable } from "node:stream";
 import { createGunzip } from "node:zlib";
-import { HsmError, reasonOf } from "../../errors.js";
+import { HsmError, wrapError } from "../../errors.js";
 import { parseEntry } from "../../streams/files/entry-line.js";
 import type { Entry } from "../../streams/access/read.js";
 import type { KeptStream } from "../../streams/wire/subjects.js";
@@ -116,6 +116,5 @@ function requireFile(path: string): void {
 }
 
 export function unreadable(file: string, cause: unknown): HsmError {
-  const why = reasonOf(cause);
-  return new HsmError("ERR_INVALID_ARGUMENT", `cannot read ${file}: ${why}`, { cause });
+  return wrapError("ERR_INVALID_ARGUMENT", `cannot read ${file}`, cause);
 }

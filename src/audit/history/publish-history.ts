@@ -9,7 +9,7 @@ import {
   type JetStreamManager,
 } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
-import { describeError, HsmError, reasonOf } from "../../errors.js";
+import { describeError, HsmError, wrapError } from "../../errors.js";
 import type { Entry } from "../../streams/access/read.js";
 import type { VerifyProgress } from "../checks/audit-items.js";
 import { messageHeaders } from "../../streams/connection/headers.js";
@@ -182,5 +182,5 @@ class Filler {
 
 function failed(what: string, cause: unknown): HsmError {
   if (cause instanceof HsmError) return cause;
-  return new HsmError("ERR_BROKER", `cannot ${what}: ${reasonOf(cause)}`, { cause });
+  return wrapError("ERR_BROKER", `cannot ${what}`, cause);
 }

@@ -1,5 +1,5 @@
 /** @module How far `thsm audit tail` has come in each stream, and the file that keeps this across restarts. */
-import { HsmError, reasonOf } from "../../errors.js";
+import { HsmError, reasonOf, wrapError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { isMissing, writeFileDurably } from "../../identity/secret-file.js";
 import { IsCount, MayBeAbsent } from "../../streams/wire/fields.js";
@@ -54,7 +54,6 @@ export async function writeCursor(
   try {
     await writeFileDurably(path, `${JSON.stringify({ version: 1, cluster: name, streams })}\n`);
   } catch (cause) {
-    const text = `cannot write the cursor file ${path}: ${reasonOf(cause)}`;
-    throw new HsmError("ERR_INVALID_ARGUMENT", text, { cause });
+    throw wrapError("ERR_INVALID_ARGUMENT", `cannot write the cursor file ${path}`, cause);
   }
 }

@@ -3,7 +3,7 @@
  * trigger a read.
  */
 import type { NatsConnection } from "nats";
-import { HsmError } from "../../errors.js";
+import { hasCode, type HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { isDealing } from "../../keys/dealing.js";
 import { KeyTracker } from "../../keys/key-tracker.js";
@@ -101,7 +101,7 @@ export async function* tailHistory(
         }
         [isSilent, isInDoubt] = [false, false];
       } catch (error) {
-        if (!(error instanceof HsmError) || error.code !== "ERR_BROKER_UNREACHABLE") throw error;
+        if (!hasCode(error, "ERR_BROKER_UNREACHABLE")) throw error;
         if (!isSilent && !signal.aborted) options.onSilence?.(error);
         [isSilent, isInDoubt] = [true, true];
       }

@@ -2,7 +2,7 @@
 import { createReadStream } from "node:fs";
 import { zoneRecords, type ZoneRecord } from "../../dns/master-file.js";
 import { TransferWatch } from "../../dns/zone-transfer.js";
-import { HsmError, reasonOf } from "../../errors.js";
+import { HsmError, wrapError } from "../../errors.js";
 import { linesOf } from "../../streams/files/lines.js";
 
 /** `onComment` gets each line that is a comment, before the next record. @throws HsmError `ERR_INVALID_ARGUMENT` */
@@ -19,8 +19,7 @@ export async function* readZone(
     }
     transfer.end();
   } catch (cause) {
-    const why = reasonOf(cause);
-    throw new HsmError("ERR_INVALID_ARGUMENT", `cannot read ${file}: ${why}`, { cause });
+    throw wrapError("ERR_INVALID_ARGUMENT", `cannot read ${file}`, cause);
   } finally {
     input.destroy();
   }

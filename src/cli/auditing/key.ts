@@ -9,7 +9,7 @@ import {
 } from "../../audit/index.js";
 import { readSavedFile } from "../../custodians/saved-file.js";
 import type { ZoneKey } from "../../dns/master-file.js";
-import { HsmError, reasonOf } from "../../errors.js";
+import { hasCode, wrapError } from "../../errors.js";
 import { custodianSetText } from "../../identity/custodian.js";
 import { oneLine } from "../../util/one-line.js";
 import { decodeText, readSmallFile } from "../../util/small-file.js";
@@ -79,7 +79,7 @@ Examples:
         `the certificate is for key ${record.keyId}, but each DNSKEY (tag ${others.join(", ")}) has another public key`,
       );
     } catch (error) {
-      if (!(error instanceof HsmError) || error.code !== "ERR_AUDIT_MISMATCH") throw error;
+      if (!hasCode(error, "ERR_AUDIT_MISMATCH")) throw error;
       return describeMismatch(error.message);
     }
   },
@@ -95,7 +95,7 @@ async function readDnskeys(given: string): Promise<ZoneKey[]> {
     const isRecord = /(?:^|\s)\d+\s+3\s+\S+\s+\S/.test(given);
     return await dnskeysIn(isRecord ? given : decodeText(await readSmallFile(given)));
   } catch (cause) {
-    throw new HsmError("ERR_INVALID_ARGUMENT", `--dnskey: ${reasonOf(cause)}`, { cause });
+    throw wrapError("ERR_INVALID_ARGUMENT", "--dnskey", cause);
   }
 }
 

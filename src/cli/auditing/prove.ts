@@ -12,7 +12,7 @@ import {
   readProof,
   type Proof,
 } from "../../audit/index.js";
-import { HsmError } from "../../errors.js";
+import { hasCode } from "../../errors.js";
 import { writeFile } from "../../process/files.js";
 import { clusterOf } from "../../procedures/auditing/history.js";
 import { witnessesOf, witnessesFlag } from "./checkpoint.js";
@@ -123,7 +123,7 @@ async function writeProof(prove: () => Promise<Proof>, out: string | undefined):
     if (out !== undefined) await writeFile(out, `${json}\n`);
     return { value: proof, text: out === undefined ? json : `proof written to ${out}` };
   } catch (error) {
-    if (!(error instanceof HsmError) || error.code !== "ERR_AUDIT_MISMATCH") throw error;
+    if (!hasCode(error, "ERR_AUDIT_MISMATCH")) throw error;
     return { notes: [`thsm: ${error.message}`], isClean: false };
   }
 }

@@ -4,7 +4,7 @@
  * @module
  */
 import { auditReport } from "../../audit/index.js";
-import { HsmError, reasonOf } from "../../errors.js";
+import { HsmError, wrapError } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { auditorOf } from "../../procedures/auditing/history.js";
 import { withKeyId } from "../../procedures/auditing/key-scope.js";
@@ -89,7 +89,6 @@ async function writePage(file: string, text: string): Promise<void> {
   try {
     await writeFileDurably(file, text);
   } catch (cause) {
-    const why = reasonOf(cause);
-    throw new HsmError("ERR_INVALID_ARGUMENT", `cannot write ${file}: ${why}`, { cause });
+    throw wrapError("ERR_INVALID_ARGUMENT", `cannot write ${file}`, cause);
   }
 }

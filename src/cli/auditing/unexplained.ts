@@ -1,7 +1,7 @@
 /** @module `thsm audit unexplained`: lists the signatures that the saved versions of zones do not explain. */
 import { access, constants, stat } from "node:fs/promises";
 import { findUnexplained, type UnexplainedReport } from "../../audit/index.js";
-import { HsmError, reasonOf } from "../../errors.js";
+import { wrapError } from "../../errors.js";
 import { withKeyId } from "../../procedures/auditing/key-scope.js";
 import { oneLine } from "../../util/one-line.js";
 
@@ -59,9 +59,7 @@ async function requireReadable(file: string): Promise<void> {
     await access(file, constants.R_OK);
     if (!(await stat(file)).isFile()) throw new Error("it is not a regular file");
   } catch (cause) {
-    throw new HsmError("ERR_INVALID_ARGUMENT", `cannot read ${file}: ${reasonOf(cause)}`, {
-      cause,
-    });
+    throw wrapError("ERR_INVALID_ARGUMENT", `cannot read ${file}`, cause);
   }
 }
 

@@ -12,7 +12,7 @@ import type {
   RedealResult,
   RedealWish,
 } from "../../client/index.js";
-import { HsmError } from "../../errors.js";
+import { hasCode } from "../../errors.js";
 import { readCluster } from "../../identity/cluster.js";
 import { printMessage } from "../../process/terminal.js";
 import { oneLine } from "../../util/one-line.js";
@@ -255,7 +255,7 @@ export async function showRedeal(
     reshared = ids;
   }).catch(async (error: unknown) => {
     // This client has nothing to do, but another one may have.
-    if (task !== undefined && error instanceof HsmError && error.code === "ERR_UNKNOWN_KEY")
+    if (task !== undefined && hasCode(error, "ERR_UNKNOWN_KEY"))
       await reportLeftOut({ ...context, quiet: false }, client, task);
     throw error;
   });

@@ -5,7 +5,7 @@
 import { access, constants, readFile } from "node:fs/promises";
 import { basename, join, resolve } from "node:path";
 import { backupHash } from "../../custodians/backup.js";
-import { describeError, HsmError, reasonOf } from "../../errors.js";
+import { describeError, HsmError, wrapError } from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { custodianSetFault, custodianSetFields } from "../../keys/backups.js";
 import type { CustodianSet, KeyRecord } from "../../keys/key-record.js";
@@ -41,8 +41,7 @@ export async function requireBackup(options: BackupWish): Promise<void> {
     await mkdir(directory, { recursive: true });
     await access(directory, constants.W_OK);
   } catch (cause) {
-    const text = `cannot write backups to ${resolve(directory)}: ${reasonOf(cause)}`;
-    throw new HsmError("ERR_INVALID_ARGUMENT", text, { cause });
+    throw wrapError("ERR_INVALID_ARGUMENT", `cannot write backups to ${resolve(directory)}`, cause);
   }
 }
 
@@ -82,8 +81,7 @@ export async function backUp(
       throw new Error("the file differs from what was written");
   } catch (cause) {
     await removeBackup([path]);
-    const text = `cannot write the backup ${path}: ${reasonOf(cause)}`;
-    throw new HsmError("ERR_INVALID_ARGUMENT", text, { cause });
+    throw wrapError("ERR_INVALID_ARGUMENT", `cannot write the backup ${path}`, cause);
   }
   return [path, ...(await copyForKeepers(bus, path, bytes))];
 }

@@ -1,6 +1,6 @@
 /** @module Shares that come from a dealer process: each node's `ready` is answered with its encrypted share. */
 import { subjectOf } from "../../custodians/backup.js";
-import { HsmError } from "../../errors.js";
+import { hasCode, HsmError } from "../../errors.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { oneLine } from "../../util/one-line.js";
 import { clusterDigest } from "../../streams/wire/cluster-digest.js";
@@ -67,7 +67,7 @@ async function seal(
     sealed = await dealer.seal(to, signal);
   } catch (error) {
     // An invalid one-time key affects only its own node, which gets no share.
-    if (!(error instanceof HsmError) || error.code !== "ERR_INVALID_MESSAGE") throw error;
+    if (!hasCode(error, "ERR_INVALID_MESSAGE")) throw error;
     bus.log.error(
       { event: "cannot-seal-to-a-node", key: keyId, node, error: error.message },
       "cannot encrypt a key share for a node",

@@ -6,7 +6,7 @@ import {
   type KeyObject,
   type PrivateKeyInput,
 } from "node:crypto";
-import { codeOf, HsmError } from "../../errors.js";
+import { codeOf, hasCode } from "../../errors.js";
 import { childAt, hexOf, parseElement, tags, type Element } from "./der.js";
 import { damaged, legacyCipher, onlyPublic, unsupported, wrongPassphrase } from "./key-refusals.js";
 import { isPkcs12, pkcs8In } from "./pkcs12.js";
@@ -59,7 +59,7 @@ function pkcs12Key(file: Element, passphrase: Uint8Array | undefined): KeyInFile
     if (key === undefined || isPkcs12(key)) throw damaged("its PKCS #12 key bag has no key");
     return asn1Key(key, tried, "PKCS #12");
   } catch (error) {
-    const isLocked = error instanceof HsmError && error.code === "ERR_WRONG_PIN";
+    const isLocked = hasCode(error, "ERR_WRONG_PIN");
     if (isLocked && passphrase === undefined) return undefined;
     throw error;
   } finally {

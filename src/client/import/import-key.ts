@@ -5,7 +5,7 @@
 import { resolve } from "node:path";
 import { rsaHashes } from "../../dns/dnskey.js";
 import { absolute, algorithmName } from "../../dns/names.js";
-import { HsmError } from "../../errors.js";
+import { hasCode, HsmError } from "../../errors.js";
 import { dnskeyNameOf } from "../../keys/group-key.js";
 import { expiryOf } from "../../keys/change.js";
 import { minModulusBits, type KeyAlgorithm } from "../../scheme/index.js";
@@ -107,7 +107,7 @@ async function readKey(
       const opened = await dealer.read({ ...options, passphrase: secret }, signal);
       if (opened !== undefined) return opened;
     } catch (error) {
-      if (!(error instanceof HsmError) || error.code !== "ERR_WRONG_PIN") throw error;
+      if (!hasCode(error, "ERR_WRONG_PIN")) throw error;
     } finally {
       secret.fill(0);
     }

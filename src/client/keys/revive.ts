@@ -1,5 +1,5 @@
 /** @module Cancels the destruction of a key whose nodes still hold their shares, and waits until each has recorded that. */
-import { HsmError } from "../../errors.js";
+import { hasCode, HsmError } from "../../errors.js";
 import { retentionOf, revived } from "../../keys/destruction.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { holderNames } from "../../keys/dealing.js";
@@ -62,7 +62,7 @@ export async function awaitRevival(
   try {
     await bus.keys.until(keyId, isOver, AbortSignal.any([limit, ...(signal ? [signal] : [])]));
   } catch (cause) {
-    if (!(cause instanceof HsmError) || cause.code !== "ERR_DEADLINE") throw cause;
+    if (!hasCode(cause, "ERR_DEADLINE")) throw cause;
     const text =
       `key ${keyId} is active again, but ${silent.join(", ")} did not confirm that the erasure is cancelled. Start each of these` +
       ` nodes and repeat this command, or run on each: thsm node keep ${keyId}`;

@@ -2,7 +2,7 @@
  * @module Recovers the outbox files of this client's dead processes. It republishes their pending messages
  * unchanged, and closes their open sessions once the identity is unlocked.
  */
-import { describeError, HsmError } from "../../errors.js";
+import { describeError, hasCode, HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { ProcessFile } from "../../identity/process-file.js";
 import type { Logger } from "../../log.js";
@@ -246,7 +246,7 @@ export class OrphanedFiles {
       try {
         return await ask();
       } catch (error) {
-        const isUnreachable = error instanceof HsmError && error.code === "ERR_BROKER_UNREACHABLE";
+        const isUnreachable = hasCode(error, "ERR_BROKER_UNREACHABLE");
         if (!isUnreachable || reader.isClosed) throw error;
         await pauseInBackground(retryMs);
       }

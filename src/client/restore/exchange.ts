@@ -12,7 +12,7 @@ import {
   type RestoreAnswer,
 } from "../../custodians/restore-request.js";
 import { isSavedFile, readSavedFile } from "../../custodians/saved-file.js";
-import { describeError, HsmError, reasonOf } from "../../errors.js";
+import { describeError, hasCode, HsmError, wrapError } from "../../errors.js";
 import { requestFingerprint } from "../../identity/approvals.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { custodianSetText } from "../../identity/custodian.js";
@@ -96,8 +96,7 @@ export class Exchange {
       await mkdir(this.#directory, { recursive: true });
       await writeFileDurably(file, content, 0o644);
     } catch (cause) {
-      const text = `cannot write the request ${file}: ${reasonOf(cause)}`;
-      throw new HsmError("ERR_INVALID_ARGUMENT", text, { cause });
+      throw wrapError("ERR_INVALID_ARGUMENT", `cannot write the request ${file}`, cause);
     }
     this.#requestFile = file;
     this.#options.onRequest?.({ file, content, fingerprint });
@@ -128,7 +127,7 @@ export class Exchange {
         if (record === undefined || (await record(part))) this.#count(part);
       } catch (error) {
         // Keep the part and retry later, so that the custodian need not answer again.
-        if (error instanceof HsmError && error.code === "ERR_BROKER_UNREACHABLE") return;
+        if (hasCode(error, "ERR_BROKER_UNREACHABLE")) return;
         throw error;
       }
       this.#unrecorded.shift();

@@ -2,7 +2,7 @@
  * @module Decides on a request for one key, or on one part of a request: it computes the shares, or says why it refuses.
  * `signPart` is the node's part of a signature, from top to bottom.
  */
-import { describeError, HsmError, RoundError } from "../../errors.js";
+import { catchRefusal, describeError, hasCode, HsmError, RoundError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { fromBase64url, toBase64url } from "../../util/encoding.js";
 import { defined } from "../../util/lists.js";
@@ -94,7 +94,7 @@ export async function signPart(options: DecisionOptions, part: AskedPart): Promi
       encodedMessages,
       attempt: { request: message.hash, parties: request.parties },
       ...(isProven ? { proof: { keyId: request.key, epoch: request.epoch } } : {}),
-      abortReason: () => catchRefusal(() => requirePermitted(options, part)),
+      abortReason: () => catchRefusal(() => void requirePermitted(options, part)),
     };
     // Only the ECDSA parts of a request share a round, and they must not wait for the other parts.
     const sharesRound = thresholdKey.needsRound && thresholdKey.wordsOf === undefined;
@@ -165,7 +165,7 @@ async function loadKey({ keys, log }: DecisionOptions, key: KeyEntry): Promise<P
   try {
     return await keys.get(key);
   } catch (cause) {
-    if (cause instanceof HsmError && cause.code === "ERR_KEY_NOT_ACTIVE") throw cause;
+    if (hasCode(cause, "ERR_KEY_NOT_ACTIVE")) throw cause;
     log.error(
       { event: "cannot-load-key-share", key: key.record.keyId, error: describeError(cause) },
       "cannot load key share",
@@ -222,15 +222,4 @@ function refuse({ log }: DecisionOptions, { request }: AskedPart, error: unknown
   const refusal = { kind: "refusal", code, reason: cutReason(text) } as const;
   if (!(error instanceof RoundError) || error.parties.length === 0) return refusal;
   return { ...refusal, ...({ missing: [...error.parties] } satisfies Fields<ShareMessage>) };
-}
-
-/** The HsmError that `check` throws. Undefined if it passes. */
-export function catchRefusal(check: () => void): HsmError | undefined {
-  try {
-    check();
-    return undefined;
-  } catch (error) {
-    if (error instanceof HsmError) return error;
-    throw error;
-  }
 }

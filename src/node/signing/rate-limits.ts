@@ -4,7 +4,7 @@
  */
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
-import { HsmError } from "../../errors.js";
+import { hasCode, HsmError } from "../../errors.js";
 import { eraseDrafts, eraseFile, writeSecretFile } from "../../identity/secret-file.js";
 import { readStateFile } from "../../identity/state-file.js";
 import { IsTime } from "../../streams/wire/fields.js";
@@ -103,7 +103,7 @@ export class RateLimits {
       await this.#take(key, bucket, signatures);
       this.#failing.delete(key);
     } catch (error) {
-      if (!(error instanceof HsmError && error.code === "ERR_RATE_LIMITED")) this.#failing.add(key);
+      if (!hasCode(error, "ERR_RATE_LIMITED")) this.#failing.add(key);
       throw error;
     }
   }

@@ -13,7 +13,7 @@ import {
 } from "../../checkpoint/checkpoint.js";
 import { formatNote, type NoteKey } from "../../checkpoint/note.js";
 import { RequestTree } from "../../checkpoint/request-tree.js";
-import { HsmError, reasonOf } from "../../errors.js";
+import { hasCode, HsmError, reasonOf } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import type { Logger } from "../../log.js";
@@ -228,7 +228,7 @@ export class Checkpoints {
   }
 
   #contradicted(error: unknown, { seq, hash }: TimedLeaf): void {
-    if (!(error instanceof HsmError) || error.code !== "ERR_AUDIT_MISMATCH") throw error;
+    if (!hasCode(error, "ERR_AUDIT_MISMATCH")) throw error;
     if (this.#conflict !== "") return;
     this.#conflict = error.message;
     const { log } = this.#options;

@@ -4,7 +4,14 @@
  * deduplicate.
  */
 import { setMaxListeners } from "node:events";
-import { describeError, HsmError, reasonOf, detailOf, type ErrorDetail } from "../../errors.js";
+import {
+  describeError,
+  detailOf,
+  hasCode,
+  HsmError,
+  reasonOf,
+  type ErrorDetail,
+} from "../../errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { every } from "../../util/every.js";
 import type { Logger } from "../../log.js";
@@ -203,7 +210,7 @@ export class NodeOutbox {
         }
         lane.error = error;
         // The publisher has already waited. Retry without backoff, to resume as soon as the stream returns.
-        if (error instanceof HsmError && error.code === "ERR_BROKER_UNREACHABLE") {
+        if (hasCode(error, "ERR_BROKER_UNREACHABLE")) {
           retryMs = firstRetryMs;
         }
         await pause(retryMs, signal);

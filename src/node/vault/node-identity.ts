@@ -8,7 +8,7 @@ import { detailOf, HsmError, withDetail } from "../../errors.js";
 import { parseIdentityFile } from "../../identity/identity-file.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import {
-  isMissing,
+  isMissingSecret,
   readSecretFile,
   syncDirectory,
   writeSecretFile,
@@ -70,7 +70,7 @@ export class NodeIdentity {
     const failures: unknown[] = [];
     for (const path of [own, own + nextSuffix, place.copy]) {
       const file = await readSecretFile(path).catch((error: unknown) => {
-        if (!(error instanceof HsmError && isMissing(error.cause))) failures.push(error);
+        if (!isMissingSecret(error)) failures.push(error);
       });
       const content = file && opened(secret, file);
       if (file && content) return new NodeIdentity(place, content, file);
@@ -198,7 +198,7 @@ function opened(secret: Uint8Array, file: Uint8Array): Uint8Array | undefined {
 
 export async function readOrEmpty(path: string): Promise<Buffer> {
   return await readSecretFile(path).catch((error: unknown) => {
-    if (error instanceof HsmError && isMissing(error.cause)) return Buffer.alloc(0);
+    if (isMissingSecret(error)) return Buffer.alloc(0);
     throw error;
   });
 }

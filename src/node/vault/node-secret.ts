@@ -6,7 +6,7 @@ import { createHash, hkdfSync, randomBytes } from "node:crypto";
 import { join } from "node:path";
 import { HsmError, reasonOf, withDetail } from "../../errors.js";
 import { normalizedRecoveryCode } from "../../identity/recovery-code.js";
-import { isMissing, readSecretFile } from "../../identity/secret-file.js";
+import { isMissingSecret, readSecretFile } from "../../identity/secret-file.js";
 import { joinSecrets } from "../../native/secrets.js";
 import { decrypt, encrypt, type GcmParameters } from "../../native/symmetric.js";
 import { parseIfValid } from "../../validation/validate.js";
@@ -56,7 +56,7 @@ export class SecretFile {
   static async read(dataDir: string): Promise<SecretFile | undefined> {
     for (const path of [secretName + nextSuffix, secretName].map((name) => join(dataDir, name))) {
       const bytes = await readSecretFile(path).catch((error: unknown) => {
-        if (!(error instanceof HsmError && isMissing(error.cause))) throw error;
+        if (!isMissingSecret(error)) throw error;
       });
       try {
         if (bytes !== undefined) return new SecretFile(path, bytes);

@@ -14,7 +14,7 @@ import {
 import { statementId } from "../../ceremony/statement-text.js";
 import type { KeyInfo } from "../../client/index.js";
 import type { Dnskey } from "../../dns/dnskey.js";
-import { HsmError } from "../../errors.js";
+import { hasCode, HsmError } from "../../errors.js";
 import { oneLine } from "../../util/one-line.js";
 import { lengthOf } from "../../reports/statement/format.js";
 import { summaryOf } from "../../reports/statement/summary.js";
@@ -49,7 +49,7 @@ export async function planWith(
   };
   const resolveAnywhere = (role: KeyRole<string>): Promise<KeyRole> =>
     resolve(role).catch(async (error: unknown) => {
-      const isUnknown = error instanceof HsmError && error.code === "ERR_UNKNOWN_KEY";
+      const isUnknown = hasCode(error, "ERR_UNKNOWN_KEY");
       if (!isUnknown || !existsSync(role.key)) throw error;
       return { ...role, key: await readForeignKsk(role.key, request.zone) };
     });

@@ -3,7 +3,7 @@ import { existsSync } from "node:fs";
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import type { RecoveredKeys, RecoverOptions } from "../../audit/index.js";
-import { HsmError, reasonOf } from "../../errors.js";
+import { HsmError, wrapError } from "../../errors.js";
 import { readCluster } from "../../identity/cluster.js";
 import { LoginSettings } from "../../identity/login-settings.js";
 import { memberName } from "../../identity/names.js";
@@ -85,7 +85,7 @@ export function omissionIn({ omit, since, keep = [] }: RecoverFlags): Pick<Recov
 /** The configurations of active members whose login keys are here, operators first. */
 async function loginsIn(dir: string): Promise<string[]> {
   const entries = await readdir(dir).catch((cause: unknown) => {
-    throw new HsmError("ERR_INVALID_ARGUMENT", `cannot read ${dir}: ${reasonOf(cause)}`, { cause });
+    throw wrapError("ERR_INVALID_ARGUMENT", `cannot read ${dir}`, cause);
   });
   const logins: string[] = [];
   for (const role of ["operator", "client"] as const) {

@@ -1,7 +1,7 @@
 /** @module Asks a node for its state code, and passes it that of another node. */
 import { Mailbox } from "../../approvals/mailbox.js";
 import type { StateReport } from "../../approvals/requests.js";
-import { HsmError } from "../../errors.js";
+import { hasCode, HsmError } from "../../errors.js";
 import { codeOfHash } from "../../identity/roster-change.js";
 import { describeState } from "../../reports/console.js";
 import { oneLine } from "../../util/one-line.js";
@@ -10,7 +10,7 @@ import { waitForNode, type ConsoleSite, type Decision, type Outcome } from "./de
 /** The node's last report. Undefined if it is missing or damaged. */
 export async function reportOf({ dataDir }: ConsoleSite): Promise<StateReport | undefined> {
   return await new Mailbox(dataDir, "state").listing().catch((error: unknown) => {
-    if (error instanceof HsmError && error.code === "ERR_INVALID_MESSAGE") return undefined;
+    if (hasCode(error, "ERR_INVALID_MESSAGE")) return undefined;
     throw error;
   });
 }

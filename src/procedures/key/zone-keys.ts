@@ -6,7 +6,7 @@ import { shellQuote } from "../../diagnosis/host/fix-commands.js";
 import { dnskeysIn } from "../../dns/dnskey-file.js";
 import { dnskeyIn, keyTagOf, possibleDnskeys, type Dnskey } from "../../dns/dnskey.js";
 import { absolute, algorithmName, keymgrZone } from "../../dns/names.js";
-import { HsmError, reasonOf } from "../../errors.js";
+import { HsmError, wrapError } from "../../errors.js";
 import { dnskeyOf, publicKeyObject } from "../../keys/public-key.js";
 import { toHex } from "../../util/encoding.js";
 import { listText } from "../../util/key-groups.js";
@@ -44,7 +44,7 @@ export async function publishedKeys(
     const owner = zone === undefined ? unnamed : absolute(zone, ".");
     records = await dnskeysIn(text, owner, (remark) => onRemark?.(`warning: ${path}: ${remark}`));
   } catch (cause) {
-    throw new HsmError(code, `${path}: ${reasonOf(cause)}`, { cause });
+    throw wrapError(code, path, cause);
   }
   if (records.some(({ owner }) => owner === unnamed))
     throw new HsmError(code, `${path} does not name the zone of its keys: specify --zone`);

@@ -7,7 +7,7 @@
  * output depends only on its secrets and on the values hashed into the input's name.
  */
 import { hash } from "node:crypto";
-import { HsmError, RoundError } from "../../errors.js";
+import { hasCode, HsmError, RoundError } from "../../errors.js";
 import { defined, flattened } from "../../util/lists.js";
 import { requireAddon } from "../elliptic/native.js";
 import { concatBytes, framedHash, splitBytes } from "../math/bytes.js";
@@ -169,7 +169,7 @@ export class EcdsaSigner implements Signer {
       const scale = scaleOf(parties, maxStolen);
       nonces = commonPoints(curve, published, this.#share.index, maxStolen, scale);
     } catch (error) {
-      const isFault = error instanceof HsmError && error.code === "ERR_INVALID_KEY_SHARE";
+      const isFault = hasCode(error, "ERR_INVALID_KEY_SHARE");
       throw isFault ? this.#stop(error) : error;
     }
     if (nonces !== undefined) return Buffer.concat(nonces);

@@ -1,5 +1,5 @@
 /** @module Joint refresh and resharing for both RSA schemes. Nodes cannot generate an RSA key. */
-import { HsmError } from "../../errors.js";
+import { hasCode, HsmError } from "../../errors.js";
 import { hedgedRandom } from "../../native/hedged-random.js";
 import type { JointPlan, JointScheme } from "../joint.js";
 import {
@@ -122,7 +122,7 @@ export const rsaJoint: JointScheme = {
     try {
       return await key.isShareOf(party, backup);
     } catch (error) {
-      if (error instanceof HsmError && error.code === "ERR_INVALID_KEY_SHARE") return false;
+      if (hasCode(error, "ERR_INVALID_KEY_SHARE")) return false;
       throw error;
     }
   },

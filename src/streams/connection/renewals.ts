@@ -1,7 +1,7 @@
 /** @module Installs the renewed TLS certificates that THSM_KEY has for a member or NATS server. */
 import { setTimeout as delay } from "node:timers/promises";
 import type { NatsConnection } from "nats";
-import { describeError, HsmError, reasonOf } from "../../errors.js";
+import { describeError, hasCode, HsmError, reasonOf } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { reissueOf } from "../../identity/reissue.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
@@ -82,7 +82,7 @@ export async function keepCertificate(holder: Holder, files: Files | undefined):
     isQueued = false;
     await renewals.install().catch((error: unknown) => {
       // Other code reports an outage of NATS.
-      const isLocal = error instanceof HsmError && error.code === "ERR_INVALID_CONFIG";
+      const isLocal = hasCode(error, "ERR_INVALID_CONFIG");
       if (!isLocal || performance.now() < loggedAt + hourMs) return;
       loggedAt = performance.now();
       log.error(

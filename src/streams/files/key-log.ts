@@ -2,7 +2,7 @@
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import { text } from "node:stream/consumers";
-import { HsmError } from "../../errors.js";
+import { HsmError, unlessRefused } from "../../errors.js";
 import { parseEntry } from "./entry-line.js";
 import type { StoredMessage } from "../wire/envelope.js";
 import { linesOf } from "./lines.js";
@@ -52,11 +52,6 @@ export async function lastBefore(path: string, end: number): Promise<StoredMessa
 }
 
 function messageIn(line: string): StoredMessage | undefined {
-  try {
-    const entry = parseEntry(streamNames.keys, line);
-    return "message" in entry ? entry.message : undefined;
-  } catch (error) {
-    if (error instanceof HsmError) return undefined;
-    throw error;
-  }
+  const entry = unlessRefused(() => parseEntry(streamNames.keys, line));
+  return entry !== undefined && "message" in entry ? entry.message : undefined;
 }

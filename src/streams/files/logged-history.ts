@@ -1,6 +1,6 @@
 /** @module Reads a node's history of THSM_KEY from its files, without NATS. It changes nothing, so the node may be running. */
 import { join } from "node:path";
-import { HsmError, reasonOf } from "../../errors.js";
+import { wrapError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { isMissing } from "../../identity/secret-file.js";
 import { keyLogName, lastBefore, readKeyLog } from "./key-log.js";
@@ -44,8 +44,7 @@ export async function replayKeyLog<Keys>(
     await replay(path, 0, await newestHistory(path, 0), target);
   } catch (cause) {
     // Releases up to 0.2.0 keep no key log.
-    if (!isMissing(cause))
-      throw new HsmError("ERR_JOURNAL", `cannot read ${path}: ${reasonOf(cause)}`, { cause });
+    if (!isMissing(cause)) throw wrapError("ERR_JOURNAL", `cannot read ${path}`, cause);
   }
 }
 
