@@ -1,10 +1,11 @@
 /** @module The kinds of flags, and the parameters that several groups of commands share. */
 import { InvalidArgumentError } from "commander";
 import { longestDestroyDelayDays } from "../streams/wire/erasures.js";
-import { secondsIn } from "../util/time.js";
-import { parseDuration, integerBetween, parseList, parseZone } from "./parse.js";
+import { integerBetween, parseList, parseZone } from "./parse.js";
 import type { Parsed } from "./row.js";
 import { maxCustodians } from "../identity/custodian.js";
+import { typedSeconds } from "../procedures/typed-duration.js";
+import { parseSeconds } from "../util/durations.js";
 
 export const keyArgument = { "<key>": "the key's label, id, id prefix or CKA_ID" };
 export const backupsArgument = { "<backups...>": "backup files, or directories that contain them" };
@@ -62,9 +63,7 @@ export function destroyDelayFlag(days: number): Parsed<number> & { default: numb
 /** NaN if the text is no duration. */
 export function countOf(text: string, unit: Unit): number {
   if (/^\d+(\.\d+)?$/.test(text)) return Number(text);
-  const seconds = secondsIn(text);
-  // Only a flag that counts days could mean months by `m`, which `parseDuration` warns of.
-  return seconds === undefined
-    ? Number.NaN
-    : (unit === "days" ? parseDuration(text) : seconds) / units[unit];
+  // Only a flag that counts days could mean months by `m`, which `typedSeconds` warns of.
+  const seconds = unit === "days" ? typedSeconds(text) : parseSeconds(text);
+  return (seconds ?? Number.NaN) / units[unit];
 }

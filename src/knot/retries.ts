@@ -52,7 +52,7 @@ export class Retries {
         next.set(zone, seen);
         continue;
       }
-      const planned = plan.startsWith("+") ? now + secondsIn(plan) : undefined;
+      const planned = plan.startsWith("+") ? now + parsePlan(plan) : undefined;
       const seen: Seen = { serial, planned, failures: 0, retryAt: undefined };
       next.set(zone, seen);
       if (before?.retryAt !== undefined) {
@@ -79,7 +79,7 @@ export class Retries {
   }
 }
 
-function secondsIn(plan: string): number {
+function parsePlan(plan: string): number {
   return [...plan.matchAll(/(\d+)(\D)/g)].reduce(
     (sum, [, count, unit = ""]) => sum + Number(count) * (units[unit] ?? 0),
     0,

@@ -1,7 +1,7 @@
 /** @module Validators for settings that name zones, DNS servers and durations. */
-import { secondsIn } from "../util/time.js";
 import { ValidateBy } from "../validation/validators.js";
 import { isServerAddress } from "../dns/query.js";
+import { parseSeconds } from "../util/durations.js";
 
 export function Satisfies(
   test: (text: string) => boolean,
@@ -21,7 +21,7 @@ export const IsServer = (): PropertyDecorator =>
 export const zoneName: RegExp = /^(?=.{1,254}$)(\.|([\w/-]{1,63}(\.|$))+)$/;
 
 export const IsDuration = (): PropertyDecorator =>
-  Satisfies((text) => secondsIn(text) !== undefined, 'must be a duration, such as "5m" or "3d"');
+  Satisfies((text) => parseSeconds(text) !== undefined, 'must be a duration, such as "5m" or "3d"');
 export const AreZones = (): PropertyDecorator =>
   Satisfies((text) => zoneName.test(text), "must be domain names, in ASCII", true);
 export const AreServers = (): PropertyDecorator =>

@@ -1,30 +1,5 @@
-/** @module Parses the times and durations that flags specify. */
+/** @module Parses the times that flags specify. */
 import { HsmError } from "../errors.js";
-import { dayMs } from "./durations.js";
-
-const day = dayMs / 1000;
-/** In seconds, with the spellings of Knot and BIND. As there, a month has 30 days and a year 365. `M` is a month in Knot, but a minute in BIND and zone files, so it is refused. */
-const units: ReadonlyMap<string, number> = new Map(
-  Object.entries({
-    s: 1,
-    m: 60,
-    mi: 60,
-    h: 3600,
-    d: day,
-    D: day,
-    w: 7 * day,
-    mo: 30 * day,
-    y: 365 * day,
-    Y: 365 * day,
-  }),
-);
-
-/** Parses a number with its unit, such as `21d`. */
-export function secondsIn(text: string): number | undefined {
-  const [, count, unit = ""] = /^(\d{1,9})\s?(\D+)$/.exec(text.trim()) ?? [];
-  const seconds = units.get(unit);
-  return seconds === undefined ? undefined : Number(count) * seconds;
-}
 
 const months = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec".split(" ");
 const isoForm =

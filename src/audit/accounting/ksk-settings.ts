@@ -6,7 +6,7 @@ import { isServerAddress } from "../../dns/query.js";
 import { AreServers, AreZones, IsDuration, Satisfies } from "../../members/setting-forms.js";
 import { HsmError } from "../../errors.js";
 import { readConfig } from "../../identity/settings-file.js";
-import { secondsIn } from "../../util/time.js";
+import { parseSeconds } from "../../util/durations.js";
 import { Setting } from "../../validation/setting.js";
 import { IsArray, IsOptional, Matches } from "../../validation/validators.js";
 
@@ -115,5 +115,5 @@ export async function readAccounting(auditorFile: string): Promise<Accounting> {
 }
 
 function msIn(duration: string): number {
-  return 1000 * (secondsIn(duration) ?? 0);
+  return 1000 * (parseSeconds(duration) ?? 0);
 }

@@ -1,8 +1,7 @@
 /** @module How long the RSA keys and the SKR last that Knot was given in advance. Only Knot's policy and key database show that. */
 import { keyLinesIn, roleOf, type KeyLine } from "../../../knot/key-lines.js";
-import { dayMs } from "../../../util/durations.js";
+import { dayMs, parseSeconds } from "../../../util/durations.js";
 import { groupKeys, listText } from "../../../util/key-groups.js";
-import { secondsIn } from "../../../util/time.js";
 import { zoneKeyName } from "../../key-names.js";
 import { remedy } from "../../remedies.js";
 import type { DoctorRun } from "../doctor-run.js";
@@ -27,7 +26,7 @@ export function supplyEndOf(list: string, policy: KnotEntry): number | undefined
     if (isManual && kind === "ksk") return [];
     // A manual policy shows only by an explicit lifetime that its ZSK is meant to roll.
     const text = policy.get(`${kind}-lifetime`) ?? (kind === "zsk" && !isManual ? "30d" : "0");
-    const lifetime = secondsIn(text) ?? Number(text);
+    const lifetime = parseSeconds(text) ?? Number(text);
     const keys = keyLinesIn(list).filter((key) => roleOf(key) === role && !key.isPublicOnly);
     // Knot ignores a spare key of another algorithm or size.
     const fitting = `${algorithm}/${policy.get(`${kind}-size`) ?? 2048}`;

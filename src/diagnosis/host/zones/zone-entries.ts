@@ -1,5 +1,5 @@
 /** @module Combines what the signers, zones.toml and the last check say about each zone. Pure. */
-import { secondsIn } from "../../../util/time.js";
+import { parseSeconds } from "../../../util/durations.js";
 import { zoneSet, type ZoneSettings } from "./watched-zones.js";
 import type { Remote, SignedZone, Signer, Verdict, WatchedZone } from "./zone-types.js";
 
@@ -29,7 +29,7 @@ export function entriesOf(
   const [named, shadow] = [zoneSet(settings.zones), zoneSet(settings.shadow)];
   const [insecure, leaving] = [zoneSet(settings.insecure), zoneSet(settings.leaving)];
   const [important, remotesOf] = [zoneSet(settings.important), remotesIn(settings)];
-  const refreshMs = 1000 * (secondsIn(settings.refresh ?? "") ?? 0) || undefined;
+  const refreshMs = 1000 * (parseSeconds(settings.refresh ?? "") ?? 0) || undefined;
   const names = new Set([...saved.keys(), ...signers.flatMap(({ zones }) => [...zones.keys()])]);
   return [...names].map((zone): Entry => {
     const having = signers.filter(({ zones }) => zones.has(zone));

@@ -1,6 +1,6 @@
 /** @module Checks every watched zone on all its servers, compares their keys with the cluster's, and reports the faults. */
+import { parseSeconds } from "../../../util/durations.js";
 import { groupKeys } from "../../../util/key-groups.js";
-import { secondsIn } from "../../../util/time.js";
 import { waitAtMost } from "../../../util/waiting.js";
 import { findZoneKeys, type OwnKey } from "./zone-keys.js";
 import { zoneKeyName } from "../../key-names.js";
@@ -69,7 +69,7 @@ async function checkServers(
   settings: ZoneSettings,
   signers: readonly Signer[],
 ): Promise<void> {
-  const maxLagMs = 1000 * (secondsIn(settings.maxLag ?? usualLag) ?? 0);
+  const maxLagMs = 1000 * (parseSeconds(settings.maxLag ?? usualLag) ?? 0);
   const asking = groupKeys(entries, ({ watched }) => watched.source).map(
     async ([source, group]) => {
       const signer = signers.find((one) => one.source === source);
