@@ -19,14 +19,13 @@ export function toleranceOf(
   algorithm: KeyAlgorithm,
   wanted: number,
   nodes: number,
-  survivorsMayReshare: boolean,
 ): { threshold: number; disksLost: number; nodesCompromised: number } | undefined {
   const scheme = schemeOfNew(algorithm);
   const threshold = scheme?.thresholdFor?.(wanted) ?? wanted;
   if (scheme === undefined || threshold > nodes || nodes > (scheme.maxParties ?? nodes))
     return undefined;
   const key = { algorithm, scheme: scheme.scheme, threshold };
-  const needed = survivorsMayReshare ? fewestSurvivors(key, nodes) : threshold;
+  const needed = fewestSurvivors(key, nodes);
   return { threshold, disksLost: nodes - needed, nodesCompromised: toleratedCompromises(key) };
 }
 
