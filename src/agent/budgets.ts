@@ -98,7 +98,7 @@ export class Budgets {
   /** The one node that may be suspended now. Reading the keys takes time and memory, so it waits for a suspect. */
   #spareNode(elsewhere: readonly string[]): string | undefined {
     const { files, connection, suspended } = this.#context;
-    const names = files.cluster.parties.map(({ name }) => name);
+    const names = files.cluster.partyNames;
     // A node that is suspended stays the suspect, so that another one cannot release it.
     const suspect =
       names.find((name) => [...(suspended?.own ?? []), ...elsewhere].includes(name)) ??

@@ -1,6 +1,6 @@
 /** @module Describes the parts of a bundle that an administrator must check. */
 import { X509Certificate } from "node:crypto";
-import { inGroups } from "../identity/custodian.js";
+import { groupDigits } from "../identity/fingerprint.js";
 import type { Roster } from "../identity/roster.js";
 import {
   describeChange,
@@ -53,6 +53,9 @@ export function addressLines({ file: { metrics }, cluster }: Bundle): string[] {
 
 export function authorityLines(label: string, { file }: Bundle): string[] {
   return file.authorities.map((pem) =>
-    row(label, inGroups(new X509Certificate(pem).fingerprint256.replaceAll(":", "").toLowerCase())),
+    row(
+      label,
+      groupDigits(new X509Certificate(pem).fingerprint256.replaceAll(":", "").toLowerCase()),
+    ),
   );
 }

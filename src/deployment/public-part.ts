@@ -2,12 +2,12 @@
  * @module The public part of a member or server, NAME.public.toml. `thsm enroll` writes it on the
  * participant's host, and `thsm cluster new` reads it. It holds no secret.
  */
-import { createHash } from "node:crypto";
 import { isIP } from "node:net";
 import { deflateSync, inflateSync } from "node:zlib";
 import { stringify } from "smol-toml";
 import { HsmError } from "../errors.js";
 import { roles, type Role } from "../identity/cluster.js";
+import { computeFingerprint } from "../identity/fingerprint.js";
 import { memberName, userNKey } from "../identity/names.js";
 import { fileProblem, parseToml, readText } from "../identity/settings-file.js";
 import { printWarning } from "../process/terminal.js";
@@ -103,8 +103,7 @@ export function renderPart(part: PublicPart): string {
 
 /** A truncated SHA-256 of the part's text, grouped so that two people can compare it by telephone. */
 export function fingerprintOf(part: PublicPart): string {
-  const hex = createHash("sha256").update(renderPart(part)).digest("hex");
-  return (hex.slice(0, 32).match(/.{4}/g) ?? []).join(" ");
+  return computeFingerprint(renderPart(part));
 }
 
 const linePrefix = "thsm1:";

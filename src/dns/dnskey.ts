@@ -78,3 +78,8 @@ export function keyTagOfData(data: Buffer): number {
   for (const [index, byte] of data.entries()) sum += index % 2 === 0 ? byte << 8 : byte;
   return (sum + ((sum >>> 16) & 0xffff)) & 0xffff;
 }
+
+/** A key with the SEP flag counts as a KSK (RFC 4034 §2.1.1). */
+export function roleByFlags(flags: number): "KSK" | "ZSK" {
+  return (flags & 1) === 1 ? "KSK" : "ZSK";
+}

@@ -2,22 +2,21 @@
  * @module The fingerprints that people read to each other before they approve. That of a set of requests identifies exactly
  * those by their hashes, which cover all terms and the one-time keys that receive the secrets.
  */
-import { createHash } from "node:crypto";
 import { fromBase64url } from "../util/encoding.js";
 import { dayMs } from "../util/durations.js";
-import { inGroups } from "./custodian.js";
+import { computeFingerprint } from "./fingerprint.js";
 
 /** For how long a request may wait for approvals, and an unsigned approval for its effect. */
 export const requestLifetimeMs: number = 30 * dayMs;
 
 /** For a node's administrator, who types it. It covers the requests that the node has yet to approve, in any order. */
 export function approvalFingerprint(hashes: readonly string[]): string {
-  return fingerprintOf(["thsm/v1 approval", ...hashes.toSorted()].join("\0"));
+  return computeFingerprint(["thsm/v1 approval", ...hashes.toSorted()].join("\0"));
 }
 
 /** For the custodians. It covers the requests in the order of their file. */
 export function requestFingerprint(hashes: readonly string[]): string {
-  return fingerprintOf(hashes.join());
+  return computeFingerprint(hashes.join());
 }
 
 /** `awaited` are the holders that have not approved a request. Nodes with the same requests share a fingerprint. */
@@ -33,10 +32,6 @@ export function fingerprintsOf(
   return [...nodesOf].map(([fingerprint, nodes]) => ({ nodes, fingerprint }));
 }
 
-function fingerprintOf(text: string): string {
-  return inGroups(createHash("sha256").update(text).digest("hex"));
-}
-
 /** Normalises a typed fingerprint for comparison. */
 export function bareFingerprint(text: string): string {
   return text.replace(/\s/g, "").toLowerCase();
@@ -44,5 +39,5 @@ export function bareFingerprint(text: string): string {
 
 /** Of an identity key in base64url: SHA-256 in groups. It begins with the key's id. */
 export function identityFingerprint(identity: string): string {
-  return inGroups(createHash("sha256").update(fromBase64url(identity, "identity")).digest("hex"));
+  return computeFingerprint(fromBase64url(identity, "identity"));
 }

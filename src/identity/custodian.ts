@@ -2,8 +2,8 @@
  * @module Custodians: people who can jointly open a key's backup. They are not members and never connect to
  * NATS, so others relay their signed approvals.
  */
-import { createHash } from "node:crypto";
 import { fromBase64url, fromHex, toBase64url } from "../util/encoding.js";
+import { computeFingerprint } from "./fingerprint.js";
 import { IdentityPublicKey } from "./identity-key.js";
 
 /** The limit per key. */
@@ -54,7 +54,7 @@ export function custodianSetFault({
 
 /** SHA-256 of the custodian's public keys, grouped for people to compare. */
 export function custodianFingerprint({ key }: Pick<Custodian, "key">): string {
-  return inGroups(createHash("sha256").update(fromBase64url(key, "key")).digest("hex"));
+  return computeFingerprint(fromBase64url(key, "key"));
 }
 
 /** Includes the fingerprint, because a name can be reused with another key, by anyone. */
@@ -73,11 +73,6 @@ export function custodianSetText(custodianSet: {
 /** The first half of a fingerprint (64 bits), which is still impractical to match with another key. */
 export function shortened(fingerprint: string): string {
   return fingerprint.slice(0, 19);
-}
-
-/** The first 32 hex digits in groups of four, for people to compare. */
-export function inGroups(hex: string): string {
-  return (hex.slice(0, 32).match(/.{4}/g) ?? []).join(" ");
 }
 
 /**

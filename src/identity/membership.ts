@@ -160,6 +160,10 @@ export class Membership {
     return this.nodes.filter(({ retired }) => !retired);
   }
 
+  get partyNames(): string[] {
+    return this.parties.map(({ name }) => name);
+  }
+
   tokensOf(client: string): readonly Token[] {
     return this.tokens.filter(({ clients }) => clients.includes(client));
   }

@@ -16,6 +16,7 @@ import {
   Min,
   ValidateIf,
 } from "../validation/validators.js";
+import { groupDigits } from "./fingerprint.js";
 import { keySettingsOf, type KeysSection } from "./key-settings.js";
 import { AuditorEntry, roles, TokenEntry, type Role, type Token } from "./membership.js";
 import { memberName } from "./names.js";
@@ -130,5 +131,5 @@ export function proposalHash(proposal: string): string {
 
 /** What administrators read to each other. It has 160 bits, because a proposer can search for two proposals with one code. */
 export function codeOfHash(hex: string): string {
-  return (hex.slice(0, 40).match(/.{4}/g) ?? []).join(" ");
+  return groupDigits(hex, 40);
 }

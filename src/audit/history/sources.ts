@@ -2,8 +2,8 @@
  * @module The interface for reading an audit log, and its implementation for live streams. `ndjson.ts` reads
  * exports.
  */
-import { jetstreamManager } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
+import { openManager } from "../../streams/access/manager.js";
 import { evicts, rotatedStreams } from "../../streams/layout/eviction.js";
 import { StreamReader, type Entry } from "../../streams/access/read.js";
 import type { Archived } from "../../streams/wire/receipt-event.js";
@@ -181,7 +181,7 @@ async function endsOf(
       isEvicting: led.usage?.evicts === true,
     };
   try {
-    const manager = await jetstreamManager(connection, { checkAPI: false, timeout: 5000 });
+    const manager = await openManager(connection);
     const { state, config } = await manager.streams.info(stream);
     return {
       first: Math.max(1, state.first_seq),

@@ -5,7 +5,7 @@
  */
 import { resolve } from "node:path";
 import { readSavedKeys, type SavedKey } from "../../custodians/saved-keys.js";
-import { keyTagOf } from "../../dns/dnskey.js";
+import { keyTagOf, roleByFlags } from "../../dns/dnskey.js";
 import { HsmError } from "../../errors.js";
 import { requireSavedFiles } from "../../procedures/key/backups.js";
 import { exportKeys, fileNameOf, type ExportedKey } from "../../procedures/key/export.js";
@@ -14,7 +14,6 @@ import {
   inventoryOf,
   namedKey,
   publishedKeys,
-  roleOf,
   type Selection,
 } from "../../procedures/key/zone-keys.js";
 import { printMessage } from "../../process/terminal.js";
@@ -102,7 +101,7 @@ Examples:
       ...exported,
       ...missing.map(({ zone, dnskey }) => ({
         zone,
-        role: roleOf(dnskey),
+        role: roleByFlags(dnskey.flags),
         keyTag: keyTagOf(dnskey),
         failure: "it has no backup among these files",
       })),

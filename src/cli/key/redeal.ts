@@ -141,7 +141,7 @@ Examples:
     const findRequests = async (client: HsmClient): Promise<RedealWish[]> => {
       const keys = await selectKeys(client, flags.token, wanted);
       const cluster = await readCluster(await clusterFileOf(context));
-      const nodes = flags.nodes ?? cluster.parties.map(({ name }) => name);
+      const nodes = flags.nodes ?? cluster.partyNames;
       const clients = flags.client.length === 0 ? undefined : flags.client;
       const terms = { nodes, repair, ...omitUndefined({ threshold, clients }) };
       const due = keys.filter((one) => !isFinished(one, terms, flags));

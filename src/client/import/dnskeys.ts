@@ -5,7 +5,7 @@
 import { basename } from "node:path";
 import { dnssecAlgorithmOf } from "../../dns/ecdsa-curves.js";
 import { algorithmName } from "../../dns/names.js";
-import { keyTagOf } from "../../dns/dnskey.js";
+import { keyTagOf, roleByFlags } from "../../dns/dnskey.js";
 import { rsaAlgorithms, zoneKeyOf, zoneRecords, type ZoneKey } from "../../dns/master-file.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import { isMissing } from "../../identity/secret-file.js";
@@ -109,7 +109,7 @@ function keysWith(
 }
 
 function tagText({ flags, algorithm, keyTag }: DnskeyInfo): string {
-  return `tag ${keyTag} as a ${(flags & 1) === 1 ? "KSK" : "ZSK"} with ${algorithmName(algorithm)}`;
+  return `tag ${keyTag} as a ${roleByFlags(flags)} with ${algorithmName(algorithm)}`;
 }
 
 function refusal(text: string): HsmError {

@@ -28,7 +28,7 @@ export async function restoreActive(
 ): Promise<RedealResult[]> {
   const { bus, cluster } = context;
   const { lost = [], threshold } = options;
-  const remaining = cluster.parties.map(({ name }) => name).filter((node) => !lost.includes(node));
+  const remaining = cluster.partyNames.filter((node) => !lost.includes(node));
   const { nodes = remaining } = options;
   const plans = keys.map(({ keyId, backup }): RestorePlan => {
     const record = activeRecord(bus, keyId);

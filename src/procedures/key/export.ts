@@ -5,7 +5,7 @@ import { Redealers } from "../../client/dealer/redealer.js";
 import { Exchange, type ExchangeOptions } from "../../client/restore/exchange.js";
 import { chooseByStates, isDestroyed, type Choice } from "../../custodians/current-backup.js";
 import { exportRequestText, parseExportRequest } from "../../custodians/export-request.js";
-import { dnskeyRecordOf, dsOf, keyTagOf } from "../../dns/dnskey.js";
+import { dnskeyRecordOf, dsOf, keyTagOf, roleByFlags } from "../../dns/dnskey.js";
 import { dateOf } from "../../dns/master-file.js";
 import { HsmError, reasonOf } from "../../errors.js";
 import {
@@ -17,7 +17,7 @@ import {
 import { mkdir, requireMayWrite } from "../../process/files.js";
 import { isInside } from "../../streams/topics/receipts.js";
 import { groupKeys } from "../../util/key-groups.js";
-import { roleOf, type ZoneKey } from "./zone-keys.js";
+import type { ZoneKey } from "./zone-keys.js";
 
 export interface ExportOptions extends ExchangeOptions {
   readonly keys: readonly ZoneKey[];
@@ -134,7 +134,7 @@ async function write(
     }
     return resultsOf(planned, (use) => ({
       file: pathOf(use, "private"),
-      ...(roleOf(use.dnskey) === "KSK" && { ds: dsOf(use.zone, use.dnskey) }),
+      ...(roleByFlags(use.dnskey.flags) === "KSK" && { ds: dsOf(use.zone, use.dnskey) }),
     }));
   } catch (error) {
     if (signal.aborted) throw error;
@@ -150,7 +150,7 @@ function resultsOf(
     keyId: file.key,
     label: file.label,
     zone: use.zone,
-    role: roleOf(use.dnskey),
+    role: roleByFlags(use.dnskey.flags),
     keyTag: keyTagOf(use.dnskey),
     ...outcome(use),
   }));

@@ -4,7 +4,7 @@ import { isDestroyed } from "../../custodians/current-backup.js";
 import type { OnRemark, SavedKey } from "../../custodians/saved-keys.js";
 import { shellQuote } from "../../diagnosis/host/fix-commands.js";
 import { dnskeysIn } from "../../dns/dnskey-file.js";
-import { dnskeyIn, keyTagOf, possibleDnskeys, type Dnskey } from "../../dns/dnskey.js";
+import { dnskeyIn, keyTagOf, possibleDnskeys, roleByFlags, type Dnskey } from "../../dns/dnskey.js";
 import { absolute, algorithmName, keymgrZone } from "../../dns/names.js";
 import { HsmError, wrapError } from "../../errors.js";
 import { dnskeyOf, publicKeyObject } from "../../keys/public-key.js";
@@ -102,11 +102,7 @@ export function inventoryOf(keys: readonly SavedKey[]): string {
 }
 
 export function missingText({ zone, dnskey }: Omit<ZoneKey, "saved">): string {
-  return `${roleOf(dnskey)} ${keyTagOf(dnskey)} of ${zone} has no backup among these files`;
-}
-
-export function roleOf({ flags }: Pick<Dnskey, "flags">): "KSK" | "ZSK" {
-  return (flags & 1) === 1 ? "KSK" : "ZSK";
+  return `${roleByFlags(dnskey.flags)} ${keyTagOf(dnskey)} of ${zone} has no backup among these files`;
 }
 
 /**
@@ -123,7 +119,9 @@ export function keymgrCommands(keys: readonly ZoneKey[], inToken: readonly KeyIn
     const id = ids.get(dataOf(dnskey.key));
     if (id === undefined) return [];
     const roles =
-      roleOf(dnskey) === "ZSK" ? "ksk=no zsk=yes" : `ksk=yes zsk=${isCsk(key) ? "yes" : "no"}`;
+      roleByFlags(dnskey.flags) === "ZSK"
+        ? "ksk=no zsk=yes"
+        : `ksk=yes zsk=${isCsk(key) ? "yes" : "no"}`;
     const note = isCsk(key) ? cskNote : "";
     return `keymgr ${shellQuote(keymgrZone(zone))} import-pkcs11 ${toHex(id)} algorithm=${dnskey.algorithm} ${roles} created=-2d publish=-2d ready=-2d active=-2d${note}`;
   });
@@ -143,7 +141,9 @@ const cskNote = " # no ZSK was found, so set single-type-signing: on";
 
 function cskTest(keys: readonly ZoneKey[]): (key: ZoneKey) => boolean {
   const kindOf = ({ zone, dnskey }: ZoneKey): string => `${zone} ${dnskey.algorithm}`;
-  const withZsk = new Set(keys.filter(({ dnskey }) => roleOf(dnskey) === "ZSK").map(kindOf));
+  const withZsk = new Set(
+    keys.filter(({ dnskey }) => roleByFlags(dnskey.flags) === "ZSK").map(kindOf),
+  );
   return (key) => !withZsk.has(kindOf(key));
 }
 

@@ -1,5 +1,6 @@
 /** @module The progress of a generation or import, and what the operator must know about the new key. */
 import type { KeyInfo, KeygenProgress, DnskeyInfo, ImportedKey } from "../../client/index.js";
+import { roleByFlags } from "../../dns/dnskey.js";
 import { algorithmName } from "../../dns/names.js";
 import { generationFault, type KeySettings } from "../../identity/key-settings.js";
 import { namedCurves } from "../../dns/ecdsa-curves.js";
@@ -74,7 +75,7 @@ export function notesOn({ dnskeys, copies }: Pick<ImportedKey, "dnskeys" | "copi
 }
 
 function dnskeyText({ zone, flags, algorithm, keyTag }: DnskeyInfo): string {
-  const role = (flags & 1) === 1 ? "KSK" : "ZSK";
+  const role = roleByFlags(flags);
   const of = zone === undefined ? "" : ` of ${zone}`;
   return `tag ${keyTag} as a ${role}${of} (${algorithmName(algorithm)})`;
 }

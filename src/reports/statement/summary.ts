@@ -13,7 +13,7 @@ import {
   type StatementKey,
 } from "../../ceremony/statement.js";
 import { algorithmName } from "../../dns/names.js";
-import { inGroups } from "../../identity/custodian.js";
+import { groupDigits } from "../../identity/fingerprint.js";
 import { alignColumns } from "../../util/columns.js";
 import { counted } from "../format.js";
 import { grouped, keyName, lengthOf, minuteOf, paragraph, sshFingerprint } from "./format.js";
@@ -185,10 +185,10 @@ function guardLines(guard: GuardStatement): string[] {
       ]),
     ),
     `${threshold} of these nodes sign. The administrators of any ${tolerates + 1} can bypass the guard:`,
-    ...alignColumns(nodes.map(({ name, fingerprint }) => [`  ${name}`, inGroups(fingerprint)])),
+    ...alignColumns(nodes.map(({ name, fingerprint }) => [`  ${name}`, groupDigits(fingerprint)])),
     ...backups.flatMap(({ opening, fingerprints }) => [
       `Any ${opening} of these custodians can restore the key, and so bypass the guard:`,
-      ...fingerprints.map((one) => `  ${inGroups(one)}`),
+      ...fingerprints.map((one) => `  ${groupDigits(one)}`),
     ]),
     ...(backups.length === 0 ? ["The key has no backup."] : []),
     "",
