@@ -7,7 +7,7 @@ import { maxListedKeys } from "../streams/wire/beats.js";
 import { listenForHeartbeats, reportsOf } from "../streams/channels/heartbeats.js";
 import { StreamReader } from "../streams/access/read.js";
 import { formatSubject, streamNames } from "../streams/wire/subjects.js";
-import { faultsIn, isClusterFault } from "../streams/wire/finding.js";
+import { readFaults, isClusterFault } from "../streams/wire/finding.js";
 import { isSpare } from "./budget-plan.js";
 
 /** Nodes send a heartbeat every second. */
@@ -77,7 +77,7 @@ export function watchSigner(
     // Nothing is known of its shares.
     if (report === undefined) return false;
     // The suspect would share a fault of the cluster, and the heartbeat shows one of publishing.
-    const isSound = faultsIn(report).every(
+    const isSound = readFaults(report).every(
       (one) => one.stops === "nothing" || isClusterFault(one) || one.code === "cannot-publish",
     );
     const nowMs = performance.now();

@@ -166,14 +166,14 @@ export interface Listings {
 
 /** Each throws an HsmError for a damaged listing. */
 export const parseListing: { readonly [K in Kind]: (plain: unknown) => Listings[K] } = {
-  redeal: listOf(RedealListing, "redeals", ShownRedeal),
-  roster: listOf(RosterListing, "proposals", ShownProposal),
-  guard: listOf(GuardListing, "guards", ShownGuard),
-  erasure: listOf(ErasureListing, "shares", KeptShare),
+  redeal: makeListingParser(RedealListing, "redeals", ShownRedeal),
+  roster: makeListingParser(RosterListing, "proposals", ShownProposal),
+  guard: makeListingParser(GuardListing, "guards", ShownGuard),
+  erasure: makeListingParser(ErasureListing, "shares", KeptShare),
   state: (plain) => validated(StateReport, plain, "ERR_INVALID_MESSAGE"),
 };
 
-function listOf<Field extends string, Listing extends Record<Field, readonly object[]>>(
+function makeListingParser<Field extends string, Listing extends Record<Field, readonly object[]>>(
   type: new () => Listing,
   field: Field,
   itemType: new () => object,

@@ -44,7 +44,11 @@ export function approves(kind: Kind, code: string, covers: readonly string[]): b
 }
 
 /** A verdict replaces an earlier one of the same name. */
-export function nameOf({ kind, code, covers }: Pick<Verdict, "kind" | "code" | "covers">): string {
+export function nameVerdict({
+  kind,
+  code,
+  covers,
+}: Pick<Verdict, "kind" | "code" | "covers">): string {
   if (kind === "state") return "order";
   if (kind === "erasure") return code;
   return covers.length === 1 ? covers.join() : digestOf("sha256", covers.toSorted().join());
@@ -53,7 +57,7 @@ export function nameOf({ kind, code, covers }: Pick<Verdict, "kind" | "code" | "
 /** Why the verdict does not count under this name in the mailbox of this kind. A rejection needs no code. */
 export function verdictFault(kind: Kind, name: string, verdict: Verdict): string | undefined {
   if (verdict.kind !== kind) return `it is a verdict of the kind ${verdict.kind}`;
-  if (nameOf(verdict) !== name) return "it is a verdict on another request";
+  if (nameVerdict(verdict) !== name) return "it is a verdict on another request";
   return verdict.action === "reject" || approves(kind, verdict.code, verdict.covers)
     ? undefined
     : "its code is not that of the request";
@@ -106,7 +110,7 @@ export function judgeRedeals(
  * The names of the verdicts on redeals that the node may remove, in that order. A rejection outlasts every approval of several
  * requests that covers its request, because NATS could show that request again.
  */
-export function spentVerdicts(
+export function listSpentVerdicts(
   verdicts: ReadonlyMap<string, Verdict>,
   isOpen: (hash: string) => boolean,
 ): string[] {
@@ -129,7 +133,7 @@ export function shareName({ dealing, cause, id }: KeptShare): string {
 }
 
 /** The shares that a verdict on an erasure covers. */
-export function sharesIn({
+export function parseCoveredShares({
   code: key,
   covers,
 }: Verdict): Record<"key" | "dealing" | "cause" | "id", string>[] {

@@ -55,7 +55,7 @@ export function signedDataOf(
  * The key set that has exactly this RRset and these RRSIG fields. The data is rebuilt from the statement and compared, so no
  * byte escapes the check.
  */
-export function coveringBundle(statement: SignStatement, data: Buffer): Bundle | undefined {
+export function findCoveringBundle(statement: SignStatement, data: Buffer): Bundle | undefined {
   if (data.length < headLength) return undefined;
   const bundle = statement.bundles.find(({ inception }) => inception === data.readUInt32BE(12));
   if (bundle === undefined) return undefined;
@@ -76,7 +76,7 @@ function approvedRecords(
   if (tags === "delete") return [deletionData.get(type)];
   const approved = dnskeys.filter(({ tag }) => tags.includes(tag));
   if (type === bundleTypes.CDS) return approved.map(cdsDataOf);
-  const offered = recordsIn(data, wireOf(zone).length, approved.length)
+  const offered = splitRecords(data, wireOf(zone).length, approved.length)
     .filter((record) => record.length > 4 && record[2] === 3)
     .map((record) => {
       const dnskey = {
@@ -90,7 +90,7 @@ function approvedRecords(
 }
 
 /** The RDATA of the first records, on the assumption that all names have the length of the apex. */
-function recordsIn(data: Buffer, nameLength: number, count: number): Buffer[] {
+function splitRecords(data: Buffer, nameLength: number, count: number): Buffer[] {
   const records: Buffer[] = [];
   let at = headLength + nameLength;
   while (records.length < count && (at += nameLength + 10) <= data.length) {

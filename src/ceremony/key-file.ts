@@ -60,7 +60,7 @@ interface Header {
 
 const headerForm = /^;;\s*(KeySigningRequest|SignedKeyResponse|CeremonyPlan)\s+(\S+)\s+(\S+)/;
 
-export function blockRrsigOf(head: Buffer, signature: Buffer): BlockRrsig {
+export function parseBlockRrsig(head: Buffer, signature: Buffer): BlockRrsig {
   return {
     head,
     signature,
@@ -74,7 +74,7 @@ export function blockRrsigOf(head: Buffer, signature: Buffer): BlockRrsig {
 }
 
 /** The RDATA of the block's records of one type. */
-export function rrsetOf({ records }: Pick<Block, "records">, type: number): Buffer[] {
+export function selectRrset({ records }: Pick<Block, "records">, type: number): Buffer[] {
   return records.filter((record) => record.type === type).map(({ data }) => data);
 }
 
@@ -84,7 +84,7 @@ export function keysOf(
   block: Block,
   type: number = bundleTypes.DNSKEY,
 ): StatementKey[] {
-  return rrsetOf(block, type).map((data) => statementKeyOf(zone, dnskeyIn(data)));
+  return selectRrset(block, type).map((data) => statementKeyOf(zone, dnskeyIn(data)));
 }
 
 /** The KSKs that the block's RRSIGs name. */
@@ -106,7 +106,7 @@ export function expiryOf({ rrsigs }: Block): number {
 export async function parseKeyFile(text: string, kind: KeyFileKind): Promise<KeyFile> {
   // Both programs write the owner of every record, so leading blanks come from a mail or an editor.
   const lines = text.split("\n").map((line) => line.replaceAll("\u00a0", " ").trim());
-  const { headers, lastLine } = headersOf(lines, kind);
+  const { headers, lastLine } = parseHeaders(lines, kind);
   const byHeader = new Map(headers.map((header) => [header, [] as ZoneRecord[]]));
   let zone: string | undefined;
   for await (const record of zoneRecords(lines)) {
@@ -126,10 +126,10 @@ export async function parseKeyFile(text: string, kind: KeyFileKind): Promise<Key
   const format = headers[0]?.stamp.length === 14 ? "bind" : "knot";
   const blocks: Block[] = [];
   for (const [header, records] of byHeader) {
-    const time = timeOf(header, format);
+    const time = parseHeaderTime(header, format);
     if (time <= (blocks.at(-1)?.time ?? -1))
       throw malformed(header.line, "the block does not begin after the previous one");
-    blocks.push({ time, ...contentOf(header, records) });
+    blocks.push({ time, ...parseBlock(header, records) });
   }
   const [, date] = /generated at (\w{3} \w{3} .* \d{4}) by /.exec(lines[lastLine - 1] ?? "") ?? [];
   // BIND writes that date in local time. The first header has its time in both forms, which gives the offset.
@@ -139,7 +139,7 @@ export async function parseKeyFile(text: string, kind: KeyFileKind): Promise<Key
   return { zone: zone ?? ".", format, blocks, ...(generated > 0 && { generated }) };
 }
 
-function headersOf(
+function parseHeaders(
   lines: readonly string[],
   kind: KeyFileKind,
 ): { headers: Header[]; lastLine: number } {
@@ -164,22 +164,23 @@ function headersOf(
   );
 }
 
-function timeOf({ line, stamp }: Header, format: KeyFile["format"]): number {
+function parseHeaderTime({ line, stamp }: Header, format: KeyFile["format"]): number {
   if (stamp === "generated")
     throw malformed(line, "a second file follows this line: keep only one");
   const time = format === "bind" ? secondsOf(stamp) : Number(stamp);
-  if (Number.isInteger(time) && time < 2 ** 32 && stampOf(time, format) === stamp) return time;
+  if (Number.isInteger(time) && time < 2 ** 32 && formatHeaderTime(time, format) === stamp)
+    return time;
   throw malformed(
     line,
     `expected ${format === "bind" ? "a time such as 20270301120000" : "a Unix time"}`,
   );
 }
 
-function stampOf(time: number, format: KeyFile["format"]): string {
+function formatHeaderTime(time: number, format: KeyFile["format"]): string {
   return format === "bind" ? dateOf(time) : String(time);
 }
 
-function contentOf(header: Header, all: readonly ZoneRecord[]): Omit<Block, "time"> {
+function parseBlock(header: Header, all: readonly ZoneRecord[]): Omit<Block, "time"> {
   const dnskeys = all.filter(({ type }) => type === "DNSKEY");
   if (dnskeys.length === 0)
     throw malformed(
@@ -209,7 +210,7 @@ function contentOf(header: Header, all: readonly ZoneRecord[]): Omit<Block, "tim
       const type = keyRrsetTypes.get(covered);
       if (type === undefined)
         throw malformed(record.line, `a KSK does not sign ${covered} records`);
-      return blockRrsigOf(rrsigHeadOf(record, type), Buffer.from(signature, "base64url"));
+      return parseBlockRrsig(rrsigHeadOf(record, type), Buffer.from(signature, "base64url"));
     });
   return { ttl, records, rrsigs };
 }
@@ -221,11 +222,11 @@ export function formatKeyFile(
   now: number,
 ): string {
   const lines = blocks.flatMap(({ time, ttl, records, rrsigs }) => [
-    `;; ${kind} 1.0 ${stampOf(time, format)} (${statementTime(time)})`,
+    `;; ${kind} 1.0 ${formatHeaderTime(time, format)} (${statementTime(time)})`,
     ...records.map(
-      ({ type, data }) => `${zone} ${ttl} IN ${typeOf(type)} ${rdataText(type, data)}`,
+      ({ type, data }) => `${zone} ${ttl} IN ${typeOf(type)} ${formatRdata(type, data)}`,
     ),
-    ...rrsigs.map((rrsig) => `${zone} ${ttl} IN RRSIG ${rrsigText(zone, rrsig)}`),
+    ...rrsigs.map((rrsig) => `${zone} ${ttl} IN RRSIG ${formatRrsig(zone, rrsig)}`),
   ]);
   return [
     ...lines,
@@ -234,7 +235,7 @@ export function formatKeyFile(
   ].join("\n");
 }
 
-function rdataText(type: number, data: Buffer): string {
+function formatRdata(type: number, data: Buffer): string {
   return [
     data.readUInt16BE(),
     data[2],
@@ -243,7 +244,7 @@ function rdataText(type: number, data: Buffer): string {
   ].join(" ");
 }
 
-function rrsigText(
+function formatRrsig(
   zone: string,
   { head, type, algorithm, ttl, expiration, inception, tag, signature }: BlockRrsig,
 ): string {

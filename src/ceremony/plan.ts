@@ -4,7 +4,7 @@ import { dataOf, type Dnskey } from "../dns/dnskey.js";
 import { HsmError } from "../errors.js";
 import { bundleTypes, cdsDataOf, deletionData, signedDataOf } from "./bundle.js";
 import {
-  blockRrsigOf,
+  parseBlockRrsig,
   expiryOf,
   keysOf,
   signersOf,
@@ -51,22 +51,22 @@ export function planCeremony(request: KeyFile, schedule: Schedule): KeyFile {
 /** Does not check the result. @throws HsmError `ERR_INVALID_ARGUMENT` */
 export function draftPlan(request: KeyFile, schedule: Schedule): KeyFile {
   const { zone, format } = request;
-  const zsks = zsksOf(request, schedule);
+  const zsks = extractZsks(request, schedule);
   const blocks = startTimes(request, schedule).flatMap((time) => {
-    const block = blockAt(zsks, time);
-    return block === undefined ? [] : [withKsks(zone, { ...block, time }, schedule)];
+    const block = findBlockAt(zsks, time);
+    return block === undefined ? [] : [addKsks(zone, { ...block, time }, schedule)];
   });
   return { zone, format, blocks };
 }
 
 /** Knot also lists the KSK of a zone that it has signed so far. Only the roles decide when such a key is published. */
-function zsksOf(request: KeyFile, { publish, sign }: Schedule): KeyFile {
+function extractZsks(request: KeyFile, { publish, sign }: Schedule): KeyFile {
   const named = [...publish, ...sign].map(({ key }) => dataOf(key));
   const blocks = request.blocks.map(({ time, ttl, records, rrsigs }) => {
     const others = records.filter(({ data }) => !named.some((one) => one.equals(data)));
     return { time, ttl, records: others, rrsigs };
   });
-  const other = allKeysOf({ ...request, blocks }).find(({ flags }) => flags !== 256);
+  const other = listAllKeys({ ...request, blocks }).find(({ flags }) => flags !== 256);
   if (other === undefined) return { ...request, blocks };
   throw refusal(
     `key ${other.tag} in the KSR has the flags ${other.flags}, but a KSR may have only ZSKs (256), and KSKs that --sign or --publish names. Name it, and do not delete a KSK that the parent trusts`,
@@ -76,7 +76,7 @@ function zsksOf(request: KeyFile, { publish, sign }: Schedule): KeyFile {
 /** @throws HsmError `ERR_INVALID_ARGUMENT` */
 export function requireSoundPlan(plan: KeyFile, previous?: KeyFile): void {
   const { zone, blocks } = plan;
-  for (const keys of [allKeysOf(plan), ...blocks.map((block) => keysOf(zone, block))]) {
+  for (const keys of [listAllKeys(plan), ...blocks.map((block) => keysOf(zone, block))]) {
     const twice = keys.find(({ tag }, i) => keys.findIndex((one) => one.tag === tag) < i);
     if (twice !== undefined)
       throw refusal(
@@ -85,7 +85,7 @@ export function requireSoundPlan(plan: KeyFile, previous?: KeyFile): void {
   }
   if (previous !== undefined && previous.zone !== zone)
     throw refusal(`the plan is for ${zone}, but --previous is for ${previous.zone}`);
-  if (previous !== undefined && blockAt(previous, blocks[0]?.time ?? 0) === undefined)
+  if (previous !== undefined && findBlockAt(previous, blocks[0]?.time ?? 0) === undefined)
     throw refusal(
       "the plan begins before --previous does: specify the SKR that is in use at that time",
     );
@@ -98,20 +98,20 @@ export function requireSoundPlan(plan: KeyFile, previous?: KeyFile): void {
 }
 
 /** Each key of the file once. */
-export function allKeysOf({ zone, blocks }: Pick<KeyFile, "zone" | "blocks">): StatementKey[] {
+export function listAllKeys({ zone, blocks }: Pick<KeyFile, "zone" | "blocks">): StatementKey[] {
   const keys = blocks.flatMap((block) => [
     ...keysOf(zone, block),
     ...keysOf(zone, block, bundleTypes.CDNSKEY),
   ]);
-  return distinct(keys.filter((key) => !isDeletion(key)));
+  return dropDuplicates(keys.filter((key) => !isDeletion(key)));
 }
 
-export function allSignersOf({ zone, blocks }: KeyFile): StatementKey[] {
-  return distinct(blocks.flatMap((block) => signersOf(zone, block)));
+export function listAllSigners({ zone, blocks }: KeyFile): StatementKey[] {
+  return dropDuplicates(blocks.flatMap((block) => signersOf(zone, block)));
 }
 
 /** What a statement must allow, so that `key` can sign its part of the plan. */
-export function contentFor(
+export function selectContent(
   plan: KeyFile,
   key: StatementKey,
 ): Pick<SignStatement, "zone" | "key" | "dnskeys" | "bundles"> {
@@ -127,14 +127,14 @@ export function contentFor(
       cds: cds.some(isDeletion) ? ("delete" as const) : cds.map(({ tag }) => tag),
     };
   });
-  return { zone, key, dnskeys: allKeysOf({ zone, blocks }), bundles };
+  return { zone, key, dnskeys: listAllKeys({ zone, blocks }), bundles };
 }
 
-function distinct(keys: readonly StatementKey[]): StatementKey[] {
+function dropDuplicates(keys: readonly StatementKey[]): StatementKey[] {
   return [...new Map(keys.map((key) => [key.digest, key])).values()];
 }
 
-function blockAt({ blocks }: KeyFile, time: number): Block | undefined {
+function findBlockAt({ blocks }: KeyFile, time: number): Block | undefined {
   return blocks.findLast((block) => block.time <= time);
 }
 
@@ -169,7 +169,7 @@ function startTimes(
   return times;
 }
 
-function withKsks(
+function addKsks(
   zone: string,
   { time, ttl, records: zsks }: Block,
   { publish, sign, cds, validity }: Schedule,
@@ -219,7 +219,7 @@ function blankRrsigs(
   return [...new Set(records.map(({ type }) => type))]
     .flatMap((type) => signers.map((key) => signedDataOf({ zone, key }, period, type, [])))
     .toSorted((one, other) => one.compare(other))
-    .map((head) => blockRrsigOf(head, placeholder));
+    .map((head) => parseBlockRrsig(head, placeholder));
 }
 
 function formFault(zone: string, block: Block): string | undefined {

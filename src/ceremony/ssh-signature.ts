@@ -31,7 +31,7 @@ interface SshKey {
 export function sshKeyMaterial(text: string): string | undefined {
   const blob = Buffer.from(text.split(" ")[1] ?? "", "base64");
   const parsed = unlessRefused(() => parseKey(blob));
-  if (parsed === undefined || text !== keyText(parsed, blob)) return undefined;
+  if (parsed === undefined || text !== formatKey(parsed, blob)) return undefined;
   return parsed.key.export({ format: "jwk" }).x;
 }
 
@@ -64,8 +64,8 @@ export function sshSigner(text: string, armoured: string, namespace: string): st
     Buffer.from(hash),
     digestOf(hash, text, "buffer"),
   ];
-  requireValid(key, signature, Buffer.concat([magic, ...fields.flatMap(withLength)]));
-  return keyText(key, blob);
+  requireValid(key, signature, Buffer.concat([magic, ...fields.flatMap(prefixLength)]));
+  return formatKey(key, blob);
 }
 
 function requireValid({ type, key, application }: SshKey, reader: Reader, message: Buffer): void {
@@ -87,12 +87,12 @@ function requireValid({ type, key, application }: SshKey, reader: Reader, messag
   const isValid =
     key.asymmetricKeyType === "ed25519"
       ? verify(null, signed, key, signature)
-      : verify("sha256", signed, { key, dsaEncoding: "ieee-p1363" }, fixedWidth(signature));
+      : verify("sha256", signed, { key, dsaEncoding: "ieee-p1363" }, toFixedWidth(signature));
   if (!isValid) throw invalid("it does not match the statement");
 }
 
 /** Converts ECDSA's r and s from two mpints (RFC 5656 §3.1.2). */
-function fixedWidth(signature: Buffer): Buffer {
+function toFixedWidth(signature: Buffer): Buffer {
   const reader = new Reader(signature);
   const halves = [reader.string(), reader.string()].map((number) => {
     const digits = number[0] === 0 ? number.subarray(1) : number;
@@ -124,11 +124,11 @@ function parseKey(blob: Buffer): SshKey {
   }
 }
 
-function keyText({ type }: SshKey, blob: Buffer): string {
+function formatKey({ type }: SshKey, blob: Buffer): string {
   return `${type} ${blob.toString("base64")}`;
 }
 
-function withLength(bytes: Buffer): Buffer[] {
+function prefixLength(bytes: Buffer): Buffer[] {
   const length = Buffer.alloc(4);
   length.writeUInt32BE(bytes.length);
   return [length, bytes];

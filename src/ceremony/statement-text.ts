@@ -53,16 +53,16 @@ export function parseStatement(text: string): Statement {
   throw invalid(`line ${line} is unexpected, out of order, or not in canonical form`);
 }
 
-export function holderLines({ threshold, tolerates, nodes, backups }: GuardHolders): string[] {
+export function formatHolders({ threshold, tolerates, nodes, backups }: GuardHolders): string[] {
   return [
     `threshold ${threshold} tolerates ${tolerates}`,
-    ...sorted(nodes.map(({ name, fingerprint }) => `node ${name} ${fingerprint}`)),
-    ...sorted(backups.map(backupLine)),
+    ...sortDistinct(nodes.map(({ name, fingerprint }) => `node ${name} ${fingerprint}`)),
+    ...sortDistinct(backups.map(formatBackup)),
   ];
 }
 
-export function backupLine({ opening, fingerprints }: GuardHolders["backups"][number]): string {
-  return `backup ${opening} ${sorted(fingerprints).join()}`;
+export function formatBackup({ opening, fingerprints }: GuardHolders["backups"][number]): string {
+  return `backup ${opening} ${sortDistinct(fingerprints).join()}`;
 }
 
 /** Unix seconds as `YYYY-MM-DDTHH:MM:SSZ`. */
@@ -89,7 +89,7 @@ function print(statement: Statement): string {
     `key ${keyId} tag ${key.tag} algorithm ${key.algorithm} sha256 ${key.digest}`,
     `guard ${guard}`,
     `nonce ${nonce}`,
-    ...(action === "sign" ? signLines(statement) : guardLines(statement)),
+    ...(action === "sign" ? signLines(statement) : formatGuard(statement)),
     "",
   ].join("\n");
 }
@@ -103,41 +103,41 @@ function signLines({ dnskeys, bundles }: SignStatement): string[] {
     );
   const bundleLines = bundles.map(({ inception, expiration, ttl, keys, cds }) => {
     const period = `${statementTime(inception)} ${statementTime(expiration)}`;
-    return `bundle ${period} ttl ${ttl} keys ${tagList(keys)} cds ${cds === "delete" ? cds : tagList(cds)}`;
+    return `bundle ${period} ttl ${ttl} keys ${formatTags(keys)} cds ${cds === "delete" ? cds : formatTags(cds)}`;
   });
-  return [...keyLines, ...sorted(bundleLines)];
+  return [...keyLines, ...sortDistinct(bundleLines)];
 }
 
-function guardLines(guard: GuardStatement): string[] {
+function formatGuard(guard: GuardStatement): string[] {
   const { authority, born, dealers, maxValidity, lookAhead, delay, quorum, approvers, move } =
     guard;
   const { repair } = move ?? {};
   return [
     `authority ${authority}`,
-    `born ${born} dealers ${nameList(dealers)}`,
+    `born ${born} dealers ${formatNames(dealers)}`,
     `max-validity ${maxValidity} look-ahead ${lookAhead} delay ${delay}`,
     `quorum ${quorum}`,
-    ...sorted(approvers.map(({ name, key }) => `approver ${name} ${key}`)),
-    ...holderLines(guard),
-    ...(move === undefined ? [] : [`move lost ${nameList(move.lost)}`]),
-    ...(move?.survivors === undefined ? [] : [`survivors ${nameList(move.survivors)}`]),
-    ...(repair === undefined ? [] : [`repair ${nameList(repair.nodes)} epoch ${repair.epoch}`]),
+    ...sortDistinct(approvers.map(({ name, key }) => `approver ${name} ${key}`)),
+    ...formatHolders(guard),
+    ...(move === undefined ? [] : [`move lost ${formatNames(move.lost)}`]),
+    ...(move?.survivors === undefined ? [] : [`survivors ${formatNames(move.survivors)}`]),
+    ...(repair === undefined ? [] : [`repair ${formatNames(repair.nodes)} epoch ${repair.epoch}`]),
   ];
 }
 
-function sorted(texts: readonly string[]): string[] {
+function sortDistinct(texts: readonly string[]): string[] {
   return [...new Set(texts)].toSorted();
 }
 
-function nameList(names: readonly string[]): string {
-  return sorted(names).join() || "none";
+function formatNames(names: readonly string[]): string {
+  return sortDistinct(names).join() || "none";
 }
 
-function tagList(tags: readonly number[]): string {
+function formatTags(tags: readonly number[]): string {
   return ascending(new Set(tags)).join() || "none";
 }
 
-function itemsOf(list = ""): string[] {
+function parseList(list = ""): string[] {
   return list === "none" ? [] : list.split(",");
 }
 
@@ -168,8 +168,8 @@ function parseSign(lines: Lines, head: StatementHead): SignStatement {
       inception: Date.parse(inception) / 1000,
       expiration: Date.parse(expiration) / 1000,
       ttl: Number(ttl),
-      keys: itemsOf(keys).map(Number),
-      cds: cds === "delete" ? ("delete" as const) : itemsOf(cds).map(Number),
+      keys: parseList(keys).map(Number),
+      cds: cds === "delete" ? ("delete" as const) : parseList(cds).map(Number),
     }));
   return { action: "sign", ...head, dnskeys, bundles };
 }
@@ -191,20 +191,20 @@ function parseGuard(lines: Lines, head: StatementHead): GuardStatement {
     .map(([name = "", fingerprint = ""]) => ({ name, fingerprint }));
   const backups = lines
     .all("backup NUMBER FINGERPRINTS")
-    .map(([opening, list]) => ({ opening: Number(opening), fingerprints: itemsOf(list) }));
+    .map(([opening, list]) => ({ opening: Number(opening), fingerprints: parseList(list) }));
   const [move] = lines.all("move lost NAMES");
   const [survivors] = lines.all("survivors NAMES");
   const [repair] = lines.all("repair NAMES epoch NUMBER");
   const losses = {
-    ...(survivors && { survivors: itemsOf(survivors[0]) }),
-    ...(repair && { repair: { nodes: itemsOf(repair[0]), epoch: Number(repair[1]) } }),
+    ...(survivors && { survivors: parseList(survivors[0]) }),
+    ...(repair && { repair: { nodes: parseList(repair[0]), epoch: Number(repair[1]) } }),
   };
   return {
     action: "guard",
     ...head,
     authority: authority === "approvers" ? authority : "administrators",
     born: born === "locked" ? born : "open",
-    dealers: itemsOf(dealers),
+    dealers: parseList(dealers),
     maxValidity,
     lookAhead,
     delay,
@@ -214,7 +214,7 @@ function parseGuard(lines: Lines, head: StatementHead): GuardStatement {
     tolerates,
     nodes,
     backups,
-    ...(move === undefined ? {} : { move: { lost: itemsOf(move[0]), ...losses } }),
+    ...(move === undefined ? {} : { move: { lost: parseList(move[0]), ...losses } }),
   };
 }
 

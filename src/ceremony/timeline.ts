@@ -38,7 +38,7 @@ const slowParent = 7 * 86_400;
  * the SKR in use.
  */
 export function breakOf(plan: KeyFile, previous?: KeyFile): string | undefined {
-  for (const { served, cached } of momentsOf(stagesOf(plan, previous))) {
+  for (const { served, cached } of listMoments(listStages(plan, previous))) {
     const faults = [
       algorithmFault(served),
       ...cached
@@ -57,13 +57,13 @@ export function breakOf(plan: KeyFile, previous?: KeyFile): string | undefined {
 }
 
 /** The first KSK whose DS record breaks the zone if the parent is slow, or changes nothing. A plan cannot rule that out. */
-export function handoverOf(
+export function findHandover(
   plan: KeyFile,
   previous?: KeyFile,
 ): { tag: number; time: number } | undefined {
   const since = (plan.blocks[0]?.time ?? 0) - slowParent;
   const delegations: Keys[] = [];
-  for (const [i, stage] of stagesOf(plan, previous)
+  for (const [i, stage] of listStages(plan, previous)
     .filter(({ end, isPrevious }) => !isPrevious || end > since)
     .entries()) {
     // Unless earlier CDS records say more, the parent may trust any one of the first signers.
@@ -81,7 +81,7 @@ export function isDeletion({ flags, algorithm }: StatementKey): boolean {
 }
 
 /** An import replaces the previous SKR from the plan's first key set on. */
-function stagesOf({ zone, blocks }: KeyFile, previous: KeyFile | undefined): Stage[] {
+function listStages({ zone, blocks }: KeyFile, previous: KeyFile | undefined): Stage[] {
   const earlier = previous?.blocks.filter(({ time }) => time <= (blocks[0]?.time ?? 0)) ?? [];
   return [...earlier, ...blocks].map((block, i, all) => {
     const cds = keysOf(zone, block, bundleTypes.CDNSKEY);
@@ -98,7 +98,7 @@ function stagesOf({ zone, blocks }: KeyFile, previous: KeyFile | undefined): Sta
   });
 }
 
-function momentsOf(stages: readonly Stage[]): Moment[] {
+function listMoments(stages: readonly Stage[]): Moment[] {
   return stages.flatMap((served, i) => {
     if (served.isPrevious) return [];
     // Even with a TTL of 0, a resolver can get the answers of one query from two adjacent bundles.
@@ -112,7 +112,7 @@ function algorithmFault(stage: Stage): string | undefined {
   const unsigned = stage.keys.find((key) => !hasAlgorithm(stage.signers, key));
   if (unsigned !== undefined)
     return `has no signing KSK of the algorithm ${algorithmName(unsigned.algorithm)}, which key ${unsigned.tag} has: add one with --sign`;
-  const alone = stage.keys.find((key) => !hasAlgorithm(zsksOf(stage), key));
+  const alone = stage.keys.find((key) => !hasAlgorithm(listZsks(stage), key));
   return (
     alone &&
     `has KSK ${alone.tag}, but no ZSK of its algorithm ${algorithmName(alone.algorithm)}: give its roles the period in which the KSR has such a ZSK, as in KEY@FROM..UNTIL`
@@ -132,7 +132,7 @@ function expiryFault({ end, ttl, expiry, isPrevious }: Stage): string | undefine
  * algorithm that it has withdrawn (RFC 6781 §4.1.4).
  */
 function zoneDataFault(rrset: Stage, served: Stage): string | undefined {
-  const shared = common(zsksOf(rrset), served.keys);
+  const shared = intersectKeys(listZsks(rrset), served.keys);
   const lost = rrset.keys.find(
     (key) => hasAlgorithm(served.keys, key) && !hasAlgorithm(shared, key),
   );
@@ -149,7 +149,7 @@ function zoneDataFault(rrset: Stage, served: Stage): string | undefined {
  */
 function announcementFault(rrset: Stage, served: Stage): string | undefined {
   const known = [...(rrset.isPrevious ? rrset.signers : rrset.keys), ...(rrset.requested ?? [])];
-  if (common(served.signers, known).length > 0) return undefined;
+  if (intersectKeys(served.signers, known).length > 0) return undefined;
   return rrset.isPrevious
     ? "shares no signing KSK with --previous: keep --sign for the present KSK until the parent has served the new DS record for the old record's TTL"
     : "is signed only by a KSK that resolvers may not know yet: let the periods of --sign overlap";
@@ -168,11 +168,11 @@ function delegationFault(parent: Stage, rrset: Stage): string | undefined {
 
 /** RFC 4035 §2.2: each algorithm in the DS RRset needs a key in it that signs the DNSKEY RRset. */
 function withoutSigner(ds: Keys, { signers }: Stage): StatementKey | undefined {
-  const signing = common(ds, signers);
+  const signing = intersectKeys(ds, signers);
   return ds.find((key) => !hasAlgorithm(signing, key));
 }
 
-function zsksOf({ keys }: Stage): Keys {
+function listZsks({ keys }: Stage): Keys {
   return keys.filter(({ flags }) => flags === 256);
 }
 
@@ -180,6 +180,6 @@ function hasAlgorithm(keys: Keys, { algorithm }: StatementKey): boolean {
   return keys.some((key) => key.algorithm === algorithm);
 }
 
-function common(these: Keys, those: Keys): Keys {
+function intersectKeys(these: Keys, those: Keys): Keys {
   return these.filter((one) => those.some((other) => isSameKey(one, other)));
 }

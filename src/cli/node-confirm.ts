@@ -2,7 +2,7 @@
 import { printMessage, prompted } from "../process/terminal.js";
 import { askForReport, confirmState } from "../procedures/console/state.js";
 import { describeState } from "../reports/console.js";
-import { bareFingerprint } from "../identity/approvals.js";
+import { normalizeFingerprint } from "../identity/approvals.js";
 import { defaultNodeConfig, onConsole } from "./node-prompts.js";
 import { command, type Row } from "./row.js";
 
@@ -26,13 +26,13 @@ Example:
   run: ({ code }, context) =>
     onConsole(context, async (site) => {
       if (code !== undefined)
-        return await (await confirmState(site, bareFingerprint(code))).submit();
+        return await (await confirmState(site, normalizeFingerprint(code))).submit();
       const report = await askForReport(site);
       const text = describeState(report);
       if (report.lost.length === 0 || context.json === true || !process.stdin.isTTY)
         return { result: report, text };
       printMessage(text);
-      const typed = bareFingerprint(await prompted("State code of another node: "));
+      const typed = normalizeFingerprint(await prompted("State code of another node: "));
       return await (await confirmState(site, typed, report)).submit();
     }),
 });

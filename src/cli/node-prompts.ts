@@ -8,7 +8,7 @@ import type { ConsoleSite, Decision, Outcome } from "../procedures/console/decis
 import type { ConsoleRequests } from "../procedures/console/requests.js";
 import { printMessage, prompted } from "../process/terminal.js";
 import { describeGuard, describeProposal } from "../reports/console.js";
-import { bareFingerprint } from "../identity/approvals.js";
+import { normalizeFingerprint } from "../identity/approvals.js";
 import { inDataDirectory } from "../procedures/console/data-directory.js";
 import type { Context } from "./row.js";
 import { answersYes } from "./login.js";
@@ -68,7 +68,7 @@ async function askForRoster(requests: ConsoleRequests): Promise<Outcome | undefi
   const question =
     "\nA change of the roster awaits your approval. If it adds a host, get the code from that host's\n" +
     "administrator, never from the workstation. Type the code, or press Enter to only list the change: ";
-  const code = bareFingerprint(await prompted(question));
+  const code = normalizeFingerprint(await prompted(question));
   if (code !== "") return await confirmed(await requests.approveRoster(code));
   for (const one of awaited) printMessage(`\n${describeProposal(one)}`);
   return undefined;
@@ -122,7 +122,7 @@ async function ask(
   hashes: readonly string[],
   approve: (code: string) => Promise<Decision>,
 ): Promise<Outcome | undefined> {
-  const answer = bareFingerprint(await prompted(`${question}, or press Enter to skip it: `));
+  const answer = normalizeFingerprint(await prompted(`${question}, or press Enter to skip it: `));
   if (answer === "reject") return await (await requests.reject(hashes)).submit();
   if (answer !== "") return await (await approve(answer)).submit();
   printMessage("skipped");

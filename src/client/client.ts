@@ -45,7 +45,7 @@ import { whyUnavailable } from "../streams/access/refusals.js";
 import { streamNames } from "../streams/wire/subjects.js";
 import { requireDealer } from "../keys/dealers.js";
 import type { KeyRecord } from "../keys/key-record.js";
-import { originsOf, type KeyOrigin } from "../keys/origin.js";
+import { traceOrigins, type KeyOrigin } from "../keys/origin.js";
 import type { ObjectStored } from "../streams/wire/objects.js";
 import { openBus, type Bus } from "./bus.js";
 import type { ReadyClientConfig } from "./config.js";
@@ -236,7 +236,7 @@ export class Client implements HsmClient {
     dnskeys: readonly Dnskey[],
     options: CallOptions = {},
   ): Promise<readonly KeyOrigin[]> {
-    return originsOf(this.#cluster, (await this.#ready(options)).keys, dnskeys);
+    return traceOrigins(this.#cluster, (await this.#ready(options)).keys, dnskeys);
   }
 
   async backups(token: string, options: CallOptions = {}): Promise<readonly RecordedBackup[]> {

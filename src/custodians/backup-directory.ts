@@ -8,7 +8,7 @@ import { open } from "../process/files.js";
 import { dayMs } from "../util/durations.js";
 import { normalizedText, readOpenFile } from "../util/small-file.js";
 import { backupHash } from "./backup.js";
-import { keyIdIn, readKeyState, stateFileOf } from "./key-state.js";
+import { readKeyIdFromPath, readKeyState, stateFileOf } from "./key-state.js";
 import { maxBytes } from "./saved-file.js";
 
 /** Up to this many files are read every time. For more, a cache in the directory has the hashes. */
@@ -59,9 +59,9 @@ export async function listBackups(directory: string, signal?: AbortSignal): Prom
     if (i % 256 === 255) await nextTurn();
     const stats = lstatSync(join(directory, name), { throwIfNoEntry: false });
     if (stats?.isFile() !== true) continue;
-    const stateFile = stateFileOf(directory, keyIdIn(name));
+    const stateFile = stateFileOf(directory, readKeyIdFromPath(name));
     const state = lstatSync(stateFile, { throwIfNoEntry: false });
-    const stamp = `${stampOf(stats)}:${state ? stampOf(state) : ""}`;
+    const stamp = `${formatStamp(stats)}:${state ? formatStamp(state) : ""}`;
     let reading = cache.get(name);
     if (reading?.stamp !== stamp) reading = undefined;
     const isDue =
@@ -111,7 +111,7 @@ async function readRegularFile(path: string, most: number): Promise<Buffer | und
   }
 }
 
-function stampOf({ ino, size, ctimeMs }: Stats): string {
+function formatStamp({ ino, size, ctimeMs }: Stats): string {
   return `${ino}:${size}:${ctimeMs}`;
 }
 

@@ -13,7 +13,7 @@ import {
 } from "node:crypto";
 import { possibleDnskeys, type Dnskey } from "../dns/dnskey.js";
 import { HsmError } from "../errors.js";
-import { maxCustodians, recipientKeyOf, type Custodian } from "../identity/custodian.js";
+import { maxCustodians, extractRecipientKey, type Custodian } from "../identity/custodian.js";
 import { fromBase64url, toBase64url, toHex } from "../util/encoding.js";
 import { custodianSetFault, custodianSetFields, namedCustodianSet } from "../keys/backups.js";
 import { publicNumbersOf } from "../keys/group-key.js";
@@ -126,7 +126,7 @@ export type BackupSubject = Omit<
   "version" | "type" | "nonce" | "time" | "opening" | "custodians" | "custodianKeys"
 >;
 
-export function subjectOf({
+export function describeSubject({
   keyId,
   label,
   id,
@@ -195,19 +195,19 @@ export function fileBytes(file: BackupHead): Uint8Array {
 
 /** Encrypts a key or a share to the header's custodians, and binds it to that header. */
 export async function encryptUnder(head: BackupHead, privateKey: Uint8Array): Promise<Encrypted> {
-  const custodians = custodiansOf(head);
+  const custodians = listCustodians(head);
   const { secret, parts } = shareSecret(head.opening, custodians.length, randomBytes);
   const padded = Buffer.alloc(paddedLength);
   try {
     const encryptedParts = await Promise.all(
       custodians.map((one, i) =>
-        encryptTo(recipientKeyOf(one), partInfo(head, i), parts[i] ?? new Uint8Array()),
+        encryptTo(extractRecipientKey(one), partInfo(head, i), parts[i] ?? new Uint8Array()),
       ),
     );
     padded.writeUInt16BE(privateKey.length);
     padded.set(privateKey, 2);
     const text = withCipher(head, secret, (parameters) => encrypt(parameters, padded));
-    const commitments = parts.map((part, i) => commitmentTo(head, i, part));
+    const commitments = parts.map((part, i) => commitToPart(head, i, part));
     const encrypted = { commitments, parts: encryptedParts, ciphertext: toBase64url(text) };
     requireOpens(Object.assign({}, head, encrypted), parts, privateKey);
     return encrypted;
@@ -249,19 +249,19 @@ export function backupHash(bytes: Uint8Array): string {
   return createHash("sha256").update(bytes).digest("hex");
 }
 
-export function custodiansOf(backup: BackupHead): readonly Custodian[] {
+export function listCustodians(backup: BackupHead): readonly Custodian[] {
   return namedCustodianSet(backup)?.custodians ?? [];
 }
 
 /** @throws what node:crypto throws for an invalid key */
-export function publicKeyIn({ publicKey }: Pick<BackupHead, "publicKey">): KeyObject {
+export function readPublicKey({ publicKey }: Pick<BackupHead, "publicKey">): KeyObject {
   const der = Buffer.from(fromBase64url(publicKey, "publicKey"));
   return createPublicKey({ key: der, format: "der", type: "spki" });
 }
 
 /** Every DNSKEY that the key can have as a KSK. */
-export function dnskeysIn(backup: BackupHead): Dnskey[] {
-  return possibleDnskeys(dnskeyOf(publicKeyIn(backup), backup.hashes), backup);
+export function listPossibleDnskeys(backup: BackupHead): Dnskey[] {
+  return possibleDnskeys(dnskeyOf(readPublicKey(backup), backup.hashes), backup);
 }
 
 /**
@@ -283,7 +283,7 @@ export async function openPart(custodian: CustodianKey, backup: Backup): Promise
 
 export function isPart(backup: Backup, index: number, part: Uint8Array): boolean {
   return (
-    part.length === partLength && commitmentTo(backup, index, part) === backup.commitments[index]
+    part.length === partLength && commitToPart(backup, index, part) === backup.commitments[index]
   );
 }
 
@@ -326,12 +326,12 @@ function requireOpens(backup: Backup, parts: readonly Uint8Array[], privateKey: 
   if (!isSame) throw new HsmError("ERR_INTERNAL", "the new backup failed its decryption test");
 }
 
-function commitmentTo(head: BackupHead, index: number, part: Uint8Array): string {
+function commitToPart(head: BackupHead, index: number, part: Uint8Array): string {
   return toHex(createHash("sha256").update(partInfo(head, index)).update(part).digest());
 }
 
 function partInfo(head: BackupHead, index: number): Uint8Array {
-  return Buffer.concat([Buffer.from(`thsm backup v1 part ${index + 1}\0`), bindingOf(head)]);
+  return Buffer.concat([Buffer.from(`thsm backup v1 part ${index + 1}\0`), hashHead(head)]);
 }
 
 function withCipher(
@@ -339,7 +339,7 @@ function withCipher(
   secret: Uint8Array,
   use: (parameters: GcmParameters) => Uint8Array,
 ): Uint8Array {
-  const key = new Uint8Array(hkdfSync("sha256", secret, bindingOf(head), "thsm backup v1 key", 32));
+  const key = new Uint8Array(hkdfSync("sha256", secret, hashHead(head), "thsm backup v1 key", 32));
   try {
     return use({ key, nonce: cipherNonce, associated: new Uint8Array() });
   } finally {
@@ -351,7 +351,7 @@ function withCipher(
  * SHA-256 of the header. The parts and the key decrypt only with this exact header, so an attacker who shows a
  * custodian a different label or public key obtains nothing.
  */
-export function bindingOf(head: BackupHead): Uint8Array {
+export function hashHead(head: BackupHead): Uint8Array {
   // Absent fields do not affect the hash, so that later versions can add fields.
   const fields = boundFields.map((name) => [name, Reflect.get(head, name)]);
   return createHash("sha256")

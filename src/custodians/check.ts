@@ -1,7 +1,7 @@
 /** @module Checks that a custodian's key opens their part of each backup, without reconstructing a key. */
 import { describeError } from "../errors.js";
 import { custodianSetText } from "../identity/custodian.js";
-import { backupHash, custodiansOf, type BackupHead } from "./backup.js";
+import { backupHash, listCustodians, type BackupHead } from "./backup.js";
 import type { CustodianKey } from "./custodian-key.js";
 import { readBackupFile } from "./joint-backup.js";
 import { openFilePart } from "./parts.js";
@@ -48,7 +48,7 @@ async function checkPart(custodian: CustodianKey, file: string): Promise<Checked
   try {
     const bytes = await readSavedFile(file, "backup");
     const backup = readBackupFile(bytes);
-    const custodianSet = { custodians: custodiansOf(backup), opening: backup.opening };
+    const custodianSet = { custodians: listCustodians(backup), opening: backup.opening };
     const text = `key ${backup.label}, backup ${backupHash(bytes).slice(0, 16)}, can be opened by ${custodianSetText(custodianSet)}`;
     if (!backup.custodianKeys.includes(custodian.key)) return { file, state: "none", text, backup };
     const { part, remark } = await openFilePart(custodian, backup);

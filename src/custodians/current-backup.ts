@@ -16,7 +16,7 @@ export function chooseByStates(
   onRemark: OnRemark,
 ): Choice {
   const backups = preferNamed(saved.backups, named);
-  const present = historiesOf(saved).filter((one) => backups.some((file) => isIn(one, file)));
+  const present = groupHistories(saved).filter((one) => backups.some((file) => isIn(one, file)));
   const living = present.filter((one) => !isDestroyed(one));
   const [states = [], ...rivals] = living.length > 0 ? living : present;
   // Any client can create a key with another's public key, and write anything into the header of its backup.
@@ -28,7 +28,7 @@ export function chooseByStates(
     groupKeys(claims, nameOf).length > 1;
   const isDisputed =
     differ(({ file }) => file.hash) && (rivals.length > 0 || differ(({ state }) => state.token));
-  const backup = currentBackup(backups, inOrder(states), isDisputed ? undefined : onRemark);
+  const backup = currentBackup(backups, orderBackups(states), isDisputed ? undefined : onRemark);
   if (!isDisputed) {
     warnOfLater(backup, backups, states, onRemark);
     return { backup };
@@ -65,7 +65,7 @@ function warnOfLater(
 }
 
 /** The ids from whose backups the backup's own key was restored. */
-export function formerIdsOf({ backups, states }: SavedKey, { file }: OpenedBackup): string[] {
+export function listFormerIds({ backups, states }: SavedKey, { file }: OpenedBackup): string[] {
   const { backups: own = [] } = states.find(({ key }) => key === file.key) ?? {};
   return backups.flatMap(({ hash, file: { key } }) =>
     key !== file.key && own.includes(hash) ? key : [],
@@ -73,8 +73,8 @@ export function formerIdsOf({ backups, states }: SavedKey, { file }: OpenedBacku
 }
 
 /** The states of the backup's key, and of the keys that were restored from it. The newest comes first. */
-export function historyOf(saved: SavedKey, backup: OpenedBackup): readonly SavedKeyState[] {
-  const own = historiesOf(saved).filter((one) => isIn(one, backup));
+export function findHistory(saved: SavedKey, backup: OpenedBackup): readonly SavedKeyState[] {
+  const own = groupHistories(saved).filter((one) => isIn(one, backup));
   return own.length === 0 ? saved.states : saved.states.filter((one) => own.flat().includes(one));
 }
 
@@ -84,7 +84,7 @@ export function isDestroyed(states: readonly SavedKeyState[]): boolean {
 }
 
 /** A key that was restored under a new id shares a backup with its former id. */
-function historiesOf({ states }: SavedKey): SavedKeyState[][] {
+function groupHistories({ states }: SavedKey): SavedKeyState[][] {
   let histories: SavedKeyState[][] = [];
   for (const state of states) {
     const linked = histories.filter((history) =>
@@ -100,7 +100,7 @@ function isIn(history: readonly SavedKeyState[], { hash, file }: OpenedBackup): 
 }
 
 /** The hashes of all backups, each after those that precede it in any state. */
-function inOrder(history: readonly SavedKeyState[]): string[] {
+function orderBackups(history: readonly SavedKeyState[]): string[] {
   const places = new Map<string, number>();
   for (const { backups } of history.flatMap(() => history)) {
     let place = -1;

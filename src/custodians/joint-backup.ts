@@ -6,7 +6,7 @@ import { hash as digestOf } from "node:crypto";
 import { HsmError } from "../errors.js";
 import { custodianSetFields } from "../keys/backups.js";
 import type { DealingRecord } from "../keys/dealing.js";
-import { partyKeyOf, toleratedCompromises } from "../keys/group-key.js";
+import { openProposedKey, toleratedCompromises } from "../keys/group-key.js";
 import type { CustodianSet, KeyRecord } from "../keys/key-record.js";
 import { IsMessageHash, IsParty } from "../streams/wire/fields.js";
 import { JointRecorded } from "../streams/wire/joint.js";
@@ -17,13 +17,13 @@ import { parseJson, validated } from "../validation/validate.js";
 import { ArrayMaxSize, ArrayMinSize, IsArray } from "../validation/validators.js";
 import {
   BackupHead,
-  bindingOf,
+  hashHead,
   encryptUnder,
   fileBytes,
   publicKeyText,
   readBackup,
   readEncrypted,
-  subjectOf,
+  describeSubject,
   type Backup,
   type Encrypted,
 } from "./backup.js";
@@ -58,17 +58,17 @@ export interface JointBackup extends JointHead {
 export type BackupFile = Backup | JointBackup;
 
 /** Nodes and client each derive the header. `record` shows the key with the new dealing as its current one. */
-export function jointHeadOf(record: KeyRecord, custodianSet: CustodianSet): JointHead {
+export function buildJointHead(record: KeyRecord, custodianSet: CustodianSet): JointHead {
   const { proposal, hash } = record.dealing;
   const head = {
-    ...subjectOf(record),
+    ...describeSubject(record),
     ...custodianSetFields(custodianSet),
     version: 2,
     nonce: toBase64url(fromHex(hash, "dealing").subarray(0, 16)),
     time: proposal.time,
-    publicKey: publicKeyText(partyKeyOf(proposal)),
+    publicKey: publicKeyText(openProposedKey(proposal)),
     dealing: hash,
-    recordHash: recordHashOf(proposal),
+    recordHash: hashRecord(proposal),
   };
   return validated(JointHead, head, code);
 }
@@ -96,7 +96,7 @@ export function withHead(head: JointHead, envelope: Envelope): Backup {
 /** The hash in the node's `joint-accepted`. It covers the header too. */
 export function envelopeHash(head: JointHead, envelope: Envelope): string {
   const { commitments, parts, ciphertext } = envelope;
-  const binding = toBase64url(bindingOf(withHead(head, envelope)));
+  const binding = toBase64url(hashHead(withHead(head, envelope)));
   const encrypted = parts.map((one) => [one.enc, one.ciphertext]);
   const values = ["thsm backup v2 envelope", binding, commitments, encrypted, ciphertext];
   return digestOf("sha256", JSON.stringify(values), "hex");
@@ -120,8 +120,8 @@ export function readBackupFile(bytes: Uint8Array): BackupFile {
   const { envelopes: plain, ...head } = validated(JointFile, rest, code);
   const record = validated(JointRecorded, plainRecord, code);
   if (
-    recordHashOf(record) !== head.recordHash ||
-    publicKeyText(partyKeyOf(record)) !== head.publicKey
+    hashRecord(record) !== head.recordHash ||
+    publicKeyText(openProposedKey(record)) !== head.publicKey
   ) {
     throw new HsmError(code, "the backup's public record does not match its header");
   }
@@ -160,6 +160,6 @@ export function envelopeMismatch(
   };
 }
 
-function recordHashOf(record: Proposal): string {
+function hashRecord(record: Proposal): string {
   return digestOf("sha256", JSON.stringify(record, Object.keys(record).toSorted()), "hex");
 }

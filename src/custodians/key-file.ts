@@ -61,7 +61,7 @@ export async function createCustodian(
   keep: (code: string) => Promise<void> = () => Promise.resolve(),
 ): Promise<CreatedCustodian> {
   const keyFile = custodianKeyFile(dir, name);
-  const publicFile = publicFileOf(dir, name);
+  const publicFile = locatePublicFile(dir, name);
   await requireDirectory(dir);
   await requireNothingAt(keyFile);
   const code = newRecoveryCode();
@@ -90,14 +90,14 @@ export async function existingCustodian(
   dir: string,
   name: string,
 ): Promise<Omit<CreatedCustodian, "code"> | undefined> {
-  const [keyFile, publicFile] = [custodianKeyFile(dir, name), publicFileOf(dir, name)];
+  const [keyFile, publicFile] = [custodianKeyFile(dir, name), locatePublicFile(dir, name)];
   const files = await Promise.all([readKeyFile(keyFile), readText(publicFile)]).catch(() => []);
   const [held, text = ""] = files;
   if (held?.name !== name || !text.includes(`"${held.key}"`)) return undefined;
   return { name, key: held.key, fingerprint: custodianFingerprint(held), keyFile, publicFile };
 }
 
-function publicFileOf(dir: string, name: string): string {
+function locatePublicFile(dir: string, name: string): string {
   return join(dir, `${name}.custodian.toml`);
 }
 

@@ -7,7 +7,7 @@ import { basename, join } from "node:path";
 import { writeFileDurably } from "../identity/secret-file.js";
 import { isFinished } from "../keys/backups.js";
 import { requiresRoundTags, wasActivated } from "../keys/dealing.js";
-import { partyKeyOf } from "../keys/group-key.js";
+import { openProposedKey } from "../keys/group-key.js";
 import { needsGuard } from "../keys/guard-record.js";
 import type { KeyRecord } from "../keys/key-record.js";
 import {
@@ -56,11 +56,11 @@ export class SavedKeyState {
 }
 
 /** Undefined for a key that was never active, has no backup, or is of an unknown scheme. */
-export function stateOf(record: KeyRecord): SavedKeyState | undefined {
+export function extractKeyState(record: KeyRecord): SavedKeyState | undefined {
   const { keyId, state, ends, label, id, proposal, dealing } = record;
   const backups = record.backups.filter((one) => isFinished(record, one)).map(({ hash }) => hash);
   if (backups.length === 0 || !wasActivated(dealing.state)) return undefined;
-  const publicKey = unlessRefused(() => publicKeyText(partyKeyOf(proposal)));
+  const publicKey = unlessRefused(() => publicKeyText(openProposedKey(proposal)));
   if (publicKey === undefined) return undefined;
   return {
     version: 1,
@@ -87,7 +87,7 @@ export function stateFileOf(directory: string, keyId: string): string {
 }
 
 /** The name has no colon, because removable media refuse that. */
-function datedFileOf(directory: string, { key, time }: SavedKeyState): string {
+function locateDatedFile(directory: string, { key, time }: SavedKeyState): string {
   return join(directory, `${key}.${time.replaceAll(/[^\dTZ]/g, "")}.state`);
 }
 
@@ -96,7 +96,7 @@ export function isStateFile(path: string): boolean {
 }
 
 /** The id in the name of a state file. */
-export function keyIdIn(path: string): string {
+export function readKeyIdFromPath(path: string): string {
   return basename(path).slice(0, 32).toLowerCase();
 }
 
@@ -111,27 +111,28 @@ export async function readKeyState(path: string): Promise<SavedKeyState> {
  * of the file that it replaces, and has merged. @throws what `node:fs` throws
  */
 export async function saveKeyState(directory: string, record: KeyRecord): Promise<boolean> {
-  const present = stateOf(record);
+  const present = extractKeyState(record);
   if (present === undefined) return false;
   const path = stateFileOf(directory, record.keyId);
   const saved = await readKeyState(path).catch(() => undefined);
   // After the loss of its record, any client can create another key under the same id.
   if (saved !== undefined && saved.publicKey !== present.publicKey) return false;
-  const state = saved === undefined ? present : withEarlier(present, saved);
-  const isSame = saved !== undefined && textOf(state, saved.time) === textOf(saved);
+  const state = saved === undefined ? present : mergeEarlier(present, saved);
+  const isSame = saved !== undefined && formatState(state, saved.time) === formatState(saved);
   const newest = isSame ? saved : state;
-  const [copy, text] = [datedFileOf(directory, newest), textOf(newest)];
-  if (isSame && (await readKeyState(copy).then(textOf, () => undefined)) === text) return false;
+  const [copy, text] = [locateDatedFile(directory, newest), formatState(newest)];
+  if (isSame && (await readKeyState(copy).then(formatState, () => undefined)) === text)
+    return false;
   // In this order, repeated attempts on a full disk add no files.
   if (!isSame) await writeFileDurably(path, text, 0o644);
   await writeFileDurably(copy, text, 0o644);
-  const former = saved?.key === state.key ? datedFileOf(directory, saved) : copy;
+  const former = saved?.key === state.key ? locateDatedFile(directory, saved) : copy;
   if (former !== copy) await rm(former, { force: true });
   return true;
 }
 
 /** A key never loses these, so a record without them comes from a THSM_KEY that was rolled back. */
-export function withEarlier(present: SavedKeyState, saved: SavedKeyState): SavedKeyState {
+export function mergeEarlier(present: SavedKeyState, saved: SavedKeyState): SavedKeyState {
   return Object.assign(present, {
     backups: [...new Set([...saved.backups, ...present.backups])].slice(-mostBackups),
     undestroyable: present.undestroyable || saved.undestroyable,
@@ -140,6 +141,6 @@ export function withEarlier(present: SavedKeyState, saved: SavedKeyState): Saved
   });
 }
 
-function textOf(state: SavedKeyState, time: string = state.time): string {
+function formatState(state: SavedKeyState, time: string = state.time): string {
   return `${JSON.stringify(Object.assign({}, state, { time }), Object.keys(new SavedKeyState()), 1)}\n`;
 }

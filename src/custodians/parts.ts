@@ -31,7 +31,7 @@ export async function openFilePart(
     for (const [at, envelope] of file.envelopes.entries()) {
       try {
         const one = await openPart(custodian, withHead(file, envelope));
-        sliceOf(part, at).set(one);
+        slicePart(part, at).set(one);
         one.fill(0);
       } catch (error) {
         if (!isDamage(error)) throw error;
@@ -51,7 +51,7 @@ export async function openFilePart(
 export function requireFilePart(file: BackupFile, index: number, part: Uint8Array): void {
   if ("envelopes" in file) {
     const valid = file.envelopes.filter((one, at) =>
-      isPart(withHead(file, one), index, sliceOf(part, at)),
+      isPart(withHead(file, one), index, slicePart(part, at)),
     );
     requireEnough(file, valid.length);
   } else requirePart(file, index, part);
@@ -72,7 +72,7 @@ export async function canOpenFile(file: BackupFile, parts: Parts): Promise<boole
 /** Returns the private key, in its scheme's format. @throws HsmError `ERR_INVALID_KEY_SHARE` */
 export async function openFile(file: BackupFile, parts: Parts): Promise<Uint8Array> {
   if (!("envelopes" in file)) return openBackup(file, parts);
-  const { scheme, recoverFromBackups } = schemeIn(file);
+  const { scheme, recoverFromBackups } = requireJointScheme(file);
   const key = thresholdKeyOf(file.record);
   const shares = new Map<number, Uint8Array>();
   try {
@@ -101,7 +101,7 @@ export async function openFile(file: BackupFile, parts: Parts): Promise<Uint8Arr
 
 function openEnvelope(envelope: Backup, at: number, parts: Parts): Uint8Array | undefined {
   const valid = [...parts]
-    .map(([index, part]) => [index, sliceOf(part, at)] as const)
+    .map(([index, part]) => [index, slicePart(part, at)] as const)
     .filter(([index, part]) => isPart(envelope, index, part));
   if (valid.length < envelope.opening) return undefined;
   try {
@@ -112,7 +112,7 @@ function openEnvelope(envelope: Backup, at: number, parts: Parts): Uint8Array | 
   }
 }
 
-function schemeIn({ record }: JointBackup): {
+function requireJointScheme({ record }: JointBackup): {
   scheme: JointScheme;
   recoverFromBackups: NonNullable<Scheme["recoverFromBackups"]>;
 } {
@@ -131,7 +131,7 @@ function requireEnough(file: JointBackup, count: number): void {
   throw new HsmError("ERR_INVALID_KEY_SHARE", text);
 }
 
-function sliceOf(part: Uint8Array, at: number): Uint8Array {
+function slicePart(part: Uint8Array, at: number): Uint8Array {
   return part.subarray(at * partLength, (at + 1) * partLength);
 }
 

@@ -97,7 +97,7 @@ function parseRequest(plain: unknown): RestoreRequest {
     parseRestore(validated(RestoreEntry, one, "ERR_INVALID_ARGUMENT")),
   );
   // The custodian is shown these terms only once, for all keys.
-  if (new Set(asked.map(({ request }) => termsOf(request))).size > 1) {
+  if (new Set(asked.map(({ request }) => serializeTerms(request))).size > 1) {
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
       "the keys in the request differ in client, reason or nodes",
@@ -106,7 +106,7 @@ function parseRequest(plain: unknown): RestoreRequest {
   return { restores: asked, fingerprint: requestFingerprint(asked.map(({ hash }) => hash)) };
 }
 
-function termsOf({ client, reason, parties, identities }: RedealWished): string {
+function serializeTerms({ client, reason, parties, identities }: RedealWished): string {
   return JSON.stringify([client, reason, parties, identities]);
 }
 

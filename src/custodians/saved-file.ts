@@ -23,7 +23,7 @@ export async function readSavedFile(path: string, kind: Kind): Promise<Buffer> {
     JSON.parse(text);
   } catch {
     // Without the parser's message, which quotes the file.
-    throw new HsmError("ERR_INVALID_ARGUMENT", `not a valid ${kind}: ${faultOf(text)}`);
+    throw new HsmError("ERR_INVALID_ARGUMENT", `not a valid ${kind}: ${explainDamage(text)}`);
   }
   return Buffer.from(text, "utf8");
 }
@@ -40,7 +40,7 @@ export async function isSavedFile(path: string, kind: keyof typeof types): Promi
   return new RegExp(`^\\s*\\{[^{]*"type":\\s*"${types[kind]}"`).test(await beginningOf(path));
 }
 
-function faultOf(text: string): string {
+function explainDamage(text: string): string {
   if (text === "\n") return "the file is empty";
   if (!text.startsWith("{")) return "the file is not JSON, or has other text before the first {";
   if (text.endsWith("}\n")) return "its JSON is damaged, or a mail program has wrapped its lines";

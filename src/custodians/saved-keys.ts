@@ -6,13 +6,13 @@ import type { Dnskey } from "../dns/dnskey.js";
 import { HsmError, reasonOf, wrapError } from "../errors.js";
 import { dnskeyOf } from "../keys/public-key.js";
 import { groupKeys, listText } from "../util/key-groups.js";
-import { backupHash, publicKeyIn } from "./backup.js";
+import { backupHash, readPublicKey } from "./backup.js";
 import { readBackupFile, type BackupFile } from "./joint-backup.js";
 import {
   isStateFile,
-  keyIdIn,
+  readKeyIdFromPath,
   readKeyState,
-  withEarlier,
+  mergeEarlier,
   type SavedKeyState,
 } from "./key-state.js";
 import { readSavedFile } from "./saved-file.js";
@@ -64,7 +64,7 @@ export async function readSavedKeys(
   const states = await readStates(new Set(paths.map((path) => dirname(path))), onRemark);
   const statesOf = new Map(groupKeys(states, ({ publicKey }) => publicKey));
   const backupsOf = new Map(groupKeys(backups, ({ file }) => file.publicKey));
-  const given = new Set(paths.filter(isStateFile).map(keyIdIn));
+  const given = new Set(paths.filter(isStateFile).map(readKeyIdFromPath));
   const unsaved = groupKeys(states, ({ key }) => key).flatMap(([key, [newest]]) =>
     given.has(key) && newest?.state === "active" && !backupsOf.has(newest.publicKey)
       ? `${newest.label} (${key.slice(0, 8)})`
@@ -79,14 +79,14 @@ export async function readSavedKeys(
     dnskey,
     backups: backupsOf.get(publicKey) ?? [],
     states: groupKeys(statesOf.get(publicKey) ?? [], ({ key }) => key).map(([, same]) =>
-      same.reduce((newer, older) => withEarlier(newer, older)),
+      same.reduce((newer, older) => mergeEarlier(newer, older)),
     ),
   }));
 }
 
 /** A second encoding of a public key would let a forged file take the place of the real one. */
 function checkedDnskey(file: BackupFile): Dnskey {
-  const key = publicKeyIn(file);
+  const key = readPublicKey(file);
   const isKnown = ["rsa", "ec", "ed25519"].includes(key.asymmetricKeyType ?? "");
   const canonical = createPublicKey({ key: key.export({ format: "jwk" }), format: "jwk" });
   const text = canonical.export({ format: "der", type: "spki" }).toString("base64url");

@@ -7,7 +7,7 @@ import {
   describeRoster,
   describeSettings,
   rosterFingerprint,
-  row,
+  formatRow,
 } from "../identity/roster-text.js";
 import { serversIn, type Bundle } from "./bundle.js";
 import { fingerprintOf } from "./public-part.js";
@@ -19,7 +19,7 @@ export function historyLines(rosters: readonly Roster[]): string[] {
     const before = rosters[index - 1];
     if (before === undefined) return describeRoster(one);
     const heading = `${one.version}, fingerprint ${rosterFingerprint(one)}, changes this${one.change?.byHand ? " BY HAND" : ""}:`;
-    return [row("roster", heading)].concat(describeChange(before, one));
+    return [formatRow("roster", heading)].concat(describeChange(before, one));
   });
 }
 
@@ -36,24 +36,27 @@ export function describeTerms(bundle: Bundle): string[] {
 
 export function serverLines({ file }: Bundle): string[] {
   return serversIn(file).map((part) =>
-    row("server", `${part.name}, fingerprint ${fingerprintOf(part)}, at ${part.hosts?.join(", ")}`),
+    formatRow(
+      "server",
+      `${part.name}, fingerprint ${fingerprintOf(part)}, at ${part.hosts?.join(", ")}`,
+    ),
   );
 }
 
 export function streamsLine({ file }: Bundle): string {
-  return row("streams", `a new server starts with ${settingFlags(withDefaults(file.nats))}`);
+  return formatRow("streams", `a new server starts with ${settingFlags(withDefaults(file.nats))}`);
 }
 
 export function addressLines({ file: { metrics }, cluster }: Bundle): string[] {
   return [
-    row("NATS", cluster.servers.join(", ")),
-    ...(metrics === undefined ? [] : [row("metrics", metrics)]),
+    formatRow("NATS", cluster.servers.join(", ")),
+    ...(metrics === undefined ? [] : [formatRow("metrics", metrics)]),
   ];
 }
 
 export function authorityLines(label: string, { file }: Bundle): string[] {
   return file.authorities.map((pem) =>
-    row(
+    formatRow(
       label,
       groupDigits(new X509Certificate(pem).fingerprint256.replaceAll(":", "").toLowerCase()),
     ),

@@ -7,7 +7,7 @@ import { HsmError } from "../errors.js";
 import { toBase64url } from "../util/encoding.js";
 import type { Cluster } from "../identity/cluster.js";
 import type { ThresholdKey } from "../scheme/index.js";
-import { bootOf } from "../streams/wire/rounds.js";
+import { verifyReceipt } from "../streams/wire/rounds.js";
 import { bytesOf, type PartyShares } from "./signing-job.js";
 
 /** An answer to a request that needed a round between the nodes. */
@@ -55,7 +55,7 @@ export function judgeRoundMessages(
     for (const [at, words] of (roundMessagesIn(key, answer) ?? []).entries()) {
       const [by = 0, receipt = ""] = [asked[at], heard[at]];
       const node = nodes[by - 1] ?? "";
-      const boot = bootOf(cluster, { node, request, words: [...words] }, receipt);
+      const boot = verifyReceipt(cluster, { node, request, words: [...words] }, receipt);
       if (boot !== undefined) {
         const message = { boot, words: words.join(), shown: hash };
         messages.set(by, [...(messages.get(by) ?? []), message]);

@@ -20,7 +20,7 @@ export function requestFingerprint(hashes: readonly string[]): string {
 }
 
 /** `awaited` are the holders that have not approved a request. Nodes with the same requests share a fingerprint. */
-export function fingerprintsOf(
+export function groupByFingerprint(
   requests: readonly { readonly hash: string; readonly awaited: readonly string[] }[],
 ): { nodes: string[]; fingerprint: string }[] {
   const nodesOf = new Map<string, string[]>();
@@ -33,7 +33,7 @@ export function fingerprintsOf(
 }
 
 /** Normalises a typed fingerprint for comparison. */
-export function bareFingerprint(text: string): string {
+export function normalizeFingerprint(text: string): string {
   return text.replace(/\s/g, "").toLowerCase();
 }
 

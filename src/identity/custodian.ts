@@ -23,12 +23,12 @@ export const custodianKey: RegExp = /^[A-Za-z0-9_-]{85}[AQgw]$/;
 const keyLength = 32;
 
 /** The custodian's X25519 key, in base64url. */
-export function recipientKeyOf({ key }: Custodian): string {
+export function extractRecipientKey({ key }: Custodian): string {
   return toBase64url(fromBase64url(key, "key").subarray(keyLength));
 }
 
 /** The custodian's two keys, for detecting a key that two custodians have in common. */
-export function keysOf({ key }: Pick<Custodian, "key">): string[] {
+export function splitKeys({ key }: Pick<Custodian, "key">): string[] {
   const bytes = fromBase64url(key, "key");
   return [bytes.subarray(0, keyLength), bytes.subarray(keyLength)].map(toBase64url);
 }
@@ -45,7 +45,7 @@ export function custodianSetFault({
     return "each custodian needs a name and a key";
   }
   // A custodian with a duplicate key would count twice, or could open another custodian's part.
-  const keys = custodians.flatMap(keysOf);
+  const keys = custodians.flatMap(splitKeys);
   if (new Set(keys).size < keys.length) return "two custodians have the same key";
   return opening > custodians.length
     ? "the custodian threshold exceeds the number of custodians"
@@ -59,7 +59,7 @@ export function custodianFingerprint({ key }: Pick<Custodian, "key">): string {
 
 /** Includes the fingerprint, because a name can be reused with another key, by anyone. */
 export function custodianText(one: Custodian): string {
-  return `${one.name} (${shortened(custodianFingerprint(one))})`;
+  return `${one.name} (${shortenFingerprint(custodianFingerprint(one))})`;
 }
 
 /** Describes a custodian set and its threshold. */
@@ -71,7 +71,7 @@ export function custodianSetText(custodianSet: {
 }
 
 /** The first half of a fingerprint (64 bits), which is still impractical to match with another key. */
-export function shortened(fingerprint: string): string {
+export function shortenFingerprint(fingerprint: string): string {
   return fingerprint.slice(0, 19);
 }
 

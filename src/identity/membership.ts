@@ -191,7 +191,7 @@ const entryOf = {
 };
 
 /** @throws HsmError `ERR_INVALID_CONFIG` */
-export function memberOf(role: Role, entry: object): Member {
+export function parseMember(role: Role, entry: object): Member {
   const { name, identity, login, retired, archiver } = validated<NodeEntry & AuditorEntry>(
     entryOf[role],
     entry,

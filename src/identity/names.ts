@@ -20,7 +20,7 @@ export function nkeyBytes(nkey: string): Uint8Array {
 }
 
 /** A user's public NKey: the type byte, the Ed25519 key and a CRC-16/XMODEM, in Base32. */
-export function nkeyOf(publicKey: Uint8Array): string {
+export function encodeNkey(publicKey: Uint8Array): string {
   const bytes = [base32.indexOf("U") << 3, ...publicKey];
   let crc = 0;
   for (const byte of bytes) {

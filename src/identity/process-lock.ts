@@ -57,7 +57,7 @@ export async function lockDirectory(directory: string, name: string = "lock"): P
  * @throws what `node:fs` throws
  */
 export async function isLocked(directory: string, name: string = "lock"): Promise<boolean> {
-  const [newest] = await generations(directory, name);
+  const [newest] = await listGenerations(directory, name);
   try {
     if (newest !== undefined) await requireFree(directory, `${name}.${newest}`);
     return false;
@@ -70,12 +70,12 @@ export async function isLocked(directory: string, name: string = "lock"): Promis
 /** Makes `draft` the newest generation of a lock that nobody holds, and returns its path. */
 async function takeNextGeneration(directory: string, name: string, draft: string): Promise<string> {
   for (;;) {
-    const [newest = 0, ...older] = await generations(directory, name);
+    const [newest = 0, ...older] = await listGenerations(directory, name);
     if (newest > 0) await requireFree(directory, `${name}.${newest}`);
     const mine = newest + 1;
     const path = join(directory, `${name}.${mine}`);
     if (!(await linkNew(draft, path))) continue;
-    const [now, ...rest] = await generations(directory, name);
+    const [now, ...rest] = await listGenerations(directory, name);
     if (now !== mine) {
       // Other processes took and released the lock between the listing and the link.
       await unlink(path);
@@ -114,7 +114,7 @@ async function writePublic(path: string, text: string): Promise<void> {
 }
 
 /** Newest first. */
-async function generations(directory: string, name: string): Promise<number[]> {
+async function listGenerations(directory: string, name: string): Promise<number[]> {
   return (await readdir(directory))
     .filter((file) => file.startsWith(`${name}.`))
     .map((file) => Number(/^\d{1,15}$/.exec(file.slice(name.length + 1))?.[0] ?? 0))

@@ -10,7 +10,7 @@ const clockMarginMs = 30 * 60_000;
 const serialForm = /^02104[0-9a-f]{31}$/;
 
 /** The certificate in `pem`, if it is valid now, and the CA of `current` has reissued it with the same content. */
-export function reissueOf(
+export function acceptReissue(
   current: X509Certificate,
   pem: string,
   authorities: readonly X509Certificate[],
@@ -19,19 +19,21 @@ export function reissueOf(
   try {
     const next = new X509Certificate(pem);
     const [[signed, algorithm], [nextSigned, , signature]] = [
-      partsOf(current.raw),
-      partsOf(next.raw),
+      splitElement(current.raw),
+      splitElement(next.raw),
     ];
     if (!signed || !algorithm || !nextSigned || !signature) return undefined;
-    const [, serial] = partsOf(nextSigned);
+    const [, serial] = splitElement(nextSigned);
     if (!serial || !serialForm.test(serial.toString("hex"))) return undefined;
     const [from, to] = [new Date(next.validFrom), new Date(next.validTo)];
     // Version, *serial number*, signature algorithm, issuer, *validity*, subject, public key, extensions.
-    const fields = partsOf(signed)
+    const fields = splitElement(signed)
       .with(1, serial)
-      .with(4, element(0x30, timeOf(from), timeOf(to)));
-    const bits = element(0x03, Buffer.of(0), signature.subarray(3));
-    const isSame = element(0x30, element(0x30, ...fields), algorithm, bits).equals(next.raw);
+      .with(4, encodeElement(0x30, encodeTime(from), encodeTime(to)));
+    const bits = encodeElement(0x03, Buffer.of(0), signature.subarray(3));
+    const isSame = encodeElement(0x30, encodeElement(0x30, ...fields), algorithm, bits).equals(
+      next.raw,
+    );
     const isValid = from.getTime() + clockMarginMs <= nowMs && nowMs < to.getTime();
     const isIssued = authorities.some(
       ({ publicKey }) => current.verify(publicKey) && next.verify(publicKey),
@@ -43,14 +45,14 @@ export function reissueOf(
 }
 
 /** RFC 5280, section 4.1.2.5. */
-function timeOf(date: Date): Buffer {
+function encodeTime(date: Date): Buffer {
   const text = date.toISOString().replaceAll(/[-:T]|\.\d+/g, "");
   return date.getUTCFullYear() < 2050
-    ? element(0x17, Buffer.from(text.slice(2)))
-    : element(0x18, Buffer.from(text));
+    ? encodeElement(0x17, Buffer.from(text.slice(2)))
+    : encodeElement(0x18, Buffer.from(text));
 }
 
-function element(tag: number, ...parts: readonly Buffer[]): Buffer {
+function encodeElement(tag: number, ...parts: readonly Buffer[]): Buffer {
   const content = Buffer.concat(parts);
   const { length } = content;
   const size =
@@ -59,7 +61,7 @@ function element(tag: number, ...parts: readonly Buffer[]): Buffer {
 }
 
 /** The encoded elements of a DER sequence. */
-function partsOf(der: Buffer): Buffer[] {
+function splitElement(der: Buffer): Buffer[] {
   const boundsAt = (at: number): { start: number; end: number } => {
     const first = der.readUInt8(at + 1);
     const extra = first < 0x80 ? 0 : first - 0x80;

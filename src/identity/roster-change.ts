@@ -17,7 +17,7 @@ import {
   ValidateIf,
 } from "../validation/validators.js";
 import { groupDigits } from "./fingerprint.js";
-import { keySettingsOf, type KeysSection } from "./key-settings.js";
+import { parseKeySettings, type KeysSection } from "./key-settings.js";
 import { AuditorEntry, roles, TokenEntry, type Role, type Token } from "./membership.js";
 import { memberName } from "./names.js";
 
@@ -120,7 +120,7 @@ export function parseProposal(proposal: string): RosterChange {
   for (const member of change.add) validated(AddedMember, member, code);
   for (const token of change.tokens) validated(TokenEntry, token, code);
   const { keys } = (change.settings && validated(StartingSettings, change.settings, code)) ?? {};
-  if (keys !== undefined) keySettingsOf(keys, maxParties);
+  if (keys !== undefined) parseKeySettings(keys, maxParties);
   return change;
 }
 

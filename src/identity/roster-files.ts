@@ -51,12 +51,12 @@ export async function loadRosters(
   });
   const versions = names.flatMap((name) => {
     const version = Number(/-(\d+)\.json$/.exec(name)?.[1]);
-    return name === basename(pathOf(clusterFile, version)) ? [version] : [];
+    return name === basename(locateStep(clusterFile, version)) ? [version] : [];
   });
   for (const version of versions.toSorted((one, other) => one - other)) {
-    const path = pathOf(clusterFile, version);
+    const path = locateStep(clusterFile, version);
     try {
-      const step = stepIn(await read(path));
+      const step = parseStep(await read(path));
       // NATS delivers a damaged or deleted roster again, with those that follow it. A node notices if it does not.
       if (step !== undefined) continueWith(cluster, step, clusterFile);
     } catch (cause) {
@@ -66,7 +66,7 @@ export async function loadRosters(
 }
 
 /** Undefined for a damaged file. */
-function stepIn(text: string): RosterStep | undefined {
+function parseStep(text: string): RosterStep | undefined {
   return unlessRefused(() =>
     validated(RosterStep, parseJson(Buffer.from(text)), "ERR_INVALID_CONFIG"),
   );
@@ -94,10 +94,10 @@ function continueWith(cluster: Rosters, step: RosterStep, clusterFile: string): 
  */
 export function storeRosters({ rosters }: Rosters, clusterFile: string): void {
   for (const { version, step } of rosters) {
-    const path = pathOf(clusterFile, version);
+    const path = locateStep(clusterFile, version);
     if (step === undefined) continue;
     try {
-      if (existsSync(path) && stepIn(readFileSync(path, "utf8")) !== undefined) continue;
+      if (existsSync(path) && parseStep(readFileSync(path, "utf8")) !== undefined) continue;
       writePublicFile(path, `${JSON.stringify(step)}\n`);
     } catch (cause) {
       const text = `cannot write ${path}: ${reasonOf(cause)}; let this user write to that directory`;
@@ -145,7 +145,7 @@ export function keepRosters(cluster: Rosters, clusterFile: string, log: Logger):
   return keeper;
 }
 
-function pathOf(clusterFile: string, version: number): string {
+function locateStep(clusterFile: string, version: number): string {
   return join(dirname(clusterFile), `${basename(clusterFile, ".toml")}.roster-${version}.json`);
 }
 

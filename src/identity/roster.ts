@@ -18,10 +18,10 @@ import {
   Matches,
 } from "../validation/validators.js";
 import type { IdentityKey } from "./identity-key.js";
-import { at, memberOf, Membership, type Member, type Token } from "./membership.js";
+import { at, parseMember, Membership, type Member, type Token } from "./membership.js";
 import { memberName } from "./names.js";
 import { parseProposal, proposalHash, type RosterChange } from "./roster-change.js";
-import { custodianTermsOf, type CustodianTerms } from "./key-settings.js";
+import { parseCustodianTerms, type CustodianTerms } from "./key-settings.js";
 
 /** `node signature`. */
 export const approvalForm: RegExp = /^[\w-]{1,64} [\w-]{86}$/;
@@ -151,14 +151,14 @@ export class Roster extends Membership {
     const fault = changeFault(this, change);
     if (fault !== undefined) throw invalid(fault);
     return new Roster({
-      members: membersAfter(this.members, change),
-      tokens: tokensAfter(this.tokens, change),
+      members: changeMembers(this.members, change),
+      tokens: changeTokens(this.tokens, change),
       hash: proposalHash(proposal),
       quorum: change.quorum ?? this.quorum,
       archiving: change.archiving ?? this.archiving.filter((name) => !change.retire.includes(name)),
-      dealers: dealersAfter(this.dealers, change),
+      dealers: changeDealers(this.dealers, change),
       backupCopies: change.backupCopies ?? this.backupCopies,
-      custodians: custodianTermsOf(change) ?? this.custodians,
+      custodians: parseCustodianTerms(change) ?? this.custodians,
       change,
       step: { proposal, approvals },
     });
@@ -223,14 +223,14 @@ export class Roster extends Membership {
 }
 
 /** The rosters in cluster.toml, whose own members and tokens are roster 1. @throws HsmError as `Roster.successor` */
-export function rostersOf(
+export function parseRosters(
   cluster: string,
   { members, tokens, nodes }: Membership,
   section: object,
 ): Roster[] {
   const fields = validated(RosterSection, section, "ERR_INVALID_CONFIG");
   const { quorum, archiving, dealers, backupCopies, change } = fields;
-  const custodians = custodianTermsOf(fields);
+  const custodians = parseCustodianTerms(fields);
   const meaning = [
     cluster,
     nodes.map(({ name }) => name),
@@ -283,7 +283,7 @@ export function approvalOf(node: string, key: IdentityKey, proposal: string): st
 }
 
 /** The nodes that approved a roster. Empty for roster 1, and after a change by hand. */
-export function approversOf({ step }: Roster): string[] {
+export function listApprovers({ step }: Roster): string[] {
   return [...new Set(step?.approvals.map((one) => one.slice(0, one.indexOf(" "))))];
 }
 
@@ -336,7 +336,7 @@ function changeFault(before: Roster, change: RosterChange): string | undefined {
     : undefined;
 }
 
-function membersAfter(members: readonly Member[], change: RosterChange): Member[] {
+function changeMembers(members: readonly Member[], change: RosterChange): Member[] {
   const { add, retire, replaces, loginUntil } = change;
   const updated = (one: Member): Member => {
     if (one.name === replaces) {
@@ -353,10 +353,13 @@ function membersAfter(members: readonly Member[], change: RosterChange): Member[
     if (change.reinstate.includes(one.name)) return { ...original, retired: false };
     return retire.includes(one.name) ? { ...rest, retired: true } : one;
   };
-  return [...members.map(updated), ...add.map(({ role, ...entry }) => memberOf(role, entry))];
+  return [...members.map(updated), ...add.map(({ role, ...entry }) => parseMember(role, entry))];
 }
 
-function tokensAfter(tokens: readonly Token[], { tokens: changed, retire }: RosterChange): Token[] {
+function changeTokens(
+  tokens: readonly Token[],
+  { tokens: changed, retire }: RosterChange,
+): Token[] {
   const byName = new Map<string, Token>();
   for (const { name, clients } of tokens)
     byName.set(name, { name, clients: clients.filter((one) => !retire.includes(one)) });
@@ -365,7 +368,7 @@ function tokensAfter(tokens: readonly Token[], { tokens: changed, retire }: Rost
 }
 
 /** The retirement of the last dealer leaves an empty list, so that it does not allow every client to deal. */
-function dealersAfter(dealers: Roster["dealers"], change: RosterChange): Roster["dealers"] {
+function changeDealers(dealers: Roster["dealers"], change: RosterChange): Roster["dealers"] {
   if (change.anyDealer) return undefined;
   return change.dealers ?? dealers?.filter((name) => !change.retire.includes(name));
 }

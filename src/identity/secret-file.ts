@@ -175,7 +175,7 @@ export function writeFileDurably(path: string, bytes: Content, mode?: number): P
 }
 
 async function replaceFile(path: string, bytes: Content, mode: number | undefined): Promise<void> {
-  const temporary = draftOf(path);
+  const temporary = nameDraft(path);
   let file;
   try {
     file = await open(temporary, "wx", mode);
@@ -203,7 +203,7 @@ async function replaceFile(path: string, bytes: Content, mode: number | undefine
   await syncDirectory(dirname(path));
 }
 
-function draftOf(path: string): string {
+function nameDraft(path: string): string {
   return `${path}.${randomBytes(6).toString("hex")}.tmp`;
 }
 
@@ -221,7 +221,7 @@ export async function eraseDrafts(
     requireMayWrite(join(directory, entry.name));
     // In another user's directory, only unlink: through a link, that user could have any file overwritten.
     const isOwn = (await stat(directory)).uid === process.geteuid?.();
-    const path = draftOf(join(directory, of));
+    const path = nameDraft(join(directory, of));
     try {
       // Under its old name, its writer could make it the file while it is being overwritten.
       await rename(join(directory, entry.name), path);

@@ -152,7 +152,7 @@ async function requireSafePermissions(path: string, { mode, uid, gid }: Stats): 
  * files group-writable by default.
  */
 async function isOwnGroup(uid: number, gid: number): Promise<boolean> {
-  const [users, groups] = await Promise.all([table("/etc/passwd"), table("/etc/group")]);
+  const [users, groups] = await Promise.all([readTable("/etc/passwd"), readTable("/etc/group")]);
   const owner = users.find(([, , id]) => Number(id) === uid)?.[0];
   const members = groups
     .filter(([, , id]) => Number(id) === gid)
@@ -161,7 +161,7 @@ async function isOwnGroup(uid: number, gid: number): Promise<boolean> {
   return others.length === 0 && members.every((name) => name === owner);
 }
 
-async function table(path: string): Promise<string[][]> {
+async function readTable(path: string): Promise<string[][]> {
   const text = await readFile(path, "utf8").catch(() => "");
   return text.split("\n").map((line) => line.split(":"));
 }

@@ -5,7 +5,7 @@ import type { RedealWished } from "../streams/wire/redeals.js";
 import { isBlank, wasActivated } from "./dealing.js";
 import {
   dealingWith,
-  jointBehind,
+  findJointBehind,
   redealsOf,
   type BackupRecord,
   type CustodianSet,
@@ -67,10 +67,10 @@ export function recordBackup(before: KeyRecord, event: KeyBackedUp): EventOutcom
     return conflict("a backup must be recorded before its dealing is activated");
   }
   const redeal = redealsOf(before).find((one) => one.dealing === dealing.hash);
-  const approved = jointBehind(before, dealing)?.custodians ?? approvedCustodians(redeal);
+  const approved = findJointBehind(before, dealing)?.custodians ?? approvedCustodians(redeal);
   // The dealer of a new key has the key anyway.
   const mayChoose = dealing.protocol === "generation" && !isBlank(dealing.proposal);
-  if (!mayChoose && textOf(approved) !== textOf(custodianSet)) {
+  if (!mayChoose && serializeCustodianSet(approved) !== serializeCustodianSet(custodianSet)) {
     return conflict("the key's holders approved other custodians, or none");
   }
   const { backup: hash, time } = event;
@@ -132,7 +132,7 @@ export function isFinished(record: KeyRecord, { dealing }: BackupRecord): boolea
   return wasActivated(dealingWith(record, dealing)?.state);
 }
 
-function textOf(custodianSet: CustodianSet | undefined): string {
+function serializeCustodianSet(custodianSet: CustodianSet | undefined): string {
   return JSON.stringify([
     custodianSet?.opening,
     custodianSet?.custodians.map(({ name, key }) => [name, key]),

@@ -5,12 +5,12 @@
 import { isStep, kindOf, type KeyEvent, type StepEvent } from "../streams/wire/keys.js";
 import { isBlank, newDealing, type Dealing, type DealingState } from "./dealing.js";
 import {
-  differenceOf,
+  findDifference,
   newestDealing,
   nextEpoch,
   supersededReason,
   takeOver,
-  withChange,
+  updateChange,
 } from "./epochs.js";
 import { openJoint, recordedTerms, supportJoint } from "./joint.js";
 import {
@@ -22,14 +22,14 @@ import {
   type EventOutcome,
   type Support,
 } from "./key-record.js";
-import { baseOf, openRedeal, supportRedeal } from "./redeal.js";
+import { findBase, openRedeal, supportRedeal } from "./redeal.js";
 import { openRefresh, supportRefresh } from "./refresh.js";
 import { conflict, unauthorised, unknownProposal } from "./refusal.js";
 
 type OpenState = "requested" | "authorised" | "dealt" | "accepted";
 export type ChangeState = OpenState | Exclude<DealingState, "proposed">;
 
-export function stateOf(record: KeyRecord, change: Change): ChangeState {
+export function deriveChangeState(record: KeyRecord, change: Change): ChangeState {
   const last = dealingWith(record, change.dealing);
   // A resharing outlives its failed attempts.
   const dealing = change.end === undefined && last?.state === "abandoned" ? undefined : last;
@@ -45,7 +45,7 @@ function isAuthorised(record: KeyRecord, change: Change): boolean {
   const { backup, released, custodianApprovals, request } = change;
   if (request.type === "reshare-proposed") return change.approved.size >= change.needed;
   return backup === undefined
-    ? released.size >= baseOf(record, request).threshold
+    ? released.size >= findBase(record, request).threshold
     : custodianApprovals.size >= backup.opening;
 }
 
@@ -113,7 +113,7 @@ export function advanceChange(
   if (event.client !== request.client && !(isStep(event, "cancel") && mayCleanUp())) {
     return unauthorised(`only ${request.client}, which requested the ${kind}, may publish this`);
   }
-  if (isStep(event, "deal")) return deal(before, change, event, hash);
+  if (isStep(event, "deal")) return applyDealing(before, change, event, hash);
   if (end !== undefined) {
     // A late event on a later change was in flight, and is not misbehaviour.
     const isRepeat = isStep(event, "cancel") && before.state === "abandoned";
@@ -136,7 +136,7 @@ export function advanceChange(
     return takeOver(before, next, redeal?.request.lost);
   }
   const by = event.client === request.client ? "" : `client ${event.client}: `;
-  return withChange(before, { ...change, end: `${by}${event.reason}` });
+  return updateChange(before, { ...change, end: `${by}${event.reason}` });
 }
 
 function isNamed({ hash, dealing, request }: Change, event: ChangeEvent): boolean {
@@ -147,8 +147,16 @@ function isNamed({ hash, dealing, request }: Change, event: ChangeEvent): boolea
   return event.proposal === (isStep(event, "activate") ? dealing : hash);
 }
 
-function deal(before: KeyRecord, change: Change, event: Dealing, hash: string): EventOutcome {
-  const [state, hasAuthorisation] = [stateOf(before, change), isAuthorised(before, change)];
+function applyDealing(
+  before: KeyRecord,
+  change: Change,
+  event: Dealing,
+  hash: string,
+): EventOutcome {
+  const [state, hasAuthorisation] = [
+    deriveChangeState(before, change),
+    isAuthorised(before, change),
+  ];
   if (state === "requested" || (!hasAuthorisation && change.kind !== "redeal")) {
     return conflict(`the stream does not show that the ${change.kind} is authorised`);
   }
@@ -156,7 +164,7 @@ function deal(before: KeyRecord, change: Change, event: Dealing, hash: string): 
   // With two concurrent dealers, the second has not seen the first one's epoch.
   const isFirst = isBlank(before.proposal);
   if (change.dealing === hash || (!isFirst && event.epoch <= newest.epoch)) return before;
-  const fault = differenceOf(before, termsOf(before, change), event);
+  const fault = findDifference(before, deriveTerms(before, change), event);
   if (fault !== undefined) return conflict(fault);
   if (state === "dealt" || state === "accepted") return conflict("the request has a dealing");
   if (change.dealing !== undefined) return before;
@@ -164,7 +172,7 @@ function deal(before: KeyRecord, change: Change, event: Dealing, hash: string): 
   if (!hasAuthorisation) {
     // Any client can publish this without an approval, so it must not take the epoch of an approved dealing.
     if (event.epoch !== nextEpoch(before)) return before;
-    return withChange({ ...before, claimedEpoch: event.epoch }, dealt);
+    return updateChange({ ...before, claimedEpoch: event.epoch }, dealt);
   }
   const base = "proposal" in change.request ? change.request.proposal : undefined;
   const fresh = newDealing(event, hash, dealingWith(before, base));
@@ -182,11 +190,11 @@ function deal(before: KeyRecord, change: Change, event: Dealing, hash: string): 
     ? { proposal: event, dealing: { ...next, base: undefined } }
     : { others: [...before.others, next] };
   // A dealing that was in flight when its change ended is recorded as abandoned, so that its parties' events are legal.
-  return withChange({ ...before, ...dealings, changes }, dealt);
+  return updateChange({ ...before, ...dealings, changes }, dealt);
 }
 
 /** The fields in which the change's dealing must differ from the present one. */
-function termsOf(before: KeyRecord, change: Change): object {
+function deriveTerms(before: KeyRecord, change: Change): object {
   if (change.kind === "joint") return recordedTerms(before, change);
   const { request } = change;
   const { threshold, parties } = "parties" in request ? request : before.dealing;

@@ -46,15 +46,18 @@ export function revive(before: KeyRecord, event: KeyEvent<"revived">, hash: stri
   // Two clients may revive a key at once.
   if (before.state !== "destroyed" || event.after !== before.lastDecision) return before;
   return (
-    revived({ ...before, lastDecision: hash, keptAt: later(before.keptAt, event.time) }) ??
-    conflict("too few of its shares are left")
+    previewRevival({
+      ...before,
+      lastDecision: hash,
+      keptAt: pickLater(before.keptAt, event.time),
+    }) ?? conflict("too few of its shares are left")
   );
 }
 
 /** The destroyed key as it would be after its revival. Undefined if too few shares are left. */
-export function revived(before: KeyRecord): KeyRecord | undefined {
+export function previewRevival(before: KeyRecord): KeyRecord | undefined {
   const active: KeyRecord = {
-    ...mapDealings(before, withoutErased),
+    ...mapDealings(before, dropErasedHolders),
     state: "active",
     isPublicRemoved: false,
     // With these, clients would destroy it again within seconds.
@@ -80,23 +83,23 @@ export function retain(before: KeyRecord, event: StepEvent<"retain">): EventOutc
     return unauthorised(`${node} has no share of this key`);
   }
   const isClosed = event.type === "closed";
-  const known = retentionOf(before, node, id);
+  const known = findRetention(before, node, id);
   if (known !== undefined && (known.isClosed || !isClosed)) return before;
   const seconds = isClosed ? undefined : event.seconds;
   const others = before.retentions.filter((one) => one !== known);
   return { ...before, retentions: [...others, { node, id, time, seconds, isClosed }] };
 }
 
-export function retentionOf(record: KeyRecord, node: string, id: string): Retention | undefined {
+export function findRetention(record: KeyRecord, node: string, id: string): Retention | undefined {
   return record.retentions.find((one) => one.node === node && one.id === id);
 }
 
 /** The later of two RFC 3339 times. */
-export function later(one: string | undefined, other: string): string {
+export function pickLater(one: string | undefined, other: string): string {
   return one !== undefined && Date.parse(one) > Date.parse(other) ? one : other;
 }
 
-function withoutErased(dealing: DealingRecord): DealingRecord {
+function dropErasedHolders(dealing: DealingRecord): DealingRecord {
   const { state, holders, erased } = dealing;
   if (state !== "active" || erased.size === 0) return dealing;
   return { ...dealing, holders: holders.filter((party) => !erased.has(party)) };

@@ -31,7 +31,11 @@ const ownFields: ReadonlySet<string> = new Set(
 );
 
 /** Why the event is not the key's present dealing with these terms changed, or undefined if it is. */
-export function differenceOf(before: KeyRecord, terms: object, event: Dealing): string | undefined {
+export function findDifference(
+  before: KeyRecord,
+  terms: object,
+  event: Dealing,
+): string | undefined {
   const { epoch, threshold, parties, minimum, verificationKeys = parties } = event;
   const proposal: Proposal = Object.assign({}, before.proposal, terms);
   const next = nextEpoch(before);
@@ -44,12 +48,13 @@ export function differenceOf(before: KeyRecord, terms: object, event: Dealing): 
   if (verificationKeys.length !== parties.length)
     return "it does not have one verification key per party";
   const changed = Object.keys(event).find(
-    (name) => !ownFields.has(name) && fieldText(event, name) !== fieldText(proposal, name),
+    (name) =>
+      !ownFields.has(name) && serializeField(event, name) !== serializeField(proposal, name),
   );
   return changed === undefined ? undefined : `it changes the key's ${changed}`;
 }
 
-function fieldText(of: object, name: string): string {
+function serializeField(of: object, name: string): string {
   return JSON.stringify([Reflect.get(of, name)]);
 }
 
@@ -62,7 +67,7 @@ export function mapDealings(
 }
 
 /** Replaces the change that has this one's hash. If it has ended before its activation, its dealing is abandoned. */
-export function withChange(before: KeyRecord, change: Change): KeyRecord {
+export function updateChange(before: KeyRecord, change: Change): KeyRecord {
   const changes = before.changes.map((one) => (one.hash === change.hash ? change : one));
   if (change.end === undefined) return { ...before, changes };
   const after = mapDealings({ ...before, changes }, (one) =>
@@ -75,7 +80,7 @@ export function withChange(before: KeyRecord, change: Change): KeyRecord {
     (one) => one.end === undefined && (one.kind === "joint" ? one.parent === change.hash : isOnly),
   );
   const ended: KeyRecord = { ...after, state };
-  return linked === undefined ? ended : withChange(ended, { ...linked, end: change.end });
+  return linked === undefined ? ended : updateChange(ended, { ...linked, end: change.end });
 }
 
 /** Ends the open changes for which `reasonFor` gives a reason. */
@@ -87,7 +92,7 @@ export function endChanges(
     .filter(({ end }) => end === undefined)
     .map((change) => ({ ...change, end: reasonFor(change) }))
     .filter(({ end }) => end !== undefined)
-    .reduce(withChange, record);
+    .reduce(updateChange, record);
 }
 
 /** Activates `next`. Every party that has accepted is a holder, even if the dealer had not seen its acceptance. */
@@ -100,7 +105,7 @@ export function takeOver(
   const holders = ascending(next.accepted);
   const active: DealingRecord = { ...next, state: "active", holders, everHolders: holders };
   const isAuthorised = before.isAuthorised || next.kind !== "generation";
-  return signingWith({ ...mapDealings(before, mark), state: "active", isAuthorised }, active);
+  return makeSigning({ ...mapDealings(before, mark), state: "active", isAuthorised }, active);
 }
 
 export function hasQuorum({ holders, threshold }: DealingRecord): boolean {
@@ -116,15 +121,15 @@ export function hasQuorum({ holders, threshold }: DealingRecord): boolean {
 export function fallBack(before: KeyRecord): KeyRecord {
   const { dealing, others } = before;
   if (hasQuorum(dealing)) return before;
-  const candidates = others.map((one) => (one.state === "retired" ? reinstated(before, one) : one));
+  const candidates = others.map((one) => (one.state === "retired" ? reinstate(before, one) : one));
   const last = candidates.findLast((one) => one.state === "active" && hasQuorum(one));
   if (last === undefined) return before;
   const retired: DealingRecord = { ...dealing, state: "retired", retiredBy: dealing.kind };
-  return signingWith({ ...before, dealing: retired }, last);
+  return makeSigning({ ...before, dealing: retired }, last);
 }
 
 /** The retired dealing as it would sign again. It stays retired unless k of its holders have reported that they keep their shares. */
-function reinstated(record: KeyRecord, dealing: DealingRecord): DealingRecord {
+function reinstate(record: KeyRecord, dealing: DealingRecord): DealingRecord {
   const { retiredBy: _retiredBy, ...rest } = dealing;
   const { hash, parties, threshold, erased } = dealing;
   const causes = new Set([hash, record.destructions.at(-1)]);
@@ -140,7 +145,7 @@ function reinstated(record: KeyRecord, dealing: DealingRecord): DealingRecord {
 }
 
 /** Makes `next` the signing dealing, and ends all open changes. */
-function signingWith(before: KeyRecord, next: DealingRecord): KeyRecord {
+function makeSigning(before: KeyRecord, next: DealingRecord): KeyRecord {
   const others = dealingsOf(before).filter(({ hash }) => hash !== next.hash);
   return endChanges({ ...before, proposal: next.proposal, dealing: next, others }, ({ dealing }) =>
     dealing === next.hash ? "it is done" : supersededReason,

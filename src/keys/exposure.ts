@@ -8,7 +8,7 @@ import {
   type KeyRecord,
   type RedealRecord,
 } from "./key-record.js";
-import { baseOf } from "./redeal.js";
+import { findBase } from "./redeal.js";
 
 /** An occasion on which a client's machine held the whole private key, or may have. */
 export interface KeyExposure {
@@ -26,25 +26,28 @@ export const rehearsedReason = "it was a rehearsal: the backup opens the key";
 
 /** In order of request. Custodians can also open a backup without leaving a record. */
 export function exposuresOf(record: KeyRecord): KeyExposure[] {
-  return [...atOrigin(record), ...redealsOf(record).flatMap((one) => inRedeal(record, one))];
+  return [
+    ...findExposureAtOrigin(record),
+    ...redealsOf(record).flatMap((one) => findExposureInRedeal(record, one)),
+  ];
 }
 
 /** Any client can write `requires`, so only the protocol of the first dealing counts. */
-function atOrigin(record: KeyRecord): KeyExposure[] {
+function findExposureAtOrigin(record: KeyRecord): KeyExposure[] {
   const [{ protocol, proposal } = record.dealing] = dealingsOf(record);
   if (protocol === "joint" || isBlank(proposal)) return [];
   const kind = isImportedProposal(proposal) ? "imported" : "dealt";
   return [{ kind, client: proposal.client, time: proposal.time, isCertain: true }];
 }
 
-function inRedeal(record: KeyRecord, redeal: RedealRecord): KeyExposure[] {
+function findExposureInRedeal(record: KeyRecord, redeal: RedealRecord): KeyExposure[] {
   const { request, backup, released, custodianApprovals, end } = redeal;
   const dealing = dealingWith(record, redeal.dealing);
   const occasion = { client: request.client, time: (dealing?.proposal ?? request).time };
   const isCertain = wasActivated(dealing?.state);
   if (backup === undefined) {
     // Fewer than k shares reveal an ECDSA key. A resharing releases none.
-    const isRevealed = released.size > toleratedCompromises(baseOf(record, request).proposal);
+    const isRevealed = released.size > toleratedCompromises(findBase(record, request).proposal);
     return isRevealed ? [{ kind: "redealt", ...occasion, isCertain }] : [];
   }
   // The client itself publishes the custodians' answers, so it may have more of them than the record shows.

@@ -38,17 +38,17 @@ export function toleratedCompromises(
  * @throws HsmError `ERR_UNSUPPORTED_MECHANISM` for an unknown scheme, `ERR_INVALID_MESSAGE` if the public
  * values are not those of a valid dealing
  */
-export function partyKeyOf(proposal: Proposal): PartyKey {
-  return openPartyKey(publicRecordOf(proposal));
+export function openProposedKey(proposal: Proposal): PartyKey {
+  return openPartyKey(readPublicRecord(proposal));
 }
 
-export function publicRecordOf(proposal: Proposal): PublicRecord {
+export function readPublicRecord(proposal: Proposal): PublicRecord {
   const { algorithm, scheme, threshold, parties } = proposal;
   const numbers = Object.fromEntries(
     numberFields.flatMap((field) => {
-      const value = numberIn(proposal, field);
+      const value = readNumber(proposal, field);
       if (value === undefined) return [];
-      return [[field, typeof value === "string" ? bytesOf(value) : value.map(bytesOf)]];
+      return [[field, typeof value === "string" ? decodeNumber(value) : value.map(decodeNumber)]];
     }),
   );
   return { algorithm, scheme, threshold, parties: parties.length, numbers };
@@ -58,9 +58,9 @@ export function publicRecordOf(proposal: Proposal): PublicRecord {
  * An elliptic-curve public key in its standard encoding. Undefined for RSA, an unknown scheme or invalid
  * values.
  */
-export function pointOf(
+export function findPoint(
   proposal: Proposal,
-  open: (proposal: Proposal) => PartyKey = partyKeyOf,
+  open: (proposal: Proposal) => PartyKey = openProposedKey,
 ): Uint8Array | undefined {
   if (proposal.algorithm === "rsa" || !isKnownScheme(proposal)) return undefined;
   return unlessRefused(() => open(proposal).point);
@@ -70,14 +70,14 @@ export function pointOf(
 export function dnskeyNameOf(proposal: Proposal): string | undefined {
   const { algorithm, modulus } = proposal;
   if (algorithm === "rsa") return modulus;
-  const point = pointOf(proposal);
+  const point = findPoint(proposal);
   if (point === undefined) return undefined;
   // RFC 6605 leaves out the byte that says "uncompressed".
   return toBase64url(isEcdsa(algorithm) ? point.subarray(1) : point);
 }
 
 /** Only a refreshed dealing has a `verificationRoot`. */
-function numberIn(
+function readNumber(
   proposal: Proposal & Pick<Partial<KeyRefreshed>, "verificationRoot">,
   field: (typeof numberFields)[number],
 ): string | readonly string[] | undefined {
@@ -101,7 +101,7 @@ export type ProposedNumbers = Fields<
   Pick<KeyEvent<"joint-recorded">, (typeof numberFields)[number]>
 >;
 
-/** Encodes a dealt key's public values as proposal fields: the inverse of `partyKeyOf`. */
+/** Encodes a dealt key's public values as proposal fields: the inverse of `openProposedKey`. */
 export function proposedNumbers({ numbers }: PublicRecord): ProposedNumbers {
   return Object.fromEntries(
     Object.entries(numbers).map(([field, value]) => [
@@ -130,9 +130,9 @@ const numberFields = [
 
 /** An RSA public key as big-endian bytes. Both fields are empty for other algorithms. */
 export function rsaPublicKeyOf({ modulus, publicExponent }: Proposal): RsaNumbers {
-  return { modulus: bytesOf(modulus), publicExponent: bytesOf(publicExponent) };
+  return { modulus: decodeNumber(modulus), publicExponent: decodeNumber(publicExponent) };
 }
 
-function bytesOf(number = ""): Uint8Array {
+function decodeNumber(number = ""): Uint8Array {
   return fromBase64url(number, "number of a key");
 }

@@ -1,10 +1,10 @@
 /** @module What a guarded key may sign. Nodes enforce it, and auditors check that they did. */
-import { bundleTypes, coveringBundle } from "../ceremony/bundle.js";
+import { bundleTypes, findCoveringBundle } from "../ceremony/bundle.js";
 import type { GuardStatement, SignStatement } from "../ceremony/statement.js";
 import { rrsigHead } from "../dns/signed-data.js";
 import { typeOf } from "../dns/names.js";
 import { asBuffer } from "../util/encoding.js";
-import { limitsViolation, preimagesOf, type LimitClock } from "./limits.js";
+import { limitsViolation, decodePreimages, type LimitClock } from "./limits.js";
 
 export const lockedReason = "the key is locked until it has a guard: run thsm ceremony guard";
 
@@ -26,8 +26,8 @@ export function guardViolation(
   };
   const violation = limitsViolation(request, limits, clock);
   if (violation !== undefined) return violation;
-  const unapproved = preimagesOf(request).find((data) =>
-    approved.every((one) => coveringBundle(one, asBuffer(data)) === undefined),
+  const unapproved = decodePreimages(request).find((data) =>
+    approved.every((one) => findCoveringBundle(one, asBuffer(data)) === undefined),
   );
   return (
     unapproved &&

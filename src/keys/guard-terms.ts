@@ -1,6 +1,6 @@
 /** @module Compares what a guard says about a key with the key's record, and with requests to change its shares. */
 import { bundleTypes } from "../ceremony/bundle.js";
-import { backupLine, holderLines } from "../ceremony/statement-text.js";
+import { formatBackup, formatHolders } from "../ceremony/statement-text.js";
 import {
   isSameKey,
   statementAlgorithms,
@@ -20,7 +20,7 @@ import { exposuresOf } from "./exposure.js";
 import {
   isImportedProposal,
   publicNumbersOf,
-  partyKeyOf,
+  openProposedKey,
   toleratedCompromises,
 } from "./group-key.js";
 import { guardInForce, requiresGuard } from "./guard-record.js";
@@ -33,9 +33,9 @@ import {
   type PartiesAndThreshold,
   type RedealRequest,
 } from "./key-record.js";
-import { allowsType, mechanismOf } from "./limits.js";
+import { allowsType, findDnssecMechanism } from "./limits.js";
 import { dnskeyOf, publicKeyObject } from "./public-key.js";
-import { canRedealFromEarlier, optionsOf, repairedHolders } from "./redeal.js";
+import { canRedealFromEarlier, readRequestOptions, repairedHolders } from "./redeal.js";
 
 /** The key as the KSK of a zone, by default with its usual DNSSEC algorithm. Undefined if it cannot have that algorithm. */
 export function kskOf(
@@ -44,7 +44,10 @@ export function kskOf(
   algorithm?: number,
 ): StatementKey | undefined {
   return unlessRefused(() => {
-    const usual = dnskeyOf(publicKeyObject(publicNumbersOf(partyKeyOf(proposal))), proposal.hashes);
+    const usual = dnskeyOf(
+      publicKeyObject(publicNumbersOf(openProposedKey(proposal))),
+      proposal.hashes,
+    );
     const dnskey = possibleDnskeys(usual, proposal).find(
       (one) => one.algorithm === (algorithm ?? usual.algorithm),
     );
@@ -83,9 +86,11 @@ export function holdersOf(
     tolerates: toleratedCompromises({ algorithm, scheme, threshold }),
     nodes: parties.map((name) => ({
       name,
-      fingerprint: fingerprintOf(members.find("node", name)?.identity.text),
+      fingerprint: formatIdentity(members.find("node", name)?.identity.text),
     })),
-    backups: [...record.backups, ...(custodians === undefined ? [] : [custodians])].map(backupOf),
+    backups: [...record.backups, ...(custodians === undefined ? [] : [custodians])].map(
+      describeBackup,
+    ),
   };
 }
 
@@ -120,11 +125,11 @@ export function guardMismatch(
     move === undefined ? dealing : { parties: nodes.map(({ name }) => name), threshold },
   );
   // A move may add custodians, but an earlier backup still opens the key.
-  const expected = holderLines({
+  const expected = formatHolders({
     ...holders,
     backups: [...holders.backups, ...(move === undefined ? [] : guard.backups)],
   });
-  if (expected.join() !== holderLines(guard).join())
+  if (expected.join() !== formatHolders(guard).join())
     return "its threshold, nodes or backups are not those on record";
   return policyMismatch(proposal, guard);
 }
@@ -133,7 +138,7 @@ export function guardMismatch(
  * The nodes that decide on a guard, and how many it takes. If the new holders of a move have failed, those of the earlier
  * dealing do. The guard must then list survivors, so that release 0.3.0 skips it as a whole.
  */
-export function confirmersOf(
+export function findConfirmers(
   record: KeyRecord,
   { move }: GuardStatement,
 ): { nodes: string[]; needed: number; isEarlier: boolean } {
@@ -154,7 +159,7 @@ export function policyMismatch(
     lookAhead,
   }: Pick<GuardStatement, "zone" | "lookAhead"> & { readonly key: Pick<StatementKey, "algorithm"> },
 ): string | undefined {
-  const { encoding = "", hash } = mechanismOf(key.algorithm) ?? {};
+  const { encoding = "", hash } = findDnssecMechanism(key.algorithm) ?? {};
   if (
     !proposal.encodings.includes(encoding) ||
     (hash !== undefined && !proposal.hashes.includes(hash))
@@ -175,7 +180,7 @@ export function policyMismatch(
 export function whyNeverGuarded(proposal: Proposal): string | undefined {
   const zone = proposal.limits?.zone ?? proposal.zone ?? ".";
   const fits = (algorithm: number): boolean =>
-    mechanismOf(algorithm)?.keyAlgorithm === proposal.algorithm &&
+    findDnssecMechanism(algorithm)?.keyAlgorithm === proposal.algorithm &&
     policyMismatch(proposal, { zone, key: { algorithm }, lookAhead: 1 }) === undefined;
   return statementAlgorithms.some(fits)
     ? undefined
@@ -202,7 +207,11 @@ export function changeViolation(
   if (change.kind !== "redeal" || change.request.type !== "reshare-proposed") {
     return "a guarded key changes its shares only by resharing, without a dealer";
   }
-  return moveViolation(guard.statement, change.request, optionsOf(change.request).custodians);
+  return moveViolation(
+    guard.statement,
+    change.request,
+    readRequestOptions(change.request).custodians,
+  );
 }
 
 /** Why the guard forbids a resharing with this result. Undefined if it allows it. */
@@ -220,7 +229,7 @@ export function moveViolation(
     request.threshold === threshold &&
     parties.length === nodes.length &&
     nodes.every(
-      ({ name, fingerprint }) => fingerprintOf(identities[parties.indexOf(name)]) === fingerprint,
+      ({ name, fingerprint }) => formatIdentity(identities[parties.indexOf(name)]) === fingerprint,
     ) &&
     lost.every((node) => move?.lost.includes(node)) &&
     (custodians === undefined || isListed(guard, custodians));
@@ -231,7 +240,7 @@ export function moveViolation(
 
 /** Whether the request does nothing but the guard's move. A new backup, or other clients, need approvals of their own. */
 export function isDescribedMove(guard: GuardStatement, request: RedealRequest): boolean {
-  const { custodians, clients, survivors = [] } = optionsOf(request);
+  const { custodians, clients, survivors = [] } = readRequestOptions(request);
   return (
     request.type === "reshare-proposed" &&
     (custodians ?? clients) === undefined &&
@@ -255,15 +264,15 @@ export function repairViolation(
 }
 
 function isListed({ backups }: GuardStatement, set: CustodianSet): boolean {
-  return backups.map(backupLine).includes(backupLine(backupOf(set)));
+  return backups.map(formatBackup).includes(formatBackup(describeBackup(set)));
 }
 
-function fingerprintOf(identity: string | undefined): string {
+function formatIdentity(identity: string | undefined): string {
   if (identity === undefined) return "";
   return unlessRefused(() => identityFingerprint(identity).replaceAll(" ", "")) ?? "";
 }
 
-function backupOf({ custodians, opening }: CustodianSet): GuardHolders["backups"][number] {
+function describeBackup({ custodians, opening }: CustodianSet): GuardHolders["backups"][number] {
   return {
     opening,
     fingerprints: custodians.map((one) => custodianFingerprint(one).replaceAll(" ", "")),

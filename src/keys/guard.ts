@@ -17,7 +17,7 @@ import { wasActivated } from "./dealing.js";
 import { endChanges } from "./epochs.js";
 import { guardInForce, guardsOf, needsGuard, statementWith, vetoOf } from "./guard-record.js";
 import { changesOnlyNodes, isOutdated, vetoDigest } from "./guard-succession.js";
-import { changeViolation, confirmersOf, guardMismatch } from "./guard-terms.js";
+import { changeViolation, findConfirmers, guardMismatch } from "./guard-terms.js";
 import { dealingsOf, type KeyRecord, type Members, type EventOutcome } from "./key-record.js";
 import { conflict, unauthorised } from "./refusal.js";
 import type { StatementRecord, StatementState, VetoRecord } from "./statement-record.js";
@@ -42,8 +42,8 @@ export function deliverStatement(
     if (isOutdated(before, statement, event.type) || vetoOf(before, id)?.hash !== undefined)
       return before;
     return event.type === "statement-submitted"
-      ? submit(members, before, event, { id, statement, hash })
-      : veto(before, event, { id, statement, hash });
+      ? applySubmission(members, before, event, { id, statement, hash })
+      : applyVeto(before, event, { id, statement, hash });
   } catch (error) {
     if (error instanceof HsmError) return conflict(error.message);
     throw error;
@@ -52,7 +52,7 @@ export function deliverStatement(
 
 type Delivered = Pick<StatementRecord, "id" | "statement" | "hash">;
 
-function submit(
+function applySubmission(
   members: Members,
   before: KeyRecord,
   { text, approvals, client, time }: KeyEvent<"statement-submitted">,
@@ -64,11 +64,11 @@ function submit(
   const signers = new Set(approvals.map((one) => sshSigner(text, one, approvalNamespace)));
   const isGuard = statement.action === "guard";
   const fault =
-    headFault(present, statement) ??
-    approvalFault(present, statement, signers) ??
+    whyOutsideGuard(present, statement) ??
+    whyUnapproved(present, statement, signers) ??
     (isGuard ? guardMismatch(members, before, statement) : undefined);
   if (fault !== undefined) return conflict(fault);
-  const approvedBy = namesOf(
+  const approvedBy = nameSigners(
     [...(present?.approvers ?? []), ...(isGuard ? statement.approvers : [])],
     signers,
   );
@@ -99,7 +99,10 @@ function isForAdministrators(statement: Statement): boolean {
   return statement.action === "guard" && statement.authority === "administrators";
 }
 
-function headFault(present: GuardStatement | undefined, statement: Statement): string | undefined {
+function whyOutsideGuard(
+  present: GuardStatement | undefined,
+  statement: Statement,
+): string | undefined {
   if (present === undefined)
     return isForAdministrators(statement)
       ? undefined
@@ -114,13 +117,13 @@ function headFault(present: GuardStatement | undefined, statement: Statement): s
     : undefined;
 }
 
-function approvalFault(
+function whyUnapproved(
   present: GuardStatement | undefined,
   statement: Statement,
   signers: ReadonlySet<string>,
 ): string | undefined {
   const { approvers = [], quorum = Infinity } = present ?? {};
-  const approved = namesOf(approvers, signers);
+  const approved = nameSigners(approvers, signers);
   if (!isForAdministrators(statement) && approved.length < quorum) {
     const others = approvers.filter(({ key }) => !signers.has(key)).map(({ name }) => name);
     return `it has ${approved.length} of ${quorum} required approvals: ask ${others.join(" or ")}`;
@@ -134,17 +137,20 @@ function approvalFault(
     : `every new approver must approve it: ask ${missing.join(" and ")}`;
 }
 
-function namesOf(approvers: readonly Approver[], signers: ReadonlySet<string>): string[] {
+function nameSigners(approvers: readonly Approver[], signers: ReadonlySet<string>): string[] {
   return [...new Set(approvers.filter(({ key }) => signers.has(key)).map(({ name }) => name))];
 }
 
-function veto(
+function applyVeto(
   before: KeyRecord,
   event: KeyEvent<"statement-vetoed">,
   { id, statement, hash }: Delivered,
 ): EventOutcome {
   const { approvers = [], quorum = Infinity } = guardInForce(before)?.statement ?? {};
-  const [name] = namesOf(approvers, new Set([sshSigner(event.text, event.veto, vetoNamespace)]));
+  const [name] = nameSigners(
+    approvers,
+    new Set([sshSigner(event.text, event.veto, vetoNamespace)]),
+  );
   if (name === undefined)
     return conflict("the veto is not signed by a present approver of the key");
   const { vetoedBy: earlier = [] } = vetoOf(before, id) ?? {};
@@ -162,7 +168,7 @@ function veto(
   const vetoedBy = [...earlier, name];
   // Recovery is the way past one approver who vetoes everything.
   const isFinal = !isForAdministrators(statement) || vetoedBy.length >= quorum;
-  const after = withVeto(before, {
+  const after = putVeto(before, {
     id,
     guard: statement.guard,
     needsUpgrade: isNew,
@@ -170,7 +176,7 @@ function veto(
     hash: isFinal ? hash : undefined,
     closed: [],
   });
-  return isFinal ? withStatement(after, id, { state: "vetoed" }) : after;
+  return isFinal ? updateStatement(after, id, { state: "vetoed" }) : after;
 }
 
 /** Several submissions for one key can be concurrent. */
@@ -185,7 +191,7 @@ export function recordSkr(before: KeyRecord, event: StepEvent<"report-skr">): Ev
     };
   const known = statementWith(before, event.statement);
   if (known?.statement.action !== "sign") return conflict("no such statement approves signatures");
-  return withStatement(before, known.id, {
+  return updateStatement(before, known.id, {
     signedUntil: Math.max(known.signedUntil ?? 0, event.signedUntil),
   });
 }
@@ -202,7 +208,7 @@ export function recordReceipt(
     if (known?.hash !== proposal) return conflict("the statement is not vetoed");
     return known.closed.includes(node)
       ? before
-      : withVeto(before, { ...known, closed: [...known.closed, node] });
+      : putVeto(before, { ...known, closed: [...known.closed, node] });
   }
   const guard = guardsOf(before).find((one) => one.id === id && one.hash === proposal);
   if (type === "guard-bound") {
@@ -210,12 +216,12 @@ export function recordReceipt(
       return conflict("the guard has not come into force");
     return guard.bound.includes(node)
       ? before
-      : withStatement(before, id, { bound: [...guard.bound, node] });
+      : updateStatement(before, id, { bound: [...guard.bound, node] });
   }
   // Release 0.3.0 skips rejections, so confirmations must count in spite of them.
   const isOpen = guard?.state === "pending" || guard?.state === "rejected";
   if (!isOpen || (type !== "guard-rejected" && guard.confirmed.includes(node))) return before;
-  const { nodes, needed } = confirmersOf(before, guard.statement);
+  const { nodes, needed } = findConfirmers(before, guard.statement);
   if (!nodes.includes(node))
     return dealingsOf(before).some(({ parties }) => parties.includes(node))
       ? before
@@ -224,38 +230,42 @@ export function recordReceipt(
     const rejected = [...new Set([...(guard.rejected ?? []), node])];
     // It takes k holders, so that compromised ones can neither end a guard nor silence the warnings about it.
     const isFinal = nodes.filter((one) => rejected.includes(one)).length >= needed;
-    return withStatement(before, id, { rejected, state: isFinal ? "rejected" : guard.state });
+    return updateStatement(before, id, { rejected, state: isFinal ? "rejected" : guard.state });
   }
   const { continued = [] } = guard;
   if (event.type === "guard-continued") {
     // The digest also differs if a veto has overtaken the event. The approvals then end, which is safe.
     const counts = changesOnlyNodes(before, guard.statement) && event.vetoes === vetoDigest(before);
     return counts && !continued.includes(node)
-      ? withStatement(before, id, { continued: [...continued, node] })
+      ? updateStatement(before, id, { continued: [...continued, node] })
       : before;
   }
   // The key may have moved, or got a backup, since the approvers read the statement.
   if (guardMismatch(members, before, guard.statement) !== undefined)
-    return withStatement(before, id, { state: "outdated" });
+    return updateStatement(before, id, { state: "outdated" });
   const confirmed = [...guard.confirmed, node];
-  if (!areEnough(before, guard.statement, confirmed)) {
-    return withStatement(before, id, { confirmed });
+  if (!areEnoughHolders(before, guard.statement, confirmed)) {
+    return updateStatement(before, id, { confirmed });
   }
-  const keepsApprovals = areEnough(before, guard.statement, continued);
+  const keepsApprovals = areEnoughHolders(before, guard.statement, continued);
   const guarded = {
     ...withGuardId(before, id, keepsApprovals),
     wasGuarded: true,
     isUndestroyable: true,
   };
   return endChanges(
-    withStatement(guarded, id, { confirmed, keepsApprovals, state: "in-force" }),
+    updateStatement(guarded, id, { confirmed, keepsApprovals, state: "in-force" }),
     () => "the key got a new guard",
   );
 }
 
 /** `guardMismatch` allows survivors only under the approvers' authority, so a recovery always needs k holders. */
-function areEnough(record: KeyRecord, guard: GuardStatement, by: readonly string[]): boolean {
-  const { nodes, needed } = confirmersOf(record, guard);
+function areEnoughHolders(
+  record: KeyRecord,
+  guard: GuardStatement,
+  by: readonly string[],
+): boolean {
+  const { nodes, needed } = findConfirmers(record, guard);
   const holders = nodes.filter((node) => by.includes(node));
   if (holders.length >= needed) return true;
   const { survivors = [], lost = [] } = guard.move ?? {};
@@ -266,7 +276,7 @@ function areEnough(record: KeyRecord, guard: GuardStatement, by: readonly string
 }
 
 /** Applies the guard to a step of a change, whose hash is `hash`. */
-export function guardChange(before: KeyRecord, after: KeyRecord, hash: string): KeyRecord {
+export function enforceGuard(before: KeyRecord, after: KeyRecord, hash: string): KeyRecord {
   const { dealing } = after;
   // The new holders have neither the guard nor its vetoes, and cannot trust the restoring client for them.
   if (dealing.isRestored && dealing.hash !== before.dealing.hash && needsGuard(after))
@@ -291,13 +301,17 @@ function withGuardId(record: KeyRecord, guardId: string, keepsApprovals = false)
   return { ...record, guardId, statements };
 }
 
-function withStatement(record: KeyRecord, id: string, fields: Partial<StatementRecord>): KeyRecord {
+function updateStatement(
+  record: KeyRecord,
+  id: string,
+  fields: Partial<StatementRecord>,
+): KeyRecord {
   return {
     ...record,
     statements: record.statements.map((one) => (one.id === id ? { ...one, ...fields } : one)),
   };
 }
 
-function withVeto(record: KeyRecord, next: VetoRecord): KeyRecord {
+function putVeto(record: KeyRecord, next: VetoRecord): KeyRecord {
   return { ...record, vetoes: [...record.vetoes.filter(({ id }) => id !== next.id), next] };
 }

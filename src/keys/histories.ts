@@ -27,11 +27,11 @@ interface Version {
 
 /** For each key, keeps the events of one history. It verifies no signature: `planRecovery` does. */
 export function oneHistory(cluster: Cluster, log: readonly StoredMessage[]): StoredMessage[] {
-  const histories = historiesIn(log);
+  const histories = splitHistories(log);
   if (histories.length < 2) return [...log];
   const chosen = new Map<string, Version>();
   for (const history of histories) {
-    for (const [subject, version] of versionsIn(cluster, history)) {
+    for (const [subject, version] of replayVersions(cluster, history)) {
       const earlier = chosen.get(subject);
       if (earlier === undefined || !isBetter(earlier, version)) chosen.set(subject, version);
     }
@@ -50,7 +50,7 @@ export function oneHistory(cluster: Cluster, log: readonly StoredMessage[]): Sto
 }
 
 /** An entry whose number is not above its predecessor's replaces the entries from that number on. */
-function historiesIn(log: readonly StoredMessage[]): StoredMessage[][] {
+function splitHistories(log: readonly StoredMessage[]): StoredMessage[][] {
   interface Link {
     readonly message: StoredMessage;
     readonly before: Link | undefined;
@@ -70,7 +70,7 @@ function historiesIn(log: readonly StoredMessage[]): StoredMessage[][] {
 }
 
 /** By the key's subject. */
-function versionsIn(cluster: Cluster, history: readonly StoredMessage[]): Map<string, Version> {
+function replayVersions(cluster: Cluster, history: readonly StoredMessage[]): Map<string, Version> {
   const pruned = new Set<string>();
   const lives = new KeyTracker(cluster, {
     verify: claimedSender,
@@ -125,14 +125,14 @@ function isBetter(earlier: Version, later: Version): boolean {
   if ([...earlier.decisions].every((hash) => later.decisions.has(hash))) return false;
   // The later history has lost decisions. In doubt the key stays, because a client can destroy it again.
   if (isInUse(old) !== isInUse(next)) return isInUse(old);
-  const [had, has] = [guardIdsOf(old), guardIdsOf(next)];
+  const [had, has] = [listGuardIds(old), listGuardIds(next)];
   // After a rollback, the nodes may have stored a veto of that guard instead.
   const isVetoed = had.some((id) => vetoOf(next, id)?.hash !== undefined);
   if (had.length > has.length && has.every((id) => had.includes(id)) && !isVetoed) return true;
   return [...later.decisions].every((hash) => earlier.decisions.has(hash));
 }
 
-function guardIdsOf(record: KeyRecord): string[] {
+function listGuardIds(record: KeyRecord): string[] {
   return guardsOf(record)
     .filter(wasInForce)
     .map(({ id }) => id);

@@ -7,7 +7,7 @@ import type { Proposal } from "../streams/wire/key-event.js";
 import { fromBase64url } from "../util/encoding.js";
 import { jointSchemeOf } from "../scheme/party-schemes.js";
 import type { DealingRecord } from "./dealing.js";
-import { followsFrom, partyKeyOf } from "./group-key.js";
+import { followsFrom, openProposedKey } from "./group-key.js";
 import {
   dealingWith,
   redealsOf,
@@ -38,11 +38,11 @@ export class JointRound {
   /** Dealers are numbered as in the base. */
   readonly #baseParties: readonly string[];
 
-  /** @throws HsmError `ERR_UNSUPPORTED_MECHANISM` if the key's scheme cannot do this; as `partyKeyOf` */
+  /** @throws HsmError `ERR_UNSUPPORTED_MECHANISM` if the key's scheme cannot do this; as `openProposedKey` */
   constructor(
     record: KeyRecord,
     joint: JointRecord,
-    open: (base: DealingRecord) => PartyKey = ({ proposal }) => partyKeyOf(proposal),
+    open: (base: DealingRecord) => PartyKey = ({ proposal }) => openProposedKey(proposal),
   ) {
     const { purpose, parties, threshold, request } = joint;
     const base = purpose === "generation" ? undefined : dealingWith(record, request.proposal);
@@ -98,11 +98,13 @@ export class JointRound {
     if (event === undefined) return false;
     const { scheme, plan } = this;
     const { node, subsetKeys, commitmentHash, proof } = event;
-    if (!scheme.isLead(plan, this.party(node), subsetKeys.map(bytesOf))) return false;
+    if (!scheme.isLead(plan, this.party(node), subsetKeys.map(decodeBytes))) return false;
     if (plan.base === undefined) return commitmentHash !== undefined;
     if (!this.provers.includes(node)) return true;
     const [party, context] = [this.baseParty(node), this.readyContext(node, event)];
-    return proof !== undefined && scheme.isShareProof(plan.base, party, bytesOf(proof), context);
+    return (
+      proof !== undefined && scheme.isShareProof(plan.base, party, decodeBytes(proof), context)
+    );
   }
 
   /** The dealers whose `joint-dealt` is invalid or missing. */
@@ -116,17 +118,20 @@ export class JointRound {
     const { node, commitments, proof } = event;
     const isAnnounced = ready?.commitmentHash === this.commitmentHash(node, commitments);
     if (plan.base === undefined && !isAnnounced) return false;
-    const dealt = { commitments: commitments.map(bytesOf), proof: bytesOf(proof) };
+    const dealt = { commitments: commitments.map(decodeBytes), proof: decodeBytes(proof) };
     return scheme.isContribution(plan, this.baseParty(node), dealt, this.dealtContext(node, event));
   }
 
   commitments({ ready, dealt }: JointRecord): JointValues<readonly Uint8Array[]> {
     return {
       dealt: new Map(
-        [...dealt].map(([node, one]) => [this.baseParty(node), one.event.commitments.map(bytesOf)]),
+        [...dealt].map(([node, one]) => [
+          this.baseParty(node),
+          one.event.commitments.map(decodeBytes),
+        ]),
       ),
       led: new Map(
-        [...ready].map(([node, one]) => [this.party(node), one.event.subsetKeys.map(bytesOf)]),
+        [...ready].map(([node, one]) => [this.party(node), one.event.subsetKeys.map(decodeBytes)]),
       ),
     };
   }
@@ -155,6 +160,6 @@ export function recordFault(
   }
 }
 
-function bytesOf(text: string): Uint8Array {
+function decodeBytes(text: string): Uint8Array {
   return fromBase64url(text, "commitment or proof");
 }

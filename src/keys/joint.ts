@@ -6,7 +6,7 @@ import type { JointRecorded } from "../streams/wire/joint.js";
 import { ascending } from "../util/threshold.js";
 import { custodianSetFault, namedCustodianSet } from "./backups.js";
 import { isBlank, type DealingRecord } from "./dealing.js";
-import { endChanges, withChange } from "./epochs.js";
+import { endChanges, updateChange } from "./epochs.js";
 import {
   jointsOf,
   redealsOf,
@@ -16,7 +16,7 @@ import {
   type Support,
 } from "./key-record.js";
 import { hashOf } from "./protocol-hash.js";
-import { optionsOf } from "./redeal.js";
+import { readRequestOptions } from "./redeal.js";
 import { conflict, isRefusal, unauthorised, unknownProposal, type KeyRefusal } from "./refusal.js";
 import { requiringVersion, type Proposal } from "../streams/wire/key-event.js";
 import { whyIncomplete } from "./refresh.js";
@@ -32,7 +32,7 @@ export function openJoints(record: KeyRecord): JointRecord[] {
   return jointsOf(record).filter(({ end }) => end === undefined);
 }
 
-export function participantsOf({ dealers, receivers }: JointRecord): string[] {
+export function listParticipants({ dealers, receivers }: JointRecord): string[] {
   return [...new Set([...receivers, ...dealers])];
 }
 
@@ -43,11 +43,15 @@ export function openJoint(before: KeyRecord, base: DealingRecord, start: Start):
   if (dealers.length < request.dealers.length) return conflict("a dealer is no party of the key");
   const isNew = isBlank(base.proposal);
   const redeal = redealsOf(before).find(({ hash }) => hash === request.redeal);
-  const count = (redeal && optionsOf(redeal.request).survivors?.length) ?? threshold;
+  const count = (redeal && readRequestOptions(redeal.request).survivors?.length) ?? threshold;
   if (!isNew && (dealers.length !== count || request.custodians !== undefined)) {
     return conflict(`it must name ${count} dealers, and no custodians`);
   }
-  const termsOf = isNew ? generation : request.redeal === undefined ? refresh : resharing;
+  const termsOf = isNew
+    ? admitGeneration
+    : request.redeal === undefined
+      ? admitRefresh
+      : admitResharing;
   const terms = termsOf(before, start, dealers);
   if (isRefusal(terms)) return terms;
   const progress = { seen: new Set<string>(), ready: new Map(), dealt: new Map() };
@@ -62,7 +66,7 @@ export function openJoint(before: KeyRecord, base: DealingRecord, start: Start):
   return { ...after, changes: [...after.changes, joint] };
 }
 
-function generation(before: KeyRecord, start: Start, dealers: string[]): Terms | KeyRefusal {
+function admitGeneration(before: KeyRecord, start: Start, dealers: string[]): Terms | KeyRefusal {
   const { request } = start;
   const { client, minimum } = before.proposal;
   if (request.client !== client) return unauthorised(`only ${client} may generate this key`);
@@ -76,11 +80,15 @@ function generation(before: KeyRecord, start: Start, dealers: string[]): Terms |
   return { purpose: "generation", parent: before.hash, receivers: dealers, custodians, end };
 }
 
-function refresh({ dealing }: KeyRecord, { end }: Start): Terms {
+function admitRefresh({ dealing }: KeyRecord, { end }: Start): Terms {
   return { purpose: "refresh", end: end ?? whyIncomplete(dealing) };
 }
 
-function resharing(before: KeyRecord, { request }: Start, dealers: string[]): Terms | KeyRefusal {
+function admitResharing(
+  before: KeyRecord,
+  { request }: Start,
+  dealers: string[],
+): Terms | KeyRefusal {
   const redeal = redealsOf(before).find(({ hash }) => hash === request.redeal);
   if (redeal?.request.type !== "reshare-proposed") return unknownProposal();
   const { hash: parent, approved, needed, end } = redeal;
@@ -93,7 +101,7 @@ function resharing(before: KeyRecord, { request }: Start, dealers: string[]): Te
   if (jointsOf(before).filter((one) => one.parent === parent).length >= maxAttempts) {
     return conflict(`an approval covers ${maxAttempts} attempts`);
   }
-  const { custodians, clients } = optionsOf(redeal.request);
+  const { custodians, clients } = readRequestOptions(redeal.request);
   const sharing = { parties, threshold, receivers: parties };
   return { purpose: "redeal", parent, ...sharing, custodians, clients, end };
 }
@@ -107,13 +115,13 @@ export function supportJoint(
   const { seen, ready, dealt, dealers, receivers } = joint;
   // A late event was in flight. It has no effect, and is not misbehaviour.
   const update = (fields: Partial<JointRecord>): KeyRecord =>
-    joint.end === undefined ? withChange(before, { ...joint, ...fields }) : before;
+    joint.end === undefined ? updateChange(before, { ...joint, ...fields }) : before;
   if ("client" in event) return update({ seen: new Set(seen).add(event.client) });
   const { node } = event;
   const isEarly = receivers.includes(node) && !ready.has(node);
   const endedBy = (reason: string, blames: readonly string[] = []): KeyRecord =>
     update({ end: `${node}: ${reason}`, complaint: { node, blames, ...(isEarly && { isEarly }) } });
-  if (event.type === "joint-refused" && participantsOf(joint).includes(node)) {
+  if (event.type === "joint-refused" && listParticipants(joint).includes(node)) {
     return endedBy(event.reason, event.blames);
   }
   if (event.type === "joint-ready" && receivers.includes(node)) {
@@ -124,10 +132,10 @@ export function supportJoint(
     return unauthorised(`${node} has no such part in this attempt`);
   }
   // Its sub-shares are on their way, even if the attempt has ended.
-  if (joint.end !== undefined) return withChange(before, { ...joint, hasDealt: true });
+  if (joint.end !== undefined) return updateChange(before, { ...joint, hasDealt: true });
   if (dealt.get(node)?.hash === hash) return before;
   if (dealt.has(node)) return endedBy("it published two different commitments");
-  if (event.view !== viewOf(joint)) return endedBy("it dealt to other one-time keys");
+  if (event.view !== hashView(joint)) return endedBy("it dealt to other one-time keys");
   const all = new Map(dealt).set(node, { event, hash });
   const hashes = dealers.flatMap((one) => all.get(one)?.hash ?? []);
   const transcript = all.size < dealers.length ? undefined : hashOf("transcript", ...hashes);
@@ -135,7 +143,7 @@ export function supportJoint(
 }
 
 /** Identifies the one-time keys of an open attempt. Undefined until all receivers are ready. */
-export function viewOf({ hash, ready, receivers }: JointRecord): string | undefined {
+export function hashView({ hash, ready, receivers }: JointRecord): string | undefined {
   const hashes = receivers.flatMap((node) => ready.get(node)?.hash ?? []);
   return hashes.length < receivers.length ? undefined : hashOf("view", hash, ...hashes);
 }

@@ -10,7 +10,7 @@ import { omitUndefined } from "../util/defined-fields.js";
 import { recordBackup } from "./backups.js";
 import { advanceChange, requestChange } from "./change.js";
 import { afterParty, newDealing, wasActivated, type PartyKeyEvent } from "./dealing.js";
-import { destroy, later, retain, revive } from "./destruction.js";
+import { destroy, pickLater, retain, revive } from "./destruction.js";
 import { fallBack, mapDealings } from "./epochs.js";
 import {
   dealingWith,
@@ -21,9 +21,9 @@ import {
 } from "./key-record.js";
 import { limitsFault } from "./limits.js";
 import { policyFault } from "./policy.js";
-import { pruned } from "./pruning.js";
+import { pruneRecord } from "./pruning.js";
 import { conflict, isRefusal, unauthorised, unknownProposal } from "./refusal.js";
-import { deliverStatement, guardChange, recordReceipt, recordSkr } from "./guard.js";
+import { deliverStatement, enforceGuard, recordReceipt, recordSkr } from "./guard.js";
 import { requiresGuard } from "./guard-record.js";
 
 /** The key after an event whose sender is verified. `hash` is the hash of the event's message. */
@@ -45,7 +45,7 @@ export function advanceKey(
     const after = isStep(event, "request")
       ? requestChange(members, before, event, hash)
       : advanceChange(members, before, event, hash);
-    return isRefusal(after) ? after : pruned(before, guardChange(before, after, hash), event);
+    return isRefusal(after) ? after : pruneRecord(before, enforceGuard(before, after, hash), event);
   }
   const { token } = before.proposal;
   if (event.proposal !== before.hash) return unknownProposal();
@@ -175,7 +175,7 @@ function setAttribute(
     }
     case "let-go": {
       if (owner !== undefined) return conflict("the key is a session key");
-      if (later(keptAt, event.time) !== event.time) return before;
+      if (pickLater(keptAt, event.time) !== event.time) return before;
       // A later `let-go` does not postpone the deletion.
       const isFirst = ends === undefined || event.ends < ends;
       const all = new Set([...letGo, event.client]);
@@ -183,7 +183,7 @@ function setAttribute(
     }
     case "kept": {
       // NATS may deliver the `let-go` that this event cancels after it.
-      const kept = { ...before, keptAt: later(keptAt, event.time) };
+      const kept = { ...before, keptAt: pickLater(keptAt, event.time) };
       if (letGo.size === 0) return kept;
       return { ...kept, letGo: new Set(), ends: undefined, lastDecision: hash };
     }

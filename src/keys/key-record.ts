@@ -55,11 +55,11 @@ export interface KeyRecord {
   readonly retentions: readonly Retention[];
   /** The dealing that signs: the newest one that was activated. */
   readonly dealing: DealingRecord;
-  /** The other dealings by epoch: earlier ones, abandoned ones, and any in progress. See `pruned`. */
+  /** The other dealings by epoch: earlier ones, abandoned ones, and any in progress. See `pruneRecord`. */
   readonly others: readonly DealingRecord[];
   /** The highest epoch that a client has claimed for a dealing without having the key. */
   readonly claimedEpoch: number;
-  /** The generation, and the later changes in order of request, including ended ones. See `pruned`. */
+  /** The generation, and the later changes in order of request, including ended ones. See `pruneRecord`. */
   readonly changes: readonly Change[];
   /** Clients that have announced that they support refreshes of this key. */
   readonly followers: ReadonlySet<string>;
@@ -85,7 +85,7 @@ export type PartiesAndThreshold = Pick<DealingRecord, "parties" | "threshold">;
 
 /** What the rules need to know besides the key's record. */
 export interface Members extends Pick<Cluster, "find" | "mayUse"> {
-  /** A dealing of this key that `pruned` has removed from its record. */
+  /** A dealing of this key that `pruneRecord` has removed from its record. */
   readonly forgotten?: (hash: string) => PartiesAndThreshold | undefined;
 }
 
@@ -222,7 +222,10 @@ export function jointsOf({ changes }: KeyRecord): JointRecord[] {
 }
 
 /** The attempt that has produced a joint dealing. */
-export function jointBehind(record: KeyRecord, { hash }: DealingRecord): JointRecord | undefined {
+export function findJointBehind(
+  record: KeyRecord,
+  { hash }: DealingRecord,
+): JointRecord | undefined {
   return jointsOf(record).find((one) => one.dealing === hash);
 }
 
@@ -234,7 +237,7 @@ export function hasJointReceipts(record: KeyRecord, { hash }: DealingRecord): bo
 }
 
 /** The key as the parties of one of its dealings see it: with that dealing's state and public record. */
-export function recordIn(record: KeyRecord, dealing: DealingRecord): KeyRecord {
+export function viewAtDealing(record: KeyRecord, dealing: DealingRecord): KeyRecord {
   if (dealing === record.dealing) return record;
   const { proposal, epoch } = dealing;
   // A node that still has a replaced share answers requests for it.

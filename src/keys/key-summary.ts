@@ -26,7 +26,7 @@ export interface KeySummary extends Pick<KeyRecord, "keyId" | "state" | Attribut
   readonly isPlain: boolean;
 }
 
-export function summaryOf(record: KeyRecord): KeySummary {
+export function summarizeKey(record: KeyRecord): KeySummary {
   const { keyId, state, label, id, publicNames, isPublicRemoved, owner, ends, proposal } = record;
   const hasOpenChange = record.changes.some(({ end }) => end === undefined);
   const dealings = [record.dealing, ...record.others];
@@ -46,7 +46,7 @@ export function summaryOf(record: KeyRecord): KeySummary {
     dealtAt: proposal.time,
     hasOpenChange,
     dealings: dealings.map(({ hash }) => hash),
-    awaits: [...new Set(dealings.flatMap((one) => awaitedFor(record, one)))],
+    awaits: [...new Set(dealings.flatMap((one) => listAwaitedNodes(record, one)))],
     isPlain: !hasOpenChange && hasNoExtras(record),
   };
 }
@@ -56,7 +56,7 @@ export function needsRecord({ isPlain, awaits }: KeySummary): boolean {
   return !isPlain || awaits.length > 0;
 }
 
-function awaitedFor(record: KeyRecord, dealing: DealingRecord): string[] {
+function listAwaitedNodes(record: KeyRecord, dealing: DealingRecord): string[] {
   const { parties, proposal, absent, holders, confirmed, knowZone, erased, lost } = dealing;
   if (isBlank(proposal)) return [];
   const signs = record.state === "active" && dealing === record.dealing;
@@ -94,7 +94,7 @@ export interface KeyShape extends Pick<KeyRecord, "state" | "wasGuarded" | "owne
   readonly confirmed: readonly number[];
 }
 
-export function shapeOf(record: KeyRecord): KeyShape {
+export function extractShape(record: KeyRecord): KeyShape {
   const { client, token, algorithm, scheme, imported, clients, modulus } = record.proposal;
   const { kind, protocol, state, epoch, requires, threshold, parties } = record.dealing;
   const { absent, holders, everHolders, confirmed } = record.dealing;
@@ -113,7 +113,7 @@ export function shapeOf(record: KeyRecord): KeyShape {
 }
 
 /** The shape as a record, for the rules that judge quorums and custody. It has no names, hashes or public values. */
-export function outlineOf({ terms, sharing, confirmed, ...key }: KeyShape): KeyRecord {
+export function buildOutline({ terms, sharing, confirmed, ...key }: KeyShape): KeyRecord {
   const proposal = Object.assign(new Proposal(), terms, { type: "proposed" } as const);
   const dealing = { ...newDealing(proposal, ""), ...sharing, confirmed: new Set(confirmed) };
   return { ...newRecord(proposal, "", true), ...key, dealing, changes: [] };

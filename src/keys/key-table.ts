@@ -5,7 +5,7 @@
 import { deserialize, serialize } from "node:v8";
 import { deflateRawSync, inflateRawSync } from "node:zlib";
 import type { KeyRecord } from "./key-record.js";
-import { outlineOf, shapeOf, summaryOf, type KeySummary } from "./key-summary.js";
+import { buildOutline, extractShape, summarizeKey, type KeySummary } from "./key-summary.js";
 
 /** The keys that have one shape. */
 export interface KeyGroup {
@@ -126,7 +126,7 @@ export class KeyTable {
   }
 
   set(record: KeyRecord): void {
-    const [summary, group] = [summaryOf(record), this.#join(record)];
+    const [summary, group] = [summarizeKey(record), this.#join(record)];
     const known = this.#rows.get(record.keyId);
     if (known !== undefined && known.group !== group) known.group.keyIds.delete(record.keyId);
     if (known?.group.keyIds.size === 0) this.#groups.delete(known.group.shape);
@@ -137,9 +137,9 @@ export class KeyTable {
   }
 
   #join(record: KeyRecord): KeyGroup {
-    const facts = shapeOf(record);
+    const facts = extractShape(record);
     const shape = JSON.stringify(facts);
-    const group = this.#groups.get(shape) ?? newGroup(shape, outlineOf(facts));
+    const group = this.#groups.get(shape) ?? newGroup(shape, buildOutline(facts));
     this.#groups.set(shape, group);
     group.keyIds.add(record.keyId);
     return group;
@@ -166,7 +166,7 @@ export class KeyTable {
   }
 }
 
-export function keyCountOf(groups: readonly KeyGroup[]): number {
+export function countKeys(groups: readonly KeyGroup[]): number {
   return groups.reduce((sum, { keyIds }) => sum + keyIds.size, 0);
 }
 

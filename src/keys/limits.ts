@@ -28,7 +28,7 @@ export interface DnssecMechanism {
 }
 
 /** Undefined if limits do not support the algorithm. With SHA-1, a collision would bypass them. */
-export function mechanismOf(algorithm: number): DnssecMechanism | undefined {
+export function findDnssecMechanism(algorithm: number): DnssecMechanism | undefined {
   if (algorithm === 8) return { keyAlgorithm: "rsa", encoding: "pkcs1v15", hash: "sha256" };
   if (algorithm === 10) return { keyAlgorithm: "rsa", encoding: "pkcs1v15", hash: "sha512" };
   if (algorithm === 15) return { keyAlgorithm: "ed25519", encoding: "eddsa" };
@@ -50,7 +50,7 @@ export function limitsFault(
     return `expected a zone like example.com., got ${zone}`;
   }
   if (types && exceptTypes) return "list either the allowed record types or the excepted ones";
-  const [mechanism, name] = [mechanismOf(algorithm), algorithmName(algorithm)];
+  const [mechanism, name] = [findDnssecMechanism(algorithm), algorithmName(algorithm)];
   if (mechanism?.keyAlgorithm !== proposal.algorithm) {
     return `${proposal.algorithm} keys with limits cannot sign with ${name}`;
   }
@@ -63,7 +63,7 @@ export function limitsFault(
 type SignedData = Pick<SignRequest, "encoding" | "inputs" | "preimages">;
 
 /** The data that the request claims to sign. Only `limitsViolation` proves that it matches the inputs. */
-export function preimagesOf({ encoding, inputs, preimages = [] }: SignedData): Uint8Array[] {
+export function decodePreimages({ encoding, inputs, preimages = [] }: SignedData): Uint8Array[] {
   return (encoding === "eddsa" ? inputs : preimages).map((hex) => fromHex(hex, "preimage"));
 }
 
@@ -74,7 +74,7 @@ export function limitsViolation(
   clock: LimitClock,
 ): string | undefined {
   if (request.kind === "test") return undefined;
-  const mechanism = mechanismOf(limits.algorithm);
+  const mechanism = findDnssecMechanism(limits.algorithm);
   const hash = mechanism?.hash;
   const isOfAlgorithm =
     request.algorithm === mechanism?.keyAlgorithm &&
@@ -82,7 +82,7 @@ export function limitsViolation(
     // An ECDSA signature does not depend on the name of the hash.
     (request.hash === hash || (request.encoding === "ecdsa" && request.hash === undefined));
   if (!isOfAlgorithm) return `the key signs only with ${algorithmName(limits.algorithm)}`;
-  const preimages = preimagesOf(request);
+  const preimages = decodePreimages(request);
   if (preimages.length !== request.inputs.length) {
     return `the key signs only RRsets of ${limits.zone}, and this is a digest without its data`;
   }

@@ -53,7 +53,7 @@ export class OmissionFilter {
 
   /** @throws HsmError `ERR_INVALID_ARGUMENT` unless the client is retired and the time and the ids are valid */
   constructor(cluster: Cluster, omission: Omission) {
-    const fault = faultOf(cluster, omission);
+    const fault = whyInvalidOmission(cluster, omission);
     if (fault !== undefined) throw new HsmError("ERR_INVALID_ARGUMENT", fault);
     this.#cluster = cluster;
     this.#omission = omission;
@@ -74,7 +74,7 @@ export class OmissionFilter {
     const { subject } = message;
     if (this.#kept.has(subject)) return false;
     const isCovered = this.#isCovered(message);
-    const { type, label } = isCovered ? claimsOf(message) : {};
+    const { type, label } = isCovered ? readClaims(message) : {};
     const state = this.#subjects.get(subject) ?? { isNew: isCovered, label, count: 0 };
     this.#subjects.set(subject, state);
     const isExcess = isCovered && ++state.count > maxOnOlderSubject;
@@ -97,7 +97,10 @@ export class OmissionFilter {
   }
 }
 
-function faultOf(cluster: Cluster, { client, since, keep = [] }: Omission): string | undefined {
+function whyInvalidOmission(
+  cluster: Cluster,
+  { client, since, keep = [] }: Omission,
+): string | undefined {
   const member = cluster.find("client", client);
   if (member === undefined) return `cluster.toml has no client ${client}`;
   if (!member.retired) {
@@ -110,7 +113,7 @@ function faultOf(cluster: Cluster, { client, since, keep = [] }: Omission): stri
     : `${JSON.stringify(other)} is not a whole key id of 32 hex digits`;
 }
 
-function claimsOf({ payload }: StoredMessage): { type?: unknown; label?: string } {
+function readClaims({ payload }: StoredMessage): { type?: unknown; label?: string } {
   const { type, label }: { type?: unknown; label?: unknown } = Object(
     unlessRefused(() => parseJson(payload)),
   );

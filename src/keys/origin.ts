@@ -28,7 +28,7 @@ export interface KeyOrigin {
 type Members = Pick<Membership, "parties" | "tokens">;
 
 /** Unpacks each record of these algorithms once, and keeps only the matches. */
-export function originsOf(
+export function traceOrigins(
   members: Members,
   table: Pick<KeyTable, "select">,
   dnskeys: readonly Dnskey[],
@@ -40,7 +40,7 @@ export function originsOf(
     for (const { dnskey, records } of wanted)
       if (isKeyOf(proposal, bytes, dnskey)) records.push(record);
   }
-  return wanted.map(({ records }) => originIn(members, records));
+  return wanted.map(({ records }) => traceOrigin(members, records));
 }
 
 /** A client can write another point into a later dealing. */
@@ -74,7 +74,7 @@ function isKeyOf(proposal: Proposal, bytes: Buffer, dnskey: Dnskey): boolean {
   return bytes.subarray(0, key.length).equals(key) && dnskeyNameOf(proposal) === toBase64url(key);
 }
 
-function originIn({ parties, tokens }: Members, records: readonly KeyRecord[]): KeyOrigin {
+function traceOrigin({ parties, tokens }: Members, records: readonly KeyRecord[]): KeyOrigin {
   // A dealing has holders only after its activation. Its proposer chooses the parties, and may choose only compromised ones.
   const accepted = records.filter(
     (one) => new Set(firstDealing(one).everHolders).size >= majorityOf(parties.length),

@@ -1,5 +1,5 @@
 /** @module Compares the custodians of a backup with the cluster's present ones. Pure. */
-import { bareFingerprint } from "../identity/approvals.js";
+import { normalizeFingerprint } from "../identity/approvals.js";
 import type { Cluster } from "../identity/cluster.js";
 import { custodianFingerprint, custodianSetText, type Custodian } from "../identity/custodian.js";
 import { hasMissedCustodians } from "../identity/roster.js";
@@ -60,9 +60,9 @@ export const otherCustodiansRemedy =
   "Back it up again with thsm key redeal --custodians, as in docs/keys/backup.md, “Add or replace custodians”";
 
 function isAccepted(custodian: Custodian, accepted: readonly string[]): boolean {
-  const fingerprint = bareFingerprint(custodianFingerprint(custodian));
+  const fingerprint = normalizeFingerprint(custodianFingerprint(custodian));
   return accepted
-    .map(bareFingerprint)
+    .map(normalizeFingerprint)
     .some((one) => one.length >= leastDigits && fingerprint.startsWith(one));
 }
 

@@ -12,25 +12,28 @@ const remembered = 16;
  * Prunes only after an event that requests or ends a change, and only changes of that kind. No reader skips such an
  * event, and release 0.2.0 forgets its refreshes at the same points.
  */
-export function pruned(before: KeyRecord, record: KeyRecord, event: KeyEvent): KeyRecord {
-  if (record === before || (!isStep(event, "request") && openCount(record) === openCount(before)))
+export function pruneRecord(before: KeyRecord, record: KeyRecord, event: KeyEvent): KeyRecord {
+  if (
+    record === before ||
+    (!isStep(event, "request") && countOpenChanges(record) === countOpenChanges(before))
+  )
     return record;
   const counts = new Map<string, number>();
   const changes = record.changes.toReversed().filter((change) => {
-    const group = change.kind === kindOf(event) ? groupOf(change) : undefined;
+    const group = change.kind === kindOf(event) ? chooseQuota(change) : undefined;
     if (group !== undefined) counts.set(group, (counts.get(group) ?? 0) + 1);
     return group === undefined || (counts.get(group) ?? 0) <= remembered;
   });
-  const after = { ...record, changes: changes.toReversed().map(withoutRoundData) };
-  return after.others.filter((one) => isObsolete(after, one)).reduce(withoutDealing, after);
+  const after = { ...record, changes: changes.toReversed().map(dropRoundData) };
+  return after.others.filter((one) => isObsolete(after, one)).reduce(dropDealing, after);
 }
 
-function openCount({ changes }: KeyRecord): number {
+function countOpenChanges({ changes }: KeyRecord): number {
   return changes.filter(({ end }) => end === undefined).length;
 }
 
 /** A client displaces only its own redeal requests, and never one that a holder or a custodian has approved. */
-function groupOf(change: Change): string | undefined {
+function chooseQuota(change: Change): string | undefined {
   const purpose = change.kind === "joint" ? change.purpose : change.kind;
   if (purpose === "refresh") return change.end === undefined ? undefined : "ended refreshes";
   if (change.kind !== "redeal") return undefined;
@@ -41,7 +44,7 @@ function groupOf(change: Change): string | undefined {
   return change.needsUpgrade ? `upgraded ${client}` : client;
 }
 
-function withoutRoundData(change: Change): Change {
+function dropRoundData(change: Change): Change {
   const isSpent = "ready" in change && change.end !== undefined && change.ready.size > 0;
   return isSpent ? { ...change, ready: new Map(), dealt: new Map() } : change;
 }
@@ -58,7 +61,7 @@ function isObsolete(record: KeyRecord, dealing: DealingRecord): boolean {
 }
 
 /** Its successors inherit its base, because a node erases a share only for a dealing that descends from it. */
-function withoutDealing(record: KeyRecord, { hash }: DealingRecord): KeyRecord {
+function dropDealing(record: KeyRecord, { hash }: DealingRecord): KeyRecord {
   const { base } = record.others.find((one) => one.hash === hash) ?? {};
   const others = record.others.filter((one) => one.hash !== hash);
   return mapDealings({ ...record, others }, (one) => (one.base === hash ? { ...one, base } : one));
@@ -69,7 +72,7 @@ function withoutDealing(record: KeyRecord, { hash }: DealingRecord): KeyRecord {
  * key, and a node whose disk is reverted must recognise its share. Its redeals stay as the record of its exposures,
  * and a change that the destruction cut short stays for its late events.
  */
-export function shrunkIfErased(record: KeyRecord): KeyRecord {
+export function shrinkIfErased(record: KeyRecord): KeyRecord {
   if (record.state !== "destroyed" || !dealingsOf(record).every(isErased)) return record;
   const changes = record.changes.filter(
     ({ kind, end }) => kind === "redeal" || end === destroyedReason,

@@ -20,7 +20,7 @@ export function publicKeyDer(key: PublicNumbers): Uint8Array {
 
 /** Also accepts a `KeyInfo`. node:crypto throws for a point that is not on the curve. */
 export function publicKeyObject(key: PublicNumbers): KeyObject {
-  return createPublicKey({ key: jwkOf(key), format: "jwk" });
+  return createPublicKey({ key: toJwk(key), format: "jwk" });
 }
 
 /** The key's DNSKEY as a KSK. An RSA key gets RSASHA512 if it may sign only SHA-512, and otherwise RSASHA256. */
@@ -35,7 +35,7 @@ export function dnskeyOf(key: KeyObject, hashes: readonly string[]): Dnskey {
   return { flags: 257, algorithm, key: data };
 }
 
-function jwkOf(key: PublicNumbers): webcrypto.JsonWebKey {
+function toJwk(key: PublicNumbers): webcrypto.JsonWebKey {
   if (!("point" in key)) {
     return { kty: "RSA", n: toBase64url(key.modulus), e: toBase64url(key.publicExponent) };
   }

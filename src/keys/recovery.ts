@@ -11,7 +11,7 @@ import { isStep, maxKeyPayloadBytes, type KeyEvent } from "../streams/wire/keys.
 import { parseSubject, streamNames } from "../streams/wire/subjects.js";
 import { wasActivated } from "./dealing.js";
 import { guardInForce } from "./guard-record.js";
-import { vetoDigest, vetoedIn } from "./guard-succession.js";
+import { vetoDigest, listVetoed } from "./guard-succession.js";
 import { dealingWith, type KeyRecord } from "./key-record.js";
 import { KeyTracker, type KeyTrackerOptions } from "./key-tracker.js";
 import { lostStatements } from "./lost-statements.js";
@@ -76,7 +76,7 @@ export function planRecovery(
       warnings.push(
         `${name}: ${invalid} of its messages are not signed by any member in cluster.toml`,
       );
-    return { name, items, hashes: hashesOf(items), keys: keysAfter(items) };
+    return { name, items, hashes: collectHashes(items), keys: keysAfter(items) };
   });
   const quorum = Math.min(logs.length, highestThreshold(logs));
   const merged = merge(logs, quorum, keysAfter);
@@ -86,11 +86,11 @@ export function planRecovery(
   const store = read(stored).items;
   // What only the store has was published after everything in the logs.
   const wanted = keysAfter(new Set([...merged, ...store]));
-  const present = hashesOf(store);
+  const present = collectHashes(store);
   const isComplete =
     merged.every(({ object, message }) => object !== undefined || present.has(message.hash)) &&
     isDeepStrictEqual(keysAfter(store), wanted);
-  const append = missingFrom(store, merged).filter(
+  const append = findMissing(store, merged).filter(
     ({ object }) => !isComplete || object !== undefined,
   );
   const erased = new Set<string>();
@@ -104,14 +104,14 @@ export function planRecovery(
         : `would be ${would}, but should be ${should}`;
     throw new HsmError(
       "ERR_CONFLICT",
-      `THSM_KEY holds later events that would precede the missing ones: key ${nameOf(mismatched)} ${result}. ` +
+      `THSM_KEY holds later events that would precede the missing ones: key ${describeKey(mismatched)} ${result}. ` +
         "Nothing was published. Stop all nodes and clients, move the store of every NATS server aside, run thsm cluster provision, and repeat this command",
     );
   }
   warnings.push(
     ...endingsInStore(keys, logged),
     ...lostDealings(keys, erased, merged),
-    ...lostInGaps(keys, wanted),
+    ...findLostInGaps(keys, wanted),
   );
   return { append: append.map(({ message }) => message), keys: [...keys.values()], warnings };
 }
@@ -190,7 +190,7 @@ function merge(
   quorum: number,
   keysAfter: (items: Iterable<Item>) => Keys,
 ): Item[] {
-  const agreed = agreedOrder(logs, quorum);
+  const agreed = agreeOnOrder(logs, quorum);
   const longestFirst = logs.toSorted((one, other) => other.items.length - one.items.length);
   const everything = longestFirst.flatMap(({ items }) => items);
   const versions = longestFirst.map(({ name, items }) => {
@@ -206,14 +206,14 @@ function merge(
     );
     throw new HsmError(
       "ERR_CONFLICT",
-      `the files disagree about the order of events, and fewer than ${quorum} support one order: key ${nameOf(disputed)} is ${claims.join("; ")}. ${leaveOut}`,
+      `the files disagree about the order of events, and fewer than ${quorum} support one order: key ${describeKey(disputed)} is ${claims.join("; ")}. ${leaveOut}`,
     );
   }
   return first?.order ?? [];
 }
 
 /** Takes the next event as long as a quorum of the logs, and so an honest one, has it next. */
-function agreedOrder(logs: readonly Log[], quorum: number): Set<Item> {
+function agreeOnOrder(logs: readonly Log[], quorum: number): Set<Item> {
   const agreed = new Set<Item>();
   const cursors = logs.map(({ items }) => ({ items, at: 0 }));
   for (;;) {
@@ -242,18 +242,18 @@ function checkEndings(keys: Keys, logs: readonly Log[], quorum: number): string[
       return own?.state === "active" && endsEarlier(record, own);
     });
     if (objectors.length === 0) return [];
-    const fate = `key ${nameOf(record)} is ${describeState(record)}`;
+    const fate = `key ${describeKey(record)} is ${describeState(record)}`;
     const witnesses = logs.filter(({ hashes }) => hashes.has(lastDecision));
     if (witnesses.length < quorum) {
       throw new HsmError(
         "ERR_CONFLICT",
-        `${fate} only by ${namesOf(witnesses)}, and in use by ${namesOf(objectors)}. ${leaveOut}`,
+        `${fate} only by ${joinNames(witnesses)}, and in use by ${joinNames(objectors)}. ${leaveOut}`,
       );
     }
     // A log that ends before the decision is merely outdated.
     const informed = objectors.filter((log) => witnesses.includes(log));
     if (informed.length === 0) return [];
-    return `${fate}, but in use by ${namesOf(informed)}: if you need it, run thsm key keep ${keyId} before you start the nodes`;
+    return `${fate}, but in use by ${joinNames(informed)}: if you need it, run thsm key keep ${keyId} before you start the nodes`;
   });
 }
 
@@ -268,7 +268,7 @@ function endingsInStore(keys: Keys, logged: Keys): string[] {
   return [...keys.values()].flatMap((record) => {
     const own = logged.get(record.keyId);
     if (own?.state !== "active" || own.owner !== undefined || !endsEarlier(record, own)) return [];
-    return `key ${nameOf(record)} is ${describeState(record)} by the store alone: if you need it, run thsm key keep ${record.keyId} before you start the nodes`;
+    return `key ${describeKey(record)} is ${describeState(record)} by the store alone: if you need it, run thsm key keep ${record.keyId} before you start the nodes`;
   });
 }
 
@@ -284,17 +284,19 @@ function lostDealings(keys: Keys, erased: ReadonlySet<string>, items: readonly I
     if (record?.state !== "active" || nodes.size !== record.dealing.threshold) continue;
     if (wasActivated(dealingWith(record, event.proposal)?.state)) continue;
     warnings.add(
-      `key ${nameOf(record)} is ${describeState(record)}, but its nodes have confirmed shares that this history lacks: erase nothing, and try their other key logs`,
+      `key ${describeKey(record)} is ${describeState(record)}, but its nodes have confirmed shares that this history lacks: erase nothing, and try their other key logs`,
     );
   }
   return [...warnings];
 }
 
-function lostInGaps(keys: Keys, wanted: Keys): string[] {
+function findLostInGaps(keys: Keys, wanted: Keys): string[] {
   return [...wanted.values()].flatMap((record) => {
     const result = keys.get(record.keyId);
     if (result?.state !== "active") return [];
-    return lostStatements(record, result).map((what) => `key ${nameOf(record)} has lost ${what}`);
+    return lostStatements(record, result).map(
+      (what) => `key ${describeKey(record)} has lost ${what}`,
+    );
   });
 }
 
@@ -302,7 +304,7 @@ function lostInGaps(keys: Keys, wanted: Keys): string[] {
  * What must follow so that the store has all of `wanted` in order. An event that the store has too early is published
  * again. Each object has an order of its own, because another client's login may have to publish it later.
  */
-function missingFrom(store: readonly Item[], wanted: readonly Item[]): Item[] {
+function findMissing(store: readonly Item[], wanted: readonly Item[]): Item[] {
   const positions = new Map<string, number[]>();
   for (const [position, { message }] of store.entries()) {
     positions.set(message.hash, [...(positions.get(message.hash) ?? []), position]);
@@ -319,12 +321,15 @@ function missingFrom(store: readonly Item[], wanted: readonly Item[]): Item[] {
 function firstDifference(one: Keys, other: Keys): KeyRecord | undefined {
   return [...one.values(), ...other.values()].find(
     ({ keyId }) =>
-      !isDeepStrictEqual(signingStateOf(one.get(keyId)), signingStateOf(other.get(keyId))),
+      !isDeepStrictEqual(
+        extractSigningState(one.get(keyId)),
+        extractSigningState(other.get(keyId)),
+      ),
   );
 }
 
 /** What decides whether, how and for how long a key signs. Nodes repeat their receipts by themselves. */
-function signingStateOf(record: KeyRecord | undefined): unknown[] {
+function extractSigningState(record: KeyRecord | undefined): unknown[] {
   if (record === undefined || record.state === "proposed" || record.state === "abandoned")
     return [];
   const { hash, state, dealing, lastDecision, ends, label, id, isUndestroyable, backups } = record;
@@ -340,7 +345,7 @@ function signingStateOf(record: KeyRecord | undefined): unknown[] {
     isUndestroyable,
     backups,
     record.guardId,
-    vetoedIn(record),
+    listVetoed(record),
   ];
 }
 
@@ -350,21 +355,21 @@ export function describeState(record: KeyRecord | undefined): string {
   const nodes = holders.map((party) => parties[party - 1]).join(" ");
   const end = record.ends === undefined ? "" : `, to be destroyed at ${record.ends}`;
   const guard = guardInForce(record);
-  const { length } = vetoedIn(record);
+  const { length } = listVetoed(record);
   // Two histories may veto different statements.
   const vetoes = length === 0 ? "0" : `${length} with digest ${vetoDigest(record).slice(0, 8)}`;
   const guarded = guard === undefined ? "" : `, guard ${guard.id.slice(0, 8)}, vetoes: ${vetoes}`;
   return `active (epoch ${epoch} on ${nodes}${guarded}${end})`;
 }
 
-function nameOf({ label, keyId }: KeyRecord): string {
+function describeKey({ label, keyId }: KeyRecord): string {
   return `${JSON.stringify(label)} (${keyId.slice(0, 8)})`;
 }
 
-function namesOf(logs: readonly Log[]): string {
+function joinNames(logs: readonly Log[]): string {
   return logs.map(({ name }) => name).join(", ");
 }
 
-function hashesOf(items: readonly Item[]): Set<string> {
+function collectHashes(items: readonly Item[]): Set<string> {
   return new Set(items.map(({ message }) => message.hash));
 }

@@ -10,7 +10,7 @@ import {
   wasActivated,
   type DealingRecord,
 } from "./dealing.js";
-import { withChange } from "./epochs.js";
+import { updateChange } from "./epochs.js";
 import { sharingNodes } from "./guard-record.js";
 import {
   dealingWith,
@@ -23,11 +23,11 @@ import {
   type Support,
 } from "./key-record.js";
 import { conflict, unauthorised } from "./refusal.js";
-import { falselyConfirmed } from "./settlement.js";
+import { findFalselyConfirmed } from "./settlement.js";
 import { survivorsFault } from "./survivors.js";
 
 /** The dealing that a request starts from, whose holders must approve. */
-export function baseOf(record: KeyRecord, { proposal }: RedealRequest): DealingRecord {
+export function findBase(record: KeyRecord, { proposal }: RedealRequest): DealingRecord {
   return dealingWith(record, proposal) ?? record.dealing;
 }
 
@@ -37,7 +37,7 @@ export function baseOf(record: KeyRecord, { proposal }: RedealRequest): DealingR
  */
 export function askedHolders(record: KeyRecord, request: RedealRequest): string[] {
   const { lost = [] } = request;
-  return holderNames(baseOf(record, request)).filter((node) => !lost.includes(node));
+  return holderNames(findBase(record, request)).filter((node) => !lost.includes(node));
 }
 
 /** The holders that the request gives a new share although they prove no present one. */
@@ -68,7 +68,7 @@ export function openRedeal(
     return conflict("its threshold, parties and identities are inconsistent");
   }
   const present = [...base.parties, ...dealing.parties];
-  const { restores, custodians, clients, survivors } = optionsOf(start.request);
+  const { restores, custodians, clients, survivors } = readRequestOptions(start.request);
   // No holder approves a restore, so a forged one must not hide a former holder from later guards.
   const sharing = restores === undefined ? [...present, ...sharingNodes(before)] : present;
   const other = lost.find((node) => !sharing.includes(node) || parties.includes(node));
@@ -90,7 +90,7 @@ export function openRedeal(
         : survivorsFault(base, survivors, lost);
     if (reason !== undefined) return conflict(reason);
   }
-  const usual = approvalsFor(base, dealing, threshold, changesClientsOrCustodians);
+  const usual = countRequiredApprovals(base, dealing, threshold, changesClientsOrCustodians);
   const mayBeEarlier = backup === undefined && survivors === undefined;
   const redeal: RedealRecord = {
     ...start,
@@ -115,7 +115,7 @@ export function canRedealFromEarlier(
 ): boolean {
   // Proofs are slow to verify, so a replay of ordinary requests must not get that far.
   if (earlier === dealing || !isUsable(earlier, lost)) return false;
-  return !isUsable(dealing, [...lost, ...falselyConfirmed(dealing)]);
+  return !isUsable(dealing, [...lost, ...findFalselyConfirmed(dealing)]);
 }
 
 /** Whether a dealing has signed, and has a quorum without these nodes. Its own `lost` does not count: a restore sets it without approval. */
@@ -129,7 +129,7 @@ export function isUsable(dealing: DealingRecord, lost: readonly string[]): boole
  * How many holders of `base` must approve. That is never less than the present threshold: fewer nodes than that may be
  * compromised, and they may be a quorum of an earlier dealing.
  */
-export function approvalsFor(
+export function countRequiredApprovals(
   base: DealingRecord,
   present: DealingRecord,
   threshold: number,
@@ -152,7 +152,7 @@ export interface RequestOptions {
   readonly survivors?: string[] | undefined;
 }
 
-export function optionsOf(request: RedealRequest): RequestOptions {
+export function readRequestOptions(request: RedealRequest): RequestOptions {
   if (request.type === "redeal-proposed") return {};
   const restores = request.type === "redeal-wished" ? request.restores : undefined;
   const { absent, survivors } = request.type === "reshare-proposed" ? request : {};
@@ -167,7 +167,7 @@ export function supportRedeal(
 ): EventOutcome {
   const { hash, request, backup, needed, approved, end } = redeal;
   const adding = (set: "seen" | "approved" | "released" | "custodianApprovals", name: string) =>
-    withChange(before, { ...redeal, [set]: new Set(redeal[set]).add(name) });
+    updateChange(before, { ...redeal, [set]: new Set(redeal[set]).add(name) });
   // A late event was in flight. It has no effect, and is not misbehaviour.
   const isLate = end !== undefined || isExpired(redeal, Date.parse(event.time));
   if (event.type === "redeal-vouched") {
@@ -191,7 +191,7 @@ export function supportRedeal(
   // The custodians could open the backup without the nodes, so nodes have no vote.
   if (backup !== undefined) return conflict("a restore is approved by custodians, not by nodes");
   if (type === "redeal-vetoed") {
-    return withChange(before, { ...redeal, end: `the administrator of ${node} refused it` });
+    return updateChange(before, { ...redeal, end: `the administrator of ${node} refused it` });
   }
   if (type === "redeal-approved") return adding("approved", node);
   if (request.type === "reshare-proposed") return conflict("a resharing releases no share");

@@ -3,7 +3,7 @@
  * Auditors check separately that the new public record matches the commitments.
  */
 import { needsResharing, wasActivated, type DealingRecord } from "./dealing.js";
-import { endChanges, newestDealing, withChange } from "./epochs.js";
+import { endChanges, newestDealing, updateChange } from "./epochs.js";
 import {
   dealingsOf,
   dealingWith,
@@ -67,7 +67,8 @@ export function supportRefresh(
   if (base === undefined || party === 0) return unauthorised(`${node} has no share of this key`);
   // A late event was in flight. It has no effect, and is not misbehaviour.
   if (refresh.end !== undefined) return before;
-  const update = (fields: Partial<RefreshRecord>) => withChange(before, { ...refresh, ...fields });
+  const update = (fields: Partial<RefreshRecord>) =>
+    updateChange(before, { ...refresh, ...fields });
   if ("reason" in event) return update({ end: `${node}: ${event.reason}` });
   if ("sealingKey" in event) {
     if (!ready.has(party)) return update({ ready: new Map(ready).set(party, event.sealingKey) });

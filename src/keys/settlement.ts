@@ -15,7 +15,7 @@ import {
   wasActivated,
   type DealingRecord,
 } from "./dealing.js";
-import { dnskeyNameOf, isImportedProposal, partyKeyOf } from "./group-key.js";
+import { dnskeyNameOf, isImportedProposal, openProposedKey } from "./group-key.js";
 import { contextOf } from "./protocol-hash.js";
 
 export const unprovenAdvice =
@@ -32,7 +32,7 @@ export function confirmationContext({ hash }: DealingRecord, party: number): Uin
 export function unconfirmedNodes(dealing: DealingRecord): string[] {
   if (!isConfirmable(dealing)) return [];
   // Rules depend on this list, so it must ignore `share-proved`, which earlier releases skip.
-  const parties = needsResharing(dealing) ? provenParties(dealing) : [...dealing.confirmed];
+  const parties = needsResharing(dealing) ? listProvenParties(dealing) : [...dealing.confirmed];
   const nodes = parties.map((party) => dealing.parties[party - 1]);
   return receiverNames(dealing).filter((node) => !nodes.includes(node));
 }
@@ -43,7 +43,7 @@ export function unconfirmedNodes(dealing: DealingRecord): string[] {
  *
  * The rules cannot simply refuse such a confirmation. Release 0.3.0 counts it, and may have built later dealings on that.
  */
-export function falselyConfirmed(dealing: DealingRecord): string[] {
+export function findFalselyConfirmed(dealing: DealingRecord): string[] {
   const { parties, confirmed } = dealing;
   return unconfirmedNodes(dealing).filter((node) => confirmed.has(parties.indexOf(node) + 1));
 }
@@ -62,7 +62,7 @@ export function hasProofs(dealing: DealingRecord): boolean {
 
 /** The nodes that have not proved their shares. */
 export function unprovenNodes(dealing: DealingRecord): string[] {
-  const proven = provenParties(dealing).map((party) => dealing.parties[party - 1]);
+  const proven = listProvenParties(dealing).map((party) => dealing.parties[party - 1]);
   return receiverNames(dealing).filter((node) => !proven.includes(node));
 }
 
@@ -84,7 +84,10 @@ export function hasBindingBase(
 ): boolean {
   if (proposal.algorithm !== "rsa" || !isImportedProposal(earlier.proposal)) return true;
   const check = (): boolean => {
-    const [group, old] = [rsaKeyOf(partyKeyOf(proposal)), rsaKeyOf(partyKeyOf(earlier.proposal))];
+    const [group, old] = [
+      rsaKeyOf(openProposedKey(proposal)),
+      rsaKeyOf(openProposedKey(earlier.proposal)),
+    ];
     return (
       descendsFrom(group, old.verificationBase, epoch) ||
       descendsFrom(group, derivedBase(old.modulus), epoch)
@@ -100,14 +103,14 @@ export function replacesWithoutProofs(dealing: DealingRecord, earlier: DealingRe
   return !isAwaited && !isProvenSuccessor(dealing, earlier);
 }
 
-function provenParties(dealing: DealingRecord): readonly number[] {
-  const proven = verdicts.get(dealing.proofs) ?? unlessRefused(() => verify(dealing)) ?? [];
+function listProvenParties(dealing: DealingRecord): readonly number[] {
+  const proven = verdicts.get(dealing.proofs) ?? unlessRefused(() => verifyProofs(dealing)) ?? [];
   verdicts.set(dealing.proofs, proven);
   return proven;
 }
 
-function verify(dealing: DealingRecord): number[] {
-  const key = partyKeyOf(dealing.proposal);
+function verifyProofs(dealing: DealingRecord): number[] {
+  const key = openProposedKey(dealing.proposal);
   return key.isSound()
     ? [...dealing.proofs.keys()].filter((party) => hasProved(dealing, key, party))
     : [];

@@ -54,7 +54,7 @@ class NodeAnnouncements {
 }
 
 /** The token members in the format of `NodeSettings.members`. */
-export function membersOf({ tokens }: Pick<Membership, "tokens">): string[] {
+export function listTokenMembers({ tokens }: Pick<Membership, "tokens">): string[] {
   const all = tokens.flatMap(({ name, clients }) => clients.map((client) => `${name}/${client}`));
   return [...new Set(all)].toSorted();
 }

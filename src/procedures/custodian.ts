@@ -3,7 +3,7 @@ import { basename, dirname, join } from "node:path";
 import type { CustodianKey } from "../custodians/custodian-key.js";
 import { HsmError, describeError, reasonOf } from "../errors.js";
 import { type AnyRequest, answerText, readAnyRequest } from "../custodians/restore-request.js";
-import { bareFingerprint } from "../identity/approvals.js";
+import { normalizeFingerprint } from "../identity/approvals.js";
 import { oneLine } from "../util/one-line.js";
 import { printMessage } from "../process/terminal.js";
 import { readSavedFile } from "../custodians/saved-file.js";
@@ -16,7 +16,7 @@ export async function readRequestFile(path: string): Promise<AnyRequest> {
 
 /** `heard`: what the requester has read out. @throws HsmError `ERR_INVALID_ARGUMENT` */
 export function requireFingerprint({ fingerprint }: AnyRequest, heard: string): void {
-  if (bareFingerprint(heard) === bareFingerprint(fingerprint)) return;
+  if (normalizeFingerprint(heard) === normalizeFingerprint(fingerprint)) return;
   const text =
     "that is not the fingerprint of this request: do not approve the request until you know why they differ";
   throw new HsmError("ERR_INVALID_ARGUMENT", text);

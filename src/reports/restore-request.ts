@@ -4,7 +4,7 @@
  * @module
  */
 import { createHash } from "node:crypto";
-import { custodiansOf, dnskeysIn, type BackupHead } from "../custodians/backup.js";
+import { listCustodians, listPossibleDnskeys, type BackupHead } from "../custodians/backup.js";
 import { willBeLocked } from "../custodians/lock-notice.js";
 import type { ExportRequest } from "../custodians/export-request.js";
 import type { AnyRequest, RestoreRequest } from "../custodians/restore-request.js";
@@ -94,8 +94,8 @@ function describeBackup(
   hash: string,
   zone = backup.zone ?? backup.limits?.zone,
 ): string[] {
-  const dnskeys = dnskeysIn(backup);
-  const who = custodianSetText({ custodians: custodiansOf(backup), opening: backup.opening });
+  const dnskeys = listPossibleDnskeys(backup);
+  const who = custodianSetText({ custodians: listCustodians(backup), opening: backup.opening });
   const [first] = dnskeys;
   const publicKey = first?.key ?? Buffer.from(backup.publicKey, "base64url");
   const choice = `  the backup does not state the DNSSEC algorithm: one of these ${dnskeys.length} must match`;

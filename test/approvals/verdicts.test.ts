@@ -1,6 +1,11 @@
 /** @module The pure rules for verdicts and proposals that the simulator's scenarios do not reach. */
 import { expect } from "chai";
-import { nameOf, spentVerdicts, type Action, type Verdict } from "../../src/approvals/verdict.js";
+import {
+  nameVerdict,
+  listSpentVerdicts,
+  type Action,
+  type Verdict,
+} from "../../src/approvals/verdict.js";
 import { requestLifetimeMs } from "../../src/identity/approvals.js";
 import { hasExpired, type OpenProposal } from "../../src/keys/roster-tracker.js";
 
@@ -13,9 +18,9 @@ describe("a node administrator's stored rejection of a redeal", () => {
   });
   const all = [verdict("reject", "c"), verdict("approve", "a", "c"), verdict("approve", "a", "b")];
   const spent = (...open: string[]): number[] =>
-    spentVerdicts(new Map(all.map((one) => [nameOf(one), one])), (hash) => open.includes(hash)).map(
-      (name) => all.findIndex((one) => nameOf(one) === name),
-    );
+    listSpentVerdicts(new Map(all.map((one) => [nameVerdict(one), one])), (hash) =>
+      open.includes(hash),
+    ).map((name) => all.findIndex((one) => nameVerdict(one) === name));
 
   it("is kept while a stored approval covers the same request, and is removed after that approval is gone", () => {
     expect(spent("a")).to.deep.equal([]);

@@ -20,7 +20,7 @@ import { prss } from "../support/ecdsa.js";
 import { carry } from "../../src/streams/wire/carried.js";
 import { signMessage, type SignedMessage } from "../../src/streams/wire/envelope.js";
 import type { StreamReader } from "../../src/streams/access/read.js";
-import { receiptOf, signRoundMessage } from "../../src/streams/wire/rounds.js";
+import { formatReceipt, signRoundMessage } from "../../src/streams/wire/rounds.js";
 import { fiveNodes, identityOf, keyId, nodeNames } from "../client/simulated-nodes.js";
 
 const data = Buffer.alloc(32, 7);
@@ -55,7 +55,9 @@ class Parties {
       const [opening] = this.#signers[party - 1]?.open?.([this.#message], attempt, 0) ?? [];
       if (opening === undefined) throw new RangeError(`no party ${party}`);
       const [node, words] = [`n${party}`, [toBase64url(opening.word)]];
-      const receipt = receiptOf(signRoundMessage(identityOf(node), { node, boot, request, words }));
+      const receipt = formatReceipt(
+        signRoundMessage(identityOf(node), { node, boot, request, words }),
+      );
       return { ...opening, party, receipt };
     };
     const spoken = parties.map((party) => speak(party));

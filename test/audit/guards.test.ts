@@ -2,7 +2,7 @@
 import { expect } from "chai";
 import { GuardHistory } from "../../src/audit/checks/guard-history.js";
 import { clockOfAnswer } from "../../src/audit/checks/signing.js";
-import { guardChange } from "../../src/keys/guard.js";
+import { enforceGuard } from "../../src/keys/guard.js";
 import type { KeyEvent } from "../../src/streams/wire/keys.js";
 import type { Mark } from "../../src/audit/index.js";
 import type { SignRequest } from "../../src/streams/wire/requests.js";
@@ -142,7 +142,7 @@ describe("the audit of guarded keys", () => {
     );
     const before = history.record;
     const dealing = { ...before.dealing, hash: "restored", isRestored: true };
-    const after = guardChange(before, { ...before, dealing }, "request");
+    const after = enforceGuard(before, { ...before, dealing }, "request");
     const guards = new GuardHistory();
     for (const record of [before, after])
       guards.see({ type: "redealt-activated" } as KeyEvent, "", before, record);

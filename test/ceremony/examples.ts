@@ -2,7 +2,12 @@
 import { hash } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { parseKeyFile, type KeyFile } from "../../src/ceremony/key-file.js";
-import { contentFor, planCeremony, type KeyRole, type Schedule } from "../../src/ceremony/plan.js";
+import {
+  selectContent,
+  planCeremony,
+  type KeyRole,
+  type Schedule,
+} from "../../src/ceremony/plan.js";
 import {
   statementKeyOf,
   type Approver,
@@ -55,7 +60,7 @@ export async function examplePlan(
 }
 
 export function statementOf(plan: KeyFile): SignStatement {
-  return { action: "sign", ...head, ...contentFor(plan, statementKeyOf(zone, ksk)) };
+  return { action: "sign", ...head, ...selectContent(plan, statementKeyOf(zone, ksk)) };
 }
 
 /** Adds a key to the key sets with these indices. */

@@ -2,10 +2,10 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { coveringBundle, signedDataOf } from "../../src/ceremony/bundle.js";
-import { parseKeyFile, rrsetOf, type KeyFile } from "../../src/ceremony/key-file.js";
-import { allSignersOf, contentFor, requireSoundPlan } from "../../src/ceremony/plan.js";
-import { handoverOf } from "../../src/ceremony/timeline.js";
+import { findCoveringBundle, signedDataOf } from "../../src/ceremony/bundle.js";
+import { parseKeyFile, selectRrset, type KeyFile } from "../../src/ceremony/key-file.js";
+import { listAllSigners, selectContent, requireSoundPlan } from "../../src/ceremony/plan.js";
+import { findHandover } from "../../src/ceremony/timeline.js";
 import { day } from "../../src/reports/statement/format.js";
 import { parseRole, parseUntil, readForeignKsk } from "../../src/procedures/ceremony/roles.js";
 import { dnskeyRecordOf, keyTagOf } from "../../src/dns/dnskey.js";
@@ -38,16 +38,16 @@ describe("the planning of a KSK signing ceremony from a KSR", () => {
 
   it("gives each KSK a statement that covers exactly its signatures", async () => {
     const plan = await examplePlan(rollover);
-    expect(allSignersOf(plan)).to.have.length(2);
-    for (const key of allSignersOf(plan)) {
-      const statement = { ...statementOf(plan), ...contentFor(plan, key) };
+    expect(listAllSigners(plan)).to.have.length(2);
+    for (const key of listAllSigners(plan)) {
+      const statement = { ...statementOf(plan), ...selectContent(plan, key) };
       const covering = plan.blocks.flatMap((block) =>
         block.rrsigs
           .filter(({ tag }) => tag === key.tag)
           .map((rrsig) =>
-            coveringBundle(
+            findCoveringBundle(
               statement,
-              signedDataOf({ zone, key }, rrsig, rrsig.type, rrsetOf(block, rrsig.type)),
+              signedDataOf({ zone, key }, rrsig, rrsig.type, selectRrset(block, rrsig.type)),
             ),
           ),
       );
@@ -182,24 +182,24 @@ describe("the planning of a KSK signing ceremony from a KSR", () => {
   });
 
   it("detects that a KSK leaves the zone after the same plan has withdrawn the KSK's CDS record", async () => {
-    expect(handoverOf(await examplePlan(rollover))).to.include({ time: start + 40 * day });
+    expect(findHandover(await examplePlan(rollover))).to.include({ time: start + 40 * day });
     const staying = { ...rollover, sign: [role(ksk), role(next, 12)] };
-    expect(handoverOf(await examplePlan(staying))).to.equal(undefined);
+    expect(findHandover(await examplePlan(staying))).to.equal(undefined);
   });
 
   it("detects that a KSK leaves the zone although no CDS record names a successor", async () => {
     const sign = [role(ksk, 0, 30), role(next, 12)];
     const both = await examplePlan({ sign: [role(ksk, 0, 1), role(next)], cds: [role(next)] });
-    expect(handoverOf(both)).to.include({ tag: keyTagOf(ksk) });
+    expect(findHandover(both)).to.include({ tag: keyTagOf(ksk) });
     for (const cds of [[], [role(ksk, 0, 5)]])
-      expect(handoverOf(await examplePlan({ sign, cds }))).to.include({ tag: keyTagOf(ksk) });
+      expect(findHandover(await examplePlan({ sign, cds }))).to.include({ tag: keyTagOf(ksk) });
   });
 
   it("detects that a KSK leaves the zone days after the previous SKR has withdrawn the KSK's CDS record", async () => {
     const plan = await examplePlan({ sign: [role(next)], cds: [role(next)] }, fromDay90);
     const switchedOn = async (today: number): Promise<unknown> => {
       const cds = [role(ksk, 0, today), role(next, today)];
-      return handoverOf(plan, await examplePlan({ sign: [role(ksk), role(next)], cds }));
+      return findHandover(plan, await examplePlan({ sign: [role(ksk), role(next)], cds }));
     };
     expect(await switchedOn(88)).to.include({ tag: keyTagOf(ksk) });
     expect(await switchedOn(10)).to.equal(undefined);
@@ -209,7 +209,7 @@ describe("the planning of a KSK signing ceremony from a KSR", () => {
     const previous = await examplePlan({ cds: [role(ksk), role(next)] });
     const cds = [role(ksk, 0, 91), role(next)];
     const plan = await examplePlan({ sign: [role(next)], cds, previous }, fromDay90);
-    expect(allSignersOf(plan).map(({ tag }) => tag)).to.deep.equal([keyTagOf(next)]);
+    expect(listAllSigners(plan).map(({ tag }) => tag)).to.deep.equal([keyTagOf(next)]);
   });
 
   it("accepts a relative --until for a BIND KSR only if the KSR's period starts at its generation time", async () => {

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import {
   cdsDataOf,
-  coveringBundle,
+  findCoveringBundle,
   deletionData,
   signedDataOf,
 } from "../../src/ceremony/bundle.js";
@@ -99,7 +99,7 @@ describe("a statement for approvers", () => {
   }
 
   const covers = (type: number, records: Buffer[], cds = bundle.cds): boolean =>
-    coveringBundle(
+    findCoveringBundle(
       { ...statement, bundles: [{ ...bundle, cds }] },
       signedDataOf(statement, bundle, type, records),
     ) !== undefined;
@@ -112,12 +112,12 @@ describe("a statement for approvers", () => {
     ] as const) {
       const data = signedDataOf(statement, bundle, type, records);
       expect(rrsetFault(data, zone)).to.equal(undefined);
-      expect(coveringBundle(statement, data)).to.equal(bundle);
+      expect(findCoveringBundle(statement, data)).to.equal(bundle);
       const flipped = (at: number): Buffer[] =>
         [1, 2, 4, 8, 16, 32, 64, 128].map((bit) => Buffer.from(data.with(at, data[at]! ^ bit)));
       const others = [...data.keys()].flatMap((at) => flipped(at).concat(data.subarray(0, at)));
       others.push(Buffer.concat([data, Buffer.of(0)]));
-      expect(others.filter((one) => coveringBundle(statement, one))).to.deep.equal([]);
+      expect(others.filter((one) => findCoveringBundle(statement, one))).to.deep.equal([]);
     }
   });
 

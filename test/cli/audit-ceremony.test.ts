@@ -11,11 +11,11 @@ import { signedDataOf } from "../../src/ceremony/bundle.js";
 import {
   formatKeyFile,
   parseKeyFile,
-  rrsetOf,
+  selectRrset,
   type Block,
   type KeyFile,
 } from "../../src/ceremony/key-file.js";
-import { contentFor } from "../../src/ceremony/plan.js";
+import { selectContent } from "../../src/ceremony/plan.js";
 import { formatStatement, parseStatement, statementId } from "../../src/ceremony/statement-text.js";
 import type { SignStatement } from "../../src/ceremony/statement.js";
 import { collectReport } from "../../src/reports/audit-report/collect.js";
@@ -65,7 +65,7 @@ describe("thsm ceremony audit", function () {
       `${ksr.join("")};; KeySigningRequest 1.0 generated\n`,
     );
     const head = parseStatement(history.signText()) as SignStatement;
-    const text = history.submit(formatStatement({ ...head, ...contentFor(plan, head.key) }), [
+    const text = history.submit(formatStatement({ ...head, ...selectContent(plan, head.key) }), [
       ...approvers,
       ...approvers,
       sshSignerOf("stranger"),
@@ -75,7 +75,7 @@ describe("thsm ceremony audit", function () {
       rrsigs: block.rrsigs.map((rrsig) => {
         const { body } = history.signed(
           session,
-          inputOf(signedDataOf(head, rrsig, rrsig.type, rrsetOf(block, rrsig.type))),
+          inputOf(signedDataOf(head, rrsig, rrsig.type, selectRrset(block, rrsig.type))),
         );
         return {
           ...rrsig,

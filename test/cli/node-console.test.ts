@@ -6,7 +6,7 @@ import { expect } from "chai";
 import { Command } from "commander";
 import { nodeGroup } from "../../src/cli/node.js";
 import { register } from "../../src/cli/register.js";
-import { fingerprintsOf } from "../../src/identity/approvals.js";
+import { groupByFingerprint } from "../../src/identity/approvals.js";
 import { failure } from "../support/errors.js";
 import { eventually } from "../support/eventually.js";
 import type { ShownRedeal } from "../../src/approvals/requests.js";
@@ -35,7 +35,7 @@ const request = (name: string, key: string, reason = "yearly renewal"): ShownRed
 const honest = [request("a", "1"), request("b", "2")];
 const byCode = (code: string): string[] => ["--kind", "redeal", "--code", code, "--confirm"];
 const codeOf = (...shown: ShownRedeal[]): string =>
-  fingerprintsOf(shown.map(({ hash }) => ({ hash, awaited: ["n1", "n2"] })))[0]!.fingerprint;
+  groupByFingerprint(shown.map(({ hash }) => ({ hash, awaited: ["n1", "n2"] })))[0]!.fingerprint;
 const fingerprint = codeOf(...honest);
 
 describe("thsm node approve", function () {

@@ -24,7 +24,11 @@ import { Rounds } from "../../src/node/signing/rounds.js";
 import { openKey, type Dealt, type Signer, type ThresholdKey } from "../../src/scheme/index.js";
 import type { SignedMessage } from "../../src/streams/wire/envelope.js";
 import type { SignRequest } from "../../src/streams/wire/requests.js";
-import { readRoundMessage, receiptOf, signRoundMessage } from "../../src/streams/wire/rounds.js";
+import {
+  readRoundMessage,
+  formatReceipt,
+  signRoundMessage,
+} from "../../src/streams/wire/rounds.js";
 import type { ShareMessage } from "../../src/streams/wire/shares.js";
 import { messageHeaders, signatureOf } from "../../src/streams/connection/headers.js";
 
@@ -232,7 +236,7 @@ export class SimulatedNodes {
       });
       const words = said.map((one) => fromBase64url(one?.body.words[0] ?? "", "word"));
       const shares = signer.sign([input], attempt, [{ secret: opening.secret, words }], 0);
-      const heard = said.flatMap((one) => (one === undefined ? [] : [receiptOf(one)]));
+      const heard = said.flatMap((one) => (one === undefined ? [] : [formatReceipt(one)]));
       return { kind: "shares", shares: shares.map(toBase64url), heard };
     } catch (error) {
       if (!(error instanceof HsmError)) throw error;

@@ -6,7 +6,7 @@ import {
   envelopeHash,
   envelopeMismatch,
   jointBackupBytes,
-  jointHeadOf,
+  buildJointHead,
   readBackupFile,
   encryptEnvelope,
 } from "../../src/custodians/joint-backup.js";
@@ -55,7 +55,7 @@ async function backupOf(bits: number, nodes: number, people: number) {
     proposal,
     dealing: newDealing(proposal, hash),
   };
-  const head = jointHeadOf(record as unknown as KeyRecord, { custodians, opening: 2 });
+  const head = buildJointHead(record as unknown as KeyRecord, { custodians, opening: 2 });
   const envelopes = await Promise.all(
     proposal.parties.map((_, i) => encryptEnvelope(head, i + 1, Buffer.alloc(2046, i))),
   );

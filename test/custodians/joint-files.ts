@@ -3,7 +3,7 @@ import { custodianOf, type CustodianKey } from "../../src/custodians/custodian-k
 import {
   envelopeHash,
   jointBackupBytes,
-  jointHeadOf,
+  buildJointHead,
   readBackupFile,
   encryptEnvelope,
   type BackupFile,
@@ -62,7 +62,7 @@ export async function jointFileOf({ key, shares }: Held): Promise<Uint8Array> {
     proposal,
     dealing: newDealing(proposal, hash),
   };
-  const head = jointHeadOf(record as unknown as KeyRecord, {
+  const head = buildJointHead(record as unknown as KeyRecord, {
     custodians: await custodiansOf(),
     opening: 2,
   });

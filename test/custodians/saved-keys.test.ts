@@ -7,18 +7,18 @@ import { expect } from "chai";
 import { protectionsOf } from "../../src/client/restore/protections.js";
 import {
   chooseByStates,
-  formerIdsOf,
-  historyOf,
+  listFormerIds,
+  findHistory,
   isDestroyed,
 } from "../../src/custodians/current-backup.js";
 import { readSavedKeys } from "../../src/custodians/saved-keys.js";
-import { backupHash, encryptBackup, subjectOf } from "../../src/custodians/backup.js";
+import { backupHash, encryptBackup, describeSubject } from "../../src/custodians/backup.js";
 import { readBackupFile, type JointBackup } from "../../src/custodians/joint-backup.js";
 import {
   readKeyState,
   saveKeyState,
   stateFileOf,
-  stateOf,
+  extractKeyState,
 } from "../../src/custodians/key-state.js";
 import { newDealing } from "../../src/keys/dealing.js";
 import { newRecord } from "../../src/keys/key-life.js";
@@ -53,7 +53,7 @@ describe("the choice of what to restore from a directory of backups and key stat
   }
 
   async function writeBackup(name: string, changes: object = {}): Promise<string> {
-    const subject = { ...subjectOf(recordWith([])), publicKey: file.publicKey, ...changes };
+    const subject = { ...describeSubject(recordWith([])), publicKey: file.publicKey, ...changes };
     const set = { custodians: await custodiansOf(), opening: 2 };
     const bytes = await encryptBackup(Buffer.alloc(32, 1), subject, set);
     await writeFile(join(dir, `${name}.backup`), bytes);
@@ -69,8 +69,8 @@ describe("the choice of what to restore from a directory of backups and key stat
     const [saved, ...others] = await readSavedKeys(paths, onRemark);
     expect(others).to.deep.equal([]);
     const choice = chooseByStates(saved!, new Set(named.map((name) => join(dir, name))), onRemark);
-    const states = historyOf(saved!, choice.backup);
-    const formerIds = formerIdsOf(saved!, choice.backup);
+    const states = findHistory(saved!, choice.backup);
+    const formerIds = listFormerIds(saved!, choice.backup);
     const protections = protectionsOf({ ...choice, states, formerIds, record: undefined }, options);
     return { name: choice.backup.path.slice(dir.length + 1), states, protections };
   }
@@ -246,7 +246,9 @@ describe("the choice of what to restore from a directory of backups and key stat
   /** A host that was switched off in 2020, and whose release wrote no dated copy. */
   async function writeOldState(directory: string, hashes: readonly string[]): Promise<void> {
     await mkdir(directory, { recursive: true });
-    const state = Object.assign(stateOf(recordWith(hashes))!, { time: "2020-01-01T00:00:00.000Z" });
+    const state = Object.assign(extractKeyState(recordWith(hashes))!, {
+      time: "2020-01-01T00:00:00.000Z",
+    });
     await writeFile(stateFileOf(directory, file.key), JSON.stringify(state));
   }
   const raised = () => ({ dealing: { ...recordWith([]).dealing, threshold: 4 } });
@@ -277,7 +279,7 @@ describe("the choice of what to restore from a directory of backups and key stat
     const stray = { key: laterId, publicKey: "AAAA", label: "stray" };
     await writeFile(
       stateFileOf(other, laterId),
-      JSON.stringify(Object.assign(stateOf(recordWith(hashes))!, stray)),
+      JSON.stringify(Object.assign(extractKeyState(recordWith(hashes))!, stray)),
     );
     const { backups } = await backupsToRestore([host, other], {});
     const [saved] = await readSavedKeys(backups, (text) => remarks.push(text));

@@ -2,7 +2,7 @@ import { sign, X509Certificate } from "node:crypto";
 import { expect } from "chai";
 import forge from "node-forge";
 import { Authority, createTlsKey, type TlsSubject } from "../../src/deployment/tls.js";
-import { reissueOf } from "../../src/identity/reissue.js";
+import { acceptReissue } from "../../src/identity/reissue.js";
 import { dayMs } from "../../src/util/durations.js";
 
 type Asn1 = forge.asn1.Asn1;
@@ -15,7 +15,7 @@ describe("a renewed certificate", () => {
     ca.certify(request, { ...subject, ...more });
   const authorities = [ca, otherCa].map(({ pem }) => new X509Certificate(pem.cert));
   const isTaken = (pem: string, nowMs = Date.now()): boolean =>
-    reissueOf(new X509Certificate(issue()), pem, authorities, nowMs) !== undefined;
+    acceptReissue(new X509Certificate(issue()), pem, authorities, nowMs) !== undefined;
   const inside = (value: Asn1 | undefined): Asn1[] => value!.value as Asn1[];
   const bytesOf = (value: Asn1): Buffer =>
     Buffer.from(forge.asn1.toDer(value).getBytes(), "binary");

@@ -6,7 +6,7 @@ import { withOwn } from "../../src/diagnosis/cluster/machines.js";
 import { problemsOf } from "../../src/diagnosis/cluster/problems.js";
 import type { Archive } from "../../src/diagnosis/cluster/view.js";
 import { trimmingAgeOf } from "../../src/deployment/agent-config.js";
-import { summaryOf } from "../../src/keys/key-summary.js";
+import { summarizeKey } from "../../src/keys/key-summary.js";
 import { newTimes } from "../../src/keys/key-times.js";
 import { copyMark, type MachineReport } from "../../src/streams/channels/machine-report.js";
 import { dayMs, hourMs } from "../../src/util/durations.js";
@@ -284,7 +284,7 @@ table("nodes", [
 /** After an old key, each attempt has its age in hours. A negative one has succeeded. */
 const attempts = (...hours: number[]): Planted => ({
   summaries: [-100, ...hours].map((one) =>
-    Object.assign(summaryOf(keyOf()), {
+    Object.assign(summarizeKey(keyOf()), {
       state: one < 0 ? "active" : "abandoned",
       dealtAt: ago(3600 * Math.abs(one)),
     }),
@@ -545,7 +545,7 @@ function deleted(seconds: number, key: object, signer = "ns"): Planted {
   const history = { ...newTimes(), deleted: new Map([[keyId, ago(seconds)]]) };
   return {
     history,
-    summaries: [{ ...summaryOf(keyOf()), ...key }],
+    summaries: [{ ...summarizeKey(keyOf()), ...key }],
     report: { [signer]: { zones: signed } },
   };
 }

@@ -13,7 +13,7 @@ import {
   type NodeHealthReport,
   type ShareGaps,
 } from "../../src/streams/wire/beats.js";
-import { clusterDigest, grantOf } from "../../src/streams/wire/cluster-digest.js";
+import { clusterDigest, hashGrant } from "../../src/streams/wire/cluster-digest.js";
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";
 import { cluster, clusterWith, say, withoutEve } from "../keys/members.js";
 import { examples } from "../streams/examples.js";
@@ -303,7 +303,7 @@ describe("the check of each key's redundancy in thsm status", () => {
   });
 
   it("does not count a node whose cluster.toml lacks the client", () => {
-    const view = viewOf(["n1", "n2"], { ...foreign, grants: [grantOf(cluster, "zones", "bob")] });
+    const view = viewOf(["n1", "n2"], { ...foreign, grants: [hashGrant(cluster, "zones", "bob")] });
     const spares = ["alice", "bob", undefined].map((client) => judge({ ...view, client })[0]);
     expect(spares).to.deep.equal([-1, 1, 1]);
     expect(judge(viewOf(["n1"], { ...foreign, unrecorded: [keyId] }))[0]).to.equal(0);

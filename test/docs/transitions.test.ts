@@ -1,6 +1,6 @@
 import { readFileSync } from "node:fs";
 import { expect } from "chai";
-import { stateOf } from "../../src/keys/change.js";
+import { deriveChangeState } from "../../src/keys/change.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { stepOf } from "../../src/streams/wire/keys.js";
 import { recordedStreams } from "../keys/recorded-streams.js";
@@ -34,7 +34,7 @@ function observed(): string[] {
       tracker.judge(event, hash);
       const record = tracker.get(key);
       for (const change of record?.changes ?? []) {
-        const [from, to] = [states.get(change.hash) ?? "none", stateOf(record!, change)];
+        const [from, to] = [states.get(change.hash) ?? "none", deriveChangeState(record!, change)];
         if (from !== to) transitions.add(`${from} ${stepOf(event)} ${to}`);
         states.set(change.hash, to);
       }

@@ -12,7 +12,7 @@ import { signMessage, type StoredMessage } from "../../src/streams/wire/envelope
 import { readRequest } from "../../src/streams/wire/open.js";
 import {
   readRoundMessage,
-  receiptOf,
+  formatReceipt,
   signRoundMessage,
   type SignedRoundMessage,
 } from "../../src/streams/wire/rounds.js";
@@ -146,7 +146,7 @@ export class FrostLiar {
       return { secret, words: isFirst ? [word, second] : [second, word] };
     });
     const made = change(this.#signer.sign(messages, { request, parties }, inputs, 0));
-    const receipts = [receiptOf(own), receiptOf(theirs)];
+    const receipts = [formatReceipt(own), formatReceipt(theirs)];
     this.#say(message, made, isFirst ? receipts : receipts.toReversed());
     this.answered += 1;
   }

@@ -2,10 +2,10 @@
 import { hash } from "node:crypto";
 import { expect } from "chai";
 import { rsaKeyData, type Dnskey } from "../../src/dns/dnskey.js";
-import { recordedTerms, viewOf } from "../../src/keys/joint.js";
+import { recordedTerms, hashView } from "../../src/keys/joint.js";
 import { jointsOf, type KeyRecord } from "../../src/keys/key-record.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
-import { originsOf } from "../../src/keys/origin.js";
+import { traceOrigins } from "../../src/keys/origin.js";
 import { p256 } from "../../src/scheme/ecdsa/curves.js";
 import { dealEcdsaKey } from "../../src/scheme/ecdsa/dealer.js";
 import { signMessage } from "../../src/streams/wire/envelope.js";
@@ -74,7 +74,7 @@ describe("the report of who generated a DNSKEY's private key, and who has held i
     const attempt = { ...noCustodians, dealers: [1, 2, 3], redeal: undefined, proposal: blank };
     const joint = publish("bob", "joint-proposed", attempt);
     for (const node of nodes) publish(node, "joint-ready", { proposal: joint });
-    const view = viewOf(jointsOf(record())[0]!);
+    const view = hashView(jointsOf(record())[0]!);
     for (const node of nodes) publish(node, "joint-dealt", { proposal: joint, view });
     const fixed = recordedTerms(record(), jointsOf(record())[0]!);
     return publish("bob", "joint-recorded", { ...terms, ...fixed, joint, epoch: 0 });
@@ -88,7 +88,7 @@ describe("the report of who generated a DNSKEY's private key, and who has held i
   }
 
   function originOf(dnskey: Dnskey): string {
-    const { state, isGenerated, exposures } = originsOf(cluster, tracker.table, [dnskey])[0]!;
+    const { state, isGenerated, exposures } = traceOrigins(cluster, tracker.table, [dnskey])[0]!;
     const held = exposures.map((one) => `${one.kind} ${one.client}${one.isCertain ? "" : "?"}`);
     return [state, ...(isGenerated ? ["generated"] : []), ...held].join(", ");
   }
@@ -144,7 +144,7 @@ describe("the report of who generated a DNSKEY's private key, and who has held i
     ];
     const real = [dnskey, rsa.dnskey, { ...rsa.dnskey, algorithm: 10 }];
     expect(
-      originsOf(cluster, tracker.table, [...real, ...variants]).map(({ state }) => state),
+      traceOrigins(cluster, tracker.table, [...real, ...variants]).map(({ state }) => state),
     ).to.deep.equal([...real.map(() => "active"), ...variants.map(() => "unknown")]);
   });
 

@@ -2,7 +2,7 @@
 import { expect } from "chai";
 import { planRedeal } from "../../src/client/redeal/plan.js";
 import { dnskeyNameOf } from "../../src/keys/group-key.js";
-import { falselyConfirmed, unconfirmedNodes } from "../../src/keys/settlement.js";
+import { findFalselyConfirmed, unconfirmedNodes } from "../../src/keys/settlement.js";
 import { JointRig, keyId, nodes } from "./joint-rig.js";
 import { memoryCluster } from "./memory-cluster.js";
 
@@ -28,7 +28,7 @@ describe("a node's confirmation of its new share with an invalid proof", () => {
       body.type === "joint-confirmed" && body.node === "n3" ? { ...body, proof: "AAAA" } : body;
     await rig.complete(everyone.slice(0, k));
     rig.tamper = (body) => body;
-    expect(falselyConfirmed(rig.record.dealing)).to.deep.equal(["n3"]);
+    expect(findFalselyConfirmed(rig.record.dealing)).to.deep.equal(["n3"]);
     return hash;
   }
 

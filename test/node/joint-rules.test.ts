@@ -7,7 +7,7 @@ import { validFor } from "../../src/client/keys/decisions.js";
 import { nodesWithShare } from "../../src/keys/dealing.js";
 import { proposedNumbers } from "../../src/keys/group-key.js";
 import { JointRound } from "../../src/keys/joint-round.js";
-import { viewOf } from "../../src/keys/joint.js";
+import { hashView } from "../../src/keys/joint.js";
 import { unconfirmedNodes } from "../../src/keys/settlement.js";
 import { requireAllowed } from "../../src/node/signing/policy.js";
 import { openKey, schemeOfNew } from "../../src/scheme/index.js";
@@ -88,7 +88,10 @@ describe("the rules of joint dealings:", () => {
       corrupt("n3", "joint-dealt", async () => {
         const round = new JointRound(rig.record, rig.joint);
         const late = await round.scheme.contribute(round.plan, 3);
-        const dealt = { view: viewOf(rig.joint)!, commitments: late.commitments.map(toBase64url) };
+        const dealt = {
+          view: hashView(rig.joint)!,
+          commitments: late.commitments.map(toBase64url),
+        };
         return { ...dealt, proof: toBase64url(late.prove(round.dealtContext("n3", dealt))) };
       });
       await rig.attempt(everyone);

@@ -8,7 +8,7 @@ import {
   streamSettings,
   dealConsumer,
 } from "../../src/streams/layout/settings.js";
-import { faultsIn } from "../../src/streams/wire/finding.js";
+import { readFaults } from "../../src/streams/wire/finding.js";
 
 function stream(name: string, config: object = {}, more: object = {}): StreamInfo {
   const declared = streamSettings(developmentLimits, 1).find((one) => one.name === name);
@@ -140,7 +140,7 @@ describe("a node's self-check that it can receive and answer signing requests", 
   it("reports faults in a form that readers accept even if the fault code is new to them", () => {
     const fault = { code: "node-fault", stops: "signing", text: "a b" };
     expect(
-      faultsIn({ findings: [{ ...fault, code: "of-a-later-release", cause: "new" }] }),
+      readFaults({ findings: [{ ...fault, code: "of-a-later-release", cause: "new" }] }),
     ).to.deep.equal([fault]);
   });
 });

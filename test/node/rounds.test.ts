@@ -11,8 +11,8 @@ import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
 import { Rounds } from "../../src/node/signing/rounds.js";
 import { signMessage } from "../../src/streams/wire/envelope.js";
 import {
-  bootOf,
-  receiptOf,
+  verifyReceipt,
+  formatReceipt,
   signRoundMessage,
   type SignedRoundMessage,
 } from "../../src/streams/wire/rounds.js";
@@ -320,7 +320,7 @@ describe("the nodes' exchange of messages in a signing round", function () {
     const subject = "thsm.v1.round.n3.n1.say";
     bus.deliver({ from: "n3", to: "n1", how: "say", data, headers, subject });
     const [said = []] = await Promise.all(names.map((node) => bus.exchange(node, request)));
-    const proven = said.map((one) => bootOf(cluster, one.body, receiptOf(one)));
+    const proven = said.map((one) => verifyReceipt(cluster, one.body, formatReceipt(one)));
     expect(proven).to.deep.equal(said.map((one) => one.body.boot));
     expect(bus.ignored.get("n1")?.take()).to.deep.equal(["ERR_INVALID_SIGNATURE 1"]);
   });

@@ -6,7 +6,7 @@ import { proposalOf } from "../../src/client/keygen/key-proposal.js";
 import { validFor } from "../../src/client/keys/decisions.js";
 import { custodianApprovalBytes } from "../../src/identity/custodian.js";
 import { proposedNumbers } from "../../src/keys/group-key.js";
-import { falselyConfirmed, unprovenNodes } from "../../src/keys/settlement.js";
+import { findFalselyConfirmed, unprovenNodes } from "../../src/keys/settlement.js";
 import { describeReceipts } from "../../src/reports/key/changes.js";
 import { serializeKeyShare } from "../../src/scheme/index.js";
 import { productOfPowers } from "../../src/scheme/math/modexp.js";
@@ -131,7 +131,7 @@ describe("the shares that a restore replaces", () => {
       expect(rig.record.dealing.confirmed.size).to.equal(3);
       expect(unprovenNodes(rig.record.dealing)).to.deep.equal(["n3"]);
       // Release 0.5.0 skips the proofs, so they must not change what the rules use.
-      expect(falselyConfirmed(rig.record.dealing)).to.deep.equal([]);
+      expect(findFalselyConfirmed(rig.record.dealing)).to.deep.equal([]);
       expect(holders()).to.deep.equal(["n1", "n2"]);
       expect(causes()).to.deep.equal(["unproven"]);
       expect(report()).to.include("still usable").and.not.include("thsm node erase");

@@ -3,7 +3,7 @@ import { createPrivateKey, createPublicKey, sign } from "node:crypto";
 import { custodianApprovalBytes } from "../../src/identity/custodian.js";
 import { holderNames } from "../../src/keys/dealing.js";
 import { nextEpoch } from "../../src/keys/epochs.js";
-import { recordedTerms, viewOf } from "../../src/keys/joint.js";
+import { recordedTerms, hashView } from "../../src/keys/joint.js";
 import { jointsOf, type KeyRecord, type RedealRequest } from "../../src/keys/key-record.js";
 import { wireName } from "../../src/streams/wire/keys.js";
 import { recordAfter, type Message } from "./history.js";
@@ -187,7 +187,7 @@ function dealJointly(draft: Draft, name: string, dealers: number[], redeal?: str
   for (const node of joint().receivers)
     draft.add({ type: "joint-ready", proposal: attempt, node }, node);
   for (const node of joint().dealers)
-    draft.add({ type: "joint-dealt", proposal: attempt, node, view: viewOf(joint()) }, node);
+    draft.add({ type: "joint-dealt", proposal: attempt, node, view: hashView(joint()) }, node);
   const terms = recordedTerms(draft.record, joint());
   draft.add({ ...draft.inherited, ...terms, type: "joint-recorded", joint: attempt }, name);
   return true;

@@ -6,7 +6,7 @@ import {
   type KeyRecord,
   type RedealRequest,
 } from "../../src/keys/key-record.js";
-import { optionsOf } from "../../src/keys/redeal.js";
+import { readRequestOptions } from "../../src/keys/redeal.js";
 import { keyEventTypes } from "../../src/streams/wire/keys.js";
 import {
   catchUpMessage,
@@ -306,7 +306,7 @@ export class Cluster {
         const agrees = covers(disk, record, request) || alsoCovers?.(record, request) === true;
         return agrees && disk.has(`share ${base.name}`);
       });
-      const { absent = [] } = optionsOf(request);
+      const { absent = [] } = readRequestOptions(request);
       const hasProofs = parties.every(
         (node) =>
           absent.includes(node) ||

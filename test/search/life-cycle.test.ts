@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { neverHolders } from "../../src/keys/dealing.js";
 import { dealingsOf, dealingWith } from "../../src/keys/key-record.js";
-import { optionsOf } from "../../src/keys/redeal.js";
+import { readRequestOptions } from "../../src/keys/redeal.js";
 import { packageFolder } from "../../src/package.js";
 import { gate, needs, slow, type Need } from "../support/needs.js";
 import { firstDealing } from "./client.js";
@@ -262,7 +262,7 @@ describe("the exhaustive search of a key's life cycle", function () {
         ...hiddenAcceptance,
         alsoCovers: ({ dealing }, request) =>
           neverHolders(dealing).length > 0 &&
-          neverHolders(dealing).join() === optionsOf(request).absent?.join(),
+          neverHolders(dealing).join() === readRequestOptions(request).absent?.join(),
       });
       expect(trace).to.include("NATS rolls back");
     });

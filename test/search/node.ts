@@ -1,6 +1,6 @@
 /** @module One step of an honest node. The real `Dealings` and `Erasures` take it, on a disk that is a set of facts. */
 import type { DealingRecord } from "../../src/keys/dealing.js";
-import { retentionOf } from "../../src/keys/destruction.js";
+import { findRetention } from "../../src/keys/destruction.js";
 import { dealingWith, type KeyRecord, type RedealRequest } from "../../src/keys/key-record.js";
 import { silentLogger } from "../../src/log.js";
 import { Dealings, type DealingsOptions } from "../../src/node/keys/dealings.js";
@@ -198,8 +198,8 @@ export async function stepOfNode(
 function isRecorded(record: KeyRecord, node: string, step: string, id: string): boolean {
   // Reports on a destruction would multiply the states, and the rules read them only after a restore.
   if (step === "erasure-scheduled")
-    return record.destructions.includes(id) || retentionOf(record, node, id) !== undefined;
-  if (step === "closed") return retentionOf(record, node, id)?.isClosed === true;
+    return record.destructions.includes(id) || findRetention(record, node, id) !== undefined;
+  if (step === "closed") return findRetention(record, node, id)?.isClosed === true;
   const { parties, accepted, rejected, confirmed, proofs, erased } = dealingWith(record, id)!;
   const party = parties.indexOf(node) + 1;
   if (step === "accept") return accepted.has(party) || rejected.has(party);

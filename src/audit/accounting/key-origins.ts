@@ -2,7 +2,7 @@
 import { dnskeyIn, dsDigestOf, keyTagOfData } from "../../dns/dnskey.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { KeyTable } from "../../keys/key-table.js";
-import { originsOf } from "../../keys/origin.js";
+import { traceOrigins } from "../../keys/origin.js";
 import { rdatasOf } from "./key-sets.js";
 import type { Accounting } from "./ksk-settings.js";
 import type { SeenKey } from "./ksk-state.js";
@@ -36,7 +36,7 @@ export function judgeKeys(
   table: Pick<KeyTable, "select">,
 ): KeyVerdict[] {
   const dnskeys = keys.map(([, key]) => dnskeyIn(rdatasOf(key)[0] ?? Buffer.alloc(4)));
-  const origins = originsOf(cluster, table, dnskeys);
+  const origins = traceOrigins(cluster, table, dnskeys);
   const digests = new Set(declared.map((one) => one.toLowerCase()));
   return keys.map(([zone, key], i): KeyVerdict => {
     const own =

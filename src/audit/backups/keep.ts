@@ -5,11 +5,11 @@ import { dirname } from "node:path";
 import { listBackups } from "../../custodians/backup-directory.js";
 import { publicKeyText } from "../../custodians/backup.js";
 import { readBackupFile } from "../../custodians/joint-backup.js";
-import { isStateFile, keyIdIn, saveKeyState } from "../../custodians/key-state.js";
+import { isStateFile, readKeyIdFromPath, saveKeyState } from "../../custodians/key-state.js";
 import { HsmError, reasonOf, unlessRefused } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { syncDirectory } from "../../identity/secret-file.js";
-import { partyKeyOf } from "../../keys/group-key.js";
+import { openProposedKey } from "../../keys/group-key.js";
 import { mkdir } from "../../process/files.js";
 import { StreamReader } from "../../streams/access/read.js";
 import { isInside } from "../../streams/topics/receipts.js";
@@ -84,7 +84,8 @@ async function copyLacking(
     const file = unlessRefused(() => readBackupFile(bytes));
     const fits = ({ keyId }: Recorded): boolean => {
       const record = tracker.get(keyId);
-      const publicKey = record && unlessRefused(() => publicKeyText(partyKeyOf(record.proposal)));
+      const publicKey =
+        record && unlessRefused(() => publicKeyText(openProposedKey(record.proposal)));
       return file !== undefined && file.publicKey === publicKey;
     };
     const own = wanted.get(hash)?.find((one) => hasRoom(one) && fits(one));
@@ -107,7 +108,7 @@ async function saveStates(
   { tracker, backups, changed }: RecordedBackups,
 ): Promise<void> {
   const names = (await readdir(directory)).filter(isStateFile);
-  const files = new Map(groupKeys(names, keyIdIn));
+  const files = new Map(groupKeys(names, readKeyIdFromPath));
   const isDue = (keyId: string): boolean =>
     changed.has(keyId) ||
     (files.get(keyId)?.length ?? 0) < 2 ||

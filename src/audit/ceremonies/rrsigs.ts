@@ -1,13 +1,13 @@
 /** @module The RRSIGs that one signing has produced under a statement. */
 import { verify } from "node:crypto";
-import { coveringBundle } from "../../ceremony/bundle.js";
+import { findCoveringBundle } from "../../ceremony/bundle.js";
 import type { SignStatement } from "../../ceremony/statement.js";
 import { typeOf } from "../../dns/names.js";
 import { rrsigHead } from "../../dns/signed-data.js";
 import { unlessRefused } from "../../errors.js";
 import type { SigningAssessment } from "../../evidence/recombine.js";
 import { publicNumbersOf } from "../../keys/group-key.js";
-import { mechanismOf, preimagesOf } from "../../keys/limits.js";
+import { findDnssecMechanism, decodePreimages } from "../../keys/limits.js";
 import { publicKeyObject } from "../../keys/public-key.js";
 import type { Proposal } from "../../streams/wire/key-event.js";
 import { asBuffer } from "../../util/encoding.js";
@@ -33,10 +33,10 @@ export function rrsigsOf(
     time: timeNear(request, closing?.body.time),
     nodes: [...new Set(answers.map(({ node }) => node))].toSorted(),
   };
-  const hash = mechanismOf(statement.key.algorithm)?.hash;
-  const preimages = unlessRefused(() => preimagesOf(request).map(asBuffer)) ?? [];
+  const hash = findDnssecMechanism(statement.key.algorithm)?.hash;
+  const preimages = unlessRefused(() => decodePreimages(request).map(asBuffer)) ?? [];
   return preimages.flatMap((data, index) => {
-    const bundle = coveringBundle(statement, data);
+    const bundle = findCoveringBundle(statement, data);
     if (bundle === undefined) return [];
     const key = publicKeyObject(publicNumbersOf(thresholdKeyOf(proposal)));
     const { inception, expiration } = bundle;

@@ -1,6 +1,6 @@
 /** @module Compares an SKR with a statement and the signatures that the audit log has for it. Pure. */
-import { coveringBundle, signedDataOf } from "../../ceremony/bundle.js";
-import { rrsetOf, type Block, type BlockRrsig, type KeyFile } from "../../ceremony/key-file.js";
+import { findCoveringBundle, signedDataOf } from "../../ceremony/bundle.js";
+import { selectRrset, type Block, type BlockRrsig, type KeyFile } from "../../ceremony/key-file.js";
 import { statementTime } from "../../ceremony/statement-text.js";
 import type { SignStatement } from "../../ceremony/statement.js";
 import { typeOf } from "../../dns/names.js";
@@ -72,9 +72,9 @@ function rrsigFault(
   rrsig: BlockRrsig,
 ): string | undefined {
   const { head, type, ttl, inception, expiration } = rrsig;
-  const data = signedDataOf(statement, rrsig, type, rrsetOf(block, type));
+  const data = signedDataOf(statement, rrsig, type, selectRrset(block, type));
   const isApproved =
-    coveringBundle(statement, data) !== undefined &&
+    findCoveringBundle(statement, data) !== undefined &&
     data.subarray(0, head.length).equals(head) &&
     block.ttl === ttl;
   if (!isApproved)

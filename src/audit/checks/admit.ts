@@ -32,7 +32,7 @@ import type { FindingCode, Reporter } from "./findings.js";
 import {
   isClusterEvent,
   readClusterEvent,
-  senderOf,
+  readSender,
   type ClusterEvent,
 } from "../../streams/wire/cluster-events.js";
 
@@ -211,7 +211,7 @@ function requireSender(sender: Member, { kind, message, body }: Admitted): void 
     kind === "unknown"
       ? namedBySubject(message.subject)
       : kind === "cluster"
-        ? senderOf(body)
+        ? readSender(body)
         : namedByBody(body);
   if (named !== undefined && (named.role !== sender.role || named.name !== sender.name)) {
     throw new HsmError(

@@ -22,13 +22,13 @@ import {
   dealingsOf,
   dealingWith,
   jointsOf,
-  recordIn,
+  viewAtDealing,
   redealsOf,
   refreshesOf,
   type KeyRecord,
 } from "../../keys/key-record.js";
 import { KeyTracker } from "../../keys/key-tracker.js";
-import { baseOf } from "../../keys/redeal.js";
+import { findBase } from "../../keys/redeal.js";
 import { isStep, stepOf, type KeyEvent, type StepEvent } from "../../streams/wire/keys.js";
 import type { ShareMessage } from "../../streams/wire/shares.js";
 import { schemeOf, type ThresholdKey } from "../../scheme/index.js";
@@ -216,7 +216,7 @@ export class KeyHistory {
         const what = `which ended a resharing after sub-shares had been sent to ${request.parties.join(", ")}`;
         this.#reportFinding("AUDIT_SHARES_RELEASED_UNUSED", event, what);
       }
-      if (released.size < baseOf(after, request).threshold) continue;
+      if (released.size < findBase(after, request).threshold) continue;
       const what = `which ended a redeal after ${[...released].join(", ")} had released their shares to client ${request.client}`;
       this.#reportFinding("AUDIT_SHARES_RELEASED_UNUSED", event, what);
     }
@@ -248,7 +248,7 @@ export class KeyHistory {
       ...nothing,
       // Computed on demand: after years of refreshes, there are too many dealings to update at each event.
       get record() {
-        return recordIn(records.get(keyId) ?? record, this.dealing);
+        return viewAtDealing(records.get(keyId) ?? record, this.dealing);
       },
     });
     const hadRight = isAuthorised || this.mayUse(proposal.client, proposal.token);
@@ -319,7 +319,7 @@ function bytesOf(commitments: readonly string[] = []): Uint8Array[] {
 /** The key as seen by the parties of the dealing with this proposal hash. */
 function recordInNewDealing(record: KeyRecord, hash: string): KeyRecord {
   const dealing = record.others.find((one) => one.hash === hash);
-  return dealing === undefined ? record : recordIn(record, dealing);
+  return dealing === undefined ? record : viewAtDealing(record, dealing);
 }
 
 /** Detects events that have no effect, but that no honest node publishes. */

@@ -1,10 +1,10 @@
 /** @module Reports each change of the roster, and each invalid attempt at one. */
 import { HsmError, unlessRefused } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { approversOf } from "../../identity/roster.js";
+import { listApprovers } from "../../identity/roster.js";
 import { describeChange } from "../../identity/roster-text.js";
 import type { RosterTracker } from "../../keys/roster-tracker.js";
-import { senderOf, type ClusterEvent } from "../../streams/wire/cluster-events.js";
+import { readSender, type ClusterEvent } from "../../streams/wire/cluster-events.js";
 import type { Read } from "./admit.js";
 import type { FindingCode, Reporter } from "./findings.js";
 
@@ -17,7 +17,7 @@ export function checkRosterEvent(
   const found = (code: FindingCode, text: string): void =>
     report({ code, stream: "THSM_KEY", seq: [message.seq], text });
   const before = rosters.inForce;
-  const { role, name } = senderOf(body);
+  const { role, name } = readSender(body);
   try {
     rosters.take(body);
   } catch (error) {
@@ -45,7 +45,7 @@ export function checkRosterEvent(
     else
       found(
         "AUDIT_ROSTER_CHANGED",
-        `${start}, approved by ${approversOf(after).join(", ")}: ${changes}`,
+        `${start}, approved by ${listApprovers(after).join(", ")}: ${changes}`,
       );
   } else {
     const rival = cluster.rosters
@@ -54,7 +54,7 @@ export function checkRosterEvent(
     if (rival === undefined || cluster.rosters.some(({ hash }) => hash === rival.hash)) return;
     found(
       "AUDIT_ROSTER_INVALID",
-      `${approversOf(rival).join(", ")} have approved a second roster ${rival.version}, which ${role} ${name} published at ${body.time}`,
+      `${listApprovers(rival).join(", ")} have approved a second roster ${rival.version}, which ${role} ${name} published at ${body.time}`,
     );
   }
 }

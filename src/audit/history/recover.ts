@@ -4,7 +4,7 @@
  */
 import { setTimeout as delay } from "node:timers/promises";
 import { HsmError, reasonOf } from "../../errors.js";
-import { revived } from "../../keys/destruction.js";
+import { previewRevival } from "../../keys/destruction.js";
 import { oneHistory } from "../../keys/histories.js";
 import type { Omission } from "../../keys/omission.js";
 import { describeState, planRecovery } from "../../keys/recovery.js";
@@ -124,7 +124,8 @@ async function recover(
     keys: plan.keys
       .filter(
         (one) =>
-          one.state === "active" || (one.state === "destroyed" && revived(one) !== undefined),
+          one.state === "active" ||
+          (one.state === "destroyed" && previewRevival(one) !== undefined),
       )
       .map((one) => ({ keyId: one.keyId, label: one.label, fate: describeState(one) })),
     warnings,

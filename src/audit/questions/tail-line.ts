@@ -5,7 +5,7 @@ import type { FindingFacts } from "../checks/findings.js";
 import { describePurge, describeReceipt } from "../checks/purge-text.js";
 import { namedText } from "../../evidence/named.js";
 import type { KeptStream } from "../../streams/wire/subjects.js";
-import { senderOf } from "../../streams/wire/cluster-events.js";
+import { readSender } from "../../streams/wire/cluster-events.js";
 import type { AuditEvent } from "../../streams/wire/audit-events.js";
 import { omitUndefined } from "../../util/defined-fields.js";
 import { describeKeyEvent, isFailedStep } from "./key-event-text.js";
@@ -124,7 +124,7 @@ function describe(admitted: Admitted, names: TailContext): Description {
         };
   }
   if (admitted.kind === "cluster") {
-    const { role, name } = senderOf(admitted.body);
+    const { role, name } = readSender(admitted.body);
     if (admitted.body.type === "archived") {
       return {
         type: "archived",

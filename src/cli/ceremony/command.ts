@@ -1,5 +1,5 @@
 /** @module `thsm ceremony digests`, `plan` and `sign`: the digests of a KSR, the plan for it, and the SKR. */
-import { allKeysOf } from "../../ceremony/plan.js";
+import { listAllKeys } from "../../ceremony/plan.js";
 import type { KeyInfo } from "../../client/index.js";
 import { algorithmName } from "../../dns/names.js";
 import { counted } from "../../reports/format.js";
@@ -7,7 +7,7 @@ import { readKeyFile } from "../../procedures/ceremony/files.js";
 import { reportOrigins, writeOrigins } from "../../procedures/ceremony/origins.js";
 import { grouped, keyName, day } from "../../reports/statement/format.js";
 import { statementTime } from "../../ceremony/statement-text.js";
-import { handoverOf } from "../../ceremony/timeline.js";
+import { findHandover } from "../../ceremony/timeline.js";
 import { readCluster } from "../../identity/cluster.js";
 import { collect, parseDuration } from "../parse.js";
 import { printWarning } from "../../process/terminal.js";
@@ -33,7 +33,7 @@ Example:
   config: "unused",
   async run({ ksr }) {
     const request = await readKeyFile(ksr, "KeySigningRequest");
-    const keys = allKeysOf(request);
+    const keys = listAllKeys(request);
     const lines = keys.map(
       (key) => `  ${keyName(key)}, ${algorithmName(key.algorithm)}\n      ${grouped(key.digest)}`,
     );
@@ -117,7 +117,7 @@ Examples:
       value: { dir, zone, format, bundles, statements, origins: origins.keys },
       text: describePlan(dir, cluster, plan, signers, origins),
     });
-    const handover = handoverOf(plan, previous);
+    const handover = findHandover(plan, previous);
     if (handover !== undefined)
       printWarning(
         `KSK ${handover.tag} stops signing at ${statementTime(handover.time)}, when the parent may still have its DS record. The zone fails validation unless that record is gone by then, also from caches. It is safer to remove the key in a later ceremony, after you have checked the parent`,

@@ -8,7 +8,7 @@ import {
   type SignedStatement,
 } from "../../procedures/ceremony/directory.js";
 import { alignColumns } from "../../util/columns.js";
-import { bareFingerprint } from "../../identity/approvals.js";
+import { normalizeFingerprint } from "../../identity/approvals.js";
 import { inTokens } from "../../procedures/key/select.js";
 import { printFingerprint } from "../key/redeal.js";
 import { printMessage } from "../../process/terminal.js";
@@ -47,7 +47,7 @@ Example:
   thsm ceremony submit v --veto`,
   async run({ id: prefix, dir }, context) {
     const matches = (await readStatements(context)).filter(({ id }) =>
-      id.startsWith(bareFingerprint(prefix)),
+      id.startsWith(normalizeFingerprint(prefix)),
     );
     const [found] = matches;
     if (found === undefined || matches.length > 1) {

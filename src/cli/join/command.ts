@@ -21,7 +21,7 @@ import { reportAgain, requireServices, startServices } from "../../procedures/jo
 import { formatDoctorFinding } from "../doctor.js";
 import { layouts } from "../../deployment/layouts.js";
 import { rm } from "../../process/files.js";
-import { bareFingerprint } from "../../identity/approvals.js";
+import { normalizeFingerprint } from "../../identity/approvals.js";
 import { sealNewNode } from "../node-seal.js";
 import type { DoctorFinding } from "../../diagnosis/host/doctor-run.js";
 import { command, type Input, type Result, type Row, type Context } from "../row.js";
@@ -235,7 +235,7 @@ async function joinAs(
 async function confirm(host: Host, reviewed: Review, given: string | undefined): Promise<void> {
   const { code, admission } = reviewed;
   printMessage(describeReview(host, reviewed));
-  if (given !== undefined && bareFingerprint(given) === bareFingerprint(code)) return;
+  if (given !== undefined && normalizeFingerprint(given) === normalizeFingerprint(code)) return;
   const task =
     admission === undefined
       ? "Check every line, and compare the code with the other administrators, never through the workstation."

@@ -2,7 +2,7 @@
  * @module Chooses the nodes to leave out of the next attempt at a joint dealing. A complaint proves nothing, but the
  * complainant or the accused is at fault.
  */
-import { participantsOf } from "../../keys/joint.js";
+import { listParticipants } from "../../keys/joint.js";
 import type { JointRecord } from "../../keys/key-record.js";
 
 export class Disputes {
@@ -60,7 +60,7 @@ export class Disputes {
     else
       this.addComplaint(
         node,
-        participantsOf(joint).filter((one) => blames.includes(one)),
+        listParticipants(joint).filter((one) => blames.includes(one)),
       );
   }
 

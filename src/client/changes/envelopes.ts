@@ -3,7 +3,7 @@ import type { Subscription } from "nats";
 import {
   envelopeHash,
   jointBackupBytes,
-  jointHeadOf,
+  buildJointHead,
   readEnvelope,
   type Envelope,
   type JointHead,
@@ -46,7 +46,7 @@ export class EnvelopeCollector {
       await this.#driver.until(isComplete, AbortSignal.timeout(pollMs));
       this.#driver.requireOpen();
     }
-    const head = jointHeadOf(record, custodianSet);
+    const head = buildJointHead(record, custodianSet);
     const envelopes = nodes.map((node) => this.#verified(head, dealing, node));
     if (envelopes.every((one) => one !== undefined))
       return jointBackupBytes(head, dealing.proposal, envelopes);

@@ -1,7 +1,7 @@
 /** @module Finds the old shares that remain after a redeal or refresh, and waits for their erasure. */
 import { needsResharing, nodesWithShare, type DealingRecord } from "../../keys/dealing.js";
 import { toleratedCompromises } from "../../keys/group-key.js";
-import { retentionOf } from "../../keys/destruction.js";
+import { findRetention } from "../../keys/destruction.js";
 import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
 import {
   hasProofs,
@@ -53,7 +53,7 @@ export function receiptsOf(
 /** The nodes that have reported that they keep a replaced share indefinitely. */
 function retainingNodes(record: KeyRecord, dealing: DealingRecord): string[] {
   return nodesWithShare(dealing).filter((node) => {
-    const retention = retentionOf(record, node, dealing.hash);
+    const retention = findRetention(record, node, dealing.hash);
     if (retention === undefined || retention.seconds !== undefined) return false;
     const mayEraseRestored = !retention.isClosed && !record.isUndestroyable && !record.wasGuarded;
     return !isProvedLater(record, dealing, mayEraseRestored);

@@ -1,5 +1,5 @@
 /** @module Shares that come from a dealer process: each node's `ready` is answered with its encrypted share. */
-import { subjectOf } from "../../custodians/backup.js";
+import { describeSubject } from "../../custodians/backup.js";
 import { hasCode, HsmError } from "../../errors.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { oneLine } from "../../util/one-line.js";
@@ -30,7 +30,8 @@ export function sharesFromDealer(
     acceptMs: enrollmentMs,
     backup: backup && {
       ...backup,
-      createFile: (record, custodianSet) => dealer.backUp(subjectOf(record), custodianSet, signal),
+      createFile: (record, custodianSet) =>
+        dealer.backUp(describeSubject(record), custodianSet, signal),
     },
     distribute: async (record) => {
       const { ready, accepted } = record.dealing;

@@ -1,5 +1,5 @@
 /** @module Writes a reconstructed key as BIND's K*.private file, format v1.3. Runs only in the dealer process. */
-import { publicKeyIn } from "../../custodians/backup.js";
+import { readPublicKey } from "../../custodians/backup.js";
 import { curveWith } from "../../dns/ecdsa-curves.js";
 import { algorithmName } from "../../dns/names.js";
 import { HsmError } from "../../errors.js";
@@ -30,7 +30,7 @@ export async function writePrivateFiles(
 }
 
 function fieldsOf({ scheme, whole, publicKey = "" }: WholeKey): Record<string, string> {
-  const { n, e, x, y } = publicKeyIn({ publicKey }).export({ format: "jwk" });
+  const { n, e, x, y } = readPublicKey({ publicKey }).export({ format: "jwk" });
   const curve = curveWith("algorithm", scheme.algorithm);
   if (curve !== undefined) {
     const point = Buffer.concat([x, y].map((text = "") => Buffer.from(text, "base64url")));

@@ -1,5 +1,5 @@
 /** @module What a statement still needs, according to the key's record. Pure. */
-import { backupLine, formatStatement } from "../../ceremony/statement-text.js";
+import { formatBackup, formatStatement } from "../../ceremony/statement-text.js";
 import type { GuardStatement } from "../../ceremony/statement.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { holderNames } from "../../keys/dealing.js";
@@ -11,7 +11,7 @@ import {
   statementWith,
   vetoOf,
 } from "../../keys/guard-record.js";
-import { confirmersOf, holdersOf } from "../../keys/guard-terms.js";
+import { findConfirmers, holdersOf } from "../../keys/guard-terms.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { StatementInfo, StatementProgress } from "../api.js";
 
@@ -45,7 +45,7 @@ function nextStep(cluster: Cluster, record: KeyRecord, id: string): Step | undef
   }
   const { statement, state, confirmed = [] } = statementWith(record, id) ?? {};
   if (statement?.action !== "guard") return undefined;
-  const holders = confirmersOf(record, statement).nodes.filter(
+  const holders = findConfirmers(record, statement).nodes.filter(
     (node) => statement.move?.lost.includes(node) !== true,
   );
   if (state === "pending")
@@ -66,8 +66,8 @@ function nextStep(cluster: Cluster, record: KeyRecord, id: string): Step | undef
 function dealingStep(cluster: Cluster, record: KeyRecord, guard: GuardStatement): Step | undefined {
   const { dealing } = record;
   const nodes = guard.nodes.map(({ name }) => name);
-  const backups = new Set(holdersOf(cluster, record).backups.map(backupLine));
-  if (guard.backups.some((one) => !backups.has(backupLine(one))))
+  const backups = new Set(holdersOf(cluster, record).backups.map(formatBackup));
+  if (guard.backups.some((one) => !backups.has(formatBackup(one))))
     return { awaits: "backup", nodes };
   // This includes a node that missed the key's generation, which no refresh gives a share.
   const isThere =

@@ -3,7 +3,7 @@ import { describeError } from "../../errors.js";
 import { signAs, type SignedMessage } from "../../streams/wire/envelope.js";
 import { reasonAfter } from "../../streams/wire/erasures.js";
 import { cutReason, formatVersion } from "../../streams/wire/fields.js";
-import { later } from "../../keys/destruction.js";
+import { pickLater } from "../../keys/destruction.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import {
   wireName,
@@ -86,7 +86,7 @@ export async function publishDecision(
     proposal: hash,
     ...event,
     // A `let-go` counts only if it is not dated before the last `kept`, whatever the two clocks say.
-    time: later(event.type === "let-go" ? keptAt : undefined, new Date().toISOString()),
+    time: pickLater(event.type === "let-go" ? keptAt : undefined, new Date().toISOString()),
   };
   await publishSigned(bus, streamNames.keys, keySubject(keyId), body, options);
 }

@@ -3,7 +3,7 @@
  * or reports how long it keeps it.
  */
 import { describeError, HsmError } from "../../errors.js";
-import { retentionOf, revived } from "../../keys/destruction.js";
+import { findRetention, previewRevival } from "../../keys/destruction.js";
 import { toleratedCompromises } from "../../keys/group-key.js";
 import { holderNames, type DealingRecord } from "../../keys/dealing.js";
 import { dealingsOf, type KeyRecord } from "../../keys/key-record.js";
@@ -119,12 +119,12 @@ export function resultOf(record: KeyRecord): DestroyResult {
   const erased = nodes.filter((node) => unerased(node).length === 0);
   const pending = nodes.filter((node) => unerased(node).some(({ lost }) => !lost.includes(node)));
   const scheduled = pending.flatMap((node): DestroyResult["scheduled"] => {
-    const retention = retentionOf(record, node, record.lastDecision);
+    const retention = findRetention(record, node, record.lastDecision);
     if (retention?.seconds === undefined) return retention === undefined ? [] : [{ node }];
     const until = new Date(Date.parse(retention.time) + retention.seconds * 1000);
     return Number.isNaN(until.getTime()) ? [{ node }] : [{ node, until: until.toISOString() }];
   });
-  const { dealing } = revived(record) ?? {};
+  const { dealing } = previewRevival(record) ?? {};
   const holders = dealing === undefined ? [] : holderNames(dealing);
   const ends = scheduled
     .filter(({ node }) => holders.includes(node))

@@ -1,6 +1,6 @@
 /** @module Cancels the destruction of a key whose nodes still hold their shares, and waits until each has recorded that. */
 import { hasCode, HsmError } from "../../errors.js";
-import { retentionOf, revived } from "../../keys/destruction.js";
+import { findRetention, previewRevival } from "../../keys/destruction.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { holderNames } from "../../keys/dealing.js";
 import type { CallOptions } from "../api.js";
@@ -20,7 +20,7 @@ export async function reviveKey(
   options: CallOptions,
 ): Promise<void> {
   const { keyId, lastDecision: after, proposal } = record;
-  if (revived(record) === undefined) throw tooFewShares(keyId);
+  if (previewRevival(record) === undefined) throw tooFewShares(keyId);
   const publicKey = bus.keys.publicKey(record);
   const { token, algorithm } = proposal;
   const others = bus.keys.select(
@@ -55,7 +55,7 @@ export async function awaitRevival(
     if (record.dealing.holders.length < record.dealing.threshold) throw tooFewShares(keyId);
     silent = holderNames(record.dealing)
       .filter((node) => bus.cluster.find("node", node)?.retired !== true)
-      .filter((node) => retentionOf(record, node, id)?.isClosed !== true);
+      .filter((node) => findRetention(record, node, id)?.isClosed !== true);
     return silent.length === 0 ? true : undefined;
   };
   const limit = AbortSignal.timeout(Math.ceil(timeoutMs));

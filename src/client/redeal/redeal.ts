@@ -1,6 +1,6 @@
 /** @module Redeals keys: the holders' administrators approve, and the holders reshare or release their shares to a dealer. */
 import { HsmError, reasonOf } from "../../errors.js";
-import { fingerprintsOf } from "../../identity/approvals.js";
+import { groupByFingerprint } from "../../identity/approvals.js";
 import { presentBackup } from "../../keys/backups.js";
 import { requireDealer } from "../../keys/dealers.js";
 import type { EncryptedShare } from "../../streams/wire/deals.js";
@@ -119,7 +119,7 @@ class Holders implements KeySource {
       hash: driver.hash,
       awaited: approvers.filter((node) => driver.change?.approved.has(node) !== true),
     }));
-    for (const approval of fingerprintsOf(requests)) {
+    for (const approval of groupByFingerprint(requests)) {
       if (this.#shownFingerprints.has(approval.fingerprint)) continue;
       this.#shownFingerprints.add(approval.fingerprint);
       this.#options.onFingerprint?.(approval);

@@ -1,7 +1,7 @@
 /** @module A logged-in daemon reshares the keys of a replaced node, and those whose generation one node has missed. */
 import { describeError, unlessRefused } from "../../errors.js";
 import { redealsOf, type KeyRecord } from "../../keys/key-record.js";
-import { keyCountOf, type KeyGroup } from "../../keys/key-table.js";
+import { countKeys, type KeyGroup } from "../../keys/key-table.js";
 import { isExpired } from "../../keys/redeal.js";
 import { nodesAfterMove, whyNotAutomatic } from "../../keys/replacement.js";
 import { dayMs } from "../../util/durations.js";
@@ -107,7 +107,7 @@ export class Replacements {
   /** The keys that have waited longest come first, so that those that keep failing hold up no others. */
   #dueRequests(lost: readonly string[]): Due | undefined {
     const [groups, now] = [this.#movableGroups(), performance.now()];
-    const movable = keyCountOf(groups);
+    const movable = countKeys(groups);
     if (movable !== this.#movable) [this.#movable, this.#changedMs] = [movable, now];
     const candidates = groups.flatMap(({ outline, keyIds }) => {
       const { token } = outline.proposal;
@@ -159,7 +159,7 @@ export class Replacements {
         requests.map(({ keyId }) => ({ keyId, failure: describeError(error) })),
       );
     const failed = results.filter(({ failure }) => failure !== undefined).length;
-    let remaining = keyCountOf(this.#unmoved()) + results.length - failed;
+    let remaining = countKeys(this.#unmoved()) + results.length - failed;
     for (const { keyId: key, failure } of results) {
       if (failure === undefined) {
         this.#retries.delete(key);
@@ -176,7 +176,7 @@ export class Replacements {
         );
       }
     }
-    if (!signal.aborted) this.#movable = keyCountOf(this.#movableGroups());
+    if (!signal.aborted) this.#movable = countKeys(this.#movableGroups());
     const isStuck = failed === keysPerCall && !signal.aborted;
     this.#pauses.set(token, isStuck ? later(this.#pauses.get(token)) : atOnce);
     if (remaining === 0) this.#countdown = undefined;

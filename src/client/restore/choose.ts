@@ -2,8 +2,8 @@
 import {
   chooseByStates,
   currentBackup,
-  formerIdsOf,
-  historyOf,
+  listFormerIds,
+  findHistory,
   preferNamed,
   type Choice,
 } from "../../custodians/current-backup.js";
@@ -53,7 +53,7 @@ export async function chooseBackups(
         ? { backup: currentBackup(backups, recorded, onRemark) }
         : chooseByStates({ ...all, backups }, named, onRemark);
     const { backup } = choice;
-    const history = { states: historyOf(all, backup), formerIds: formerIdsOf(all, backup) };
+    const history = { states: findHistory(all, backup), formerIds: listFormerIds(all, backup) };
     chosen.push({ ...choice, ...history, record: records.get(backup) });
   }
   if (chosen.length === 0) throw fault;

@@ -5,7 +5,7 @@
 import { readdir, stat } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import type { OpenedBackup } from "../../custodians/saved-keys.js";
-import { custodiansOf } from "../../custodians/backup.js";
+import { listCustodians } from "../../custodians/backup.js";
 import {
   readAnswer,
   type ReleasedPart,
@@ -181,7 +181,7 @@ export class Exchange {
 
   #nameAwaited(open: readonly CustodianRequest[]): void {
     const sets = groupKeys(open, ({ backup: { file } }) =>
-      custodianSetText({ custodians: custodiansOf(file), opening: file.opening }),
+      custodianSetText({ custodians: listCustodians(file), opening: file.opening }),
     );
     for (const [set, keys] of sets) {
       const labels = listText(keys.map(({ backup }) => backup.file.label));

@@ -2,7 +2,7 @@
 import { hash } from "node:crypto";
 import { Mailbox } from "../../approvals/mailbox.js";
 import type { KeptShare } from "../../approvals/requests.js";
-import { hasExpired, sharesIn, type Verdict } from "../../approvals/verdict.js";
+import { hasExpired, parseCoveredShares, type Verdict } from "../../approvals/verdict.js";
 import { publicNumbersOf } from "../../keys/group-key.js";
 import { publicKeyDer } from "../../keys/public-key.js";
 import type { Logger } from "../../log.js";
@@ -88,7 +88,7 @@ export class ErasureConsole {
     const action = verdict.action === "approve" ? "erase" : "keep";
     // A node that has lost records obeys no order to erase: it may be older than the loss, and part of what was reverted.
     if (action === "erase" && inventory.refusal !== undefined) return;
-    for (const { key, dealing, cause, id } of sharesIn(verdict)) {
+    for (const { key, dealing, cause, id } of parseCoveredShares(verdict)) {
       const entry = directory.entryOf(dealing);
       if (entry !== undefined && entry.binding.key !== key && cause !== "unrecorded")
         this.#mailbox.refuse(key, "it covers a share of another key");

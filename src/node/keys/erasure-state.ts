@@ -9,7 +9,7 @@ import {
 } from "../../identity/secret-file.js";
 import { validated } from "../../validation/validate.js";
 import { IsBoolean, Matches } from "../../validation/validators.js";
-import { folderOf } from "../../approvals/mailbox.js";
+import { locateMailbox } from "../../approvals/mailbox.js";
 import { KeyFiles } from "./key-files.js";
 
 export class KeyErasureState {
@@ -37,7 +37,7 @@ export class ErasureState {
   }
 
   static async open(dataDir: string): Promise<ErasureState> {
-    const directory = folderOf(dataDir, "erasure");
+    const directory = locateMailbox(dataDir, "erasure");
     await mkdir(directory, { recursive: true, mode: 0o700 });
     const files = await KeyFiles.read(directory, (plain) =>
       validated(KeyErasureState, plain, "ERR_JOURNAL"),

@@ -11,7 +11,7 @@ import {
 } from "../../keys/guard-record.js";
 import { changeViolation, isDescribedMove } from "../../keys/guard-terms.js";
 import {
-  jointBehind,
+  findJointBehind,
   type Change,
   type KeyRecord,
   type RedealRequest,
@@ -159,7 +159,8 @@ export class GuardChecks {
     } = entry;
     const key = record.keyId;
     const change =
-      jointBehind(record, dealing) ?? record.changes.find((one) => one.dealing === dealing.hash);
+      findJointBehind(record, dealing) ??
+      record.changes.find((one) => one.dealing === dealing.hash);
     if (change === undefined) return refuseFor("the request for this dealing is not recorded");
     const { guard, bound, closed, restored } = this.#state.of(key);
     if (this.#options.store.hasShareOf(key)) {

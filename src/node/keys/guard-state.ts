@@ -8,7 +8,7 @@ import { parseStatement, statementId } from "../../ceremony/statement-text.js";
 import type { GuardStatement } from "../../ceremony/statement.js";
 import { validated } from "../../validation/validate.js";
 import { IsArray, IsBoolean, IsString, Matches } from "../../validation/validators.js";
-import { folderOf } from "../../approvals/mailbox.js";
+import { locateMailbox } from "../../approvals/mailbox.js";
 import { KeyFiles } from "./key-files.js";
 
 const hex64 = /^[0-9a-f]{64}$/;
@@ -69,7 +69,7 @@ export class GuardState {
     const folder = join(dataDir, "moves");
     const moves = await KeyFiles.read(folder, (plain) => validated(MoveFile, plain, "ERR_JOURNAL"));
     return new GuardState(
-      await KeyFiles.read(folderOf(dataDir, "guard"), parseState),
+      await KeyFiles.read(locateMailbox(dataDir, "guard"), parseState),
       moves,
       folder,
     );

@@ -7,7 +7,7 @@ import type { Cluster } from "../../identity/cluster.js";
 import { eraseDrafts, syncDirectory } from "../../identity/secret-file.js";
 import { guardInForce, guardsOf } from "../../keys/guard-record.js";
 import { changesOnlyNodes, vetoDigest } from "../../keys/guard-succession.js";
-import { confirmersOf } from "../../keys/guard-terms.js";
+import { findConfirmers } from "../../keys/guard-terms.js";
 import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
 import { unconfirmedNodes } from "../../keys/settlement.js";
 import type { GuardRecord } from "../../keys/statement-record.js";
@@ -15,7 +15,7 @@ import { whyNotRetired } from "../../keys/survivors.js";
 import type { StepEvent } from "../../streams/wire/keys.js";
 import type { ShareIndex } from "../vault/index.js";
 import type { ShownGuard } from "../../approvals/requests.js";
-import { folderOf, Mailbox } from "../../approvals/mailbox.js";
+import { locateMailbox, Mailbox } from "../../approvals/mailbox.js";
 import { hasExpired, type Verdict } from "../../approvals/verdict.js";
 import { requestLifetimeMs } from "../../identity/approvals.js";
 import { KeyEventPublisher, type KeyEventPublisherOptions } from "./event-publisher.js";
@@ -74,7 +74,7 @@ export class Guards {
   static async open(state: GuardState, options: GuardsOptions): Promise<Guards> {
     const { dataDir, log } = options;
     const mailbox = await new Mailbox(dataDir, "guard", log).open();
-    const directory = folderOf(dataDir, "guard");
+    const directory = locateMailbox(dataDir, "guard");
     for (const key of state.keys) await eraseDrafts(directory, `${key}.state`);
     // A killed process may have renamed a state file without syncing, and this one would publish its receipt.
     await syncDirectory(directory);
@@ -258,7 +258,7 @@ export class Guards {
     const { closed } = this.#state.of(record.keyId);
     for (const guard of guardsOf(record).filter(({ state }) => state === "pending")) {
       const isRejected = this.#verdictOn(guard)?.action === "reject" || closed.includes(guard.id);
-      if (isRejected && confirmersOf(record, guard.statement).nodes.includes(this.#options.node))
+      if (isRejected && findConfirmers(record, guard.statement).nodes.includes(this.#options.node))
         await this.#publishOnce("guard-rejected", record.keyId, guard);
     }
   }
@@ -359,7 +359,7 @@ export class Guards {
     const { cluster, directory, node } = this.#options;
     const record = this.#findRecord(statement.keyId);
     if (record === undefined) return false;
-    const { nodes, isEarlier } = confirmersOf(record, statement);
+    const { nodes, isEarlier } = findConfirmers(record, statement);
     // Fewer than k holders must not overrule one that still serves.
     const survivors = isEarlier ? undefined : statement.move?.survivors;
     if (survivors && whyNotRetired(cluster, record.dealing, survivors) !== undefined) return false;

@@ -5,8 +5,8 @@
 import { describeError, HsmError, reasonOf } from "../../errors.js";
 import { expiryOf } from "../../keys/change.js";
 import { JointRound } from "../../keys/joint-round.js";
-import { openJoints, participantsOf, viewOf } from "../../keys/joint.js";
-import { jointBehind, type JointRecord } from "../../keys/key-record.js";
+import { openJoints, listParticipants, hashView } from "../../keys/joint.js";
+import { findJointBehind, type JointRecord } from "../../keys/key-record.js";
 import type { EncryptedShare } from "../../streams/wire/deals.js";
 import { cutReason } from "../../streams/wire/fields.js";
 import { sendShare } from "../../streams/channels/share-channel.js";
@@ -82,13 +82,13 @@ export class JointDealings {
 
   /** Whether this node has yet to compute its share of this dealing. */
   isWaiting({ record, dealing }: KeyEntry): boolean {
-    const joint = jointBehind(record, dealing);
+    const joint = findJointBehind(record, dealing);
     return joint !== undefined && this.#findAttempt(joint)?.participant?.isReceiving === true;
   }
 
   /** Computes this node's share of the dealing, which the caller erases. Undefined while it cannot, or after a refusal. */
   async renew(entry: KeyEntry): Promise<NewShare | undefined> {
-    const joint = jointBehind(entry.record, entry.dealing);
+    const joint = findJointBehind(entry.record, entry.dealing);
     if (joint === undefined) return undefined;
     return await this.#orRefuse(joint, async (attempt) => {
       const { participant } = attempt;
@@ -124,7 +124,7 @@ export class JointDealings {
     const overdueMs = now() - Date.parse(expires);
     if (overdueMs >= 0) {
       participant?.erase();
-      if (overdueMs < participantsOf(joint).indexOf(node) * turnMs) return;
+      if (overdueMs < listParticipants(joint).indexOf(node) * turnMs) return;
       throw new HsmError("ERR_EXPIRED", `the attempt expired at ${expires}, by this node's clock`);
     }
     if (!this.#isIntact()) return;
@@ -155,7 +155,7 @@ export class JointDealings {
   }
 
   async #deal(joint: JointRecord, participant: JointParticipant): Promise<void> {
-    const view = viewOf(joint);
+    const view = hashView(joint);
     if (view === undefined) return;
     // The administrator may have withdrawn the approval since this node joined.
     if (joint.purpose === "redeal") this.#admittedBase(joint);
@@ -229,7 +229,7 @@ export class JointDealings {
     const { directory, node } = this.#options;
     const record = directory.find(keyId)?.record;
     const open = record === undefined ? [] : openJoints(record);
-    return open.filter((one) => participantsOf(one).includes(node));
+    return open.filter((one) => listParticipants(one).includes(node));
   }
 
   #awaiting(subShare: EncryptedShare): JointRecord | undefined {

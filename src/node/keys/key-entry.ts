@@ -1,10 +1,10 @@
 /** @module One dealing of a key, and this node's part in it. An entry is small, and reads the key's record when it needs it. */
 import { isBlank, type DealingRecord, type PartyStep } from "../../keys/dealing.js";
-import { partyKeyOf } from "../../keys/group-key.js";
+import { openProposedKey } from "../../keys/group-key.js";
 import {
   dealingWith,
   isDead,
-  recordIn,
+  viewAtDealing,
   type KeyRecord,
   type KeyState,
 } from "../../keys/key-record.js";
@@ -53,7 +53,7 @@ export class KeyEntry {
   /** The key as this dealing's parties see it. */
   get record(): KeyRecord {
     const { record } = this.life;
-    return recordIn(record, this.#findDealing(record));
+    return viewAtDealing(record, this.#findDealing(record));
   }
 
   get state(): KeyState {
@@ -112,7 +112,7 @@ export class KeyEntry {
    */
   key(): PartyKey {
     const { proposal } = this.dealing;
-    const key = opened.get(proposal) ?? partyKeyOf(proposal);
+    const key = opened.get(proposal) ?? openProposedKey(proposal);
     opened.set(proposal, key);
     return key;
   }

@@ -6,7 +6,7 @@
 import type { NatsConnection } from "nats";
 import { describeError } from "../../errors.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
-import { approvalOf, approversOf, type Roster, type RosterStep } from "../../identity/roster.js";
+import { approvalOf, listApprovers, type Roster, type RosterStep } from "../../identity/roster.js";
 import { describeChange, rosterFingerprint } from "../../identity/roster-text.js";
 import type { KeyRecord, RedealRequest } from "../../keys/key-record.js";
 import { isAutomaticMove, successionOf } from "../../keys/replacement.js";
@@ -105,7 +105,7 @@ export class Rosters {
   #reportForgedApprovals(): void {
     const { cluster, node, log } = this.#options;
     for (const roster of cluster.rosters.slice(this.#compared)) {
-      if (this.#approved.has(roster.hash) || !approversOf(roster).includes(node)) continue;
+      if (this.#approved.has(roster.hash) || !listApprovers(roster).includes(node)) continue;
       log.error(
         {
           event: "somebody-speaks-in-this-node-s-name",
@@ -187,7 +187,7 @@ export class Rosters {
       return {
         ...this.#describe(before, next),
         warnings: [],
-        approved: approversOf(next),
+        approved: listApprovers(next),
         isDone: this.#approved.has(next.hash),
       };
     });

@@ -1,6 +1,6 @@
 /** @module A node publishes its tokens and its deletion delay on THSM_KEY whenever they differ from what it last published. */
 import type { Cluster } from "../../identity/cluster.js";
-import { membersOf } from "../../keys/token-members.js";
+import { listTokenMembers } from "../../keys/token-members.js";
 import { chainStart } from "../../streams/wire/envelope.js";
 import { settingsKey } from "../../streams/wire/erasures.js";
 import type { KeyDirectory } from "./key-directory.js";
@@ -24,9 +24,9 @@ export async function announceSettings(
   previous?: Pick<Cluster, "tokens">,
 ): Promise<void> {
   const { cluster, directory, destroyDelaySeconds, log } = options;
-  const members = membersOf(cluster);
+  const members = listTokenMembers(cluster);
   const last = previous
-    ? { members: membersOf(previous), destroyDelaySeconds }
+    ? { members: listTokenMembers(previous), destroyDelaySeconds }
     : directory.ownSettings;
   const isSame = last?.members.join() === members.join();
   if (isSame && last.destroyDelaySeconds === destroyDelaySeconds) return;

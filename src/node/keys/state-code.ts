@@ -6,7 +6,7 @@ import { hash } from "node:crypto";
 import type { Cluster } from "../../identity/cluster.js";
 import { codeOfHash } from "../../identity/roster-change.js";
 import { guardInForce, guardsOf, needsGuard, wasInForce } from "../../keys/guard-record.js";
-import { vetoedIn } from "../../keys/guard-succession.js";
+import { listVetoed } from "../../keys/guard-succession.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { StateReport } from "../../approvals/requests.js";
 import type { Verdict } from "../../approvals/verdict.js";
@@ -83,7 +83,7 @@ export function hides(
   const enforced = guardsOf(record).flatMap((one) =>
     wasInForce(one) ? [one.id, one.statement.guard] : one.statement.guard,
   );
-  const ended = new Set([record.hash, ...enforced, ...vetoedIn(record)]);
+  const ended = new Set([record.hash, ...enforced, ...listVetoed(record)]);
   return (
     (guard !== undefined && !enforced.includes(guard.id)) ||
     (stored.needsGuard && !needsGuard(record)) ||
@@ -93,6 +93,6 @@ export function hides(
 
 function listFacts(record: KeyRecord): string {
   const { keyId, state, dealing, guardId, isUndestroyable, destructions } = record;
-  const guard = [needsGuard(record), guardId, vetoedIn(record)];
+  const guard = [needsGuard(record), guardId, listVetoed(record)];
   return JSON.stringify([keyId, state, dealing.hash, guard, isUndestroyable, destructions]);
 }

@@ -2,7 +2,7 @@
 import type { Cluster } from "../../identity/cluster.js";
 import type { Logger } from "../../log.js";
 import { mostGrants, type NodeHealthReport, type ShareCause } from "../../streams/wire/beats.js";
-import { clusterDigest, grantsOf } from "../../streams/wire/cluster-digest.js";
+import { clusterDigest, hashGrants } from "../../streams/wire/cluster-digest.js";
 import { overdueCertificate } from "../../streams/connection/renewals.js";
 import { streamNames } from "../../streams/wire/subjects.js";
 import { isClusterFault, withinLimits, type Fault } from "../../streams/wire/finding.js";
@@ -171,7 +171,7 @@ export class Health {
 type MembersReport = Pick<NodeHealthReport, "cluster" | "rosterVersion" | "rosterHash" | "grants">;
 
 function membersReport(cluster: Cluster): MembersReport {
-  const grants = grantsOf(cluster);
+  const grants = hashGrants(cluster);
   return {
     cluster: clusterDigest(cluster),
     rosterVersion: cluster.roster?.version,

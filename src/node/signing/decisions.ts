@@ -12,7 +12,7 @@ import type { PartyKey } from "../../scheme/index.js";
 import type { StoredMessage } from "../../streams/wire/envelope.js";
 import { cutReason } from "../../streams/wire/fields.js";
 import type { SignRequest } from "../../streams/wire/requests.js";
-import { receiptOf, type SignedRoundMessage } from "../../streams/wire/rounds.js";
+import { formatReceipt, type SignedRoundMessage } from "../../streams/wire/rounds.js";
 import type { ShareMessage } from "../../streams/wire/shares.js";
 import type { GuardChecks } from "../keys/guard-checks.js";
 import type { KeyEntry } from "../keys/key-directory.js";
@@ -199,7 +199,8 @@ function encodeShares(
   return {
     kind: request.kind === "explain" ? "explanation" : "shares",
     shares: shares.map((share) => toBase64url(share)),
-    ...(thresholdKey.wordsOf && ({ heard: heard.map(receiptOf) } satisfies Fields<ShareMessage>)),
+    ...(thresholdKey.wordsOf &&
+      ({ heard: heard.map(formatReceipt) } satisfies Fields<ShareMessage>)),
     ...(job.proof &&
       ({ proofs: proofs.map((proof) => toBase64url(proof)) } satisfies Fields<ShareMessage>)),
   };

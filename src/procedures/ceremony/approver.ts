@@ -11,7 +11,7 @@ import { counted } from "../../reports/format.js";
 import { printWarning } from "../../process/terminal.js";
 import { keyName, sshFingerprint } from "../../reports/statement/format.js";
 import { newKeysOf, presentGuard, type Knowledge } from "../../reports/statement/summary.js";
-import { bareFingerprint } from "../../identity/approvals.js";
+import { normalizeFingerprint } from "../../identity/approvals.js";
 import { approvalNamespace, vetoNamespace } from "../../ceremony/ssh-signature.js";
 import { rm } from "../../process/files.js";
 import {
@@ -107,7 +107,7 @@ async function select(
     );
   }
   const named = prefixes.flatMap((prefix) => {
-    const found = all.filter(({ id }) => id.startsWith(bareFingerprint(prefix)));
+    const found = all.filter(({ id }) => id.startsWith(normalizeFingerprint(prefix)));
     if (found.length === 1) return found;
     throw new HsmError(
       "ERR_INVALID_ARGUMENT",
@@ -141,7 +141,7 @@ export async function checkKeys(
         : "what the name server's operator reports to you directly, or for a KSK with the parent zone's DS record";
     return `CHECK ${found} Compare each whole digest with ${source}. Do not approve a key that nobody has announced.${people}`;
   }
-  const expected = bareFingerprint(await withFileName(file, () => readText(file)));
+  const expected = normalizeFingerprint(await withFileName(file, () => readText(file)));
   // An earlier approval may have been a mistake that another approver vetoed. Only the signing key is fixed by the guard.
   const others =
     statement.action === "sign"

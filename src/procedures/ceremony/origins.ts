@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { bundleTypes } from "../../ceremony/bundle.js";
-import { rrsetOf, type KeyFile } from "../../ceremony/key-file.js";
+import { selectRrset, type KeyFile } from "../../ceremony/key-file.js";
 import { parseOriginReport, type OriginReport } from "../../ceremony/origin-report.js";
 import type { HsmClient } from "../../client/index.js";
 import { dnskeyIn, dsDigestOf } from "../../dns/dnskey.js";
@@ -21,7 +21,7 @@ export async function reportOrigins(
 ): Promise<OriginReport> {
   const zsks = new Map(
     blocks
-      .flatMap((block) => rrsetOf(block, bundleTypes.DNSKEY).map(dnskeyIn))
+      .flatMap((block) => selectRrset(block, bundleTypes.DNSKEY).map(dnskeyIn))
       .filter(({ flags }) => flags !== 257)
       .map((dnskey) => [dsDigestOf(zone, dnskey), dnskey]),
   );

@@ -5,8 +5,8 @@ import { isDeepStrictEqual } from "node:util";
 import { formatKeyFile, type KeyFile } from "../../ceremony/key-file.js";
 import type { OriginReport } from "../../ceremony/origin-report.js";
 import {
-  allKeysOf,
-  contentFor,
+  listAllKeys,
+  selectContent,
   inceptionOffset,
   planCeremony,
   type KeyRole,
@@ -83,7 +83,7 @@ export async function planWith(
 /** An RSA key takes the algorithm of the ZSKs, unless its guard or policy fixes one. */
 function kskFor(key: KeyInfo, request: KeyFile): Dnskey {
   const possible = ksksOf(key);
-  const used = new Set(allKeysOf(request).map(({ algorithm }) => algorithm));
+  const used = new Set(listAllKeys(request).map(({ algorithm }) => algorithm));
   const [ksk, another] = possible.filter(({ algorithm }) => used.has(algorithm));
   if (ksk !== undefined && another === undefined) return ksk;
   const reason =
@@ -141,7 +141,7 @@ export function describePlan(
         keyId,
         guard: "",
         nonce: "",
-        ...contentFor(plan, dnskey),
+        ...selectContent(plan, dnskey),
       },
       { origins },
     ),

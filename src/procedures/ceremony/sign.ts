@@ -3,7 +3,7 @@ import { hash as digestOf, verify } from "node:crypto";
 import { signedDataOf } from "../../ceremony/bundle.js";
 import {
   expiryOf,
-  rrsetOf,
+  selectRrset,
   type Block,
   type KeyFile,
   formatKeyFile,
@@ -234,7 +234,7 @@ async function signBlocks(
               { zone, key: signer.dnskey },
               rrsig,
               rrsig.type,
-              rrsetOf(block, rrsig.type),
+              selectRrset(block, rrsig.type),
             );
             return { ...rrsig, signature: await signData(session, signer, data) };
           }),

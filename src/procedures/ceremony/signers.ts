@@ -1,6 +1,6 @@
 /** @module Matches the signing KSKs of a plan with the cluster's keys and with statements. */
 import type { KeyFile } from "../../ceremony/key-file.js";
-import { allSignersOf, contentFor } from "../../ceremony/plan.js";
+import { listAllSigners, selectContent } from "../../ceremony/plan.js";
 import { formatStatement } from "../../ceremony/statement-text.js";
 import { isSameKey, statementKeyOf, type StatementKey } from "../../ceremony/statement.js";
 import type { KeyInfo } from "../../client/index.js";
@@ -22,7 +22,7 @@ export function ksksOf(key: KeyInfo): Dnskey[] {
 
 /** @throws HsmError `ERR_UNKNOWN_KEY`; `ERR_REFUSED_BY_POLICY` if a key cannot sign for the zone */
 export function signersAmong(keys: readonly KeyInfo[], plan: KeyFile): Signer[] {
-  return allSignersOf(plan).map((dnskey) => {
+  return listAllSigners(plan).map((dnskey) => {
     const key = keys.find((one) =>
       ksksOf(one).some((ksk) => isSameKey(dnskey, statementKeyOf(plan.zone, ksk))),
     );
@@ -61,7 +61,7 @@ export function statementFor(
     keyId,
     guard: earlierGuard ?? guard.id,
     nonce,
-    ...contentFor(plan, dnskey),
+    ...selectContent(plan, dnskey),
   });
 }
 

@@ -1,7 +1,7 @@
 /** @module Stores a node administrator's approval of new custodians, whose code they have confirmed in `thsm join --settings`. */
 import { join } from "node:path";
 import { Mailbox } from "../../approvals/mailbox.js";
-import { bareFingerprint } from "../../identity/approvals.js";
+import { normalizeFingerprint } from "../../identity/approvals.js";
 import type { Roster } from "../../identity/roster.js";
 import { codeOfHash } from "../../identity/roster-change.js";
 import { printMessage } from "../../process/terminal.js";
@@ -16,7 +16,7 @@ export async function approveCustodians(
   await inDataDirectory(join(dir, "node.toml"), async (dataDir) => {
     const mailbox = new Mailbox(dataDir, "roster");
     await mailbox.requireListing();
-    const code = bareFingerprint(codeOfHash(hash));
+    const code = normalizeFingerprint(codeOfHash(hash));
     await mailbox.submit({ action: "approve", covers: [hash], code });
   });
   printMessage(

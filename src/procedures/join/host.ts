@@ -9,7 +9,7 @@ import { certifiedHosts, memberSlot, serverSlots } from "../../deployment/cluste
 import { readPart, type PublicPart } from "../../deployment/public-part.js";
 import { HsmError } from "../../errors.js";
 import { readCluster, roles } from "../../identity/cluster.js";
-import { reissueOf } from "../../identity/reissue.js";
+import { acceptReissue } from "../../identity/reissue.js";
 import { parseToml, readText } from "../../identity/settings-file.js";
 import { readSmallFile } from "../../util/small-file.js";
 import { layouts, type HostRole } from "../../deployment/layouts.js";
@@ -161,7 +161,7 @@ export async function certificatesFor(
     }
     const isRenewal =
       held !== undefined &&
-      reissueOf(held, pem, [ca], Date.now()) !== undefined &&
+      acceptReissue(held, pem, [ca], Date.now()) !== undefined &&
       Date.parse(next.validTo) > Date.parse(held.validTo);
     // The agent's certificate has no host names.
     const isMoved =

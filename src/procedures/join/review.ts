@@ -29,7 +29,7 @@ import {
   describeChange,
   describeRoster,
   describeSettings,
-  row,
+  formatRow,
 } from "../../identity/roster-text.js";
 import { readConfig } from "../../identity/settings-file.js";
 import { omitUndefined } from "../../util/defined-fields.js";
@@ -111,7 +111,7 @@ export async function review(
   const ownLines = [
     ...(host.role === "server" ? await serverChanges(host, bundle) : []),
     ...(certificates.changesHosts
-      ? [row("NATS", `a certificate for ${host.hosts?.join(", ")}`)]
+      ? [formatRow("NATS", `a certificate for ${host.hosts?.join(", ")}`)]
       : []),
   ];
   const [newest, proposed] = [newestOf(merged.rosters), boundProposal(bundle)];
@@ -122,7 +122,7 @@ export async function review(
     ...merged.lines,
     ...(pending
       ? [
-          row(
+          formatRow(
             approves ? "APPROVES" : "proposed",
             `roster ${pending.version}, which every node must approve:`,
           ),
@@ -144,10 +144,10 @@ export async function review(
     ...ownLines,
     ...(takesSettings
       ? [
-          row("SETTINGS", "this host has these settings:"),
-          row("NATS", held.servers.join(", ")),
+          formatRow("SETTINGS", "this host has these settings:"),
+          formatRow("NATS", held.servers.join(", ")),
           ...describeSettings(own),
-          row("SETTINGS", "the following lines replace them:"),
+          formatRow("SETTINGS", "the following lines replace them:"),
           ...serverLines(bundle),
           ...addressLines(bundle),
           ...describeSettings(settings),
@@ -274,7 +274,7 @@ async function newServerLines(host: Host, { file }: Bundle): Promise<string[]> {
   return serversIn(file)
     .filter((part) => known?.includes(fingerprintOf(part)) !== true)
     .map(({ name }) =>
-      row(
+      formatRow(
         "NEW SERVER",
         `this host does not know these keys or addresses of ${name}: ask its administrator`,
       ),
@@ -343,12 +343,12 @@ function continued(
   return {
     rosters: offered,
     lines: [
-      row(
+      formatRow(
         "BY HAND",
         `no node has approved roster ${byHand.version}. Changes from this host's roster ${own.version}:`,
       ),
       ...changes,
-      ...(discarded === "" ? [] : [row("DISCARDS", `roster ${discarded}. ${loss}`)]),
+      ...(discarded === "" ? [] : [formatRow("DISCARDS", `roster ${discarded}. ${loss}`)]),
     ],
   };
 }
@@ -388,7 +388,7 @@ function migrated(held: Cluster, offered: Cluster): Merged {
     );
   const operators = first.members.filter(isNewOperator).map(({ name }) => name);
   const later = continued([first], offered.rosters, false);
-  const heading = row(
+  const heading = formatRow(
     "MIGRATES",
     `to a roster with the same members and tokens, and the new operator ${operators.join(", ")}`,
   );
@@ -408,14 +408,14 @@ async function serverChanges({ dir }: Host, bundle: Bundle): Promise<string[]> {
   const changes = (["hosts", "port", "provisioner", "tls"] as const)
     .filter((name) => String(held?.[name]) !== String(offered[name]))
     .map((name) =>
-      row(
+      formatRow(
         "NATS",
         `${name} = ${String(offered[name])}${held ? `, instead of ${String(held[name])}` : ""}`,
       ),
     );
   if (held !== undefined || !existsSync(join(dir, bundleName))) return changes;
   const loss = `${path} is missing, so this ends every block and other setting of thsm agent set. Full streams will ${file.nats.whenFull ?? "refuse"} entries`;
-  return [...changes, row("LOST", loss), streamsLine(bundle)];
+  return [...changes, formatRow("LOST", loss), streamsLine(bundle)];
 }
 
 /** A rebuilt workstation has its settings from one host, and gives them to every later member. */
@@ -434,9 +434,9 @@ function otherSettingsLines(
   const [present, proposed] = [describe(own), describe(offered)];
   if (present.join() === proposed.join()) return [];
   return [
-    row("SETTINGS", "DIFFER: this host keeps these settings:"),
+    formatRow("SETTINGS", "DIFFER: this host keeps these settings:"),
     ...present,
-    row("SETTINGS", "the workstation would give these to new members:"),
+    formatRow("SETTINGS", "the workstation would give these to new members:"),
     ...proposed,
   ];
 }

@@ -2,7 +2,7 @@
  * @module Finds what is unusual in a statement. A routine quarter, with or without a complete ZSK rollover, causes no
  * warning, so that approvers do not learn to ignore them.
  */
-import { holderLines } from "../../ceremony/statement-text.js";
+import { formatHolders } from "../../ceremony/statement-text.js";
 import {
   guardDefaults,
   isSameKey,
@@ -245,7 +245,7 @@ export function guardWarnings(
 }
 
 function guardChanges(guard: GuardStatement, before: GuardStatement): (string | false)[] {
-  const [holders, formerHolders] = [holderLines(guard), holderLines(before)];
+  const [holders, formerHolders] = [formatHolders(guard), formatHolders(before)];
   const durations = [
     ["maxValidity", "max-validity"],
     ["lookAhead", "look-ahead"],

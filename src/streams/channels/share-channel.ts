@@ -10,7 +10,7 @@ import { IsString, MaxLength } from "../../validation/validators.js";
 import type { EncryptedShare } from "../wire/deals.js";
 import { assembleMessage, signAs, type SignedMessage } from "../wire/envelope.js";
 import { formatVersion, IsMessageHash, IsName, IsVersion } from "../wire/fields.js";
-import { requireAgreement, subjectOf, verifySender } from "../wire/open.js";
+import { requireAgreement, requireSubject, verifySender } from "../wire/open.js";
 import { allBeats, formatSubject, subSharesTo } from "../wire/subjects.js";
 import { messageHeaders, signatureOf } from "../connection/headers.js";
 import { readEncryptedShare, verifyShareSender } from "../wire/share-message.js";
@@ -79,7 +79,7 @@ export function listenForEnvelopes(
   return listen(connection, allBeats, (message) => {
     const sent = validated(SentEnvelope, parseJson(message.payload), "ERR_INVALID_MESSAGE");
     if (sent.joint !== joint) return;
-    requireAgreement(message, { node: subjectOf(message, "beat").node }, sent);
+    requireAgreement(message, { node: requireSubject(message, "beat").node }, sent);
     verifySender(cluster, message, sent, "node");
     onEnvelope(sent);
   });

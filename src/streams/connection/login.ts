@@ -5,7 +5,7 @@
 import { fromSeed } from "@nats-io/nkeys";
 import { HsmError } from "../../errors.js";
 import { IdentityKey } from "../../identity/identity-key.js";
-import { nkeyOf } from "../../identity/names.js";
+import { encodeNkey } from "../../identity/names.js";
 import { readSecretFile } from "../../identity/secret-file.js";
 import { decodeText } from "../../util/small-file.js";
 
@@ -41,5 +41,5 @@ export function loginKeyOf(encoded: Uint8Array): { key: IdentityKey; nkey: strin
   const key = new IdentityKey(seed);
   seed.fill(0);
   const publicKey = Buffer.from(key.publicKey.text, "base64url");
-  return { key, nkey: nkeyOf(publicKey) };
+  return { key, nkey: encodeNkey(publicKey) };
 }

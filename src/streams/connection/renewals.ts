@@ -3,7 +3,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { NatsConnection } from "nats";
 import { describeError, hasCode, HsmError, reasonOf } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { reissueOf } from "../../identity/reissue.js";
+import { acceptReissue } from "../../identity/reissue.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import type { Logger } from "../../log.js";
 import { hourMs } from "../../util/durations.js";
@@ -58,7 +58,7 @@ export class Renewals {
 
   async #offer({ certFile, caFile }: Files, pem: string): Promise<void> {
     const [current] = await readCertificates(certFile);
-    const next = current && reissueOf(current, pem, await readCertificates(caFile), Date.now());
+    const next = current && acceptReissue(current, pem, await readCertificates(caFile), Date.now());
     if (!current || !next || Date.parse(next.validTo) <= Date.parse(current.validTo)) return;
     await writeFileDurably(certFile, next.toString(), 0o644);
     this.#holder.log.info(

@@ -45,13 +45,13 @@ export function mayHaveOtherCustodians(
 }
 
 /** A short name for the fact that a client, with its identity key, may use a token. */
-export function grantOf(cluster: Cluster, token: string, client: string): string {
+export function hashGrant(cluster: Cluster, token: string, client: string): string {
   const identity = cluster.find("client", client)?.identity.text ?? "";
   return hash("sha256", ["thsm/v1 grant", token, client, identity].join("\0")).slice(0, 8);
 }
 
-export function grantsOf(cluster: Cluster): string[] {
+export function hashGrants(cluster: Cluster): string[] {
   return cluster.tokens.flatMap(({ name, clients }) =>
-    clients.map((client) => grantOf(cluster, name, client)),
+    clients.map((client) => hashGrant(cluster, name, client)),
   );
 }

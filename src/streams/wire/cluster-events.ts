@@ -9,7 +9,7 @@ import type { IdentityKey } from "../../identity/identity-key.js";
 import { parseJson, validated } from "../../validation/validate.js";
 import { signAs, type SignedMessage, type verifyMessage } from "./envelope.js";
 import { formatVersion } from "./fields.js";
-import { isKnown, requireRecoverable, typeOf, verifySender } from "./open.js";
+import { isKnown, requireRecoverable, readType, verifySender } from "./open.js";
 import * as receipts from "./receipt-event.js";
 import * as rosters from "./roster-events.js";
 import { keySubject, streamNames } from "./subjects.js";
@@ -72,7 +72,7 @@ export function signClusterEvent(
 export function readClusterEvent(message: SignedMessage): ClusterEvent | undefined {
   requireRecoverable(message);
   const plain = parseJson(message.payload);
-  const type = typeOf(plain);
+  const type = readType(plain);
   if (!isKnown(clusterEventTypes, type)) return undefined;
   const [topic, , format] = clusterEventTypes[type];
   if (message.subject !== keySubject(topic)) {
@@ -84,7 +84,7 @@ export function readClusterEvent(message: SignedMessage): ClusterEvent | undefin
   return validated<ClusterEvent>(formats[format], plain, "ERR_INVALID_MESSAGE");
 }
 
-export function senderOf(event: ClusterEvent): Pick<Member, "role" | "name"> {
+export function readSender(event: ClusterEvent): Pick<Member, "role" | "name"> {
   const [, role] = clusterEventTypes[event.type];
   return { role, name: String(Reflect.get(event, role)) };
 }
@@ -99,6 +99,6 @@ export function openClusterEvent(
   verify?: typeof verifyMessage,
 ): ClusterEvent | undefined {
   const event = readClusterEvent(message);
-  if (event !== undefined) verifySender(cluster, message, event, senderOf(event).role, verify);
+  if (event !== undefined) verifySender(cluster, message, event, readSender(event).role, verify);
   return event;
 }

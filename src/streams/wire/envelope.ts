@@ -72,7 +72,7 @@ export function assembleMessage(
   payload: Uint8Array,
   signature: string,
 ): SignedMessage {
-  const hash = messageHash(signedBytes(stream, subject, payload), signatureIn(signature));
+  const hash = messageHash(signedBytes(stream, subject, payload), extractSignature(signature));
   return { stream, subject, payload, signature, hash };
 }
 
@@ -97,7 +97,7 @@ export interface SignatureClaim {
 export function signatureClaim(cluster: Cluster, message: SignedMessage): SignatureClaim {
   const member = claimedSender(cluster, message);
   const signed = signedBytes(message.stream, message.subject, message.payload);
-  return { member, signed, signature: signatureIn(message.signature) };
+  return { member, signed, signature: extractSignature(message.signature) };
 }
 
 /**
@@ -105,7 +105,7 @@ export function signatureClaim(cluster: Cluster, message: SignedMessage): Signat
  * @throws as `signatureClaim`
  */
 export function claimedSender(cluster: Cluster, { signature }: SignedMessage): Member {
-  const { keyId } = fieldsOf(signature);
+  const { keyId } = parseSignatureHeader(signature);
   const member = cluster.byKeyId(keyId);
   if (member === undefined) {
     throw new HsmError("ERR_UNKNOWN_SENDER", `no member of the cluster has identity ${keyId}`);
@@ -121,15 +121,15 @@ export function notSigned({ subject }: SignedMessage, { role, name }: Member): H
   );
 }
 
-function fieldsOf(header: string): { keyId: string; signature: string } {
+function parseSignatureHeader(header: string): { keyId: string; signature: string } {
   if (!signatureForm.test(header)) {
     throw new HsmError("ERR_INVALID_SIGNATURE", `malformed ${signatureHeader} header`);
   }
   return { keyId: header.slice(8, 24), signature: header.slice(25) };
 }
 
-function signatureIn(header: string): Uint8Array {
-  return fromBase64url(fieldsOf(header).signature, signatureHeader);
+function extractSignature(header: string): Uint8Array {
+  return fromBase64url(parseSignatureHeader(header).signature, signatureHeader);
 }
 
 function signedBytes(stream: string, subject: string, payload: Uint8Array): Buffer {

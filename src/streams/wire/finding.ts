@@ -61,7 +61,7 @@ export interface Fault extends ReportedFinding {
 }
 
 /** The findings of a node, with only the codes and fields that this release knows. */
-export function faultsIn(report?: { readonly findings: readonly ReportedFinding[] }): Fault[] {
+export function readFaults(report?: { readonly findings: readonly ReportedFinding[] }): Fault[] {
   return (report?.findings ?? []).map(({ code, stops, text, stream, server }) => ({
     code: faultCodes.find((one) => one === code) ?? "node-fault",
     stops: stops === "rounds" || stops === "signing" ? stops : "nothing",

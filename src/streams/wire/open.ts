@@ -37,10 +37,10 @@ export function readRequests<Message extends SignedMessage>(
   message: Message,
   plain: unknown = parseJson(message.payload),
 ): NonEmpty<{ readonly message: Message; readonly body: SignRequest }> {
-  if (!hasParts(plain)) return [{ message, body: requestIn(message, plain) }];
+  if (!hasParts(plain)) return [{ message, body: validateRequest(message, plain) }];
   const parts = mapParts(splitParts("request", plain), (part, index) => ({
     message: partOf(message, index),
-    body: requestIn(message, part),
+    body: validateRequest(message, part),
   }));
   const inputs = parts.flatMap(({ body }) => body.inputs);
   const { kind, attempt } = parts[0].body;
@@ -58,9 +58,9 @@ export function readRequest(message: SignedMessage): SignRequest {
   return own.body;
 }
 
-function requestIn(message: SignedMessage, plain: unknown): SignRequest {
-  const body = validated(SignRequest, knownFieldsOf(SignRequest, plain), code);
-  const subject = subjectOf(message, "request");
+function validateRequest(message: SignedMessage, plain: unknown): SignRequest {
+  const body = validated(SignRequest, dropUnknownFields(SignRequest, plain), code);
+  const subject = requireSubject(message, "request");
   const { client, session } = subject;
   requireAgreement(message, { client, session, ...ridOf(subject) }, body);
   const lengths = body.inputs.map((input) => input.length / 2);
@@ -95,7 +95,7 @@ export function readShare(
   plain: unknown = parseJson(message.payload),
 ): ShareMessage {
   const body = validated(ShareMessage, plain, code);
-  const subject = subjectOf(message, "share");
+  const subject = requireSubject(message, "share");
   const { node, client, session } = subject;
   requireAgreement(message, { node, client, session, ...ridOf(subject) }, body);
   if ((body.kind === "refusal") !== (body.shares === undefined)) {
@@ -112,8 +112,8 @@ export function readKeyEvent(
   message: SignedMessage,
   plain: unknown = parseJson(message.payload),
 ): KeyEvent | undefined {
-  const type = typeOf(plain);
-  const { key } = subjectOf(message, "key");
+  const type = readType(plain);
+  const { key } = requireSubject(message, "key");
   requireRecoverable(message);
   if (!isKeyEventType(type)) return undefined;
   // Nodes of every release skip a record that has a `node` field, so all other members must reject it too.
@@ -155,8 +155,8 @@ function readRecord(format: new () => KeyEvent, plain: Record<string, unknown>):
 /** @see readKeyEvent */
 export function readObjectEvent(message: SignedMessage): TokenObjectEvent | undefined {
   const plain = parseJson(message.payload);
-  const type = typeOf(plain);
-  const { client, token, object } = subjectOf(message, "object");
+  const type = readType(plain);
+  const { client, token, object } = requireSubject(message, "object");
   requireRecoverable(message);
   if (!isKnown(objectEvents, type)) return undefined;
   const body = validated<TokenObjectEvent>(objectEvents[type], plain, code);
@@ -167,7 +167,7 @@ export function readObjectEvent(message: SignedMessage): TokenObjectEvent | unde
 /** @see readKeyEvent */
 export function readAuditEvent(message: SignedMessage): AuditEvent | undefined {
   const plain = parseJson(message.payload);
-  const type = typeOf(plain);
+  const type = readType(plain);
   const subject = parseSubject(message.subject);
   if (!isKnown(auditEvents, type)) return undefined;
   const body = validated<AuditEvent>(auditEvents[type], plain, code);
@@ -197,7 +197,7 @@ export function readHeartbeat(message: SignedMessage): Heartbeat | NodeReport {
   let body: Heartbeat | NodeReport;
   if (has("findings")) body = validatedKnown(NodeReport, plain, code);
   else body = has("missing") ? fromOlderReport(plain) : validated(Heartbeat, plain, code);
-  const { node } = subjectOf(message, "beat");
+  const { node } = requireSubject(message, "beat");
   requireAgreement(message, { node }, body);
   return body;
 }
@@ -228,7 +228,7 @@ export function verifySender(
   return sender;
 }
 
-export function subjectOf<K extends ReturnType<typeof parseSubject>["kind"]>(
+export function requireSubject<K extends ReturnType<typeof parseSubject>["kind"]>(
   message: SignedMessage,
   kind: K,
 ): Extract<ReturnType<typeof parseSubject>, { kind: K }> {
@@ -274,7 +274,7 @@ export function requireAgreement(
  * Drops the fields that this release does not know, because later schemes may add some. Requests of the
  * original RSA scheme are left as they are, so that an unknown field fails validation.
  */
-function knownFieldsOf(type: new () => object, plain: unknown): unknown {
+function dropUnknownFields(type: new () => object, plain: unknown): unknown {
   if (typeof plain !== "object" || plain === null || isFirstScheme(plain)) return plain;
   const known = new type();
   // Release 0.2.0 drops any `preimages` and answers, so malformed ones must not invalidate the request in an audit.
@@ -289,7 +289,7 @@ function isFirstScheme(body: { readonly algorithm?: unknown; readonly scheme?: u
   return body.algorithm === "rsa" && body.scheme === "shoup";
 }
 
-export function typeOf(plain: unknown): string {
+export function readType(plain: unknown): string {
   const type = typeof plain === "object" && plain !== null && "type" in plain ? plain.type : "";
   if (typeof type !== "string" || !/^[a-z-]{1,40}$/.test(type)) {
     throw new HsmError(code, "expected an event type");

@@ -44,8 +44,8 @@ export function signRoundMessage(
   key: IdentityKey,
   words: Omit<RoundMessageBody, "version">,
 ): SignedRoundMessage {
-  const body = bodyOf(words);
-  return { body, message: signAs<RoundMessageBody>(key, "", subjectOf(body), body) };
+  const body = buildBody(words);
+  return { body, message: signAs<RoundMessageBody>(key, "", formatRoundSubject(body), body) };
 }
 
 /**
@@ -54,24 +54,24 @@ export function signRoundMessage(
  * @throws HsmError `ERR_INVALID_MESSAGE`, `ERR_INVALID_SIGNATURE`
  */
 export function readRoundMessage(data: Uint8Array, signature: string): SignedRoundMessage {
-  const body = bodyOf(validated(RoundMessageBody, parseJson(data), "ERR_INVALID_MESSAGE"));
+  const body = buildBody(validated(RoundMessageBody, parseJson(data), "ERR_INVALID_MESSAGE"));
   return { body, message: signedAs(body, signature) };
 }
 
 /** A compact proof of a round message: its author's boot id and signature. */
-export function receiptOf({ body, message }: SignedRoundMessage): string {
+export function formatReceipt({ body, message }: SignedRoundMessage): string {
   return `${body.boot}.${message.signature.split(" ").at(-1)}`;
 }
 
 /** Returns the boot id if the receipt proves that the node signed these values, and otherwise undefined. */
-export function bootOf(
+export function verifyReceipt(
   cluster: Cluster,
   words: Omit<RoundMessageBody, "version" | "boot">,
   receipt: string,
 ): string | undefined {
   const [boot = "", signature = ""] = receipt.split(".");
   const identity = cluster.find("node", words.node)?.identity;
-  const body = bodyOf({ ...words, boot });
+  const body = buildBody({ ...words, boot });
   try {
     const header = `ed25519 ${identity?.keyId} ${signature}`;
     verifySender(cluster, signedAs(body, header), body, "node");
@@ -85,15 +85,15 @@ export function bootOf(
 /** Rebuilds the signed message from the canonical encoding of `body`. */
 function signedAs(body: RoundMessageBody, signature: string): SignedMessage {
   const payload = Buffer.from(JSON.stringify(body), "utf8");
-  return assembleMessage("", subjectOf(body), payload, signature);
+  return assembleMessage("", formatRoundSubject(body), payload, signature);
 }
 
-function subjectOf({ node }: RoundMessageBody): string {
+function formatRoundSubject({ node }: RoundMessageBody): string {
   return formatSubject({ kind: "words", node });
 }
 
 /** Fixes the order of the fields, so that the signed bytes can be reproduced. */
-function bodyOf({
+function buildBody({
   node,
   boot,
   request,

@@ -6,7 +6,7 @@ import type { IdentityKey } from "../../identity/identity-key.js";
 import { parseJson, validated } from "../../validation/validate.js";
 import { EncryptedShare } from "./deals.js";
 import { signAs, type SignedMessage } from "./envelope.js";
-import { requireAgreement, subjectOf, verifySender } from "./open.js";
+import { requireAgreement, requireSubject, verifySender } from "./open.js";
 import { encryptShare, type Addressee } from "./sealing.js";
 import { formatSubject, streamNames } from "./subjects.js";
 
@@ -54,7 +54,7 @@ export async function shareMessage(
 export function readEncryptedShare(route: ShareRoute, message: SignedMessage): EncryptedShare {
   const { kind, repeated } = routes[route];
   const body = validated(EncryptedShare, parseJson(message.payload), "ERR_INVALID_MESSAGE");
-  const subject = subjectOf(message, kind);
+  const subject = requireSubject(message, kind);
   const routing = repeated.map((field) => [field, Reflect.get(subject, field)]);
   requireAgreement(message, Object.fromEntries(routing), body);
   return body;

@@ -24,7 +24,7 @@ export type AnswerKind = (typeof answerKinds)[number];
 
 /** Long enough for a share that includes the round values of 32 parties. */
 const maxShareLength = 2820;
-/** A boot id and a signature. See `receiptOf`. */
+/** A boot id and a signature. See `formatReceipt`. */
 const receiptForm = /^[A-Za-z0-9_-]{22}\.[A-Za-z0-9_-]{86}$/;
 
 /** A node's one answer to a request: a share for each input, or a refusal with its reason. */

@@ -12,7 +12,7 @@ import {
   receiverNames,
   requiresRoundTags,
 } from "../../../keys/dealing.js";
-import { retentionOf } from "../../../keys/destruction.js";
+import { findRetention } from "../../../keys/destruction.js";
 import { isImportedProposal } from "../../../keys/group-key.js";
 import { needsGuard } from "../../../keys/guard-record.js";
 import { openJoints } from "../../../keys/joint.js";
@@ -57,7 +57,7 @@ export function listOlderShares(view: View): OlderShares[] {
     return others.flatMap((older) => {
       const nodes = older.state === "proposed" ? [] : nodesWithShare(older);
       if (nodes.length === 0) return [];
-      const keeping = nodes.filter((node) => retentionOf(record, node, older.hash) !== undefined);
+      const keeping = nodes.filter((node) => findRetention(record, node, older.hash) !== undefined);
       return {
         keyId,
         label,
