@@ -65,7 +65,7 @@ export class RedealListing {
 }
 
 export class ShownProposal {
-  /** Its beginning is the code, so commands do not print it. */
+  /** The proposal's hash. Its beginning is the code, so commands do not print it. */
   @Matches(/^[0-9a-f]{64}$/) readonly hash!: string;
   @IsInt() readonly version!: number;
   /** Absent for a replacement that is in force. An approval then only lets this node reshare keys. */
@@ -91,7 +91,7 @@ export class RosterListing {
   @IsArray() readonly proposals!: readonly ShownProposal[];
 }
 
-/** It has no id, because the administrator must get that from the approvers. */
+/** A guard as the console shows it. It has no id, because the administrator must get that from the approvers. */
 export class ShownGuard {
   @IsString() readonly text!: string;
   /** The guard that the node has stored. Empty if it has none. */
@@ -137,7 +137,7 @@ export class KeptShare {
   @IsOptional() @IsInt() readonly epoch?: number;
   /** SHA-256 of the SubjectPublicKeyInfo, hex. */
   @IsOptional() @IsString() readonly publicKey?: string;
-  /** Absent if only the administrator erases the share. */
+  /** The time until the node erases the share. Absent if only the administrator does. */
   @IsOptional() @IsInt() readonly secondsLeft?: number;
 }
 
@@ -164,7 +164,7 @@ export interface Listings {
   readonly state: StateReport;
 }
 
-/** Each throws an HsmError for a damaged listing. */
+/** The parser of each kind's listing. Each throws an HsmError for a damaged listing. */
 export const parseListing: { readonly [K in Kind]: (plain: unknown) => Listings[K] } = {
   redeal: makeListingParser(RedealListing, "redeals", ShownRedeal),
   roster: makeListingParser(RosterListing, "proposals", ShownProposal),

@@ -19,11 +19,14 @@ export class Verdict {
   /** What the administrator has typed, without blanks. For an erasure, that is the key's id. */
   @IsString() readonly code!: string;
   @IsOptional() @IsBoolean() readonly allowsDealer?: boolean;
-  /** Absent only in memory, for a verdict of release 0.3.0 or earlier. */
+  /** When the administrator gave it. Absent only in memory, for a verdict of release 0.3.0 or earlier. */
   @IsString() readonly time?: string;
 }
 
-/** One host may write both a genuine guard and a hostile one, so the digits must resist a collision. */
+/**
+ * The fewest hex digits of a guard's code. One host may write both a genuine guard and a hostile one, so the digits must
+ * resist a collision.
+ */
 export const leastGuardDigits = 48;
 
 const isCodeOf: Readonly<Record<Kind, (code: string, covers: readonly string[]) => boolean>> = {
@@ -43,7 +46,7 @@ export function approves(kind: Kind, code: string, covers: readonly string[]): b
   return isCodeOf[kind](code, covers);
 }
 
-/** A verdict replaces an earlier one of the same name. */
+/** The name of a verdict in its mailbox. A verdict replaces an earlier one of the same name. */
 export function nameVerdict({
   kind,
   code,
@@ -63,7 +66,10 @@ export function verdictFault(kind: Kind, name: string, verdict: Verdict): string
     : "its code is not that of the request";
 }
 
-/** A rejection never expires. Do not apply this to the approval of a roster, which the node signs. */
+/**
+ * Whether an approval is too old to count. A rejection never expires. Do not apply this to the approval of a roster, which
+ * the node signs.
+ */
 export function hasExpired({ action, time }: Verdict, now: number): boolean {
   return (
     action === "approve" && time !== undefined && !(now < Date.parse(time) + requestLifetimeMs)
@@ -76,7 +82,7 @@ export interface VerdictEffect {
   readonly refusal?: string;
 }
 
-/** By hash, for every listed request. The verdicts must have no `verdictFault`. */
+/** The effect of the verdicts on every listed request, by its hash. The verdicts must have no `verdictFault`. */
 export function judgeRedeals(
   { node, redeals }: Pick<RedealListing, "node" | "redeals">,
   verdicts: readonly Verdict[],
@@ -127,7 +133,7 @@ export function listSpentVerdicts(
   ].map(([name]) => name);
 }
 
-/** A verdict on a share applies only while the cause of its erasure is the same. */
+/** How a verdict names a share. It applies only while the cause of its erasure is the same. */
 export function shareName({ dealing, cause, id }: KeptShare): string {
   return `${dealing} ${cause} ${id}`;
 }

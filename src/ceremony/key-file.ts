@@ -35,7 +35,7 @@ export interface KeyFile {
 /** The records that a name server publishes from `time` on. All times are Unix seconds. */
 export interface Block {
   readonly time: number;
-  /** Of the DNSKEY records. */
+  /** The TTL of the DNSKEY records. */
   readonly ttl: number;
   readonly records: readonly { readonly type: number; readonly data: Buffer }[];
   readonly rrsigs: readonly BlockRrsig[];

@@ -18,7 +18,7 @@ export class ReportedExposure {
 }
 
 export class ReportedOrigin {
-  /** As in a statement. It covers the zone, the flags and the algorithm. */
+  /** The key's digest, as in a statement. It covers the zone, the flags and the algorithm. */
   @Matches(/^[0-9a-f]{64}$/) readonly digest!: string;
   @IsIn(states) readonly state!: (typeof states)[number];
   @IsBoolean() readonly isGenerated!: boolean;

@@ -142,7 +142,8 @@ function startTimes(
   { format, blocks }: KeyFile,
   { publish, sign, cds, every, validity, until }: Schedule,
 ): number[] {
-  const [start, last] = [blocks[0]?.time ?? 0, blocks.at(-1)?.time ?? 0];
+  const start = blocks[0]?.time ?? 0;
+  const last = blocks.at(-1)?.time ?? 0;
   if (format === "bind" && until === undefined) {
     throw refusal(
       "a KSR from BIND does not record its end: add --until with the end that dnssec-ksr -e gave, such as 2027-03-01 or +120d",

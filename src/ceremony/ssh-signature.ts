@@ -47,12 +47,10 @@ export function sshSigner(text: string, armoured: string, namespace: string): st
     throw malformed();
   const reader = new Reader(bytes);
   if (!reader.fixed(6).equals(magic) || reader.fixed(4).readUInt32BE() !== 1) throw malformed();
-  const [blob, space, reserved, hash] = [
-    reader.string(),
-    reader.text(),
-    reader.text(),
-    reader.text(),
-  ];
+  const blob = reader.string();
+  const space = reader.text();
+  const reserved = reader.text();
+  const hash = reader.text();
   const signature = new Reader(reader.string());
   reader.end();
   if (reserved !== "" || (hash !== "sha256" && hash !== "sha512")) throw malformed();

@@ -47,7 +47,8 @@ export function parseStatement(text: string): Statement {
   const head = parseHead(lines);
   const statement = action === "sign" ? parseSign(lines, head) : parseGuard(lines, head);
   requireConsistent(statement);
-  const [expected, actual] = [print(statement).split("\n"), text.split("\n")];
+  const expected = print(statement).split("\n");
+  const actual = text.split("\n");
   if (expected.join("\n") === text) return statement;
   const line = actual.findIndex((one, i) => one !== expected[i]) + 1 || actual.length;
   throw invalid(`line ${line} is unexpected, out of order, or not in canonical form`);
@@ -111,18 +112,20 @@ function signLines({ dnskeys, bundles }: SignStatement): string[] {
 function formatGuard(guard: GuardStatement): string[] {
   const { authority, born, dealers, maxValidity, lookAhead, delay, quorum, approvers, move } =
     guard;
-  const { repair } = move ?? {};
-  return [
+  const lines = [
     `authority ${authority}`,
     `born ${born} dealers ${formatNames(dealers)}`,
     `max-validity ${maxValidity} look-ahead ${lookAhead} delay ${delay}`,
     `quorum ${quorum}`,
     ...sortDistinct(approvers.map(({ name, key }) => `approver ${name} ${key}`)),
     ...formatHolders(guard),
-    ...(move === undefined ? [] : [`move lost ${formatNames(move.lost)}`]),
-    ...(move?.survivors === undefined ? [] : [`survivors ${formatNames(move.survivors)}`]),
-    ...(repair === undefined ? [] : [`repair ${formatNames(repair.nodes)} epoch ${repair.epoch}`]),
   ];
+  if (move === undefined) return lines;
+  const { lost, survivors, repair } = move;
+  lines.push(`move lost ${formatNames(lost)}`);
+  if (survivors !== undefined) lines.push(`survivors ${formatNames(survivors)}`);
+  if (repair !== undefined) lines.push(`repair ${formatNames(repair.nodes)} epoch ${repair.epoch}`);
+  return lines;
 }
 
 function sortDistinct(texts: readonly string[]): string[] {

@@ -16,7 +16,7 @@ export const statementAlgorithms: readonly number[] = [8, 10, 13, 14, 15, 16];
 /** A guarded KSK may also list keys with SHA-1, so that a zone can roll away from them. */
 const listedAlgorithms: readonly number[] = [5, 7, ...statementAlgorithms];
 
-/** In seconds: 31, 200 and 3 days. */
+/** A guard's default periods, in seconds: 31, 200 and 3 days. */
 export const guardDefaults = {
   maxValidity: 2_678_400,
   lookAhead: 17_280_000,

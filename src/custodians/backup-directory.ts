@@ -21,7 +21,7 @@ const mostReadAgain = 500;
 
 export interface BackupCopy {
   readonly name: string;
-  /** Of the content, whether or not that is a backup. */
+  /** The hash of the content, whether or not that is a backup. */
   readonly hash: string;
   readonly bytes: number;
   readonly changedMs: number;
@@ -53,7 +53,9 @@ export async function listBackups(directory: string, signal?: AbortSignal): Prom
   const cacheFile = names.length > mostUncached ? join(directory, cacheName) : undefined;
   const cache = await readCache(cacheFile);
   const [copies, lines]: [BackupCopy[], string[]] = [[], []];
-  let [isComplete, hasNews, readAgain] = [true, false, 0];
+  let isComplete = true;
+  let hasNews = false;
+  let readAgain = 0;
   for (const [i, name] of names.entries()) {
     // The daemon signs meanwhile.
     if (i % 256 === 255) await nextTurn();

@@ -160,7 +160,7 @@ export function publicKeyText(key: PartyKey): string {
   return toBase64url(publicKeyDer(publicNumbersOf(key)));
 }
 
-/** Only the envelopes of version 2 have the last three. */
+/** The fields of the header to which the encryption is bound. Only the envelopes of version 2 have the last three. */
 const boundFields = [...Object.keys(new BackupHead()), "dealing", "recordHash", "party"];
 /** Longer than any key, so that the ciphertext's length reveals nothing. */
 const paddedLength = 2048;

@@ -22,7 +22,10 @@ export function isBad({ state }: Pick<CheckedPart, "state">): boolean {
   return state === "wrong" || state === "other";
 }
 
-/** Also detects a substituted custodian key: the newest backup then has the custodian's name with another key. */
+/**
+ * Tests that the custodian's key opens their parts. Also detects a substituted custodian key: the newest backup then has the
+ * custodian's name with another key.
+ */
 export async function checkParts(
   custodian: CustodianKey,
   files: readonly string[],

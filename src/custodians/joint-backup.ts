@@ -51,7 +51,7 @@ export interface Envelope extends Party, Encrypted {}
 export interface JointBackup extends JointHead {
   /** The dealing's public record, against which a restore checks each share. */
   readonly record: Proposal;
-  /** By ascending party. */
+  /** The parties' envelopes, by ascending party. */
   readonly envelopes: readonly Envelope[];
 }
 

@@ -90,7 +90,8 @@ export async function existingCustodian(
   dir: string,
   name: string,
 ): Promise<Omit<CreatedCustodian, "code"> | undefined> {
-  const [keyFile, publicFile] = [custodianKeyFile(dir, name), locatePublicFile(dir, name)];
+  const keyFile = custodianKeyFile(dir, name);
+  const publicFile = locatePublicFile(dir, name);
   const files = await Promise.all([readKeyFile(keyFile), readText(publicFile)]).catch(() => []);
   const [held, text = ""] = files;
   if (held?.name !== name || !text.includes(`"${held.key}"`)) return undefined;

@@ -35,7 +35,7 @@ export class SavedKeyState {
   @Equals(1) readonly version: number = 1;
   @Equals("thsm-key-state") readonly type: string = "thsm-key-state";
   @IsKeyId() readonly key!: string;
-  /** As in the backup's header. */
+  /** The public key, as in the backup's header. */
   @Matches(canonical) @MaxLength(1024) readonly publicKey!: string;
   @IsIn(["active", "destroyed"]) readonly state!: "active" | "destroyed";
   /** When its scheduled deletion is due. */
@@ -55,7 +55,10 @@ export class SavedKeyState {
   @IsTime() readonly time!: string;
 }
 
-/** Undefined for a key that was never active, has no backup, or is of an unknown scheme. */
+/**
+ * The state to save beside a key's backups. Undefined for a key that was never active, has no backup, or is of an unknown
+ * scheme.
+ */
 export function extractKeyState(record: KeyRecord): SavedKeyState | undefined {
   const { keyId, state, ends, label, id, proposal, dealing } = record;
   const backups = record.backups.filter((one) => isFinished(record, one)).map(({ hash }) => hash);
@@ -120,7 +123,8 @@ export async function saveKeyState(directory: string, record: KeyRecord): Promis
   const state = saved === undefined ? present : mergeEarlier(present, saved);
   const isSame = saved !== undefined && formatState(state, saved.time) === formatState(saved);
   const newest = isSame ? saved : state;
-  const [copy, text] = [locateDatedFile(directory, newest), formatState(newest)];
+  const copy = locateDatedFile(directory, newest);
+  const text = formatState(newest);
   if (isSame && (await readKeyState(copy).then(formatState, () => undefined)) === text)
     return false;
   // In this order, repeated attempts on a full disk add no files.

@@ -13,7 +13,7 @@ import { isPart, openBackup, openPart, requirePart, type Backup } from "./backup
 import type { CustodianKey } from "./custodian-key.js";
 import { envelopesNeeded, withHead, type BackupFile, type JointBackup } from "./joint-backup.js";
 
-/** By zero-based custodian index. */
+/** The custodians' parts of a backup, by zero-based custodian index. */
 type Parts = ReadonlyMap<number, Uint8Array>;
 
 /**
@@ -116,7 +116,8 @@ function requireJointScheme({ record }: JointBackup): {
   scheme: JointScheme;
   recoverFromBackups: NonNullable<Scheme["recoverFromBackups"]>;
 } {
-  const [scheme, whole] = [jointSchemeOf(record), schemeOf(record)];
+  const scheme = jointSchemeOf(record);
+  const whole = schemeOf(record);
   const recoverFromBackups = whole?.recoverFromBackups?.bind(whole);
   if (scheme !== undefined && recoverFromBackups !== undefined)
     return { scheme, recoverFromBackups };

@@ -4,7 +4,10 @@ import { beginningOf, normalizedText, readSmallFile } from "../util/small-file.j
 
 type Kind = "key file" | "backup" | "key state" | "answer" | "request";
 
-/** With 32 nodes and 16 custodians, a key takes under 300 kB in a backup or a request, and 3 kB in an answer. A request must fit into a string. */
+/**
+ * The largest file of each kind. With 32 nodes and 16 custodians, a key takes under 300 kB in a backup or a request, and 3
+ * kB in an answer. A request must fit into a string.
+ */
 export const maxBytes: Readonly<Record<Kind, number>> = {
   "key file": 1 << 20,
   backup: 1 << 20,

@@ -29,7 +29,7 @@ export interface OpenedBackup {
 
 /** All that a directory has of one public key. */
 export interface SavedKey {
-  /** As a KSK, with the most common algorithm for its kind of key. */
+  /** The public key as a KSK, with the most common algorithm for its kind of key. */
   readonly dnskey: Dnskey;
   readonly backups: readonly OpenedBackup[];
   /** One for each id that the key has had, the newest first. */

@@ -9,12 +9,12 @@ import { computeFingerprint } from "./fingerprint.js";
 /** For how long a request may wait for approvals, and an unsigned approval for its effect. */
 export const requestLifetimeMs: number = 30 * dayMs;
 
-/** For a node's administrator, who types it. It covers the requests that the node has yet to approve, in any order. */
+/** The code that a node's administrator types. It covers the requests that the node has yet to approve, in any order. */
 export function approvalFingerprint(hashes: readonly string[]): string {
   return computeFingerprint(["thsm/v1 approval", ...hashes.toSorted()].join("\0"));
 }
 
-/** For the custodians. It covers the requests in the order of their file. */
+/** The code that the custodians compare. It covers the requests in the order of their file. */
 export function requestFingerprint(hashes: readonly string[]): string {
   return computeFingerprint(hashes.join());
 }
@@ -37,7 +37,7 @@ export function normalizeFingerprint(text: string): string {
   return text.replace(/\s/g, "").toLowerCase();
 }
 
-/** Of an identity key in base64url: SHA-256 in groups. It begins with the key's id. */
+/** The fingerprint of an identity key, which is given in base64url. It begins with the key's id. */
 export function identityFingerprint(identity: string): string {
   return computeFingerprint(fromBase64url(identity, "identity"));
 }

@@ -81,7 +81,7 @@ export interface IdentityFile {
 /** What a client's identity is encrypted under. */
 export interface PinProtection {
   readonly pin: string;
-  /** From `newRecoveryCode`. Without a code, the identity is lost if the PIN is forgotten. */
+  /** A code from `newRecoveryCode`. Without a code, the identity is lost if the PIN is forgotten. */
   readonly recoveryCode?: string;
 }
 
@@ -246,7 +246,7 @@ const encodedFields = [
   "recoverySecret",
 ] as const;
 
-/** For a new PIN. @throws HsmError `ERR_INVALID_ARGUMENT` */
+/** Checks that a new PIN is acceptable. @throws HsmError `ERR_INVALID_ARGUMENT` */
 export function requirePin(pin: string): void {
   const size = Buffer.byteLength(pin, "utf8");
   if (size < minPinBytes || size > maxPinBytes || /\p{Cc}/u.test(pin)) {

@@ -2,7 +2,7 @@
 import { createCipheriv, createDecipheriv, randomBytes, scrypt } from "node:crypto";
 import { fromBase64url, toBase64url } from "../util/encoding.js";
 
-/** For new files: 32 MiB and about 0.1 s per guess. */
+/** The cost of scrypt for new files: 32 MiB and about 0.1 s per guess. */
 export const cost = { scryptN: 32768, scryptR: 8, scryptP: 1 };
 const keyLength = 32;
 const nonceLength = 12;
@@ -46,7 +46,7 @@ export function encryptSeed(
   return { salt, nonce: toBase64url(nonce), secret: toBase64url(secret) };
 }
 
-/** Undefined when the key is not the one that it was encrypted with. */
+/** Decrypts the seed. Undefined when the key is not the one that it was encrypted with. */
 export function openSeed(
   { nonce, secret }: EncryptedSeed,
   key: Uint8Array,

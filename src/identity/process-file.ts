@@ -129,7 +129,7 @@ async function writeLocked(path: string, text: string): Promise<FileHandle> {
   }
 }
 
-/** Undefined if the file is locked, missing or owned by another user. */
+/** Takes the lock of a file whose process has ended. Undefined if the file is locked, missing or owned by another user. */
 async function lockIfAbandoned(path: string): Promise<FileHandle | undefined> {
   let file;
   try {

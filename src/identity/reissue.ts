@@ -25,7 +25,8 @@ export function acceptReissue(
     if (!signed || !algorithm || !nextSigned || !signature) return undefined;
     const [, serial] = splitElement(nextSigned);
     if (!serial || !serialForm.test(serial.toString("hex"))) return undefined;
-    const [from, to] = [new Date(next.validFrom), new Date(next.validTo)];
+    const from = new Date(next.validFrom);
+    const to = new Date(next.validTo);
     // Version, *serial number*, signature algorithm, issuer, *validity*, subject, public key, extensions.
     const fields = splitElement(signed)
       .with(1, serial)

@@ -41,7 +41,7 @@ export class StartingSettings {
   @IsNumber() @Min(0) @Max(365) readonly destroyDelayDays!: number;
   /** The section `[keys]` of its cluster.toml. */
   @MayBeAbsent() @IsObject() readonly keys?: Partial<KeysSection>;
-  /** Of the keys that a client deals, in a cluster without `[keys]`. */
+  /** The threshold of the keys that a client deals, in a cluster without `[keys]`. */
   @MayBeAbsent() @IsInt() @Min(1) readonly threshold?: number;
 }
 
@@ -124,7 +124,7 @@ export function parseProposal(proposal: string): RosterChange {
   return change;
 }
 
-/** Also the hash of the roster that results. It covers all earlier rosters. */
+/** The hash of a proposal, and also of the roster that results. It covers all earlier rosters. */
 export function proposalHash(proposal: string): string {
   return hash("sha256", `thsm/v1 roster\0${proposal}`);
 }

@@ -65,7 +65,7 @@ export async function loadRosters(
   }
 }
 
-/** Undefined for a damaged file. */
+/** Parses a stored roster. Undefined for a damaged file. */
 function parseStep(text: string): RosterStep | undefined {
   return unlessRefused(() =>
     validated(RosterStep, parseJson(Buffer.from(text)), "ERR_INVALID_CONFIG"),
@@ -74,7 +74,8 @@ function parseStep(text: string): RosterStep | undefined {
 
 function continueWith(cluster: Rosters, step: RosterStep, clusterFile: string): void {
   const { version, predecessor, byHand = false } = parseProposal(step.proposal);
-  const [hash, newest] = [proposalHash(step.proposal), cluster.rosters.at(-1)];
+  const hash = proposalHash(step.proposal);
+  const newest = cluster.rosters.at(-1);
   const isCovered = (one: Roster): boolean =>
     one.hash === hash || (one.change?.byHand === true && one.version > version);
   const followsGap = !byHand && newest !== undefined && version > newest.version + 1;

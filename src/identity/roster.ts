@@ -23,9 +23,9 @@ import { memberName } from "./names.js";
 import { parseProposal, proposalHash, type RosterChange } from "./roster-change.js";
 import { parseCustodianTerms, type CustodianTerms } from "./key-settings.js";
 
-/** `node signature`. */
+/** The form of an approval: a node's name and its signature. */
 export const approvalForm: RegExp = /^[\w-]{1,64} [\w-]{86}$/;
-/** NATS users that are not members have such names, and a name is also an inbox. */
+/** The names that no member may have. NATS users that are not members have them, and a name is also an inbox. */
 const reservedName = /^provisioner$|^agent-|-archiver$/;
 
 export class RosterSection {
@@ -105,9 +105,9 @@ export class Roster extends Membership {
   readonly dealers: readonly string[] | undefined;
   /** Whether the archiving auditors keep a copy of every backup file. */
   readonly backupCopies: boolean;
-  /** Undefined if each host takes them from its own `[keys]`. */
+  /** The custodians of new keys. Undefined if each host takes them from its own `[keys]`. */
   readonly custodians: CustodianTerms | undefined;
-  /** Both are undefined for roster 1. */
+  /** The change that made this roster, and its signed form. Both are undefined for roster 1. */
   readonly change: RosterChange | undefined;
   readonly step: RosterStep | undefined;
 
@@ -213,47 +213,23 @@ export class Roster extends Membership {
     return Math.max(this.quorum, this.#requiredFor(next).length);
   }
 
-  /** A lower quorum needs the approval of every node that stays. So do custodians, to whom each node encrypts its shares. */
+  /**
+   * The nodes that must all approve. A lower quorum needs the approval of every node that stays. So do custodians, to whom
+   * each node encrypts its shares.
+   */
   #requiredFor(next: Roster): string[] {
     if (next.quorum >= this.quorum && next.change?.custodians === undefined) return [];
-    return next.parties
-      .map(({ name }) => name)
-      .filter((name) => this.find("node", name)?.retired === false);
+    return next.partyNames.filter((name) => this.find("node", name)?.retired === false);
   }
 }
 
 /** The rosters in cluster.toml, whose own members and tokens are roster 1. @throws HsmError as `Roster.successor` */
-export function parseRosters(
-  cluster: string,
-  { members, tokens, nodes }: Membership,
-  section: object,
-): Roster[] {
+export function parseRosters(cluster: string, membership: Membership, section: object): Roster[] {
+  const { members, tokens } = membership;
   const fields = validated(RosterSection, section, "ERR_INVALID_CONFIG");
   const { quorum, archiving, dealers, backupCopies, change } = fields;
   const custodians = parseCustodianTerms(fields);
-  const meaning = [
-    cluster,
-    nodes.map(({ name }) => name),
-    members
-      .map((one) =>
-        [one.role, one.name, one.identity.text, one.login, one.archiver, one.retired].join(" "),
-      )
-      .toSorted(),
-    tokens.map(({ name, clients }) => [name, ...new Set(clients.toSorted())].join(" ")).toSorted(),
-    quorum,
-    archiving.toSorted(),
-    // Without the following fields, the hash stays that of earlier releases.
-    ...(dealers ? [[...new Set(dealers)].toSorted()] : []),
-    ...(backupCopies ? ["backupCopies"] : []),
-    ...(custodians
-      ? [
-          "custodians",
-          custodians.custodianThreshold,
-          custodians.custodians.map(({ name, key }) => [name, key]),
-        ]
-      : []),
-  ];
-  const hash = digestOf("sha256", `thsm/v1 first roster\0${JSON.stringify(meaning)}`);
+  const hash = hashFirstRoster(cluster, membership, fields, custodians);
   let newest = new Roster({
     members,
     tokens,
@@ -277,6 +253,35 @@ export function parseRosters(
   return rosters;
 }
 
+/** Roster 1 has no proposal, so its hash covers its content, in a form that does not depend on the layout of cluster.toml. */
+function hashFirstRoster(
+  cluster: string,
+  { members, tokens, nodes }: Membership,
+  { quorum, archiving, dealers, backupCopies }: RosterSection,
+  terms: CustodianTerms | undefined,
+): string {
+  const meaning: unknown[] = [
+    cluster,
+    nodes.map(({ name }) => name),
+    members
+      .map((one) =>
+        [one.role, one.name, one.identity.text, one.login, one.archiver, one.retired].join(" "),
+      )
+      .toSorted(),
+    tokens.map(({ name, clients }) => [name, ...new Set(clients.toSorted())].join(" ")).toSorted(),
+    quorum,
+    archiving.toSorted(),
+  ];
+  // Without the following fields, the hash stays that of earlier releases.
+  if (dealers) meaning.push([...new Set(dealers)].toSorted());
+  if (backupCopies) meaning.push("backupCopies");
+  if (terms) {
+    const custodians = terms.custodians.map(({ name, key }) => [name, key]);
+    meaning.push("custodians", terms.custodianThreshold, custodians);
+  }
+  return digestOf("sha256", `thsm/v1 first roster\0${JSON.stringify(meaning)}`);
+}
+
 /** A node's approval of the proposal with this hash. */
 export function approvalOf(node: string, key: IdentityKey, proposal: string): string {
   return `${node} ${toBase64url(key.sign(approvedBytes(proposal)))}`;
@@ -287,7 +292,10 @@ export function listApprovers({ step }: Roster): string[] {
   return [...new Set(step?.approvals.map((one) => one.slice(0, one.indexOf(" "))))];
 }
 
-/** A quorum could avoid a node's approval of new custodians by retiring the node, and reinstating it afterwards. */
+/**
+ * Whether the node was retired when the custodians last changed. A quorum could avoid its approval by retiring it, and
+ * reinstating it afterwards.
+ */
 export function hasMissedCustodians(
   { rosters }: { readonly rosters: readonly Roster[] },
   node: string,

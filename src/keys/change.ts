@@ -61,6 +61,7 @@ export function isOverdue(record: KeyRecord, change: Change, now: number): boole
   return now >= expiryOf(change.request) || (expires !== undefined && now >= Date.parse(expires));
 }
 
+/** Opens the change that a client requests. */
 export function requestChange(
   members: Members,
   before: KeyRecord,
@@ -89,6 +90,7 @@ type ChangeEvent =
   | StepEvent<"activate" | "cancel">
   | Exclude<Dealing, KeyEvent<"proposed">>;
 
+/** Applies an event to the change that it names: a node's support, or its requester's dealing, activation or cancellation. */
 export function advanceChange(
   members: Members,
   before: KeyRecord,
@@ -119,26 +121,35 @@ export function advanceChange(
     const isRepeat = isStep(event, "cancel") && before.state === "abandoned";
     return kind !== "generation" || isRepeat ? before : conflict(`the key is ${before.state}`);
   }
-  if (isStep(event, "activate")) {
-    const next = dealingWith(before, change.dealing);
-    // A new key's activation lists the parties that its dealer counted on.
-    const listed = event.type === "activated" ? event.accepted : [...(next?.accepted ?? [])];
-    const counted = listed.filter((party) => next?.accepted.has(party)).length;
-    if (next === undefined || counted < Math.max(listed.length, next.proposal.minimum)) {
-      return conflict("fewer parties accepted than the dealing requires");
-    }
-    if (next.protocol !== kind) return conflict(`${event.type} does not apply to this dealing`);
-    const isBackedUp = before.backups.some(({ dealing }) => dealing === next.hash);
-    if (kind === "joint" && change.custodians !== undefined && !isBackedUp) {
-      return conflict("its backup is not recorded");
-    }
-    const redeal = redealsOf(before).find(({ dealing }) => dealing === next.hash);
-    return takeOver(before, next, redeal?.request.lost);
-  }
+  if (isStep(event, "activate")) return activateDealing(before, change, event);
   const by = event.client === request.client ? "" : `client ${event.client}: `;
   return updateChange(before, { ...change, end: `${by}${event.reason}` });
 }
 
+/** Makes the change's dealing the one that signs, if enough parties have accepted it and its backup is recorded. */
+function activateDealing(
+  before: KeyRecord,
+  change: Change,
+  event: StepEvent<"activate">,
+): EventOutcome {
+  const next = dealingWith(before, change.dealing);
+  // A new key's activation lists the parties that its dealer counted on.
+  const listed = event.type === "activated" ? event.accepted : [...(next?.accepted ?? [])];
+  const counted = listed.filter((party) => next?.accepted.has(party)).length;
+  if (next === undefined || counted < Math.max(listed.length, next.proposal.minimum)) {
+    return conflict("fewer parties accepted than the dealing requires");
+  }
+  if (next.protocol !== change.kind)
+    return conflict(`${event.type} does not apply to this dealing`);
+  const isBackedUp = before.backups.some(({ dealing }) => dealing === next.hash);
+  if (change.kind === "joint" && change.custodians !== undefined && !isBackedUp) {
+    return conflict("its backup is not recorded");
+  }
+  const redeal = redealsOf(before).find(({ dealing }) => dealing === next.hash);
+  return takeOver(before, next, redeal?.request.lost);
+}
+
+/** Whether the event refers to this change. */
 function isNamed({ hash, dealing, request }: Change, event: ChangeEvent): boolean {
   // Only a request with a dealer has a one-time key.
   if (event.type === "redealt") return event.redeal === hash && "sealingKey" in request;
@@ -147,16 +158,15 @@ function isNamed({ hash, dealing, request }: Change, event: ChangeEvent): boolea
   return event.proposal === (isStep(event, "activate") ? dealing : hash);
 }
 
+/** Records the dealing of an authorised change, if it keeps the key and has the approved terms. */
 function applyDealing(
   before: KeyRecord,
   change: Change,
   event: Dealing,
   hash: string,
 ): EventOutcome {
-  const [state, hasAuthorisation] = [
-    deriveChangeState(before, change),
-    isAuthorised(before, change),
-  ];
+  const state = deriveChangeState(before, change);
+  const hasAuthorisation = isAuthorised(before, change);
   if (state === "requested" || (!hasAuthorisation && change.kind !== "redeal")) {
     return conflict(`the stream does not show that the ${change.kind} is authorised`);
   }

@@ -7,7 +7,7 @@ import type { Cluster } from "../identity/cluster.js";
 
 type Dealers = Pick<Cluster, "dealers" | "mayDeal">;
 
-/** Undefined if the client may deal. `action` completes "may not". */
+/** Why the client may not deal. Undefined if it may. `action` completes "may not". */
 export function whyUnlisted(cluster: Dealers, client: string, action: string): string | undefined {
   if (cluster.mayDeal(client)) return undefined;
   const hosts = cluster.dealers?.join(" or ");

@@ -130,11 +130,9 @@ export function protocolOf(dealing: DealingRecord, step: PartyStep): ChangeKind 
 export function newDealing(proposal: Dealing, hash: string, base?: DealingRecord): DealingRecord {
   const { epoch, threshold, parties, requires = [] } = proposal;
   const field: string | undefined = Reflect.get(proposal, unknownField);
-  const own = [
-    ...requires,
-    ...(proposal.roundTags ? ["round-tags"] : []),
-    ...(field === undefined ? [] : [`field ${field}`]),
-  ];
+  const own = [...requires];
+  if (proposal.roundTags) own.push("round-tags");
+  if (field !== undefined) own.push(`field ${field}`);
   return {
     hash,
     kind: proposal.type === "joint-recorded" ? proposal.purpose : kindOf(proposal),
@@ -165,6 +163,7 @@ export function newDealing(proposal: Dealing, hash: string, base?: DealingRecord
 }
 
 /** The dealing after a party's event. Returns the same object if the event is legal but changes nothing. */
+/** The dealing after an event of one of its parties, or the refusal of that event. */
 export function afterParty(
   dealing: DealingRecord,
   key: { readonly isDestroyed: boolean; readonly wasDestroyed: boolean },
@@ -172,7 +171,8 @@ export function afterParty(
 ): DealingRecord | KeyRefusal {
   const { party, node } = event;
   const { state, epoch, parties, accepted, rejected, ready, holders, confirmed, erased } = dealing;
-  const [kind, step] = [kindOf(event), stepOf(event)];
+  const kind = kindOf(event);
+  const step = stepOf(event);
   // A receipt has the wire name of the later dealing that replaced the share.
   const isGeneral = kind === "key" || (step === "erase" && kind !== "generation");
   if (isBlank(dealing.proposal) || (!isGeneral && kind !== protocolOf(dealing, step))) {

@@ -17,8 +17,8 @@ export function nextEpoch(record: KeyRecord): number {
 }
 
 /**
- * Under 0.2.0, any client could use up an epoch, in more ways than `claimedEpoch` follows, and the next real dealing took the
- * epoch after it. So an authorised dealing may skip epochs. The limit keeps epochs within 32 bits.
+ * The highest epoch to which an authorised dealing may skip, which keeps epochs within 32 bits. Under 0.2.0, any client could use
+ * up an epoch, in more ways than `claimedEpoch` follows, and the next real dealing took the epoch after it.
  */
 const highestSkippedEpoch = 1_000_000;
 

@@ -24,7 +24,10 @@ export interface KeyExposure {
 /** The reason with which a client ends a successful rehearsal. Nothing else tells it from a restore. */
 export const rehearsedReason = "it was a rehearsal: the backup opens the key";
 
-/** In order of request. Custodians can also open a backup without leaving a record. */
+/**
+ * Each occasion on which a client had the whole key, or may have had it, in order of request. Custodians can also open a
+ * backup without leaving a record.
+ */
 export function exposuresOf(record: KeyRecord): KeyExposure[] {
   return [
     ...findExposureAtOrigin(record),

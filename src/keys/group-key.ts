@@ -76,7 +76,7 @@ export function dnskeyNameOf(proposal: Proposal): string | undefined {
   return toBase64url(isEcdsa(algorithm) ? point.subarray(1) : point);
 }
 
-/** Only a refreshed dealing has a `verificationRoot`. */
+/** A public number of the proposal, as text. Only a refreshed dealing has a `verificationRoot`. */
 function readNumber(
   proposal: Proposal & Pick<Partial<KeyRefreshed>, "verificationRoot">,
   field: (typeof numberFields)[number],

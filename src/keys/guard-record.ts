@@ -85,7 +85,7 @@ export interface GuardGaps {
   readonly unclosed: readonly { readonly id: string; readonly nodes: readonly string[] }[];
 }
 
-/** Undefined for a key without a guard. */
+/** The nodes on which the guard is not yet effective. Undefined for a key without a guard. */
 export function guardGaps(
   record: KeyRecord,
   cluster: Pick<Cluster, "parties">,

@@ -81,6 +81,8 @@ export function holdersOf(
   }: PartiesAndThreshold & { readonly custodians?: CustodianSet | undefined } = record.dealing,
 ): GuardHolders {
   const { algorithm, scheme } = record.proposal;
+  const backups = record.backups.map(describeBackup);
+  if (custodians !== undefined) backups.push(describeBackup(custodians));
   return {
     threshold,
     tolerates: toleratedCompromises({ algorithm, scheme, threshold }),
@@ -88,9 +90,7 @@ export function holdersOf(
       name,
       fingerprint: formatIdentity(members.find("node", name)?.identity.text),
     })),
-    backups: [...record.backups, ...(custodians === undefined ? [] : [custodians])].map(
-      describeBackup,
-    ),
+    backups,
   };
 }
 
@@ -125,10 +125,9 @@ export function guardMismatch(
     move === undefined ? dealing : { parties: nodes.map(({ name }) => name), threshold },
   );
   // A move may add custodians, but an earlier backup still opens the key.
-  const expected = formatHolders({
-    ...holders,
-    backups: [...holders.backups, ...(move === undefined ? [] : guard.backups)],
-  });
+  const backups = [...holders.backups];
+  if (move !== undefined) backups.push(...guard.backups);
+  const expected = formatHolders({ ...holders, backups });
   if (expected.join() !== formatHolders(guard).join())
     return "its threshold, nodes or backups are not those on record";
   return policyMismatch(proposal, guard);
@@ -150,7 +149,7 @@ export function findConfirmers(
   return { nodes: holderNames(dealing), needed, isEarlier: earlier !== undefined };
 }
 
-/** A guard can never be removed, so one that the key's policy contradicts would disable the key. */
+/** Why the key's policy contradicts the guard. A guard can never be removed, so it would disable the key. */
 export function policyMismatch(
   proposal: Proposal,
   {
@@ -176,7 +175,7 @@ export function policyMismatch(
     : `the key's limits allow a look-ahead of at most ${limits.maxValidity} s`;
 }
 
-/** A locked key that no guard fits would never sign. */
+/** Why no guard fits the key's policy. A locked key would then never sign. */
 export function whyNeverGuarded(proposal: Proposal): string | undefined {
   const zone = proposal.limits?.zone ?? proposal.zone ?? ".";
   const fits = (algorithm: number): boolean =>
@@ -249,7 +248,10 @@ export function isDescribedMove(guard: GuardStatement, request: RedealRequest): 
   );
 }
 
-/** A node that proves no share is as good as a new one, so the approvers must agree, and only for one dealing. */
+/**
+ * Why the guard forbids new shares for the absent nodes. A node that proves no share is as good as a new one, so the approvers
+ * must agree, and only for one dealing.
+ */
 export function repairViolation(
   record: KeyRecord,
   base: DealingRecord,

@@ -20,7 +20,12 @@ import { changesOnlyNodes, isOutdated, vetoDigest } from "./guard-succession.js"
 import { changeViolation, findConfirmers, guardMismatch } from "./guard-terms.js";
 import { dealingsOf, type KeyRecord, type Members, type EventOutcome } from "./key-record.js";
 import { conflict, unauthorised } from "./refusal.js";
-import type { StatementRecord, StatementState, VetoRecord } from "./statement-record.js";
+import {
+  type GuardRecord,
+  type StatementRecord,
+  type StatementState,
+  type VetoRecord,
+} from "./statement-record.js";
 import { survivorsFault } from "./survivors.js";
 
 /** Any client can ask the administrators for a guard. It displaces only its own earlier requests. */
@@ -28,7 +33,10 @@ const maxRequestsPerClient = 4;
 /** Every node stores each veto, and one approver can invent statements without end. */
 const maxEarlyVetoes = 256;
 
-/** A statement or veto that has lost a race, such as with a new guard, changes nothing and is not misbehaviour. */
+/**
+ * Applies a submitted statement or a veto. One that has lost a race, such as with a new guard, changes nothing and is not
+ * misbehaviour.
+ */
 export function deliverStatement(
   members: Members,
   before: KeyRecord,
@@ -36,7 +44,8 @@ export function deliverStatement(
   hash: string,
 ): EventOutcome {
   try {
-    const [statement, id] = [parseStatement(event.text), statementId(event.text)];
+    const statement = parseStatement(event.text);
+    const id = statementId(event.text);
     if (statement.keyId !== before.keyId) return conflict("the statement is for another key");
     if (!wasActivated(before.dealing.state)) return conflict(`the key is ${before.state}`);
     if (isOutdated(before, statement, event.type) || vetoOf(before, id)?.hash !== undefined)
@@ -68,17 +77,14 @@ function applySubmission(
     whyUnapproved(present, statement, signers) ??
     (isGuard ? guardMismatch(members, before, statement) : undefined);
   if (fault !== undefined) return conflict(fault);
-  const approvedBy = nameSigners(
-    [...(present?.approvers ?? []), ...(isGuard ? statement.approvers : [])],
-    signers,
-  );
-  const state = isGuard ? "pending" : "in-force";
+  const approvers = [...(present?.approvers ?? [])];
+  if (isGuard) approvers.push(...statement.approvers);
   const added: StatementRecord = {
     ...delivered,
-    state,
+    state: isGuard ? "pending" : "in-force",
     client,
     time,
-    approvedBy,
+    approvedBy: nameSigners(approvers, signers),
     confirmed: [],
     bound: [],
     ...(!isGuard && before.expectedSkrs?.includes(id) && { signedUntil: 0 }),
@@ -128,8 +134,9 @@ function whyUnapproved(
     const others = approvers.filter(({ key }) => !signers.has(key)).map(({ name }) => name);
     return `it has ${approved.length} of ${quorum} required approvals: ask ${others.join(" or ")}`;
   }
+  if (statement.action !== "guard") return undefined;
   // This proves that each new approver can use their key, before the KSK depends on it.
-  const missing = (statement.action === "guard" ? statement.approvers : [])
+  const missing = statement.approvers
     .filter(({ key }) => !signers.has(key) && !approvers.some((one) => one.key === key))
     .map(({ name }) => name);
   return missing.length === 0
@@ -182,7 +189,7 @@ function applyVeto(
 /** Several submissions for one key can be concurrent. */
 const maxExpectedSkrs = 16;
 
-/** Only `thsm status` uses these reports. No rule may depend on them, because release 0.3.0 skips them. */
+/** Records a client's report on an SKR. Only `thsm status` uses it. No rule may depend on it, because release 0.3.0 skips it. */
 export function recordSkr(before: KeyRecord, event: StepEvent<"report-skr">): EventOutcome {
   if (event.type === "skr-expected")
     return {
@@ -196,7 +203,7 @@ export function recordSkr(before: KeyRecord, event: StepEvent<"report-skr">): Ev
   });
 }
 
-/** A receipt for a statement that has ended, or was displaced, was in flight. */
+/** Applies a node's receipt for a guard or a veto. One for a statement that has ended, or was displaced, was in flight. */
 export function recordReceipt(
   members: Members,
   before: KeyRecord,
@@ -232,14 +239,25 @@ export function recordReceipt(
     const isFinal = nodes.filter((one) => rejected.includes(one)).length >= needed;
     return updateStatement(before, id, { rejected, state: isFinal ? "rejected" : guard.state });
   }
-  const { continued = [] } = guard;
   if (event.type === "guard-continued") {
+    const { continued = [] } = guard;
     // The digest also differs if a veto has overtaken the event. The approvals then end, which is safe.
     const counts = changesOnlyNodes(before, guard.statement) && event.vetoes === vetoDigest(before);
     return counts && !continued.includes(node)
       ? updateStatement(before, id, { continued: [...continued, node] })
       : before;
   }
+  return confirmGuard(members, before, guard, node);
+}
+
+/** Counts a holder's confirmation, and brings the guard into force once enough holders have confirmed it. */
+function confirmGuard(
+  members: Members,
+  before: KeyRecord,
+  guard: GuardRecord,
+  node: string,
+): KeyRecord {
+  const { id, continued = [] } = guard;
   // The key may have moved, or got a backup, since the approvers read the statement.
   if (guardMismatch(members, before, guard.statement) !== undefined)
     return updateStatement(before, id, { state: "outdated" });
@@ -259,7 +277,10 @@ export function recordReceipt(
   );
 }
 
-/** `guardMismatch` allows survivors only under the approvers' authority, so a recovery always needs k holders. */
+/**
+ * Whether these nodes can decide on the guard: k holders, or all the survivors that it lists. `guardMismatch` allows survivors
+ * only under the approvers' authority, so a recovery always needs k holders.
+ */
 function areEnoughHolders(
   record: KeyRecord,
   guard: GuardStatement,
@@ -286,6 +307,7 @@ export function enforceGuard(before: KeyRecord, after: KeyRecord, hash: string):
   );
 }
 
+/** The state of a statement after the key has got another guard. */
 const ends: Partial<Record<StatementState, StatementState>> = {
   pending: "outdated",
   rejected: "outdated",

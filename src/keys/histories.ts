@@ -69,7 +69,7 @@ function splitHistories(log: readonly StoredMessage[]): StoredMessage[][] {
   });
 }
 
-/** By the key's subject. */
+/** The version of each key after this history, by the key's subject. */
 function replayVersions(cluster: Cluster, history: readonly StoredMessage[]): Map<string, Version> {
   const pruned = new Set<string>();
   const lives = new KeyTracker(cluster, {
@@ -109,7 +109,8 @@ function replayVersions(cluster: Cluster, history: readonly StoredMessage[]): Ma
 
 /** Whether the earlier history of a key is preferred to the later one. */
 function isBetter(earlier: Version, later: Version): boolean {
-  const [old, next] = [earlier.record, later.record];
+  const old = earlier.record;
+  const next = later.record;
   if (!wasActive(old) || !wasActive(next)) return wasActive(old);
   // Two keys with one id. If the nodes generated them, they may even share their blank proposal.
   if (dealingsOf(old)[0]?.hash !== dealingsOf(next)[0]?.hash) return isInUse(old) && !isInUse(next);
@@ -125,7 +126,8 @@ function isBetter(earlier: Version, later: Version): boolean {
   if ([...earlier.decisions].every((hash) => later.decisions.has(hash))) return false;
   // The later history has lost decisions. In doubt the key stays, because a client can destroy it again.
   if (isInUse(old) !== isInUse(next)) return isInUse(old);
-  const [had, has] = [listGuardIds(old), listGuardIds(next)];
+  const had = listGuardIds(old);
+  const has = listGuardIds(next);
   // After a rollback, the nodes may have stored a veto of that guard instead.
   const isVetoed = had.some((id) => vetoOf(next, id)?.hash !== undefined);
   if (had.length > has.length && has.every((id) => had.includes(id)) && !isVetoed) return true;

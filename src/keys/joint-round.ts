@@ -101,7 +101,8 @@ export class JointRound {
     if (!scheme.isLead(plan, this.party(node), subsetKeys.map(decodeBytes))) return false;
     if (plan.base === undefined) return commitmentHash !== undefined;
     if (!this.provers.includes(node)) return true;
-    const [party, context] = [this.baseParty(node), this.readyContext(node, event)];
+    const party = this.baseParty(node);
+    const context = this.readyContext(node, event);
     return (
       proof !== undefined && scheme.isShareProof(plan.base, party, decodeBytes(proof), context)
     );

@@ -70,7 +70,7 @@ export interface KeyRecord {
   readonly wasGuarded: boolean;
   /** The latest statements whose submitters have promised to report their SKRs. Programs for release 0.3.0 do not. */
   readonly expectedSkrs?: readonly string[];
-  /** In order of submission, including ended ones. */
+  /** The key's guards and `sign` statements in order of submission, including ended ones. */
   readonly statements: readonly StatementRecord[];
   readonly vetoes: readonly VetoRecord[];
 }
@@ -150,7 +150,7 @@ export interface JointRecord
   readonly clients?: string[] | undefined;
   /** Clients that have acknowledged the attempt. */
   readonly seen: ReadonlySet<string>;
-  /** By node, with the hashes of their messages. Both maps are cleared when the attempt ends. */
+  /** The nodes' events by node, with the hashes of their messages. Both maps are cleared when the attempt ends. */
   readonly ready: ReadonlyMap<string, { readonly event: JointReady; readonly hash: string }>;
   readonly dealt: ReadonlyMap<string, { readonly event: JointDealt; readonly hash: string }>;
   /** At least one dealer has sent sub-shares. */

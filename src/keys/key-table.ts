@@ -98,7 +98,10 @@ export class KeyTable {
     return this.#pending;
   }
 
-  /** Their number depends on the history of the cluster, and not on the number of keys. */
+  /**
+   * The groups of keys that share an outline. Their number depends on the history of the cluster, and not on the number of
+   * keys.
+   */
   get groups(): Iterable<KeyGroup> {
     return this.#groups.values();
   }
@@ -126,7 +129,8 @@ export class KeyTable {
   }
 
   set(record: KeyRecord): void {
-    const [summary, group] = [summarizeKey(record), this.#join(record)];
+    const summary = summarizeKey(record);
+    const group = this.#join(record);
     const known = this.#rows.get(record.keyId);
     if (known !== undefined && known.group !== group) known.group.keyIds.delete(record.keyId);
     if (known?.group.keyIds.size === 0) this.#groups.delete(known.group.shape);

@@ -7,7 +7,7 @@ import { exposuresOf } from "./exposure.js";
 import type { KeyRecord } from "./key-record.js";
 import type { KeySummary } from "./key-summary.js";
 
-/** Of each kind, so that many destructions do not hide a restore. */
+/** How many recent events are kept. The limit is per kind, so that many destructions do not hide a restore. */
 const mostEvents = 10;
 
 export interface RecentEvent {

@@ -27,7 +27,7 @@ export interface DnssecMechanism {
   readonly hash?: Hash;
 }
 
-/** Undefined if limits do not support the algorithm. With SHA-1, a collision would bypass them. */
+/** How a DNSSEC algorithm signs. Undefined if limits do not support it. With SHA-1, a collision would bypass them. */
 export function findDnssecMechanism(algorithm: number): DnssecMechanism | undefined {
   if (algorithm === 8) return { keyAlgorithm: "rsa", encoding: "pkcs1v15", hash: "sha256" };
   if (algorithm === 10) return { keyAlgorithm: "rsa", encoding: "pkcs1v15", hash: "sha512" };
@@ -50,7 +50,8 @@ export function limitsFault(
     return `expected a zone like example.com., got ${zone}`;
   }
   if (types && exceptTypes) return "list either the allowed record types or the excepted ones";
-  const [mechanism, name] = [findDnssecMechanism(algorithm), algorithmName(algorithm)];
+  const mechanism = findDnssecMechanism(algorithm);
+  const name = algorithmName(algorithm);
   if (mechanism?.keyAlgorithm !== proposal.algorithm) {
     return `${proposal.algorithm} keys with limits cannot sign with ${name}`;
   }

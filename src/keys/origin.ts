@@ -65,7 +65,10 @@ function decoded(text: string | undefined): Buffer {
   return Buffer.from(text ?? "", "base64url");
 }
 
-/** With another algorithm, exponent or length, the numbers of a good key may be a key that anyone can break. */
+/**
+ * Whether the DNSKEY is the proposal's key. With another algorithm, exponent or length, the numbers of a good key may be a
+ * key that anyone can break.
+ */
 function isKeyOf(proposal: Proposal, bytes: Buffer, dnskey: Dnskey): boolean {
   const { key } = dnskey;
   if (!hasAlgorithm(proposal, dnskey)) return false;

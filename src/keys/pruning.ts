@@ -5,12 +5,12 @@ import { destroyedReason } from "./destruction.js";
 import { mapDealings, newestDealing } from "./epochs.js";
 import { dealingsOf, type Change, type KeyRecord } from "./key-record.js";
 
-/** How many changes of each group are kept, so that their late events are still recognised. */
+/** How many changes of each quota are kept, so that their late events are still recognised. */
 const remembered = 16;
 
 /**
- * Prunes only after an event that requests or ends a change, and only changes of that kind. No reader skips such an
- * event, and release 0.2.0 forgets its refreshes at the same points.
+ * Forgets old changes and dealings, but only after an event that requests or ends a change, and only changes of that kind. No
+ * reader skips such an event, and release 0.2.0 forgets its refreshes at the same points.
  */
 export function pruneRecord(before: KeyRecord, record: KeyRecord, event: KeyEvent): KeyRecord {
   if (
@@ -19,12 +19,17 @@ export function pruneRecord(before: KeyRecord, record: KeyRecord, event: KeyEven
   )
     return record;
   const counts = new Map<string, number>();
-  const changes = record.changes.toReversed().filter((change) => {
-    const group = change.kind === kindOf(event) ? chooseQuota(change) : undefined;
-    if (group !== undefined) counts.set(group, (counts.get(group) ?? 0) + 1);
-    return group === undefined || (counts.get(group) ?? 0) <= remembered;
-  });
-  const after = { ...record, changes: changes.toReversed().map(dropRoundData) };
+  const changes: Change[] = [];
+  for (const change of record.changes.toReversed()) {
+    const quota = change.kind === kindOf(event) ? chooseQuota(change) : undefined;
+    if (quota !== undefined) {
+      const count = (counts.get(quota) ?? 0) + 1;
+      counts.set(quota, count);
+      if (count > remembered) continue;
+    }
+    changes.push(dropRoundData(change));
+  }
+  const after = { ...record, changes: changes.toReversed() };
   return after.others.filter((one) => isObsolete(after, one)).reduce(dropDealing, after);
 }
 
@@ -32,7 +37,10 @@ function countOpenChanges({ changes }: KeyRecord): number {
   return changes.filter(({ end }) => end === undefined).length;
 }
 
-/** A client displaces only its own redeal requests, and never one that a holder or a custodian has approved. */
+/**
+ * The quota towards which the change counts. Undefined if it is never forgotten. A client displaces only its own redeal requests,
+ * and never one that a holder or a custodian has approved.
+ */
 function chooseQuota(change: Change): string | undefined {
   const purpose = change.kind === "joint" ? change.purpose : change.kind;
   if (purpose === "refresh") return change.end === undefined ? undefined : "ended refreshes";
@@ -60,7 +68,10 @@ function isObsolete(record: KeyRecord, dealing: DealingRecord): boolean {
   return !isNamed && dealing !== newestDealing(record);
 }
 
-/** Its successors inherit its base, because a node erases a share only for a dealing that descends from it. */
+/**
+ * Removes a dealing. Its successors inherit its base, because a node erases a share only for a dealing that descends from
+ * it.
+ */
 function dropDealing(record: KeyRecord, { hash }: DealingRecord): KeyRecord {
   const { base } = record.others.find((one) => one.hash === hash) ?? {};
   const others = record.others.filter((one) => one.hash !== hash);
@@ -85,7 +96,10 @@ export function shrinkIfErased(record: KeyRecord): KeyRecord {
   }));
 }
 
-/** Any party that has not reported its erasure can still accept, and so count towards a revival. */
+/**
+ * Whether no share of the dealing is left. Any party that has not reported its erasure can still accept, and so count
+ * towards a revival.
+ */
 function isErased(dealing: DealingRecord): boolean {
   const { state, parties, erased, threshold } = dealing;
   const mayReturn = wasActivated(state) && parties.length - erased.size >= threshold;

@@ -18,7 +18,7 @@ export function publicKeyDer(key: PublicNumbers): Uint8Array {
   return publicKeyObject(key).export({ type: "spki", format: "der" });
 }
 
-/** Also accepts a `KeyInfo`. node:crypto throws for a point that is not on the curve. */
+/** The public key for node:crypto. Also accepts a `KeyInfo`. node:crypto throws for a point that is not on the curve. */
 export function publicKeyObject(key: PublicNumbers): KeyObject {
   return createPublicKey({ key: toJwk(key), format: "jwk" });
 }

@@ -23,7 +23,7 @@ export interface KeySource {
 }
 
 export interface RecoveryPlan {
-  /** In this order. Empty if the store lacks nothing. */
+  /** The messages to publish, in this order. Empty if the store lacks nothing. */
   readonly append: readonly StoredMessage[];
   /** Every key as it is afterwards. */
   readonly keys: readonly KeyRecord[];

@@ -15,7 +15,10 @@ import {
 } from "./key-record.js";
 import { conflict, unauthorised } from "./refusal.js";
 
-/** Each client may have one open attempt, so that no client can block the others. The first activation ends them all. */
+/**
+ * The refreshes in progress. Each client may have one, so that no client can block the others. The first activation ends
+ * them all.
+ */
 export function openRefreshes(record: KeyRecord): RefreshRecord[] {
   return refreshesOf(record).filter(({ end }) => end === undefined);
 }

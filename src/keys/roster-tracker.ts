@@ -16,7 +16,7 @@ const maxProposals = 16;
 export interface OpenProposal {
   readonly operator: string;
   readonly proposal: string;
-  /** By node. */
+  /** The signed approvals, by node. */
   readonly approvals: Map<string, string>;
   /** Release 0.3.0 skips rejections and knows no expiry, so neither may decide whether a roster is adopted. */
   readonly rejections: Set<string>;
@@ -26,7 +26,7 @@ export interface OpenProposal {
 
 /** Whether the nodes that have not rejected the proposal are too few to approve it. */
 export function isRejected(inForce: Roster, { proposal, rejections }: OpenProposal): boolean {
-  const others = inForce.parties.flatMap(({ name }) => (rejections.has(name) ? [] : name));
+  const others = inForce.partyNames.filter((name) => !rejections.has(name));
   return rejections.size > 0 && !inForce.isApproved(inForce.preview(proposal), others);
 }
 
@@ -41,7 +41,7 @@ export function hasExpired({ times }: OpenProposal, now: number): boolean {
 export interface RosterState {
   /** Into `Cluster.rosters`. */
   index: number;
-  /** By hash, the oldest first. */
+  /** The open proposals by hash, the oldest first. */
   readonly proposals: Map<string, OpenProposal>;
   /** `node hash`: the node has published the next roster, and has accepted the roster with this hash. */
   readonly adopters: Set<string>;
@@ -55,7 +55,7 @@ export class RosterTracker {
     this.#cluster = cluster;
   }
 
-  /** Undefined without the section `[roster]`. */
+  /** The roster in force. Undefined without the section `[roster]`. */
   get inForce(): Roster | undefined {
     return this.#cluster.rosters[this.#state.index];
   }
@@ -122,7 +122,8 @@ export class RosterTracker {
     const { hash, change } = inForce.preview(proposal);
     if (change?.byHand === true)
       throw new HsmError("ERR_INVALID_MESSAGE", "a change by hand cannot be proposed");
-    const [known, proposedMs] = [proposals.get(hash), Date.parse(time)];
+    const known = proposals.get(hash);
+    const proposedMs = Date.parse(time);
     if (known !== undefined) {
       known.times.set(operator, proposedMs);
       return;

@@ -21,7 +21,7 @@ import { contextOf } from "./protocol-hash.js";
 export const unprovenAdvice =
   "Do not erase them, because the nodes have not proved their new shares. Check that you ordered the change, and follow docs/keys/keys.md, “Older shares that remain”";
 
-/** Each proof replaces the map of proofs, and no other event does. */
+/** A cache of the parties with valid proofs. Each proof replaces the map of proofs, and no other event does. */
 const verdicts = new WeakMap<DealingRecord["proofs"], readonly number[]>();
 
 export function confirmationContext({ hash }: DealingRecord, party: number): Uint8Array {
@@ -84,10 +84,8 @@ export function hasBindingBase(
 ): boolean {
   if (proposal.algorithm !== "rsa" || !isImportedProposal(earlier.proposal)) return true;
   const check = (): boolean => {
-    const [group, old] = [
-      rsaKeyOf(openProposedKey(proposal)),
-      rsaKeyOf(openProposedKey(earlier.proposal)),
-    ];
+    const group = rsaKeyOf(openProposedKey(proposal));
+    const old = rsaKeyOf(openProposedKey(earlier.proposal));
     return (
       descendsFrom(group, old.verificationBase, epoch) ||
       descendsFrom(group, derivedBase(old.modulus), epoch)
@@ -111,9 +109,8 @@ function listProvenParties(dealing: DealingRecord): readonly number[] {
 
 function verifyProofs(dealing: DealingRecord): number[] {
   const key = openProposedKey(dealing.proposal);
-  return key.isSound()
-    ? [...dealing.proofs.keys()].filter((party) => hasProved(dealing, key, party))
-    : [];
+  if (!key.isSound()) return [];
+  return [...dealing.proofs.keys()].filter((party) => hasProved(dealing, key, party));
 }
 
 /** Whether the party's proof is valid. `key` has the dealing's public values. */

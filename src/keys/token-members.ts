@@ -8,7 +8,7 @@ import { conflict, type KeyRefusal } from "./refusal.js";
 import type { PartiesAndThreshold } from "./key-record.js";
 
 interface Announcement {
-  /** It votes from this position on. */
+  /** The position from which it votes. */
   readonly position: number;
   readonly storedAt: number;
   readonly n: number;
@@ -140,7 +140,8 @@ export class TokenMembers {
       const isFor = own?.lists(`${token}/${client}`, last) ?? this.#cluster.mayUse(client, token);
       return { at: own?.all[last]?.position ?? -1, isFor };
     });
-    let [yes, no] = [0, 0];
+    let yes = 0;
+    let no = 0;
     for (const { isFor } of votes.toSorted((one, other) => other.at - one.at)) {
       if (isFor) yes++;
       else no++;

@@ -82,7 +82,7 @@ export class SigningResult extends SessionEvent {
   @MayBeAbsent() @IsList(/^[A-Za-z0-9_-]{1,64}$/, 1, 32, 64) readonly suspects?: string[];
   /** Hashes of the evidence. The `misbehaviour` events carry the messages themselves. */
   @MayBeAbsent() @IsList(/^[0-9a-f]{64}$/, 1, maxEvidence, 64) readonly evidence?: string[];
-  /** From first publication to valid signatures. */
+  /** The time from first publication to valid signatures. */
   @IsCount() readonly elapsedMs!: number;
 }
 

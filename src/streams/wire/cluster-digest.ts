@@ -11,24 +11,21 @@ import type { Cluster } from "../../identity/cluster.js";
  */
 export function clusterDigest(cluster: Cluster): string {
   const { name, nodes, members, tokens, keys, roster } = cluster;
-  const meaning = [
+  const meaning: unknown[] = [
     name,
     nodes.map((node) => node.name),
     members
       .map((one) => [one.role, one.name, one.identity.text, one.login, one.retired].join(" "))
       .toSorted(),
     tokens.map((token) => [token.name, ...new Set(token.clients.toSorted())].join(" ")).toSorted(),
-    ...(!cluster.hasKeysSection
-      ? []
-      : [
-          keys.threshold,
-          keys.custodianThreshold,
-          keys.custodians.map((one) => `${one.name} ${one.key}`).toSorted(),
-          ...(keys.roundTags ? ["roundTags"] : []),
-        ]),
-    // Roster 1 does not count, so that members agree while a cluster migrates.
-    ...(roster?.change === undefined ? [] : [roster.hash]),
   ];
+  if (cluster.hasKeysSection) {
+    const custodians = keys.custodians.map((one) => `${one.name} ${one.key}`).toSorted();
+    meaning.push(keys.threshold, keys.custodianThreshold, custodians);
+    if (keys.roundTags) meaning.push("roundTags");
+  }
+  // Roster 1 does not count, so that members agree while a cluster migrates.
+  if (roster?.change !== undefined) meaning.push(roster.hash);
   return hash("sha256", `thsm/v1 cluster\0${JSON.stringify(meaning)}`).slice(0, 32);
 }
 
@@ -39,9 +36,7 @@ export function mayHaveOtherCustodians(
 ): string[] {
   if (cluster.roster?.custodians !== undefined) return [];
   const own = clusterDigest(cluster);
-  return cluster.parties.flatMap(({ name }) =>
-    (reports.get(name)?.cluster ?? own) === own ? [] : name,
-  );
+  return cluster.partyNames.filter((name) => (reports.get(name)?.cluster ?? own) !== own);
 }
 
 /** A short name for the fact that a client, with its identity key, may use a token. */

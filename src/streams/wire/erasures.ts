@@ -28,7 +28,7 @@ export class ErasureScheduled extends NodeEvent {
   @Equals("erasure-scheduled") readonly type = "erasure-scheduled";
   /** Hash of the `destroyed` event, or of the dealing that was replaced. */
   @IsMessageHash() readonly id!: string;
-  /** Absent if only the node's administrator erases them. */
+  /** For how long the node keeps its shares. Absent if only its administrator erases them. */
   @MayBeAbsent() @IsInt() @Min(1) @Max(longestDelaySeconds) readonly seconds?: number;
 }
 
@@ -48,7 +48,7 @@ export function reasonAfter(decision: string, reason: string): string {
   return `${reason} (after ${decision})`;
 }
 
-/** Undefined for the events of releases up to 0.2.0. */
+/** The last decision on the key that the sender had seen. Undefined for the events of releases up to 0.2.0. */
 export function decisionBefore({ reason = "" }: { readonly reason?: string }): string | undefined {
   return predecessor.exec(reason)?.[1];
 }

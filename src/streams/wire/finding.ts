@@ -9,7 +9,7 @@ export const longestFinding = 800;
 /** Any word passes, because later releases may add some. */
 export const IsCode = (): PropertyDecorator => Matches(/^[\w-]{1,40}$/);
 
-/** It has no suggested command, because the reader must not trust one. */
+/** A finding as a member reports it. It has no suggested command, because the reader must not trust one. */
 export class ReportedFinding {
   /** The code of `thsm status`. */
   @IsCode() readonly code!: string;

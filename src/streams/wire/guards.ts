@@ -7,7 +7,10 @@ import { ClientEvent, NodeEvent } from "./key-event.js";
 /** `proposal` is the hash of the key's `proposed` event. */
 export class StatementSubmitted extends ClientEvent {
   @IsText(maxStatementBytes) readonly text!: string;
-  /** As `ssh-keygen -Y sign` writes them. A new guard has those of the present approvers and of the new ones. */
+  /**
+   * The approvers' signatures, as `ssh-keygen -Y sign` writes them. A new guard has those of the present approvers and of
+   * the new ones.
+   */
   @IsList(/^[ -~\n]+$/, 1, 2 * maxApprovers, maxSshSignatureLength) readonly approvals!: string[];
 }
 

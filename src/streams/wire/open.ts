@@ -130,7 +130,8 @@ export function readKeyEvent(
  */
 function readRecord(format: new () => KeyEvent, plain: Record<string, unknown>): KeyEvent {
   const isRequiring = plain["version"] === requiringVersion;
-  const [empty, { algorithm }] = [new format(), plain];
+  const empty = new format();
+  const { algorithm } = plain;
   const isField = (name: string): boolean => {
     // Release 0.4.0 does not know this field, so no value of it may change whether the record is valid.
     if (name === "roundTags")

@@ -38,7 +38,7 @@ export class ShareMessage {
   @IsRandomId() readonly rid!: string;
   @IsKeyId() readonly key!: string;
   @IsCount() readonly epoch!: number;
-  /** In the scheme's encoding, base64url. */
+  /** The signature shares in the scheme's encoding, base64url. */
   @MayBeAbsent() @IsList(canonical, 1, maxInputs, maxShareLength) readonly shares?: string[];
   /** For a scheme with a round: one receipt per party, for the round messages that the shares depend on. */
   @MayBeAbsent() @IsList(receiptForm, 1, maxParties, 109) readonly heard?: string[];

@@ -35,7 +35,7 @@ export class TokenObjects {
     return this.#objects.get(object);
   }
 
-  /** In the order in which they were stored. */
+  /** A token's objects, in the order in which they were stored. */
   of(token: string): KeptObject[] {
     return [...this.#objects.values()].filter((one) => one.token === token);
   }
