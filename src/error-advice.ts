@@ -4,7 +4,7 @@
  */
 import type { HsmErrorCode } from "./errors.js";
 
-export interface ErrorAdvice {
+interface ErrorAdvice {
   readonly meaning: string;
   readonly causes: string;
   readonly advice: string;

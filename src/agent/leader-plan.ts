@@ -17,7 +17,7 @@ export interface Observation {
   readonly isRequestLocal: boolean | undefined;
 }
 
-export interface LeaderGoal {
+interface LeaderGoal {
   readonly server: string;
   /** A leader with a shorter round trip stays. */
   readonly distanceMs: number;

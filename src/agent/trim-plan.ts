@@ -10,7 +10,7 @@ const relieved = 0.5;
 export const critical = 0.9;
 const minimumEntries = 1000;
 
-export interface TrimFacts {
+interface TrimFacts {
   readonly first: number;
   readonly last: number;
   /** The fraction of the capacity that is in use. */

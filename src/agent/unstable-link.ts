@@ -23,7 +23,7 @@ const [maxHandovers, periodMs] = [2, 60_000];
 /** A restarted server catches up, and its agent then needs 30 s to confirm that its copy is short. */
 const checkedMs = 60_000;
 
-export interface LinkOptions {
+interface LinkOptions {
   readonly connection: NatsConnection;
   readonly server: string;
   readonly peers: () => readonly AgentBeat[];

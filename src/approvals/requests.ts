@@ -108,7 +108,7 @@ export class ShownGuard {
   @IsOptional() @IsBoolean() readonly coversMove?: boolean;
 }
 
-export class GuardListing {
+class GuardListing {
   @Equals(1) readonly version!: number;
   @IsArray() readonly guards!: readonly ShownGuard[];
 }
@@ -141,7 +141,7 @@ export class KeptShare {
   @IsOptional() @IsInt() readonly secondsLeft?: number;
 }
 
-export class ErasureListing {
+class ErasureListing {
   @IsArray() readonly shares!: readonly KeptShare[];
 }
 

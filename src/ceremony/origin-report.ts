@@ -9,7 +9,7 @@ import { Equals, IsArray, IsBoolean, IsIn, Matches } from "../validation/validat
 const kinds = ["dealt", "imported", "redealt", "restored", "rehearsed"] as const;
 const states = ["active", "destroyed", "unknown"] as const;
 
-export class ReportedExposure {
+class ReportedExposure {
   @IsIn(kinds) readonly kind!: (typeof kinds)[number];
   @Matches(memberName) readonly client!: string;
   @IsBoolean() readonly isCertain!: boolean;

@@ -7,9 +7,9 @@ import { sshKeyMaterial } from "./ssh-signature.js";
 export const maxStatementBytes: number = 32 * 1024;
 export const maxApprovers = 16;
 export const approverName: RegExp = /\w[\w.@+-]{0,63}/;
-export const maxStatementKeys = 32;
+const maxStatementKeys = 32;
 export const maxBundles = 128;
-export const maxGuardDelay: number = 14 * 86_400;
+const maxGuardDelay: number = 14 * 86_400;
 /** RRSIG times are serial numbers (RFC 1982), which cannot be compared over longer distances. */
 const maxLookAhead = 2 ** 31 - 1;
 export const statementAlgorithms: readonly number[] = [8, 10, 13, 14, 15, 16];

@@ -6,7 +6,7 @@ import { createHash } from "node:crypto";
 import { HsmError } from "../errors.js";
 
 /** Kinds of keys; the bytes go into the key's hash. */
-export type SignatureType = "ed25519" | "rsaSha256";
+type SignatureType = "ed25519" | "rsaSha256";
 const signatureTypes: Readonly<Record<SignatureType, Buffer>> = {
   ed25519: Buffer.of(1),
   /** Not a registered C2SP type, hence 0xff and a name. The key is a DER SubjectPublicKeyInfo. */

@@ -1,7 +1,7 @@
 /** @module Adds a deadline and cancellation to promises that have neither. */
 import { HsmError } from "../errors.js";
 
-export interface WaitLimits {
+interface WaitLimits {
   readonly deadlineMs: number;
   readonly signal?: AbortSignal | undefined;
   /** Creates the error for an expired deadline. */

@@ -13,7 +13,7 @@ import { PinAttempts, type PinState } from "../identity/pin-attempts.js";
 /** Garbage collection blocks the process, so one collection serves a whole burst of logins and logouts. */
 const collectionDelayMs = 1000;
 
-export interface IdentityLockOptions {
+interface IdentityLockOptions {
   readonly identityFile: string;
   /** Default `<identityFile>.attempts`. */
   readonly pinAttemptsFile?: string | undefined;

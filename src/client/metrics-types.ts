@@ -53,7 +53,7 @@ export interface SigningFigures {
   readonly unstored: number;
 }
 
-export interface BlamedNode extends NodeSeen {
+interface BlamedNode extends NodeSeen {
   /** The node is proven to have misbehaved, and is used only if there is no quorum without it. */
   readonly isCulprit: boolean;
   readonly isAvoided: boolean;

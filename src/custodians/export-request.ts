@@ -23,7 +23,7 @@ class ExportFile {
   @IsArray() @ArrayMinSize(1) @ArrayMaxSize(maxRestores) readonly exports!: object[];
 }
 
-export class ExportEntry {
+class ExportEntry {
   /** For the DS records on the custodian's screen. */
   @IsText(1024) readonly zone!: string;
   /** The one-time key of the process that writes the key file. */
@@ -34,7 +34,7 @@ export class ExportEntry {
 
 type Terms = Pick<ExportFile, "reason" | "expires">;
 
-export interface AskedExport {
+interface AskedExport {
   /** Covers all terms. No message of a stream has such a hash, so an answer approves no restore. */
   readonly hash: string;
   readonly request: Terms & Omit<ExportEntry, "backup"> & { readonly restores: string };

@@ -42,7 +42,7 @@ class KeyFile {
   @Matches(/^[\w-]{64}$/) readonly secret!: string;
 }
 
-export interface CreatedCustodian extends Custodian {
+interface CreatedCustodian extends Custodian {
   readonly fingerprint: string;
   readonly keyFile: string;
   readonly publicFile: string;

@@ -45,7 +45,7 @@ class RestoreEntry {
 }
 
 /** One key that is to be restored. */
-export interface AskedRestore {
+interface AskedRestore {
   /** Hash of the `redeal-wished` message, which covers all its terms. */
   readonly hash: string;
   readonly request: RedealWished;

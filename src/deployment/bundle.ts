@@ -29,7 +29,7 @@ import { retentionForm } from "../streams/layout/eviction.js";
 export const bundleName = "cluster.bundle";
 const code = "ERR_INVALID_ARGUMENT";
 
-export class ServerSettings {
+class ServerSettings {
   @IsInt() readonly port!: number;
   @IsOptional() @Matches(/^[A-Za-z0-9:.-]{1,253}$/) readonly listen?: string | undefined;
   @IsOptional() @IsInt() readonly monitorPort?: number | undefined;

@@ -46,7 +46,7 @@ export async function writeNatsContexts(
   }
 }
 
-export function archiverName({ name }: PublicPart): string {
+function archiverName({ name }: PublicPart): string {
   return `${name}-archiver`;
 }
 

@@ -26,7 +26,7 @@ export class ServerSettingsFile implements CommonSettings {
   @IsOptional() @IsInt() @Min(0) readonly keyStorage?: number | undefined;
 }
 
-export interface RunningServer extends CommonSettings {
+interface RunningServer extends CommonSettings {
   readonly server: string;
 }
 

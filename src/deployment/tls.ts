@@ -29,7 +29,7 @@ export interface Certificate {
 }
 
 /** A private key, which never leaves its host, and its certificate request. Both are PEM. */
-export interface TlsKey {
+interface TlsKey {
   readonly key: string;
   /** PKCS#10 (RFC 2986), signed with the key. Public. */
   readonly request: string;

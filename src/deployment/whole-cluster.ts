@@ -19,7 +19,7 @@ export interface WholeClusterPlan extends Omit<ClusterPlan, "tokens"> {
 
 const clientName = "c1";
 
-export interface AllMembers {
+interface AllMembers {
   readonly plan: ClusterPlan;
   readonly parts: readonly PublicPart[];
   /** The only copy of the client's PIN and recovery passphrase. */

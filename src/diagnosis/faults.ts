@@ -18,7 +18,7 @@ interface Fault {
   readonly blocksRestart?: boolean;
 }
 
-export interface StatusFault extends Fault {
+interface StatusFault extends Fault {
   /**
    * A `page` alerts by itself. An `urgent` fault may be deliberate, so it pages only through the verdict. `nodes` and
    * `servers` are urgent if too few of those remain. Default: `ticket`.
@@ -38,7 +38,7 @@ export interface StatusFault extends Fault {
   readonly isSilence?: boolean;
 }
 
-export interface HostFault extends Fault {
+interface HostFault extends Fault {
   readonly advice: string;
   /** Default: that of the part which has the fault. */
   readonly warning?: WarningCode;

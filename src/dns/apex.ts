@@ -6,7 +6,7 @@ import { typeNumber, wireOf } from "./names.js";
 import { rcodes, type Answer, type WireRecord } from "./query.js";
 import { Validator, type ApexKey, type CheckedRrset } from "./validator.js";
 
-export interface Apex {
+interface Apex {
   readonly validator: Validator;
   /** Those with a supported algorithm. */
   readonly keys: readonly ApexKey[];

@@ -3,7 +3,7 @@ import { hash } from "node:crypto";
 import { labelsIn, nameInWire, wireOf } from "./names.js";
 import type { WireRecord } from "./query.js";
 
-export interface Denial {
+interface Denial {
   /** The name that it describes. NSEC3 hides it. */
   readonly name: string | undefined;
   matches(name: string): boolean;

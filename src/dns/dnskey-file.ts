@@ -4,7 +4,7 @@ import { keyRdataOf, zoneKeyOf, zoneRecords, type ZoneKey } from "./master-file.
 import { algorithmName, typeNumber } from "./names.js";
 import { HsmError } from "../errors.js";
 
-export interface GivenKey extends ZoneKey {
+interface GivenKey extends ZoneKey {
   readonly data: Buffer;
 }
 

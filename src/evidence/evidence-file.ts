@@ -10,7 +10,7 @@ class EvidenceFile {
   @IsCarriedList() readonly messages!: CarriedMessage[];
 }
 
-export interface EvidenceInFile {
+interface EvidenceInFile {
   readonly node: string;
   readonly messages: readonly SignedMessage[];
 }

@@ -28,7 +28,7 @@ export function extractRecipientKey({ key }: Custodian): string {
 }
 
 /** The custodian's two keys, for detecting a key that two custodians have in common. */
-export function splitKeys({ key }: Pick<Custodian, "key">): string[] {
+function splitKeys({ key }: Pick<Custodian, "key">): string[] {
   const bytes = fromBase64url(key, "key");
   return [bytes.subarray(0, keyLength), bytes.subarray(keyLength)].map(toBase64url);
 }
@@ -71,7 +71,7 @@ export function custodianSetText(custodianSet: {
 }
 
 /** The first half of a fingerprint (64 bits), which is still impractical to match with another key. */
-export function shortenFingerprint(fingerprint: string): string {
+function shortenFingerprint(fingerprint: string): string {
   return fingerprint.slice(0, 19);
 }
 

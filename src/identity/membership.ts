@@ -34,7 +34,7 @@ export interface Token {
   readonly clients: readonly string[];
 }
 
-export class MemberEntry {
+class MemberEntry {
   @Setting("the member's name, unique across all roles")
   @Matches(memberName)
   readonly name!: string;

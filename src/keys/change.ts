@@ -27,7 +27,7 @@ import { openRefresh, supportRefresh } from "./refresh.js";
 import { conflict, unauthorised, unknownProposal } from "./refusal.js";
 
 type OpenState = "requested" | "authorised" | "dealt" | "accepted";
-export type ChangeState = OpenState | Exclude<DealingState, "proposed">;
+type ChangeState = OpenState | Exclude<DealingState, "proposed">;
 
 export function deriveChangeState(record: KeyRecord, change: Change): ChangeState {
   const last = dealingWith(record, change.dealing);

@@ -74,7 +74,7 @@ export interface DealingRecord {
 }
 
 /** The dealers whose sub-shares a party reports as missing or invalid. */
-export interface Complaint {
+interface Complaint {
   readonly missing: readonly number[];
   readonly wrong: readonly number[];
 }

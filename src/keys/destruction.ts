@@ -33,7 +33,7 @@ export function destroy(
  * Whether a client of release 0.2.0 or earlier destroys a former session key. Such a client does not know that the key is
  * permanent, and it sends the same event when a session closes as when its user destroys the key.
  */
-export function mistakesForSessionKey(
+function mistakesForSessionKey(
   { state, wasBound, owner }: KeyRecord,
   event: KeyEvent<"destroyed">,
 ): boolean {

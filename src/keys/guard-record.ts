@@ -76,7 +76,7 @@ export function nodesHonouring(
 }
 
 /** Why the guard in force is not yet complete. It is complete if all lists are empty. */
-export interface GuardGaps {
+interface GuardGaps {
   /** Nodes that have neither stored the guard, nor reported that they have no share. */
   readonly unbound: readonly string[];
   /** Nodes with a share from before the guard, with which an earlier release would sign. A refresh replaces it. */

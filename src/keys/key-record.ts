@@ -106,7 +106,7 @@ interface ChangeOf<Kind extends ChangeKind, Request> {
 }
 
 /** A key's first proposal is both the request and the dealing, unless it is blank. */
-export type Generation = ChangeOf<"generation", Proposal>;
+type Generation = ChangeOf<"generation", Proposal>;
 
 export interface RedealRecord extends ChangeOf<"redeal", RedealRequest> {
   /** The backup to restore from. Undefined if the holders release their shares. */

@@ -88,7 +88,7 @@ function hasNoExtras(record: KeyRecord): boolean {
 }
 
 /** What a key has in common with the others of its kind: its algorithm, token, holders and custodians. */
-export interface KeyShape extends Pick<KeyRecord, "state" | "wasGuarded" | "owner" | "backups"> {
+interface KeyShape extends Pick<KeyRecord, "state" | "wasGuarded" | "owner" | "backups"> {
   readonly terms: Record<string, unknown>;
   readonly sharing: Partial<DealingRecord>;
   readonly confirmed: readonly number[];

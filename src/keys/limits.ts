@@ -21,7 +21,7 @@ export interface LimitClock {
 }
 
 /** How a request asks for a signature of a DNSSEC algorithm. */
-export interface DnssecMechanism {
+interface DnssecMechanism {
   readonly keyAlgorithm: KeyAlgorithm;
   readonly encoding: Extract<Encoding, "pkcs1v15" | "ecdsa" | "eddsa">;
   readonly hash?: Hash;

@@ -5,7 +5,7 @@ import { custodianFingerprint, custodianSetText, type Custodian } from "../ident
 import { hasMissedCustodians } from "../identity/roster.js";
 import type { CustodianSet } from "./key-record.js";
 
-export type CustodianSource = Pick<Cluster, "keys" | "custodianHistory">;
+type CustodianSource = Pick<Cluster, "keys" | "custodianHistory">;
 
 /** The digits of a fingerprint that warnings show. */
 const leastDigits = 16;

@@ -141,7 +141,7 @@ export function countRequiredApprovals(
     : least;
 }
 
-export interface RequestOptions {
+interface RequestOptions {
   /** SHA-256 of the backup to restore from. */
   readonly restores?: string | undefined;
   /** The custodians of a new backup. */

@@ -16,7 +16,7 @@ import type { Setup, Zone } from "./setup.js";
 import { Signer, type KnotPaths, type Survey } from "./signer.js";
 import { delegationsOf, newestOf, serialsOf, type Delegation, type Version } from "./versions.js";
 
-export interface TakeoverOptions extends KnotPaths {
+interface TakeoverOptions extends KnotPaths {
   readonly dryRun?: boolean;
   /** Knot's ids of the remotes that are not asked. */
   readonly without: readonly string[];

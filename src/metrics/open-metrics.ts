@@ -52,7 +52,7 @@ export function labelled(
   return [...values].map(([name, value]) => ({ labels: { [label]: String(name) }, value }));
 }
 
-export type MetricsFormat = "prometheus" | "openmetrics";
+type MetricsFormat = "prometheus" | "openmetrics";
 
 export const contentTypes: Readonly<Record<MetricsFormat, string>> = {
   prometheus: "text/plain; version=0.0.4; charset=utf-8",

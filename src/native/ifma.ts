@@ -4,7 +4,7 @@
  */
 import { loadAddon, type Addon } from "./kernel.js";
 
-export type Ifma = Pick<Addon, "montgomeryBits" | "power">;
+type Ifma = Pick<Addon, "montgomeryBits" | "power">;
 
 /** Undefined if the addon was not built, or if `THSM_ARITHMETIC` has any value other than "auto". */
 export function loadIfma(): Ifma | undefined {

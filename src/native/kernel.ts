@@ -30,7 +30,7 @@ export interface Addon {
 }
 
 /** `pkcs11.conf` as the PKCS#11 module reads it here, or why it cannot. */
-export type ModuleConfig = { readonly path: string } & (
+type ModuleConfig = { readonly path: string } & (
   | { readonly why: string }
   | { readonly socket: string; readonly tokens: readonly string[] }
 );

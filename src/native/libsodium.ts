@@ -1,6 +1,6 @@
 /** @module Loads the optional, faster native libsodium, which `bin/bundle.js` copies beside the programs. */
 
-export type NativeFunction = (...parameters: readonly unknown[]) => unknown;
+type NativeFunction = (...parameters: readonly unknown[]) => unknown;
 
 let loaded: Readonly<Record<string, NativeFunction>> | undefined;
 

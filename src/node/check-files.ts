@@ -23,7 +23,7 @@ export interface UnusableShare {
   readonly text: string;
 }
 
-export interface ShareCheck {
+interface ShareCheck {
   /** Shares of active keys that were decrypted and authenticated. */
   readonly verified: number;
   /** Other share files. Without a record of the key, only the form of a file can be checked. */

@@ -14,7 +14,7 @@ const firstDelayMs = 200;
 const maxDelayMs = 5000;
 const drainMs = 10_000;
 
-export interface DaemonOptions extends Omit<ServerOptions, "client" | "drainMs"> {
+interface DaemonOptions extends Omit<ServerOptions, "client" | "drainMs"> {
   /** Stops the daemon. */
   readonly signal: AbortSignal;
   readonly connect: (signal: AbortSignal) => Promise<HsmClient>;

@@ -50,7 +50,7 @@ export function hashingMechanismsOf(policy: Scope): number[] {
   return mechanismsOf({ ...policy, encodings }).filter((one) => !unhashed.includes(one));
 }
 
-export interface PolicyRequest {
+interface PolicyRequest {
   readonly algorithm: KeyAlgorithm;
   readonly decrypts: boolean;
   /** The template's CKA_ALLOWED_MECHANISMS. Empty if it has none. */

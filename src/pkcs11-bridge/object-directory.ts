@@ -52,7 +52,7 @@ interface List {
   readonly objects: readonly Buffer[];
 }
 
-export interface ListingContext {
+interface ListingContext {
   readonly client: HsmClient;
   /** A session key is visible only to its owner. */
   readonly application: { readonly tag: string };

@@ -8,7 +8,7 @@ import { Writer } from "./rpc/codec.js";
 import { storedPublicKey, type PublicNumbers } from "./stored-public-key.js";
 
 /** A key's two handles. They are the same in every process and after every restart. */
-export interface KeyHandles {
+interface KeyHandles {
   readonly publicKey: bigint;
   readonly privateKey: bigint;
 }

@@ -1,7 +1,7 @@
 /** @module Reads a process's line in /proc. The numbers of the fields are those of proc_pid_stat(5). */
 import { readFile } from "node:fs/promises";
 
-export interface ProcessStat {
+interface ProcessStat {
   /** Its main thread has ended. Other threads may still run. */
   readonly isZombie: boolean;
   /** A signal has stopped it. */

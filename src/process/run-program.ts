@@ -12,7 +12,7 @@ export interface ProgramResult {
   readonly unfinished?: string | undefined;
 }
 
-export interface ProgramOptions {
+interface ProgramOptions {
   /** Added to the environment. */
   readonly env?: NodeJS.ProcessEnv | undefined;
   /** The deadline. The default is 30. */

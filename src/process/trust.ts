@@ -13,7 +13,7 @@ import { isImpersonating, isServiceUser, membersOf, userWith, type Owner } from 
 export const anybody = -1;
 const maxLinks = 40;
 
-export interface ResolvedPath {
+interface ResolvedPath {
   /** The path without symbolic links. */
   readonly real: string;
   /** Undefined if the file is missing or inaccessible. */

@@ -3,7 +3,7 @@ import { existsSync, readFileSync } from "node:fs";
 import { concealAgain } from "./conceal.js";
 
 /** The user of the container images. */
-export const imageUid = 10_001;
+const imageUid = 10_001;
 
 export interface Owner {
   readonly uid: number;

@@ -12,15 +12,10 @@ export { decodeOaep, decodeType2, encodeOaep, encodeType2, type OaepOptions } fr
 export { encodeMessage, pssSaltOf, type EncodingInput } from "./rsa/emsa.js";
 export { requireDealable, type DealableOptions } from "./rsa/foreign-key.js";
 export { groupKeyBytes, isModulusSize, parseGroupKey } from "./rsa/group-key.js";
-export { isValidThreshold, maxParties } from "../util/threshold.js";
+export { isValidThreshold } from "../util/threshold.js";
 export { dealOverIntegers } from "./rsa/integer-dealer.js";
-export {
-  type KeyShare,
-  parseKeyShare,
-  serializeKeyShare,
-  verifyKeyShare,
-} from "./rsa/key-share.js";
-export { arithmeticFor, selfCheck } from "./math/modexp.js";
+export { parseKeyShare, serializeKeyShare, verifyKeyShare } from "./rsa/key-share.js";
+export { arithmeticFor } from "./math/modexp.js";
 export { generateSafePrime } from "./rsa/primes.js";
 export { verifyShareProof } from "./rsa/proof.js";
 export { findQuorum, maxQuorumsTried } from "./rsa/quorum.js";
@@ -75,6 +70,5 @@ export {
   type RandomSource,
   type RsaPrivateKey,
   type RsaPublicKey,
-  type Sharing,
   type SignatureShare,
 } from "./types.js";

@@ -1,6 +1,6 @@
 /** @module Sizes as people read them: `256 MiB`. */
 
-export const byteUnits = ["B", "KiB", "MiB", "GiB", "TiB"] as const;
+const byteUnits = ["B", "KiB", "MiB", "GiB", "TiB"] as const;
 
 /** In the largest unit that leaves a whole number. */
 export function formatBytes(bytes: number): string {

@@ -1,7 +1,7 @@
 /** @module Builds records whose optional fields are absent instead of undefined. */
 
 /** A field that may be undefined becomes optional. */
-export type DefinedFields<T> = {
+type DefinedFields<T> = {
   [Name in keyof T as undefined extends T[Name] ? never : Name]: T[Name];
 } & {
   [Name in keyof T as undefined extends T[Name] ? Name : never]?: Exclude<T[Name], undefined>;

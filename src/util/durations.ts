@@ -2,7 +2,7 @@
 
 export const hourMs = 3_600_000;
 export const dayMs: number = 24 * hourMs;
-export const daySeconds: number = dayMs / 1000;
+const daySeconds: number = dayMs / 1000;
 
 type Unit = "day" | "hour" | "minute" | "second";
 

@@ -16,7 +16,7 @@ const checksumBytes = 8;
 const maxRecordBytes = 1 << 20;
 const subjectPrefix = allKeys.slice(0, -1);
 
-export interface BlockEntry {
+interface BlockEntry {
   readonly seq: number;
   /** Of the sequence number, subject, headers and payload. */
   readonly digest: Buffer;

@@ -4,7 +4,7 @@ import type { CountedCopy } from "./counter-watch.js";
 import { countersIn, lineOf } from "./counters.js";
 import type { ReplicaAssessment } from "./verdict.js";
 
-export interface Isolation extends Pick<ReplicaAssessment, "isolated" | "damage"> {
+interface Isolation extends Pick<ReplicaAssessment, "isolated" | "damage"> {
   readonly counted: readonly (readonly [stream: string, copy: CountedCopy])[];
 }
 

@@ -15,7 +15,7 @@ import { noteGap, type RequestSources } from "./ksk-requests.js";
 import { readAccounting, type Accounting } from "./ksk-settings.js";
 import { StateFile, type KskState } from "./ksk-state.js";
 
-export interface AccountantOptions {
+interface AccountantOptions {
   /** The sources of one round. They come from `diagnosis/`, which this folder may not import. */
   readonly sourcesOf: (member: MemberFile, connection: NatsConnection) => RequestSources;
   /** Gets a line for each new key, finding and failure. */

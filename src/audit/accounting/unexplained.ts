@@ -11,7 +11,7 @@ import { PublishedZones, type UnverifiedRrsig } from "./published.js";
 import { Rebuilder, type TimedRequest } from "./rebuild.js";
 
 /** The unexplained inputs that one session has requested from one key. Times are those of NATS. */
-export interface UnexplainedGroup {
+interface UnexplainedGroup {
   readonly client: string;
   readonly session: string;
   /** As the client reported it. */
@@ -48,7 +48,7 @@ export interface UnexplainedReport {
   readonly missingEntries: number;
 }
 
-export interface UnexplainedOptions {
+interface UnexplainedOptions {
   readonly scope?: AuditScope;
   readonly onProgress?: (text: string) => void;
 }

@@ -3,10 +3,7 @@ import type { ZoneRecord } from "../../dns/master-file.js";
 import { readZone } from "../questions/zone-file.js";
 
 /** `whole` starts a version that lists all its records, and `change` one that continues the previous version. */
-export type ZoneStep =
-  | "whole"
-  | "change"
-  | { readonly record: ZoneRecord; readonly isRemoved: boolean };
+type ZoneStep = "whole" | "change" | { readonly record: ZoneRecord; readonly isRemoved: boolean };
 
 /** Files may be concatenated without any comment between them, so a further SOA record also starts a version. @throws as `readZone` */
 export async function* zoneSteps(file: string): AsyncGenerator<ZoneStep> {

@@ -28,7 +28,7 @@ const wholeAfterMs = 6 * dayMs;
 export type ArchiveAudit = AuditReport & { readonly fromSegment?: number };
 type Verified = { report: AuditReport; mark: Mark | undefined; absences: Absences };
 
-export class LastAudit {
+class LastAudit {
   @IsTime() readonly time!: string;
   @IsCount() readonly findings!: number;
   /** The archive's faults that this audit saw. Acknowledged ones must not make every run audit again. */

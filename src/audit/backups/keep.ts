@@ -21,7 +21,7 @@ import { Allowances, storeCopy } from "./store.js";
 /** Each run also compares this many unchanged keys with their state files, which may have been damaged or replaced. */
 const sampledStates = 100;
 
-export interface Keeper extends Asker {
+interface Keeper extends Asker {
   readonly cluster: Cluster;
   readonly directory: string;
   readonly archive: string;

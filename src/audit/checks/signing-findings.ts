@@ -40,7 +40,7 @@ export function isSigned(signing: Signing, verdict: SigningAssessment): boolean 
   return verdict.valid === signing.request.inputs.length;
 }
 
-export interface ReportContext {
+interface ReportContext {
   readonly cluster: Cluster;
   readonly blames: Blames;
   readonly report: Reporter;

@@ -5,7 +5,7 @@ import type { StoredMessage } from "../../streams/wire/envelope.js";
 import type { SignRequest } from "../../streams/wire/requests.js";
 
 /** Enough to find a message again. */
-export type MessageReference = Pick<StoredMessage, "seq" | "hash">;
+type MessageReference = Pick<StoredMessage, "seq" | "hash">;
 
 export interface AuditedAttempt extends MessageReference {
   /** Its key in the map of attempts. */
@@ -25,7 +25,7 @@ export interface AuditedAttempt extends MessageReference {
   readonly answered: Map<string, number>;
 }
 
-export interface AuditedAnswer extends PartyShares, MessageReference {
+interface AuditedAnswer extends PartyShares, MessageReference {
   readonly node: string;
   /** The receipts of the round messages, copied from the answer. */
   readonly heard?: readonly string[] | undefined;

@@ -25,7 +25,7 @@ import { DeferredMessages, type Waiting } from "./waiting.js";
 
 type RequestName = Pick<SignRequest, "client" | "rid">;
 
-export interface SigningsOptions {
+interface SigningsOptions {
   readonly keys: KeyHistory;
   readonly report: Reporter;
   /** The limit on inputs of complete signings in memory. */

@@ -10,7 +10,7 @@ import { isInScope, type AuditScope } from "../checks/scope.js";
 import { unreadable } from "../history/ndjson.js";
 
 /** The inputs for which one node gave its shares to one client with one key. */
-export interface JournalUse {
+interface JournalUse {
   readonly client: string;
   readonly key: string;
   readonly first: string;

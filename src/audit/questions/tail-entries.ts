@@ -20,7 +20,7 @@ export type TailStep = { readonly stream: KeptStream; readonly place: Place } & 
   | { readonly replaced: string }
 );
 
-export interface TailEntriesOptions {
+interface TailEntriesOptions {
   /** Opens the archive as it is now. */
   readonly archive?: (() => Promise<HistorySource>) | undefined;
   /** Whether a replaced stream is read from its start, instead of its end. */

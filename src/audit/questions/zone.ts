@@ -64,7 +64,7 @@ export interface ZoneReport {
   readonly historyFindings: number;
 }
 
-export interface ZoneOptions extends Pick<VerifyOptions, "threads" | "onProgress" | "signal"> {
+interface ZoneOptions extends Pick<VerifyOptions, "threads" | "onProgress" | "signal"> {
   /** Files with the DNSKEY records of keys outside the cluster that also sign the zone. */
   readonly foreignKeyFiles?: readonly string[];
 }

@@ -46,7 +46,7 @@ export interface Charge {
   readonly rid?: string;
 }
 
-export interface BlameBookOptions {
+interface BlameBookOptions {
   readonly cluster: Cluster;
   readonly client: string;
   readonly connection: NatsConnection;

@@ -12,7 +12,7 @@ const sweepMs = 1000;
 const retryMs = 10_000;
 const expiredReason = "the proposal expired before the key was activated";
 
-export interface OverdueOptions {
+interface OverdueOptions {
   readonly bus: Bus;
   readonly client: string;
   /** Whether this process is dealing the key, and will therefore abandon it itself. */

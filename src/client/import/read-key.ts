@@ -62,7 +62,7 @@ export async function readAll(descriptor: number): Promise<Uint8Array> {
   }
 }
 
-export interface ReadKey {
+interface ReadKey {
   readonly key: ForeignKey;
   /** Can be called only once, because it erases the private key. */
   readonly deal: (parties: number, threshold: number) => Promise<Dealt>;

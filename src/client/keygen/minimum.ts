@@ -6,7 +6,7 @@ import type { BackupWish } from "../api.js";
 import { custodianSetOf } from "../changes/backup.js";
 
 /** From client.toml. */
-export interface SharingSettings {
+interface SharingSettings {
   readonly threshold?: number | undefined;
   readonly minimumAccepted?: number | undefined;
 }

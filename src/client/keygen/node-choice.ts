@@ -1,7 +1,7 @@
 /** @module Chooses the nodes for each attempt at a joint generation. All of them must accept, so a retry leaves out the suspects. */
 import { Disputes } from "../changes/disputes.js";
 
-export interface Presence {
+interface Presence {
   readonly isGone: (node: string) => boolean;
   readonly isOutOfService: (node: string) => boolean;
   /** Resolves when `isEnough` holds, or when the absent nodes have had their time. */

@@ -19,7 +19,7 @@ import type { ClientOutbox } from "./outbox.js";
 
 const retryMs = 5000;
 
-export interface OrphanedFilesOptions {
+interface OrphanedFilesOptions {
   readonly directory: string;
   /** As in `ClientOutboxOptions`. */
   readonly name: string;

@@ -12,7 +12,7 @@ const retryMs = 1000;
 /** The file is also compacted this long after an addition, because the next process republishes all of it. */
 const tidyMs = 2000;
 
-export interface OutboxFileOptions {
+interface OutboxFileOptions {
   readonly directory: string;
   /** The name prefix of this client's outbox files. */
   readonly name: string;

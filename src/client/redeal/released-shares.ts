@@ -9,7 +9,7 @@ import type { PublicRecord } from "../../scheme/index.js";
 import type { EncryptedShare } from "../../streams/wire/deals.js";
 import { Redealer } from "../dealer/redealer.js";
 
-export interface ReleasedSharesOptions {
+interface ReleasedSharesOptions {
   readonly key: string;
   /** The public record of the dealing to which the shares belong. */
   readonly record: PublicRecord;

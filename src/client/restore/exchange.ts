@@ -25,7 +25,7 @@ import type { Redealers } from "../dealer/redealer.js";
 import { mkdir, removePublicFile } from "../../process/files.js";
 
 /** The request for one key. */
-export interface CustodianRequest {
+interface CustodianRequest {
   /** The key's name in its dealer process. */
   readonly key: string;
   readonly hash: string;

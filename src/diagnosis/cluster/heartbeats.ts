@@ -16,7 +16,7 @@ const copyMs = 100;
 /** Without a probe of our own, every process sends a heartbeat within this time. */
 const everybodyMs = 1100;
 
-export interface Heard {
+interface Heard {
   /** The first and the last heartbeat of the node's latest boot. */
   readonly first: Heartbeat;
   readonly body: Heartbeat;

@@ -25,7 +25,7 @@ import { compareSigners, type Check } from "./zone-signers.js";
 import type { ZoneStatus } from "./zone-status.js";
 
 /** A key that a zone's signer needs, and cannot use. */
-export interface LostKey {
+interface LostKey {
   readonly machine: string;
   readonly zone: string;
   readonly token: string;

@@ -60,7 +60,7 @@ export const jobs: Readonly<Record<string, Job<never, unknown>>> = {
   trySigning,
 };
 
-export interface JobRequest<Input = never> {
+interface JobRequest<Input = never> {
   readonly name: string | undefined;
   readonly input: Input;
   readonly purpose: Purpose;

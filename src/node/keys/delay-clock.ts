@@ -12,7 +12,7 @@ import {
   type WaitOptions,
 } from "./waits.js";
 
-export interface DelayClockOptions extends WaitOptions {
+interface DelayClockOptions extends WaitOptions {
   readonly state: ErasureState;
   readonly destroyDelaySeconds: number;
 }

@@ -14,7 +14,7 @@ import type { KeptShares } from "./kept-shares.js";
 import type { KeyDirectory, KeyEntry } from "./key-directory.js";
 import type { WaitOptions } from "./waits.js";
 
-export interface ErasureConsoleOptions extends Pick<WaitOptions, "historyCheck"> {
+interface ErasureConsoleOptions extends Pick<WaitOptions, "historyCheck"> {
   readonly directory: Pick<KeyDirectory, "entryOf">;
   readonly state: Pick<ErasureState, "msLeft">;
   readonly inventory: Pick<Inventory, "refusal">;

@@ -6,7 +6,7 @@ import type { ActiveDealings } from "./active-dealings.js";
 import { KeyEventPublisher, type KeyEventPublisherOptions } from "./event-publisher.js";
 import type { KeyDirectory, KeyEntry } from "./key-directory.js";
 
-export interface ErasureReceiptsOptions extends KeyEventPublisherOptions {
+interface ErasureReceiptsOptions extends KeyEventPublisherOptions {
   readonly directory: KeyDirectory;
   readonly store: ShareIndex;
   readonly active: ActiveDealings;

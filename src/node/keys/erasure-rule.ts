@@ -7,7 +7,7 @@ import { dealingsOf, type KeyRecord } from "../../keys/key-record.js";
 import { unmetRequirement } from "../../streams/wire/capabilities.js";
 import type { ErasureCause } from "../../approvals/requests.js";
 
-export interface ShareFacts {
+interface ShareFacts {
   /** What THSM_KEY shows. */
   readonly shown: {
     readonly record: KeyRecord;

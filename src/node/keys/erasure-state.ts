@@ -12,7 +12,7 @@ import { IsBoolean, Matches } from "../../validation/validators.js";
 import { locateMailbox } from "../../approvals/mailbox.js";
 import { KeyFiles } from "./key-files.js";
 
-export class KeyErasureState {
+class KeyErasureState {
   /** Whether only the administrator may erase the key's shares. `thsm node keep` also sets it. */
   @IsBoolean() readonly isUndestroyable: boolean = false;
   /** Causes for which this node never erases a share. */

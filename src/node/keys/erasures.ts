@@ -59,7 +59,7 @@ export interface ErasuresOptions extends KeyEventPublisherOptions, WaitOptions {
 }
 
 /** Runs a step after the key's earlier steps. */
-export type KeyQueue = (key: string, step: () => Promise<unknown>) => Promise<void>;
+type KeyQueue = (key: string, step: () => Promise<unknown>) => Promise<void>;
 
 export class Erasures {
   readonly #options: ErasuresOptions;

@@ -24,7 +24,7 @@ import type { GuardState } from "./guard-state.js";
 import type { Inventory } from "./inventory.js";
 import type { KeyEntry } from "./key-directory.js";
 
-export interface GuardChecksOptions {
+interface GuardChecksOptions {
   readonly store: Pick<ShareIndex, "hasShareOf">;
   readonly inventory: Pick<Inventory, "refusal" | "locks">;
   readonly clockToleranceMs: number;

@@ -34,7 +34,7 @@ class MoveFile {
   @Matches(/^([0-9a-f]{64} [0-9a-f]{64} \d{1,15})?$/) readonly approved!: string;
 }
 
-export interface StoredGuard extends Readonly<StateFile> {
+interface StoredGuard extends Readonly<StateFile> {
   readonly guard: { readonly id: string; readonly statement: GuardStatement } | undefined;
 }
 

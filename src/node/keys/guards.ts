@@ -34,7 +34,7 @@ import {
 import type { Fields } from "../../streams/wire/written.js";
 import type { GuardContinued } from "../../streams/wire/guards.js";
 
-export interface GuardsOptions extends KeyEventPublisherOptions, WaitOptions {
+interface GuardsOptions extends KeyEventPublisherOptions, WaitOptions {
   readonly cluster: Pick<Cluster, "name" | "find" | "roster">;
   readonly directory: KeyDirectory;
   readonly store: Pick<ShareIndex, "has" | "hasShareOf">;

@@ -9,10 +9,7 @@ import { allKeys, streamNames } from "../../streams/wire/subjects.js";
 import type { DirectoryState, KeyDirectory } from "./key-directory.js";
 import type { KeyLog } from "./key-log.js";
 
-export interface KeyFollowerOptions extends Pick<
-  FollowOptions,
-  "connection" | "reader" | "log" | "end"
-> {
+interface KeyFollowerOptions extends Pick<FollowOptions, "connection" | "reader" | "log" | "end"> {
   readonly cluster: Cluster;
   readonly node: string;
   readonly dataDir: string;

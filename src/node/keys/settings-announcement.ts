@@ -9,7 +9,7 @@ import { KeyEventPublisher, type KeyEventPublisherOptions } from "./event-publis
 /** THSM_KEY takes 64 KiB. A longer message would block all later key events of this node. */
 const longestMembers = 60_000;
 
-export interface SettingsAnnouncementOptions extends KeyEventPublisherOptions {
+interface SettingsAnnouncementOptions extends KeyEventPublisherOptions {
   readonly cluster: Cluster;
   readonly directory: KeyDirectory;
   readonly destroyDelaySeconds: number;

@@ -15,7 +15,7 @@ export const takenKeyId: HsmError = new HsmError(
   "this node holds a share of another key with this id: run thsm cluster recover, or generate a new key",
 );
 
-export interface ShareIntakeOptions extends KeyQuotaOptions {
+interface ShareIntakeOptions extends KeyQuotaOptions {
   readonly cluster: Cluster;
   readonly store: Pick<ShareIndex, "keys" | "hasShareOf">;
   readonly clockToleranceMs: number;

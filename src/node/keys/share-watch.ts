@@ -15,7 +15,7 @@ const rereadsPerPass = 16;
 const stampsPerPass = 200;
 const filesAtOnce = 8;
 
-export interface ShareWatchOptions {
+interface ShareWatchOptions {
   readonly directory: Pick<KeyDirectory, "held">;
   readonly store: Pick<ShareIndex, "has">;
   readonly vault: Pick<Vault, "check" | "stampOf" | "secretFault">;

@@ -21,7 +21,7 @@ import type { KeyQueues } from "./key-queues.js";
 import { differenceOn, StateView, type StateSources } from "./state-code.js";
 import { isCurrent, type WaitOptions } from "./waits.js";
 
-export interface StateConfirmationOptions extends StateSources, WaitOptions {
+interface StateConfirmationOptions extends StateSources, WaitOptions {
   readonly dataDir: string;
   readonly directory: KeyDirectory;
   readonly store: Pick<ShareIndex, "hasShareOf" | "shares">;

@@ -25,7 +25,7 @@ export const checkMs = 5000;
 /** Any client can ask for a check, so their rate is limited. */
 const minPauseMs = 500;
 
-export interface HealthParts extends ShareGapParts {
+interface HealthParts extends ShareGapParts {
   readonly cluster: Cluster;
   readonly maxRequestLifetimeMs: number;
   readonly directory: KeyDirectory;

@@ -36,7 +36,7 @@ const lateFactor = 3;
 /** Per round and requesting node, so that one node cannot use up the others' allowance. */
 const maxResendRequests = 10;
 
-export interface RoundsOptions {
+interface RoundsOptions {
   readonly node: string;
   /** Identifies this run of the node. */
   readonly boot: string;

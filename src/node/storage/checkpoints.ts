@@ -46,7 +46,7 @@ const missingTicks = 5;
 /** An interval without a later request is closed this long after its end, to allow for clock skew. */
 const graceMs = 2000;
 
-export interface CheckpointsOptions {
+interface CheckpointsOptions {
   readonly dataDir: string;
   readonly node: string;
   readonly cluster: Cluster;

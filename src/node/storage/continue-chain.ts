@@ -12,7 +12,7 @@ import { contradictionOf, headsOf, type ChainSources } from "./reconcile.js";
 /** A node rewrites its marker within a second of each message. */
 const markerLagMs = 60_000;
 
-export interface ContinueOptions extends ChainSources {
+interface ContinueOptions extends ChainSources {
   readonly markerPath: string;
   /** Must throw unless the administrator has confirmed the node's state. `newest` is the chain's end in the streams. */
   readonly onRollback: (newest: number, evidence: string) => Promise<void>;

@@ -8,7 +8,7 @@ import { describeError } from "../../errors.js";
 import type { Logger } from "../../log.js";
 import { pause } from "../../util/waiting.js";
 
-export interface FullDiskOptions {
+interface FullDiskOptions {
   /** The directory that needs free space. */
   readonly directory: string;
   readonly log: Logger;

@@ -6,7 +6,7 @@
 import { HsmError } from "../../errors.js";
 import { pause } from "../../util/waiting.js";
 
-export interface GroupCommitOptions<T, R> {
+interface GroupCommitOptions<T, R> {
   /** Names the file in errors: "the journal". */
   readonly what: string;
   /** How long to collect items before a write. 0 collects only those added synchronously. */

@@ -37,7 +37,7 @@ interface Lines {
 /**
  * Consecutive lines, of which only the first and last are parsed eagerly. Valid until the next chunk is read.
  */
-export class JournalChunk {
+class JournalChunk {
   readonly first: WrittenEntry;
   readonly last: WrittenEntry;
   readonly #lines: Lines;

@@ -28,7 +28,7 @@ import { cutUnfinished, endOfLines, SegmentFile } from "./segment-file.js";
 
 const defaultSegmentBytes = 16 << 20;
 
-export interface JournalOptions {
+interface JournalOptions {
   readonly directory: string;
   readonly key: IdentityKey;
   readonly cluster: Cluster;

@@ -60,7 +60,7 @@ export interface LaneFailure {
   readonly isBlocked: boolean;
 }
 
-export interface NodeOutboxOptions {
+interface NodeOutboxOptions {
   readonly journal: Journal;
   readonly publisher: Pick<Publisher, "publish">;
   readonly markerPath: string;

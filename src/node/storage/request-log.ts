@@ -10,7 +10,7 @@ import { LeafFile, type Leaf, type LeafFileOptions } from "./leaf-file.js";
 /** How many entries after a gap are kept. A node that is further behind reads the later ones again (`CheckpointResume`). */
 const farthest = 1 << 16;
 
-export interface RequestLogOptions extends LeafFileOptions {
+interface RequestLogOptions extends LeafFileOptions {
   /** The tree to continue from. Its leaves are not read again. */
   readonly tree: RequestTree;
   /**

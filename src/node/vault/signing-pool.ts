@@ -62,7 +62,7 @@ export interface ShareJob {
 }
 
 /** A round that has begun. Its secrets stay in the pool, because two answers with the same ones would reveal the share. */
-export interface OpenRound {
+interface OpenRound {
   /** This node's round message for each input. */
   readonly words: readonly Uint8Array[];
   /** Works once. `heard` has each party's round messages, in the attempt's order. @throws as `SigningPool.sign` */

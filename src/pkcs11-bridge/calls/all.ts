@@ -8,7 +8,7 @@ import { objectCalls } from "./objects.js";
 import type { ObjectDirectory } from "../object-directory.js";
 import type { OpName } from "../rpc/ops.js";
 
-export interface CallsOptions extends KeyCallsOptions {
+interface CallsOptions extends KeyCallsOptions {
   readonly keepDestroyedDays?: number;
 }
 

@@ -24,7 +24,7 @@ import { parseRole, parseUntil, readForeignKsk } from "./roles.js";
 import { isStatementFor, ksksOf, signersAmong, statementFor, type Signer } from "./signers.js";
 
 /** The roles and `until` are as the operator has typed them. */
-export interface PlanTerms {
+interface PlanTerms {
   readonly sign: readonly string[];
   readonly publish?: readonly string[];
   readonly cds?: readonly string[];

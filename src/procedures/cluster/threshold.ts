@@ -2,7 +2,7 @@
 import { HsmError } from "../../errors.js";
 import { isValidThreshold, majorityOf } from "../../util/threshold.js";
 
-export interface PartiesFlags {
+interface PartiesFlags {
   readonly parties: number;
   readonly threshold?: number | undefined;
 }

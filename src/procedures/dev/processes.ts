@@ -18,7 +18,7 @@ import { IsInt, IsString } from "../../validation/validators.js";
 
 const stopMs = 8000;
 
-export interface ProcessPlan {
+interface ProcessPlan {
   /** `nats`, `agent`, `archive`, `n1`, … or `pkcs11d`. The log file and the process record are named after it. */
   readonly name: string;
   readonly command: string;

@@ -10,7 +10,7 @@ import { HsmError } from "../../errors.js";
 import { maxInputBytes } from "../../streams/wire/fields.js";
 import { cannotRead } from "../../util/small-file.js";
 
-export interface SignChoices {
+interface SignChoices {
   readonly hash?: Hash;
   readonly pss?: boolean;
 }

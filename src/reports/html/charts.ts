@@ -12,7 +12,7 @@ export interface Column {
   readonly value: number;
 }
 
-export interface ColumnChart {
+interface ColumnChart {
   readonly id: string;
   readonly title: string;
   /** A one-sentence description of the chart, also used by screen readers. */

@@ -10,7 +10,7 @@ export interface Item {
 }
 
 /** Stands for many names, which only the dashboard can unfold. */
-export interface Folded extends Item {
+interface Folded extends Item {
   readonly id: string;
   readonly names: readonly string[];
 }

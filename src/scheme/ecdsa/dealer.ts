@@ -18,7 +18,7 @@ import { evaluate, randomPolynomial } from "../math/polynomial.js";
 import { commitmentTo, subsetKeyLength } from "./subset-keys.js";
 import type { RandomSource } from "../types.js";
 
-export interface EcdsaDealOptions {
+interface EcdsaDealOptions {
   readonly parties: number;
   /** 2t+1: the number of signers. */
   readonly threshold: number;

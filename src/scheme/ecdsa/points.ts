@@ -73,7 +73,7 @@ export function parsePoint(curve: EcdsaCurve, bytes: Uint8Array): Point | undefi
 }
 
 /** A public point and its integer factor, which may be negative. |factor| < 2^31. */
-export interface WeightedPoint {
+interface WeightedPoint {
   readonly factor: number;
   readonly point: Point;
 }

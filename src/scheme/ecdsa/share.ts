@@ -14,7 +14,7 @@ import { type EcdsaGroup, excludedSets } from "./group.js";
 import { arithmeticOf } from "./native.js";
 import { commitmentLabel, type SubsetKey, subsetKeyLength } from "./subset-keys.js";
 
-export interface EcdsaSecrets {
+interface EcdsaSecrets {
   /** x_i */
   readonly scalar: Secret;
   /** Every subset key that does not exclude this party. */

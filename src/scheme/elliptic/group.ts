@@ -6,7 +6,7 @@ import { inverse } from "../math/inverse.js";
 import { interpolation } from "../math/polynomial.js";
 
 /** factor·point. An undefined point is the neutral element. */
-export type Multiple = readonly [factor: bigint, point: Uint8Array | undefined];
+type Multiple = readonly [factor: bigint, point: Uint8Array | undefined];
 
 /** Variable-time arithmetic on public values. */
 export interface EllipticGroup {

@@ -38,7 +38,7 @@ type CommittedPolynomial = readonly (Uint8Array | undefined)[];
  * A scheme whose record is `public key ‖ verification keys ‖ commitments to subset keys`, and whose share is
  * `magic ‖ party ‖ scalar ‖ subset keys`.
  */
-export interface EllipticScheme {
+interface EllipticScheme {
   readonly scheme: PartyScheme;
   readonly group: EllipticGroup;
   readonly magic: Uint8Array;

@@ -11,11 +11,7 @@ export const noOutput: Uint8Array = new Uint8Array();
  * Returns the operation's output.
  * @throws as `requireDone`
  */
-export type Compute = (
-  operation: string,
-  length: number,
-  ...inputs: readonly Secret[]
-) => Uint8Array;
+type Compute = (operation: string, length: number, ...inputs: readonly Secret[]) => Uint8Array;
 
 export function computeWith(addon: EllipticAddon, curve: string): Compute {
   return (operation, length, ...inputs) => {

@@ -46,7 +46,7 @@ export interface SignedMessages {
   readonly signatures: readonly Uint8Array[];
 }
 
-export interface NativeEdwards extends SecretArithmetic, FrostRounds {
+interface NativeEdwards extends SecretArithmetic, FrostRounds {
   /** True only if every signature is valid. If it is false, verify each one. */
   areAllValid(batch: SignedMessages): boolean;
   areAllValidInBackground(batch: SignedMessages): Promise<boolean>;

@@ -11,7 +11,7 @@ import type { RandomSource } from "../types.js";
 const prime = 2n ** 521n - 1n;
 export const partLength = 66;
 
-export interface SharedSecret {
+interface SharedSecret {
   readonly secret: Uint8Array;
   /** Custodian i's part is at index i-1. */
   readonly parts: readonly Uint8Array[];

@@ -11,7 +11,7 @@ import { publicPower } from "../math/modexp.js";
 import type { RandomSource, RsaPublicKey } from "../types.js";
 
 /** A blinded ciphertext, and the function that unblinds its decryption. */
-export interface Blinded {
+interface Blinded {
   /** c', as long as the modulus. Public. */
   readonly ciphertext: Uint8Array;
   /**

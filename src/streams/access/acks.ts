@@ -6,9 +6,9 @@
 import type { Msg } from "nats";
 import { isFound, tooManyRequests } from "./replies.js";
 
-export type Ack = StoredAck | RefusedAck;
+type Ack = StoredAck | RefusedAck;
 
-export interface StoredAck {
+interface StoredAck {
   readonly stream: string;
   readonly seq: number;
 }

@@ -23,7 +23,7 @@ export function sendShare(
   connection.publish(message.subject, message.payload, { headers: messageHeaders(message) });
 }
 
-export interface ShareListener {
+interface ShareListener {
   readonly cluster: Cluster;
   readonly connection: Pick<NatsConnection, "subscribe">;
   /** Skips a share before its signature is checked. */

@@ -76,7 +76,7 @@ export class LeaderRequests {
 }
 
 /** The library's implementation class exposes the server list and the socket, which its interface hides. */
-export type MonitoredConnection = NatsConnection & NatsConnectionImpl;
+type MonitoredConnection = NatsConnection & NatsConnectionImpl;
 type Server = ReturnType<MonitoredConnection["protocol"]["servers"]["getCurrentServer"]>;
 
 const links = new WeakMap<NatsConnection, Link>();

@@ -18,7 +18,7 @@ const pollMs = 60_000;
 /** Lets a replica receive the hinted entry, and merges a flood of hints. */
 const hintMs = 200;
 
-export interface Holder {
+interface Holder {
   readonly cluster: Cluster;
   readonly connection: NatsConnection;
   readonly name: string;

@@ -15,7 +15,7 @@ export interface NodeState<Keys> {
   readonly logBytes: number;
 }
 
-export interface HistoryTarget<Keys> {
+interface HistoryTarget<Keys> {
   /** Returns false to refuse the state. */
   restore(keys: Keys): boolean;
   apply(message: StoredMessage): void;

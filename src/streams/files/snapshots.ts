@@ -64,7 +64,7 @@ export interface Snapshot<State> extends Position {
 
 type Source<State> = Pick<SnapshotFile<Snapshot<State>>, "read" | "writtenMs" | "isObsolete">;
 
-export interface SnapshotsOptions<State> {
+interface SnapshotsOptions<State> {
   /** Undefined if this user has no place for one. */
   readonly file: SnapshotFile<Snapshot<State>> | undefined;
   /** A service's snapshot, which a command may start from. It gets the same checks, and is never changed. */

@@ -30,7 +30,7 @@ export function handOverSubject(auditor: string): string {
   return `thsm.v1.receipt.${auditor}`;
 }
 
-export interface ArchivedRange {
+interface ArchivedRange {
   readonly first: number;
   readonly last: number;
   /** The `entryHash` of entry `last`. */

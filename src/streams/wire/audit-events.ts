@@ -118,7 +118,7 @@ export class NodeIgnored extends NodeEvent {
  * "culprit": proven by the messages that the event carries. "suspect": observed, but not provable. "withdrawn":
  * the client retracts an earlier suspicion.
  */
-export const blameVerdicts = ["culprit", "suspect", "withdrawn"] as const;
+const blameVerdicts = ["culprit", "suspect", "withdrawn"] as const;
 export type BlameVerdict = (typeof blameVerdicts)[number];
 
 /** A client's report that a node misbehaved. Readers trust it only as far as its messages prove it. */

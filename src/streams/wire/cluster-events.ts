@@ -31,7 +31,7 @@ type Formats = typeof rosters & typeof receipts & typeof tls & typeof tags;
 const formats: Formats = { ...rosters, ...receipts, ...tls, ...tags };
 
 type Table = typeof clusterEventTypes;
-export type ClusterEventType = keyof Table;
+type ClusterEventType = keyof Table;
 export type Topic = Table[ClusterEventType][0];
 export type ClusterEvent<T extends ClusterEventType = ClusterEventType> = InstanceType<
   Formats[Table[T][2]]

@@ -75,7 +75,7 @@ export class ObjectRelabelled extends ObjectEvent {
 }
 
 /** Removes the object from the token. Its bytes stay in the audit log. */
-export class ObjectRemoved extends ObjectEvent {
+class ObjectRemoved extends ObjectEvent {
   @Equals("object-removed") readonly type = "object-removed";
 }
 

@@ -23,7 +23,7 @@ import { IsPreimageList } from "./limits.js";
  * "sign": an application's request. "test": the dealer's check that a new key signs. "explain": repeats the
  * inputs of an earlier request, and asks for share proofs.
  */
-export const requestKinds = ["sign", "test", "explain"] as const;
+const requestKinds = ["sign", "test", "explain"] as const;
 export type RequestKind = (typeof requestKinds)[number];
 
 /** Asks the named parties for a signature share of each input. */

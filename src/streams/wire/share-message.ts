@@ -10,7 +10,7 @@ import { requireAgreement, requireSubject, verifySender } from "./open.js";
 import { encryptShare, type Addressee } from "./sealing.js";
 import { formatSubject, streamNames } from "./subjects.js";
 
-export type ShareRoute = "dealt" | "released" | "sub-share";
+type ShareRoute = "dealt" | "released" | "sub-share";
 
 /** `repeated` lists the fields that the subject and the payload both have. */
 const routes = {

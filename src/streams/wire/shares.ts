@@ -19,7 +19,7 @@ import {
 import { maxParties } from "../../util/threshold.js";
 import { IsIn, Matches } from "../../validation/validators.js";
 
-export const answerKinds = ["shares", "refusal", "explanation"] as const;
+const answerKinds = ["shares", "refusal", "explanation"] as const;
 export type AnswerKind = (typeof answerKinds)[number];
 
 /** Long enough for a share that includes the round values of 32 parties. */

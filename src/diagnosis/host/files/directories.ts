@@ -18,7 +18,7 @@ const minFreeBytes = 2 ** 30;
 const minFreeFraction = 0.05;
 const mebibyte = 2 ** 20;
 
-export interface Directory {
+interface Directory {
   readonly path: string;
   /** The setting that names it. */
   readonly setting: string;

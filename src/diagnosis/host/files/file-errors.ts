@@ -6,7 +6,7 @@ import { currentUser } from "../../../process/users.js";
 import type { DoctorCode } from "../../faults.js";
 import { chmod, chown, inspect, type Fix } from "../fix-commands.js";
 
-export interface Cause {
+interface Cause {
   readonly code: DoctorCode;
   readonly text: string;
   readonly fix: Fix;

@@ -16,7 +16,7 @@ const slowMs = 500;
 const tickMs = 50;
 const toleratedStallMs = 400;
 
-export interface LinkFault {
+interface LinkFault {
   readonly text: string;
   /** Other checks would fail at random over this link, and name wrong causes. */
   readonly isUnusable: boolean;

@@ -15,7 +15,7 @@ import { checkClient, type Client } from "./client.js";
 import { checkMember, type MemberSettings } from "./member.js";
 import { checkNode } from "./node.js";
 
-export interface RoleInput {
+interface RoleInput {
   readonly kind: ConfigKind;
   readonly path: string;
   /** The node, or the daemon that uses this client. */

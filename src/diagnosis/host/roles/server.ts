@@ -30,7 +30,7 @@ import { checkVersion, responseTimeoutMs } from "../nats/servers.js";
 import { findNatsServer } from "../services/programs.js";
 import { restartOf, type Outage, type Service } from "../services/service.js";
 
-export interface CheckedServer {
+interface CheckedServer {
   readonly name?: string;
   readonly server?: Outage | undefined;
   readonly agent?: Outage | undefined;

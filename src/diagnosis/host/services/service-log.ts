@@ -95,7 +95,7 @@ export function fatalLineOf(lines: readonly string[]): string | undefined {
   return last.findLast((line) => own.test(line)) ?? last.find((line) => systemd.test(line));
 }
 
-export interface LogEvent {
+interface LogEvent {
   readonly level: number;
   readonly timeMs: number;
   readonly event: string;

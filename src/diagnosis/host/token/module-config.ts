@@ -7,7 +7,7 @@ import { remedy } from "../../remedies.js";
 import type { DoctorRun } from "../doctor-run.js";
 import { chmod, edit } from "../fix-commands.js";
 
-export interface ModuleSettings {
+interface ModuleSettings {
   readonly socket: string;
   readonly tokens: readonly string[];
 }
