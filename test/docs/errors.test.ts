@@ -3,13 +3,13 @@ import { readFileSync } from "node:fs";
 import { expect } from "chai";
 import { adviceFor, type Advice } from "../../src/audit/checks/advice.js";
 import { severities, type Severity } from "../../src/audit/checks/findings.js";
-import { zoneAdvice } from "../../src/audit/questions/zone-advice.js";
 import { doctorCodes, faults, warningCodes } from "../../src/diagnosis/faults.js";
 import { errorAdvice } from "../../src/error-advice.js";
 import { HsmError, type HsmErrorCode } from "../../src/errors.js";
 import { ckr } from "../../src/pkcs11-bridge/ckr.js";
 import { ckrOf } from "../../src/pkcs11-bridge/errors-to-ckr.js";
 import { opNames, type OpName } from "../../src/pkcs11-bridge/rpc/ops.js";
+import { usualCauses, zoneAdvice } from "./error-texts.js";
 import { expectTables, tableOf } from "./tables.js";
 
 const page = "docs/reference/errors.md";
@@ -70,8 +70,8 @@ function returnValue(code: HsmErrorCode, op: OpName = "logout"): string {
 describe(page, () => {
   it("documents every error code with its meaning, causes and remedy", async () => {
     const rows = errorCodes.map((code) => {
-      const { meaning, causes, advice } = errorAdvice[code];
-      return [quoted(code), meaning, causes, linked(advice)];
+      const { meaning, advice } = errorAdvice[code];
+      return [quoted(code), meaning, usualCauses[code], linked(advice)];
     });
     await expectTables(page, {
       "error codes": tableOf(["code", "meaning", "usual causes", "what to do"], rows),
