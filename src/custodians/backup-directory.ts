@@ -1,9 +1,8 @@
 /** @module Finds out which backups a directory holds, by reading and hashing its files. */
 import { constants, lstatSync, type Stats } from "node:fs";
-import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { isMissing, writeFileDurably } from "../identity/secret-file.js";
+import { listIfPresent, writeFileDurably } from "../identity/secret-file.js";
 import { open } from "../process/files.js";
 import { dayMs } from "../util/durations.js";
 import { normalizedText, readOpenFile } from "../util/small-file.js";
@@ -46,9 +45,7 @@ interface Reading {
 
 /** Lists the regular files `*.backup` that can be read. A missing directory has none. @throws what `readdir` throws */
 export async function listBackups(directory: string, signal?: AbortSignal): Promise<Listing> {
-  const entries = await readdir(directory).catch((error: unknown) =>
-    isMissing(error) ? [] : Promise.reject(error),
-  );
+  const entries = await listIfPresent(directory);
   const names = entries.filter((name) => name.endsWith(".backup") && !name.includes("\n"));
   const cacheFile = names.length > mostUncached ? join(directory, cacheName) : undefined;
   const cache = await readCache(cacheFile);

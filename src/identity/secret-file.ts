@@ -270,6 +270,16 @@ export async function readIfPresent(path: string): Promise<Buffer | undefined> {
   }
 }
 
+/** The names in a directory. Empty if it does not exist. */
+export async function listIfPresent(directory: string): Promise<string[]> {
+  try {
+    return await readdir(directory);
+  } catch (error) {
+    if (isMissing(error)) return [];
+    throw error;
+  }
+}
+
 /** Makes names in a directory durable: a file that was created, renamed or removed. */
 export async function syncDirectory(path: string): Promise<void> {
   const directory = await open(path, constants.O_RDONLY);

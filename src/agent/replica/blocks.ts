@@ -3,10 +3,10 @@
  * may answer it. The format is the same from nats-server 2.9 to 2.15.
  */
 import { hash } from "node:crypto";
-import { readdir, readFile } from "node:fs/promises";
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { codeOf } from "../../errors.js";
+import { listIfPresent } from "../../identity/secret-file.js";
 import { allKeys, streamNames } from "../../streams/wire/subjects.js";
 import { checksumOf } from "./checksum.js";
 
@@ -39,10 +39,7 @@ export function blockPath(folder: string, index: number): string {
 
 /** In ascending order. @throws what reading throws */
 export async function blockIndexes(folder: string): Promise<number[]> {
-  const names = await readdir(join(folder, "msgs")).catch((error: unknown) => {
-    if (codeOf(error) === "ENOENT") return [];
-    throw error;
-  });
+  const names = await listIfPresent(join(folder, "msgs"));
   return names
     .flatMap((name) => (/^\d+\.blk$/.test(name) ? parseInt(name, 10) : []))
     .toSorted((a, b) => a - b);

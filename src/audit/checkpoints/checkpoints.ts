@@ -17,6 +17,7 @@ import { publicKeyDer } from "../../keys/public-key.js";
 import type { Read } from "../checks/admit.js";
 import { toHex } from "../../util/encoding.js";
 import { checkpointIn, signedBy } from "../../checkpoint/checkpoint-note.js";
+import { dropOldest } from "../../util/bounded-map.js";
 import { omitUndefined } from "../../util/defined-fields.js";
 import type { FindingCode, Reporter } from "../checks/findings.js";
 import type { KeyHistory } from "../checks/key-history.js";
@@ -224,8 +225,7 @@ export class CheckpointCheck {
     this.#leaves.grow(tree, claim.size);
     const root = toHex(tree.root());
     this.#roots.set(name, root);
-    const [oldest = name] = this.#roots.keys();
-    if (this.#roots.size > rememberedRoots) this.#roots.delete(oldest);
+    dropOldest(this.#roots, rememberedRoots);
     return root;
   }
 

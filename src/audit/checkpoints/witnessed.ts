@@ -7,6 +7,7 @@ import type { RequestTree } from "../../checkpoint/request-tree.js";
 import { HsmError } from "../../errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { signedIn, Witnesses } from "../../streams/topics/witnesses.js";
+import { dropOldest } from "../../util/bounded-map.js";
 import type { HistorySource } from "../history/sources.js";
 
 /** How many checkpoints may wait for more signatures. A node may lag by this many intervals. */
@@ -49,8 +50,7 @@ export async function witnessedCheckpoint(
       newest = { text, ...candidate };
       for (const [other, { size: smaller }] of open) if (smaller <= size) open.delete(other);
     }
-    const [oldest = ""] = open.keys();
-    if (open.size > maxOpen) open.delete(oldest);
+    dropOldest(open, maxOpen);
   }
   const { text, lines } = newest;
   if (text !== "") return formatNote({ text, signatures: [...lines.values()] });

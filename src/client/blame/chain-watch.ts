@@ -4,6 +4,7 @@
  */
 import type { SignedMessage } from "../../streams/wire/envelope.js";
 import { chainVerdict } from "../../evidence/evidence.js";
+import { dropOldest } from "../../util/bounded-map.js";
 import { defined } from "../../util/lists.js";
 import type { Answer } from "../signing/collector.js";
 import type { Charge } from "./blame-book.js";
@@ -35,8 +36,7 @@ export class ChainWatch {
     const verdict = chainVerdict([...links, link], node);
     if (verdict === undefined) {
       seen.set(n, link);
-      const [oldest] = seen.keys();
-      if (seen.size > maxKept && oldest !== undefined) seen.delete(oldest);
+      dropOldest(seen, maxKept);
       return;
     }
     const { guilt: code, text, shown: evidence } = verdict;

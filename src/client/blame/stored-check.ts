@@ -9,6 +9,7 @@ import type { SignedMessage } from "../../streams/wire/envelope.js";
 import { readShares, verifySender } from "../../streams/wire/open.js";
 import type { StreamReader } from "../../streams/access/read.js";
 import { streamNames } from "../../streams/wire/subjects.js";
+import { dropOldest } from "../../util/bounded-map.js";
 import { waitAtMost } from "../../util/waiting.js";
 import type { Answer } from "../signing/collector.js";
 import type { Slot } from "../signing/slots.js";
@@ -251,8 +252,7 @@ export class StoredCheck {
     const wasThere = this.#lastSeq.get(subject) === seq;
     this.#lastSeq.delete(subject);
     this.#lastSeq.set(subject, seq);
-    const [oldest = subject] = this.#lastSeq.keys();
-    if (this.#lastSeq.size > maxSubjects) this.#lastSeq.delete(oldest);
+    dropOldest(this.#lastSeq, maxSubjects);
     return wasThere;
   }
 

@@ -3,6 +3,7 @@
  * measure, because followers answer reads even without a leader, and the node may be disconnected. Only seconds
  * in which newer shares were stored count.
  */
+import { dropOldest } from "../../util/bounded-map.js";
 
 /** A share that the client used. */
 export interface UsedShare {
@@ -41,8 +42,7 @@ export class StoredShares {
     this.#byNode.set(share.node, seconds);
     const second = secondOf(share.storedMs);
     if (share.n >= (seconds.get(second)?.n ?? 0)) seconds.set(second, share);
-    const [oldest = second] = seconds.keys();
-    if (seconds.size > maxSeconds) seconds.delete(oldest);
+    dropOldest(seconds, maxSeconds);
   }
 
   /** In the order of storage. The client may use shares in another order than their nodes published them. */

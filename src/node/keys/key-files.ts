@@ -1,8 +1,8 @@
 /** @module A folder with one small state file for each key that needs it. */
-import { readdir, readFile, rm } from "node:fs/promises";
+import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { unlessRefused } from "../../errors.js";
-import { isMissing, syncDirectory, writeSecretFile } from "../../identity/secret-file.js";
+import { listIfPresent, syncDirectory, writeSecretFile } from "../../identity/secret-file.js";
 import { parseJson } from "../../validation/validate.js";
 
 const stateFile = /^([0-9a-f]{32})\.state$/;
@@ -28,10 +28,7 @@ export class KeyFiles<State> {
     parse: (plain: unknown) => State,
   ): Promise<KeyFiles<State>> {
     const files = new KeyFiles<State>(directory, parse);
-    const names = await readdir(directory).catch((error: unknown) => {
-      if (isMissing(error)) return [];
-      throw error;
-    });
+    const names = await listIfPresent(directory);
     for (const key of names.flatMap((name) => stateFile.exec(name)?.[1] ?? [])) {
       const bytes = await readFile(files.#pathOf(key));
       const state = unlessRefused(() => parse(parseJson(bytes)));

@@ -2,12 +2,13 @@
  * @module The node's share files, one for each dealing. `load` is the only source of a stored share, and `erase` the only
  * place that removes one.
  */
-import { readdir, stat } from "node:fs/promises";
+import { stat } from "node:fs/promises";
 import { join } from "node:path";
 import { HsmError, reasonOf } from "../../errors.js";
 import {
   eraseFile,
   isMissing,
+  listIfPresent,
   readIfPresent,
   readSecretFile,
   requireSafeDirectory,
@@ -281,10 +282,7 @@ async function readShareFile(path: string): Promise<Buffer> {
 
 async function listShares(directory: string): Promise<Files> {
   const files: Files = new Map();
-  const names = await readdir(directory).catch((error: unknown) => {
-    if (isMissing(error)) return [];
-    throw error;
-  });
+  const names = await listIfPresent(directory);
   for (const name of names) {
     const [, key, hash] = shareFileName.exec(name) ?? [];
     if (key !== undefined) addFile(files, key, hash);

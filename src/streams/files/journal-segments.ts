@@ -2,9 +2,9 @@
  * @module A node's journal files, `<first n>.ndjson`, with one message per line. Each message carries its number n
  * and the previous message's hash, which covers that message's payload, subject and signature.
  */
-import { readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { codeOf, HsmError } from "../../errors.js";
+import { HsmError } from "../../errors.js";
+import { listIfPresent } from "../../identity/secret-file.js";
 import { open } from "../../process/files.js";
 import { assembleMessage, chainStart, type SignedMessage } from "../wire/envelope.js";
 import { streamNames, type StreamName } from "../wire/subjects.js";
@@ -43,7 +43,7 @@ export function segmentPath(directory: string, first: number): string {
 
 /** Oldest first; none when there is no such directory yet. */
 export async function listSegments(directory: string): Promise<Segment[]> {
-  return (await namesIn(directory))
+  return (await listIfPresent(directory))
     .filter((name) => segmentName.test(name))
     .toSorted()
     .map((name) => ({ first: Number.parseInt(name, 10), path: join(directory, name) }));
@@ -54,21 +54,14 @@ export const unconfirmedPrefix = "unconfirmed-";
 
 /** The journal's folders of unconfirmed files, and then the journal itself. */
 export async function journalParts(directory: string): Promise<string[]> {
-  const names = (await namesIn(directory)).filter((name) => name.startsWith(unconfirmedPrefix));
+  const names = (await listIfPresent(directory)).filter((name) =>
+    name.startsWith(unconfirmedPrefix),
+  );
   const parts = [];
   // A crash may have left a folder empty.
   for (const folder of names.toSorted().map((name) => join(directory, name)))
     if ((await listSegments(folder)).length > 0) parts.push(folder);
   return [...parts, directory];
-}
-
-async function namesIn(directory: string): Promise<string[]> {
-  try {
-    return await readdir(directory);
-  } catch (error) {
-    if (codeOf(error) === "ENOENT") return [];
-    throw error;
-  }
 }
 
 export function formatLine({ stream, subject, payload, signature }: SignedMessage): string {
