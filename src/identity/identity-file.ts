@@ -5,7 +5,7 @@
  */
 import { randomBytes } from "node:crypto";
 import { asHsmError, HsmError } from "../errors.js";
-import { decodeText } from "../util/small-file.js";
+import { decodeText, encodingFault } from "../util/small-file.js";
 import { validated } from "../validation/validate.js";
 import { Equals, IsIn, IsInt, Matches, Max, Min, ValidateIf } from "../validation/validators.js";
 import { fromBase64url, toBase64url } from "../util/encoding.js";
@@ -139,7 +139,7 @@ export function parseIdentityFile(path: string, bytes: Uint8Array): IdentityFile
         ? "it is empty"
         : isJson
           ? "a field is missing or invalid"
-          : "it is not complete JSON";
+          : (encodingFault(decodeText(bytes)) ?? "it is not complete JSON");
     const text = `${path} is not an identity file: ${why}`;
     throw new HsmError("ERR_INVALID_CONFIG", text, isJson ? { cause } : {});
   }

@@ -1,5 +1,6 @@
 /** @module The text of a PIN, passphrase or code file, in each of the ways in which programs read it. */
-import { decodeText, encodingOf } from "../util/small-file.js";
+import { HsmError } from "../errors.js";
+import { decodeText, encodingFault, encodingOf } from "../util/small-file.js";
 
 export interface SecretText {
   /** The first line that is not empty, without blanks at either end. */
@@ -12,8 +13,11 @@ export interface SecretText {
   readonly extras: readonly string[];
 }
 
-export function parseSecret(bytes: Buffer): SecretText {
+/** @throws HsmError `ERR_INVALID_CONFIG` if `source` is no text, so that no other secret is tried or set in its place */
+export function parseSecret(bytes: Buffer, source: string): SecretText {
   const text = decodeText(bytes);
+  const fault = encodingFault(text);
+  if (fault !== undefined) throw new HsmError("ERR_INVALID_CONFIG", `${source}: ${fault}`);
   const whole = text.trim();
   const line = whole.split("\n", 1)[0]?.trim() ?? "";
   const raw = bytes.toString("utf8");

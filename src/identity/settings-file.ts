@@ -7,7 +7,7 @@ import { readFile } from "node:fs/promises";
 import { basename, dirname, resolve } from "node:path";
 import { parse, TomlError } from "smol-toml";
 import { hasCode, HsmError, reasonOf } from "../errors.js";
-import { decodeText, readOpenFile, readSmallFile } from "../util/small-file.js";
+import { decodeText, encodingFault, readOpenFile, readSmallFile } from "../util/small-file.js";
 import { validated } from "../validation/validate.js";
 import { getMetadataStorage, IsNotEmpty, IsString } from "../validation/validators.js";
 import { open } from "../process/files.js";
@@ -52,13 +52,15 @@ export async function readText(path: string): Promise<string> {
 
 /**
  * The library's own error quotes three lines, which may be huge, or a secret if the wrong file was named.
- * @throws HsmError `ERR_INVALID_CONFIG` with the position
+ * @throws HsmError `ERR_INVALID_CONFIG` with the position, or the fault of the encoding
  */
 export function parseToml(text: string): Record<string, unknown> {
   try {
     return parse(text);
   } catch (error) {
     if (!(error instanceof TomlError)) throw error;
+    const fault = encodingFault(text);
+    if (fault !== undefined) throw new HsmError("ERR_INVALID_CONFIG", fault);
     const [reason = ""] = error.message.replace("Invalid TOML document: ", "").split("\n", 1);
     const place = `line ${error.line}, column ${error.column}`;
     throw new HsmError("ERR_INVALID_CONFIG", `Invalid TOML document at ${place}: ${reason}`);

@@ -43,7 +43,7 @@ export async function passphrasesFrom(source: string): Promise<string[]> {
 export async function readSecret(source: string): Promise<SecretText> {
   const bytes = await readSecretFile(source);
   try {
-    return parseSecret(bytes);
+    return parseSecret(bytes, source);
   } finally {
     bytes.fill(0);
   }

@@ -82,6 +82,13 @@ export function decodeText(bytes: Uint8Array): string {
   return new TextDecoder(encodingOf(bytes)).decode(bytes).replaceAll(/\r\n?/g, "\n");
 }
 
+/** Why the result of `decodeText` is not the text that was saved. Undefined if nothing shows that. */
+export function encodingFault(text: string): string | undefined {
+  return text.includes("\0")
+    ? "it has zero bytes, so it is damaged, binary, or UTF-16 without a byte order mark. Restore it, or save it as UTF-8"
+    : undefined;
+}
+
 /** `decodeText` for a file that thsm wrote, without the blanks and empty lines that editors and mail programs add. */
 export function normalizedText(bytes: Uint8Array): string {
   const lines = decodeText(bytes).trim().split("\n");

@@ -3,10 +3,12 @@ import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { readNewPin, readPassphrases, withPin } from "../../src/cli/login.js";
+import { readNewPin, readPassphrases, readSecretText, withPin } from "../../src/cli/login.js";
 import { readClientConfig } from "../../src/client/config.js";
 import { createMember } from "../../src/deployment/member-files.js";
 import { fingerprintOf, partLine, readPart, renderPart } from "../../src/deployment/public-part.js";
+import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
+import { readPin } from "../../src/diagnosis/host/token/pin.js";
 import { WrongPinError } from "../../src/errors.js";
 import { readIdentityFile } from "../../src/identity/identity-file.js";
 import { readSecretFile } from "../../src/identity/secret-file.js";
@@ -80,9 +82,53 @@ login = "UDCTYRMY5FH7722MI3C2P4HWJW5RNNCQEYVKXP6W77KGIGIXEIK6IRWO"`);
     });
   }
 
+  for (const [order, form] of Object.entries({
+    "little-endian": utf16,
+    "big-endian": (text: string) => utf16(text).swap16(),
+  })) {
+    const cause = "UTF-16 without a byte order mark";
+
+    it(`tries no PIN or passphrase from ${order} ${cause}`, async () => {
+      for (const text of ["SECRET\n", "SECRET", "пароль\r\n"]) {
+        const file = await save(form(text));
+        for (const read of [
+          () => withPin(file, "", () => expect.fail("the PIN was tried")),
+          () => readNewPin(file, ""),
+          () => readPassphrases(file, "", ""),
+          () => readSecretText(file, "", ""),
+        ])
+          expect(await messageOf(read()))
+            .to.include(file)
+            .and.include(cause)
+            .and.not.include("\0");
+      }
+    });
+
+    it(`lets the doctor name the cause for a PIN in ${order} ${cause}`, async () => {
+      for (const reader of ["thsm", "gnutls"] as const) {
+        const run = new DoctorRun("report");
+        expect(await readPin(run, await save(form("1234\n")), reader)).to.equal(undefined);
+        expect(JSON.stringify(run.warnings)).to.include(cause).and.not.include("PIN_WRONG");
+      }
+    });
+
+    it(`names the cause for settings and keys in ${order} ${cause}`, async () => {
+      const part = await createMember({ dir, role: "node", name: "n1", tls: false });
+      const readers: [(path: string) => Promise<unknown>, string][] = [
+        [readClientConfig, clientToml],
+        [readClientConfig, `# A comment\n${clientToml}`],
+        [readPart, renderPart(part)],
+        [readIdentityFile, await readFile(join(dir, "identity.json"), "utf8")],
+        [readLogin, await readFile(join(dir, "login.nk"), "utf8")],
+      ];
+      for (const [read, text] of readers)
+        expect(await messageOf(read(await save(form(text))))).to.include(cause);
+    });
+  }
+
   it("reports extra characters that GnuTLS would treat as part of the PIN", () => {
     const extrasOf = (text: string | Buffer): readonly string[] =>
-      parseSecret(Buffer.from(text)).extras;
+      parseSecret(Buffer.from(text), "pin").extras;
     for (const text of ["1234", "1234\n", "1234\r\n"]) expect(extrasOf(text)).to.deep.equal([]);
     expect(extrasOf("\uFEFF1234\n")).to.deep.equal(["a byte order mark"]);
     expect(extrasOf("1234\r")).to.deep.equal(["a carriage return"]);

@@ -7,7 +7,7 @@ import { HsmError } from "../../errors.js";
 import { IdentityKey } from "../../identity/identity-key.js";
 import { encodeNkey } from "../../identity/names.js";
 import { readSecretFile } from "../../identity/secret-file.js";
-import { decodeText } from "../../util/small-file.js";
+import { decodeText, encodingFault } from "../../util/small-file.js";
 
 /** @throws as `readLoginKey` */
 export async function readLogin(
@@ -27,7 +27,9 @@ export async function readLoginKey(path: string): Promise<{ key: IdentityKey; nk
   try {
     return loginKeyOf(Buffer.from(decodeText(bytes).trim()));
   } catch {
-    throw new HsmError("ERR_INVALID_CONFIG", `${path} does not contain an NKey seed`);
+    const fault = encodingFault(decodeText(bytes));
+    const text = `${path} does not contain an NKey seed${fault === undefined ? "" : `: ${fault}`}`;
+    throw new HsmError("ERR_INVALID_CONFIG", text);
   } finally {
     bytes.fill(0);
   }

@@ -28,9 +28,13 @@ export async function readPin(
 ): Promise<Pin | undefined> {
   const bytes = await readSharedSecret(run, source, maxPinFileBytes);
   if (bytes === undefined) return undefined;
-  const { line, extras } = parseSecret(bytes);
+  const secret = await run.attempt("SETTING_WRONG", edit(source), () =>
+    Promise.try(() => parseSecret(bytes, source)),
+  );
   const sent = bytes.toString("utf8").replace(/\r?\n$/, "");
   bytes.fill(0);
+  if (secret === undefined) return undefined;
+  const { line, extras } = secret;
   if (reader === "thsm" || extras.length === 0) return { text: line, source };
   return { text: sent, source, extras: { names: extras, without: line } };
 }
