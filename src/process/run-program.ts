@@ -75,11 +75,15 @@ export function runProgram(
   let error = "";
   child.stdout?.setEncoding("utf8").on("data", (text: string) => (out += text));
   child.stderr?.setEncoding("utf8").on("data", (text: string) => (error += text));
-  // The children of a killed program may keep its pipes open.
-  child.once("exit", () => {
-    if (!child.killed) return;
+  // The timeout of `spawn` ends with the program, but the program's children may keep its pipes open.
+  const endMs = performance.now() + 1000 * seconds;
+  const closePipes = (): void => {
     child.stdout?.destroy();
     child.stderr?.destroy();
+  };
+  child.once("exit", () => {
+    const timer = setTimeout(closePipes, Math.max(0, endMs - performance.now()));
+    child.once("close", () => clearTimeout(timer));
   });
   return new Promise((resolve) => {
     const end = (code: number | null, how?: string): void =>

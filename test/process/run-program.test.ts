@@ -11,6 +11,14 @@ describe("running a program", () => {
     expect(unfinished).to.equal("sh did not finish within 2 s");
   });
 
+  it("ends at the deadline although the program has exited, and its child keeps its output open", async () => {
+    const startMs = performance.now();
+    const { code, out } = await runProgram("sh", ["-c", "sleep 20 & echo $!"], { seconds: 2 });
+    expect(performance.now() - startMs).to.be.below(19_000);
+    process.kill(Number.parseInt(out));
+    expect(code).to.equal(0);
+  }).timeout(30_000);
+
   it("explains a failure by the last line of the errors, or else by the exit code", async () => {
     const explain = async (script: string): Promise<string | undefined> =>
       explainExit(await runProgram("sh", ["-c", script]));
