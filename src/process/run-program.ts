@@ -42,7 +42,7 @@ export function explainExit({ code, error, unfinished }: ProgramResult): string 
  * @throws HsmError `ERR_INVALID_CONFIG` if it fails
  */
 export async function runSystemTool(program: string, ...args: string[]): Promise<string> {
-  const env = { PATH: `${process.env["PATH"]}:/usr/sbin` };
+  const env = { PATH: `${process.env["PATH"] ?? "/usr/bin:/bin"}:/usr/sbin` };
   const result = await runProgram(program, args, { env, seconds: 120 });
   if (result.code === 0) return result.out;
   const reason = result.error.trim().replaceAll("\n", ": ") || explainExit(result);

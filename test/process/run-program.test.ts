@@ -34,4 +34,14 @@ describe("running a program", () => {
       expect(error.message).to.contain(`${tool} now failed`);
     }
   });
+
+  it("finds a system tool in the usual directories if PATH is not set", async () => {
+    const path = process.env["PATH"];
+    delete process.env["PATH"];
+    try {
+      expect(await runSystemTool("printenv", "PATH")).to.equal("/usr/bin:/bin:/usr/sbin\n");
+    } finally {
+      process.env["PATH"] = path;
+    }
+  });
 });
