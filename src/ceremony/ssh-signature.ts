@@ -2,10 +2,10 @@
 import { createPublicKey, hash as digestOf, verify, type KeyObject } from "node:crypto";
 import { ecdsaJwk } from "../dns/ecdsa-curves.js";
 import { HsmError, unlessRefused } from "../errors.js";
+import { maxSshSignatureLength } from "../streams/wire/guards.js";
 
 export const approvalNamespace = "thsm-approve";
 export const vetoNamespace = "thsm-veto";
-export const maxSshSignatureLength = 1024;
 
 const keyTypes: ReadonlySet<string> = new Set([
   "ssh-ed25519",

@@ -4,10 +4,10 @@
  */
 import { hash as digestOf } from "node:crypto";
 import { HsmError } from "../errors.js";
+import { maxStatementBytes } from "../streams/wire/guards.js";
 import { ascending } from "../util/threshold.js";
 import {
   approverName,
-  maxStatementBytes,
   statementFault,
   type GuardHolders,
   type GuardStatement,

@@ -1,11 +1,10 @@
 /** @module What approvers sign, and what makes it consistent. `statement-text.ts` has the text form. */
 import { dsDigestOf, keyTagOf, type Dnskey } from "../dns/dnskey.js";
 import { maxNameBytes, nameInWire, wireOf } from "../dns/names.js";
+import { maxApprovers } from "../streams/wire/guards.js";
 import { isValidThreshold } from "../util/threshold.js";
 import { sshKeyMaterial } from "./ssh-signature.js";
 
-export const maxStatementBytes: number = 32 * 1024;
-export const maxApprovers = 16;
 export const approverName: RegExp = /\w[\w.@+-]{0,63}/;
 const maxStatementKeys = 32;
 export const maxBundles = 128;

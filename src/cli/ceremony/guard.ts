@@ -1,5 +1,5 @@
 /** @module `thsm ceremony guard`: writes the statement that sets or replaces a key's guard. */
-import { maxApprovers } from "../../ceremony/statement.js";
+import { maxApprovers } from "../../streams/wire/guards.js";
 import { formatStatement } from "../../ceremony/statement-text.js";
 import { paragraph } from "../../reports/statement/format.js";
 import { summaryOf } from "../../reports/statement/summary.js";

@@ -1,6 +1,7 @@
 /** @module Signs a text with `ssh-keygen`, which handles passphrases, agents and FIDO2 tokens. The private key never enters this process. */
 import { spawnSync } from "node:child_process";
-import { maxSshSignatureLength, sshSigner } from "../../ceremony/ssh-signature.js";
+import { sshSigner } from "../../ceremony/ssh-signature.js";
+import { maxSshSignatureLength } from "../../streams/wire/guards.js";
 import { codeOf, HsmError } from "../../errors.js";
 
 /** Enough to find a token and type a passphrase. */

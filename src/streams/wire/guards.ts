@@ -1,8 +1,10 @@
 /** @module THSM_KEY: the events that deliver approvers' statements, and the nodes' receipts for them. */
-import { maxSshSignatureLength } from "../../ceremony/ssh-signature.js";
-import { maxApprovers, maxStatementBytes } from "../../ceremony/statement.js";
 import { IsCount, IsList, IsMessageHash, IsText } from "./fields.js";
 import { ClientEvent, NodeEvent } from "./key-event.js";
+
+export const maxStatementBytes: number = 32 * 1024;
+export const maxApprovers = 16;
+export const maxSshSignatureLength = 1024;
 
 /** `proposal` is the hash of the key's `proposed` event. */
 export class StatementSubmitted extends ClientEvent {
