@@ -1,10 +1,11 @@
 /** @module This package's location and version. */
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 
-/** Two levels up, both from dist/src and from the programs in dist/programs. */
-export const packageFolder: string = fileURLToPath(new URL("../../", import.meta.url));
+const here = import.meta.dirname;
+
+/** The parent of dist, which has this code in src/ and in the bundled programs. */
+export const packageFolder: string = here.slice(0, here.lastIndexOf("/dist/") + 1);
 
 const versionFile = join(packageFolder, "dist/programs/VERSION");
 
