@@ -2,6 +2,7 @@
  * @module Runs the real entry point of `thsm` again and again, for commands.ts. A command ends as it does in a process of its
  * own: when nothing is left in the event loop. If it has changed the process for good, the process ends with it.
  */
+import { flushCompileCache } from "node:module";
 import { pathToFileURL } from "node:url";
 
 export interface CommandRequest {
@@ -33,6 +34,8 @@ async function serve({ program, words, env, cwd, marker }: CommandRequest): Prom
   process.once("beforeExit", () => {
     if (lastingState() !== before) return;
     for (const signal of signals) process.removeAllListeners(signal);
+    // Node.js would write the cache at the exit, but this process is killed.
+    flushCompileCache();
     // An idle process must not keep a test's file system busy.
     process.chdir("/");
     const end = `${marker}${process.exitCode ?? 0}\n`;

@@ -1,4 +1,4 @@
-/** @module Mocha loads this before all tests. It fixes seeds and primes, isolates caches, and reverses the order of tests on request. */
+/** @module Mocha loads this before all tests. It fixes seeds and primes, isolates caches, shares compiled code, and reverses the order of tests on request. */
 import { chmodSync, copyFileSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -41,6 +41,10 @@ const preloadName = "fixed-primes.mjs";
 // A run that a test starts inherits the preload.
 if (process.env["NODE_OPTIONS"]?.includes(preloadName) !== true) await addPreloads();
 
+// Coverage is imprecise for code from the cache.
+if (process.env["NODE_V8_COVERAGE"] === undefined)
+  process.env["NODE_COMPILE_CACHE"] ??= createCompileCache();
+
 export const mochaHooks: Mocha.RootHookObject = {
   beforeAll(this: Mocha.Context) {
     // `THSM_TEST_ORDER=reverse` exposes a test that relies on an earlier test.
@@ -61,6 +65,13 @@ function reverse(suite: Mocha.Suite): void {
   suite.tests.reverse();
   suite.suites.reverse();
   for (const inner of suite.suites) reverse(inner);
+}
+
+/** Saves up to a quarter of a program's start. Programs of other users cannot open it, and start without it. */
+function createCompileCache(): string {
+  const dir = mkdtempSync(join(tmpdir(), "thsm-compiled-"));
+  process.on("exit", () => rmSync(dir, { recursive: true, force: true, maxRetries: 5 }));
+  return dir;
 }
 
 /** Some tests run programs as other users, who may be unable to read the checkout. They can read a copy. */
