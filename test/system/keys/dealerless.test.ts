@@ -9,7 +9,7 @@ import { TestCluster } from "../../support/dev-cluster.js";
 import { Knot, zone } from "../../support/knot.js";
 import { procedure } from "../../support/steps.js";
 import { auditAndClose } from "../../support/final-audit.js";
-import { writableMemory } from "../../support/memory.js";
+import { readWritableMemory } from "../../support/process-memory.js";
 import { Needles, type Secret } from "../../support/needles.js";
 import { needs, root, slow } from "../../support/needs.js";
 import { addNodes, approveAll } from "../../support/new-nodes.js";
@@ -89,7 +89,7 @@ describe("a zone that Knot signs with its default policy, and with keys that the
     const needles = new Needles([control, ...secrets]);
     for (const pid of [await cluster.pidOf("pkcs11d"), knot.pid!]) {
       const found = new Set<string>();
-      for (const bytes of writableMemory(pid))
+      for (const { bytes } of readWritableMemory(pid))
         for (const name of needles.findSpelt(bytes)) found.add(name);
       expect([...found]).to.deep.equal([control.name]);
     }

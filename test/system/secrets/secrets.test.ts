@@ -18,7 +18,7 @@ import type { Proposal } from "../../../src/streams/wire/key-event.js";
 import { eventually } from "../../support/eventually.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { readHistory } from "../../support/history.js";
-import { countInMemory } from "../../support/memory.js";
+import { countInMemory } from "../../support/process-memory.js";
 import { leaksIn, Needles, spellings, type Secret } from "../../support/needles.js";
 import { configOf, sayAt } from "../../support/new-nodes.js";
 import { reconstruct, toBytes, type WholeKey } from "./reconstruct.js";
