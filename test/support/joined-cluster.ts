@@ -117,6 +117,19 @@ export class Machines {
     await this.ok(...this.#joining(name), "--code", code, ...flags);
   }
 
+  /** Joins these hosts one after another, because concurrent commands each need a process. */
+  async joinAll(names: readonly string[] = hosts): Promise<void> {
+    const code = (await this.codeOn("n1"))!;
+    for (const name of names) await this.join(name, code);
+  }
+
+  /** Creates a cluster, and joins and starts these hosts. `flags` are those of `thsm cluster new`. */
+  async install(names: readonly string[] = hosts, flags: readonly string[] = []): Promise<void> {
+    await this.create(names, flags);
+    await this.joinAll(names);
+    await Promise.all(names.map((name) => this.start(name)));
+  }
+
   log(name: string): Promise<string> {
     return readFile(this.#processes.logFile(name), "utf8").catch(() => "");
   }

@@ -4,8 +4,8 @@ import { appendFile } from "node:fs/promises";
 import { expect } from "chai";
 import { connect, type KeyInfo } from "../../../src/client/index.js";
 import { ClientOutbox } from "../../../src/client/outbox/outbox.js";
-import { failure } from "../../support/errors.js";
 import type { ClusterStatus } from "../../../src/diagnosis/index.js";
+import { failure } from "../../support/errors.js";
 import { eventually } from "../../support/eventually.js";
 import { Machines } from "../../support/joined-cluster.js";
 import { procedure } from "../../support/steps.js";
@@ -26,8 +26,7 @@ describe("a production cluster with default settings", function () {
   before(async () => {
     machines = new Machines();
     await machines.create(["s1", ...nodes], ["--storage", "8MiB"]);
-    const code = (await machines.codeOn("s1"))!;
-    for (const name of ["s1", ...nodes, "client", "aud"]) await machines.join(name, code);
+    await machines.joinAll(["s1", ...nodes, "client", "aud"]);
     for (const name of nodes)
       await machines.edit(`${name}/node.toml`, /^destroyDelayDays.*\n/gm, "");
     for (const name of ["s1", ...nodes, "client", "aud"]) await machines.start(name);

@@ -6,14 +6,11 @@ import { silentLogger } from "../../../src/log.js";
 import { connectNats } from "../../../src/streams/connection/connection.js";
 import { createCustodians } from "../../support/custodians.js";
 import { eventually } from "../../support/eventually.js";
-import { hosts, nodes, servers, type Machines } from "../../support/joined-cluster.js";
+import { hosts, type Machines } from "../../support/joined-cluster.js";
 
 export async function install(machines: Machines): Promise<void> {
   const custodians = await createCustodians(machines.root, ["anna", "bert"]);
-  await machines.create([...servers, ...nodes], ["--custodians", ...custodians]);
-  const code = (await machines.codeOn("n1"))!;
-  for (const name of hosts) await machines.join(name, code);
-  await Promise.all(hosts.map((name) => machines.start(name)));
+  await machines.install(hosts, ["--custodians", ...custodians]);
   await machines.startArchiving();
 }
 

@@ -50,8 +50,7 @@ describe("a change of the custodians in the roster", function () {
     const files = await createCustodians(machines.root, ["a1", "a2", "b1", "b2", "x1", "x2"]);
     [former, present, others] = [files.slice(0, 2), files.slice(2, 4), files.slice(4)];
     await machines.create(["s1", ...nodes], ["--custodians", ...former]);
-    const code = (await machines.codeOn("s1"))!;
-    for (const name of ["s1", ...nodes, "client", "aud"]) await machines.join(name, code);
+    await machines.joinAll(["s1", ...nodes, "client", "aud"]);
     await mkdir(machines.at("client-state"), { mode: 0o700 });
     await machines.start("s1");
     await Promise.all(nodes.map((name) => machines.start(name)));

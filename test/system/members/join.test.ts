@@ -2,12 +2,12 @@
 import { rename, rm, writeFile } from "node:fs/promises";
 import { expect } from "chai";
 import type { KeyInfo } from "../../../src/client/index.js";
-import type { Knot } from "../../support/knot.js";
 import { readPart } from "../../../src/deployment/public-part.js";
+import type { Knot } from "../../support/knot.js";
 import { nodeProgram } from "../../support/dev-cluster.js";
 import { run } from "../../support/run.js";
 import { procedure } from "../../support/steps.js";
-import { hosts, Machines, servers } from "../../support/joined-cluster.js";
+import { Machines, servers } from "../../support/joined-cluster.js";
 import { needs, slow } from "../../support/needs.js";
 
 describe("a cluster that is installed with thsm join", function () {
@@ -25,10 +25,7 @@ describe("a cluster that is installed with thsm join", function () {
   step(
     "signs after two commands on each of three servers, five nodes, a name server and an auditor",
     async () => {
-      await machines.create();
-      const code = (await machines.codeOn("n1"))!;
-      await Promise.all(hosts.map((name) => machines.join(name, code)));
-      await Promise.all(hosts.map((name) => machines.start(name)));
+      await machines.install();
       await machines.status(/nodes: 5 of 5 work/);
       knot = await machines.startKnot();
     },

@@ -15,10 +15,7 @@ import { procedure } from "../../support/steps.js";
 const hosts = ["s1", "n1", "n2", "n3", "client", "aud"];
 
 async function install(machines: Machines): Promise<Knot> {
-  await machines.create(hosts);
-  const code = (await machines.codeOn("n1"))!;
-  await Promise.all(hosts.map((name) => machines.join(name, code)));
-  await Promise.all(hosts.map((name) => machines.start(name)));
+  await machines.install(hosts);
   await machines.status(/nodes: 3 of 3 work/);
   return await machines.startKnot();
 }

@@ -13,8 +13,7 @@ describe("a cluster whose admin workstation is outdated or lost", function () {
   const admin = (...words: string[]): Promise<string> =>
     machines.ok(...words, "--dir", machines.at("admin"));
   const joinAll = async (names: readonly string[]): Promise<void> => {
-    const code = (await machines.codeOn("n1"))!;
-    await Promise.all(names.map((name) => machines.join(name, code)));
+    await machines.joinAll(names);
     for (const name of names) await machines.start(name);
   };
   const replace = async (old: string, name: string, consoles: string[]): Promise<void> => {

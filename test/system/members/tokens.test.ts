@@ -39,10 +39,7 @@ describe("a second token that is added to a running name server", function () {
 
   before(async () => {
     machines = new Machines();
-    await machines.create(hosts);
-    const code = (await machines.codeOn("n1"))!;
-    await Promise.all(hosts.map((name) => machines.join(name, code)));
-    await Promise.all(hosts.map((name) => machines.start(name)));
+    await machines.install(hosts);
     await eventually(
       "the nodes",
       async () => (await machines.thsm("status")).text.includes("nodes: 3 of 3"),

@@ -16,10 +16,7 @@ const hosts = ["s1", ...nodes, "client", "aud"];
 const generate = ["key", "generate", "--algorithm", "p256", "--label"];
 
 async function install(machines: Machines, flags: readonly string[] = []): Promise<void> {
-  await machines.create(hosts, flags);
-  const code = (await machines.codeOn("n1"))!;
-  for (const name of hosts) await machines.join(name, code);
-  await Promise.all(hosts.map((name) => machines.start(name)));
+  await machines.install(hosts, flags);
   await machines.status(/nodes: 4 of 4 work/);
 }
 

@@ -134,8 +134,7 @@ describe("new nodes, which keep their identity keys in their vaults,", function 
       login: read("login.nk").trim(),
       tls: read("key.pem").split("\n")[2]!,
     };
-    const code = (await machines.codeOn("s1"))!;
-    for (const name of ["s1", ...nodes, "client", "aud"]) await machines.join(name, code);
+    await machines.joinAll(["s1", ...nodes, "client", "aud"]);
     await machines.start("s1");
     await Promise.all([...nodes, "client"].map((name) => machines.start(name)));
   });

@@ -57,8 +57,7 @@ describe("the recovery from backups after every machine is lost:", function () {
   async function install(machines: Machines, files: string[]): Promise<void> {
     await machines.create(["s1", ...nodes], ["--custodians", ...files]);
     const hosts = ["s1", ...nodes, "client", "aud"];
-    const code = (await machines.codeOn("n1"))!;
-    for (const name of hosts) await machines.join(name, code);
+    await machines.joinAll(hosts);
     await Promise.all(hosts.map((name) => machines.start(name)));
   }
 

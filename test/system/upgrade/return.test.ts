@@ -1,11 +1,11 @@
 /** @module A cluster follows docs/install/upgrade.md, “Return from a failed upgrade”, and is then upgraded again. */
+import * as all from "../../support/joined-cluster.js";
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
 import { packageFolder } from "../../../src/package.js";
 import { previous, previousBuild } from "../../released/releases.js";
 import { eventually } from "../../support/eventually.js";
-import * as all from "../../support/joined-cluster.js";
 import { needs, releasedBuild, slow } from "../../support/needs.js";
 import { procedure } from "../../support/steps.js";
 
@@ -59,8 +59,7 @@ function returns(suite: Mocha.Suite, servers: readonly string[], nodes: readonly
   before(async () => {
     machines = Object.assign(new all.Machines(), { build: previousBuild });
     await machines.create(hosts);
-    const code = (await machines.codeOn("n1"))!;
-    await Promise.all(hosts.map((name) => machines.join(name, code)));
+    await machines.joinAll(hosts);
     await install(previousBuild, hosts);
     await generate("ed", "--algorithm", "ed25519");
     await generate("ec", "--algorithm", "p256");

@@ -6,6 +6,7 @@ import { expect } from "chai";
 import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import { packageFolder, softwareVersion } from "../../../src/package.js";
 import { evicts } from "../../../src/streams/layout/eviction.js";
+import type { ClusterStatus } from "../../../src/diagnosis/index.js";
 import { previous, previousBuild } from "../../released/releases.js";
 import { eventually } from "../../support/eventually.js";
 import { hosts, Machines, nodes, servers } from "../../support/joined-cluster.js";
@@ -15,7 +16,6 @@ import { run } from "../../support/run.js";
 import { procedure } from "../../support/steps.js";
 import { guardKey, holdCeremony } from "../guards/guarded-key.js";
 import { streamsThat, withWorkstation } from "./workstation.js";
-import type { ClusterStatus } from "../../../src/diagnosis/index.js";
 
 const title = `an upgrade from release ${previous.version} while Knot signs`;
 needs(releasedBuild(previous.commit)).describe(title, function () {
@@ -54,8 +54,7 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
     machines = Object.assign(new Machines(), { build: previousBuild });
     await machines.create();
     machines.root.env["THSM_PKCS11_MODULE"] = join(previousBuild, "dist/module/libthsm-pkcs11.so");
-    const code = (await machines.codeOn("n1"))!;
-    await Promise.all(hosts.map((name) => machines.join(name, code)));
+    await machines.joinAll(hosts);
     paper = await mkdtemp("/dev/shm/thsm-paper-");
     await writeFile(`${paper}/key`, randomBytes(32));
     const sealing = ["--command", `cat ${paper}/key`, "--recovery-out", `${paper}/code`];
