@@ -96,11 +96,8 @@ export function bodyOf({ payload }: { readonly payload: Uint8Array }): Record<st
   }
 }
 
-/**
- * A cluster's directory with the same members and another nats-server, empty or over a copy of a store, which is
- * left running. Returns the directory.
- */
-export async function twin(cluster: TestCluster, name: string, store?: string): Promise<string> {
+/** A cluster's directory with the same members and an empty nats-server, which is left running. Returns the directory. */
+async function twin(cluster: TestCluster, name: string): Promise<string> {
   const dir = cluster.path(name);
   // Running nodes rename files in their data directories, which would break the copy.
   const left = /^(nats\/store|run|log|nodes\/[^/]+\/data)$|\.sock$/;
@@ -117,7 +114,6 @@ export async function twin(cluster: TestCluster, name: string, store?: string): 
     const moved = text.replaceAll(`:${oldPort}`, `:${port}`).replaceAll(cluster.dir, dir);
     await writeFile(join(dir, file), moved);
   }
-  if (store !== undefined) await cp(store, join(dir, "nats/store"), { recursive: true });
   await startNats(
     dir,
     await readCluster(join(dir, "provisioner/cluster.toml")),

@@ -3,12 +3,12 @@
  * against real servers and nodes: the attacks of the design's NATS page that no other test has. None yields
  * a signature, a foreign answer that counts, or a cluster that stops.
  */
-import { expect } from "chai";
 import { createHash, verify } from "node:crypto";
 import { once } from "node:events";
 import { readFile } from "node:fs/promises";
 import { createServer, type Socket } from "node:net";
 import { join } from "node:path";
+import { expect } from "chai";
 import { fromSeed } from "@nats-io/nkeys";
 import { headers as newHeaders, type NatsConnection } from "nats";
 import { findNatsServer } from "../../../src/procedures/dev/programs.js";
@@ -19,13 +19,16 @@ import { silentLogger } from "../../../src/log.js";
 import { connectNats } from "../../../src/streams/connection/connection.js";
 import { assembleMessage, verifyMessage } from "../../../src/streams/wire/envelope.js";
 import { StreamReader } from "../../../src/streams/access/read.js";
-import { formatSubject, streamNames } from "../../../src/streams/wire/subjects.js";
+import { formatSubject, streamNames, type StreamName } from "../../../src/streams/wire/subjects.js";
+import { openMember } from "../../../src/members/member.js";
 import { failure } from "../../support/errors.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { bodyOf, readHistory } from "../../support/history.js";
 import { publicKeyOf } from "../../support/sign-loop.js";
 import { until } from "../../support/until.js";
 import { randomId } from "../../support/ids.js";
+import { rawHeaders } from "../../streams/raw-headers.js";
+import { eventually } from "../../support/eventually.js";
 
 const nodes = ["n1", "n2", "n3"];
 const responseTimeoutMs = 60_000;
@@ -159,6 +162,63 @@ for (const binary of [findNatsServer(), ...(newer === undefined ? [] : [newer])]
       expect(asked.map((message) => bodyOf(message)["inputs"])).to.deep.equal(
         fresh.map(() => [digest]),
       );
+    });
+
+    // Such a header crashes a nats-server that republishes it.
+    it("a header block of one byte is invalid in every stream, and stops neither the NATS server nor signing", async () => {
+      const [sender, node, auditor] = await Promise.all(
+        ["client/client.toml", "nodes/n3/node.toml", "auditor/auditor.toml"].map(
+          async (file) => (await openMember(join(cluster.dir, file))).connection,
+        ),
+      );
+      try {
+        // The auditor's subscription takes the messages into another account.
+        const overheard = new Set<string>();
+        auditor!.subscribe("thsm.v1.>", { callback: (_, one) => void overheard.add(one.subject) });
+        await auditor!.flush();
+        const places: string[] = [];
+        let junkSeq = 0;
+        const keyId = "a".repeat(32);
+        for (const [from, subject, reader] of [
+          [sender, "thsm.v1.req.c1.s.1", auditor],
+          [node, "thsm.v1.share.n3.c1.s.1", auditor],
+          [sender, "thsm.v1.audit.client.c1.s", auditor],
+          [sender, `thsm.v1.key.${keyId}`, auditor],
+          [sender, `thsm.v1.deal.n1.${keyId}`, undefined],
+        ] as const) {
+          const ack = await from!.request(subject, "", {
+            headers: rawHeaders("x"),
+            timeout: 20_000,
+          });
+          const { stream, seq } = ack.json<{ stream: StreamName; seq: number }>();
+          if (reader === undefined) {
+            junkSeq = seq;
+            continue;
+          }
+          expect(await new StreamReader(reader).at(stream, seq), stream).to.have.property("junk");
+          places.push(`${stream} ${seq}`);
+          await eventually(subject, () => overheard.has(subject));
+        }
+        // Each node's consumers deliver the junk before the shares and requests of this key.
+        await cluster.makeKey("after", 1024);
+        const { code, text } = await cluster.thsm(
+          "sign",
+          "--key",
+          "after",
+          join(cluster.dir, "plan.toml"),
+        );
+        expect(code, text).to.equal(0);
+        const reader = new StreamReader(auditor!);
+        await eventually("the removal of the junk from the work queue", async () => {
+          const { first = 0 } = (await reader.state("THSM_DEAL")) ?? {};
+          return first > junkSeq;
+        });
+        const audit = await cluster.thsm("audit", "verify");
+        for (const place of places) expect(audit.text).to.match(RegExp(`AUDIT_BAD_.*${place}\\b`));
+        expect(await cluster.log("nats")).not.to.include("panic");
+      } finally {
+        await Promise.all([sender, node, auditor].map(async (one) => one?.close()));
+      }
     });
 
     it("no role makes a consumer, changes a stream, or reaches another account", async () => {

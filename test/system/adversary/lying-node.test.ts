@@ -1,17 +1,21 @@
 /** @module One node of five lies: signing goes on as before, and everybody learns who it was, and by what. */
-import { expect } from "chai";
 import { createHash } from "node:crypto";
 import { writeFile } from "node:fs/promises";
+import { expect } from "chai";
 import {
   clearNode,
   type HsmClient,
   type KeyInfo,
   type SigningSession,
 } from "../../../src/client/index.js";
+import { clusterStatus } from "../../../src/diagnosis/index.js";
 import { TestCluster } from "../../support/dev-cluster.js";
-import { Knot } from "../../support/knot.js";
+import { Knot, zone } from "../../support/knot.js";
 import { Liar, type Lie } from "../../support/liar.js";
 import { until } from "../../support/until.js";
+import { isSlow, runsAll } from "../../support/slow.js";
+import { smallZone } from "../../support/small-zone.js";
+import { needs, slow } from "../../support/needs.js";
 import {
   expectNamed,
   namingResults,
@@ -22,10 +26,6 @@ import {
   type Behaviour,
 } from "./behaviours.js";
 import { compare, type Pace } from "./ratio.js";
-import { isSlow, runsAll } from "../../support/slow.js";
-import { smallZone } from "../../support/small-zone.js";
-import { needs, slow } from "../../support/needs.js";
-import { clusterStatus } from "../../../src/diagnosis/index.js";
 
 const inFlight = 16;
 const delegations = 40;
@@ -159,6 +159,17 @@ describe("a misbehaving node", function () {
         expect(liar.said).to.include.members(evidence ?? []);
         expect(quorum).to.not.include(2);
       }
+
+      const explain = ["audit", "explain", "--zone", cluster.path("k", "out", `${zone}.zone`)];
+      const { text } = await cluster.thsm(...explain, "@", "SOA");
+      expect(text).to.include("knotd").and.include("verifies under the public key");
+      const foreign = await cluster.thsm(
+        "audit",
+        "explain",
+        Buffer.alloc(128, 7).toString("base64"),
+      );
+      expect(foreign.code).to.equal(3);
+      expect(foreign.text).to.include("no client of the cluster requested this signature");
     } finally {
       await knot.stop();
       await cluster.processes.stop("pkcs11d");

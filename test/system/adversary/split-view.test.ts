@@ -1,23 +1,23 @@
-/**
- * @module A broker that shows one node of five something else than the others: no requests, then requests in another
- * order. It can forge nothing; that the node was shown another history is seen by its own checkpoints.
- */
+/** @module A NATS server hides the activation of new shares from most nodes. It then shows one node no requests, and requests in another order, which that node's checkpoints reveal. */
 import { createHash } from "node:crypto";
 import { expect } from "chai";
 import { parseCheckpoint } from "../../../src/checkpoint/checkpoint.js";
 import { parseNote } from "../../../src/checkpoint/note.js";
 import { witnessedCheckpoint } from "../../../src/api/audit.js";
-import { type HsmClient, type KeyInfo, type SigningSession } from "../../../src/index.js";
-import { HsmError } from "../../../src/errors.js";
+import { HsmError, type HsmClient, type KeyInfo, type SigningSession } from "../../../src/index.js";
 import { streamNames } from "../../../src/streams/wire/subjects.js";
 import type { Link, Packet } from "../../support/proxy.js";
 import { auditOf, withHistory } from "../../support/history.js";
 import { checkpointEverySecond } from "../../support/prepare.js";
 import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
+import { approveAll } from "../../support/new-nodes.js";
+import { needs, slow } from "../../support/needs.js";
 import { nodeNames, startBehindProxy, type BehindProxy } from "./behind-proxy.js";
 
 const victim = "n3";
+/** These are not shown the activation of new shares. */
+const misled = ["n3", "n4", "n5"];
 const longMs = 240_000;
 
 function isShown({ way, reply }: Packet, { member }: Link): boolean {
@@ -33,23 +33,26 @@ function isRead({ way, subject, headers }: Packet, { member }: Link): boolean {
     : headers.includes(`Nats-Stream: ${streamNames.requests}`);
 }
 
-describe("a NATS server that shows one node different requests than the other nodes", function () {
+describe("a NATS server that shows some nodes another history than the other nodes", function () {
   this.timeout(600_000);
-  // The second step leaves the node with a wrong history for good.
+  // The last step leaves the node with a wrong history for good.
   const step = procedure();
   let place: BehindProxy;
   let client: HsmClient;
   let key: KeyInfo;
   let session: SigningSession;
   let texts = 0;
+  const approving = new AbortController();
 
   before(async () => {
     place = await startBehindProxy(checkpointEverySecond);
     client = await place.cluster.client();
     key = await client.generateKey({ token: "dns", label: "k", modulusBits: 1024 });
     session = await client.openSession("dns", "victim");
+    void approveAll(place.cluster, nodeNames, approving.signal);
   });
   after(async () => {
+    approving.abort();
     await client?.close();
     await place?.close();
   });
@@ -82,6 +85,44 @@ describe("a NATS server that shows one node different requests than the other no
     const size = await stored();
     const what = `${count} nodes vouch for ${size} requests`;
     await until(what, async () => Number(await witnessed(count)) >= size, longMs);
+  }
+
+  const now = async (): Promise<KeyInfo | undefined> =>
+    (await client.keys("dns")).find(({ keyId }) => keyId === key.keyId);
+
+  const ways = {
+    refreshed: async () => (await client.refreshKeys({ keyIds: [key.keyId] }))[0],
+    redealt: async () => {
+      const wishes = [{ keyId: key.keyId, nodes: nodeNames, threshold: 3 }];
+      return (await client.redealKeys({ wishes, reason: "new shares", timeoutMs: 60_000 }))[0];
+    },
+  };
+  for (const [kind, renew] of Object.entries(ways)) {
+    needs(kind === "redealt" && slow).using(step)(
+      `a hidden activation only makes the nodes sign with the previous shares, if the shares are ${kind}`,
+      async () => {
+        const before = (await now())?.epoch ?? 0;
+        place.proxy.lie = (packet, { member }) =>
+          misled.includes(member) && packet.way === "down" && isActivation(packet)
+            ? [gone(packet)]
+            : [packet];
+        const made = await renew();
+        expect(made).to.deep.include({ epoch: before + 1 });
+        expect(made?.pending).to.have.members([...nodeNames]);
+        expect(made?.unconfirmed).to.deep.equal(misled);
+        await until("the shares of before sign", async () => (await now())?.epoch === before);
+        place.proxy.lie = undefined;
+        await sign();
+        const again = await renew();
+        // No later shares descend from those that were given up, so only an administrator erases them.
+        expect(again?.pending).to.have.members(["n1", "n2"]);
+        expect(again?.retaining).to.have.members(["n1", "n2"]);
+        expect(again?.failure).to.equal(undefined);
+        await sign();
+        const { findings } = await auditOf(place.cluster);
+        expect(findings.filter(({ severity }) => severity === "finding")).to.deep.equal([]);
+      },
+    );
   }
 
   step(
@@ -146,4 +187,15 @@ describe("a NATS server that shows one node different requests than the other no
 /** The one's place in the stream with the other's message in it. */
 function withContent(place: Packet, { subject, headers, payload }: Packet): Packet {
   return { ...place, subject, headers, payload };
+}
+
+/** The cluster's features decide whether the nodes or a dealer make the new shares. */
+function isActivation({ payload }: Packet): boolean {
+  return /"type":"(joint|refreshed|redealt)-activated"/.test(payload.toString());
+}
+
+/** The server's answer for a message that was deleted. */
+function gone(packet: Packet): Packet {
+  const headers = "NATS/1.0 404 Message Not Found\r\n\r\n";
+  return { ...packet, headers, payload: Buffer.alloc(0) };
 }

@@ -1,16 +1,25 @@
-/** How requests reach the nodes of a cluster with agents: through the shared consumer, and when that fails them. */
+/** @module How requests reach the nodes of three servers with agents: through the shared consumer, when that fails them, and from a leader near the client. */
 import { randomBytes } from "node:crypto";
 import { readdir, readFile, writeFile } from "node:fs/promises";
+import { setTimeout as delay } from "node:timers/promises";
 import type { JetStreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
 import { headers, type NatsConnection } from "nats";
 import { connect, type HsmClient } from "../../../src/client/index.js";
-import { sharedConsumerCalls } from "../../../src/deployment/agent-permissions.js";
+import { sharedConsumerCalls, placementCalls } from "../../../src/deployment/agent-permissions.js";
 import { onPushedRequest } from "../../../src/streams/access/consume.js";
 import { StreamReader } from "../../../src/streams/access/read.js";
 import { canChooseLeader } from "../../../src/streams/connection/server-versions.js";
 import { pushedRequests } from "../../../src/streams/layout/settings.js";
 import { readShare } from "../../../src/streams/wire/open.js";
+import { LeaderPlacer } from "../../../src/agent/leader-placer.js";
+import {
+  agentConfigOf,
+  readAgentConfig,
+  writeAgentConfig,
+} from "../../../src/deployment/agent-config.js";
+import { silentLogger } from "../../../src/log.js";
+import { infoOf } from "../../../src/streams/layout/shrink.js";
 import { evidenceLogger } from "../../support/evidence.js";
 import { AgentCluster } from "../../support/agents.js";
 import { eventually } from "../../support/eventually.js";
@@ -208,6 +217,86 @@ for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
       expect([...new Set(text.match(/^FINDING \w+/gm))], text).to.deep.equal([
         "FINDING AUDIT_BAD_MESSAGE",
       ]);
+    });
+
+    const placing = needs(canChoose).using(step);
+    const streamLeader = (): Promise<string> =>
+      site.until(
+        "a leader",
+        async () => (await infoOf(operator, "THSM_REQ").catch(() => undefined))?.cluster?.leader,
+      );
+    const handovers = (): string[] =>
+      site.servers.filter((name) => site.logs.get(`agent-${name}`)?.includes('"leader-handover"'));
+    const set = async (server: string, ...flags: string[]): Promise<string> => {
+      const { code, text } = await site.thsm(`${server}/agent.toml`, "agent", "set", ...flags);
+      expect(code, text).to.equal(0);
+      return text;
+    };
+
+    placing("has a leader of THSM_REQ on a server other than the client's", async () => {
+      // The agents then take each other for distant.
+      for (const server of site.servers) {
+        await site.stop(`agent-${server}`, "SIGTERM");
+        const file = site.at(server, "agent.toml");
+        const config = agentConfigOf(await readAgentConfig(file), { leaderDistanceMs: 0 });
+        await writeAgentConfig(file, config);
+      }
+      for (const server of site.servers) site.startAgent(server);
+      await site.applied();
+      // This leaves only s2 to the client.
+      const [shown] = await Promise.all([
+        set("s2", "--place-leader", "off"),
+        set("s1", "--block", "alice"),
+        set("s3", "--block", "alice"),
+      ]);
+      expect(shown).to.match(/^placement +off$/m);
+      operator = await site.connect("op", 1);
+      await site.until("another leader", async () => {
+        if ((await streamLeader()) !== "s2") return true;
+        await operator.request(placementCalls.stepDown, "", { timeout: 30_000 });
+        return false;
+      });
+      client = await connect({ configFile: site.at("alice/client.toml") });
+      const key = { token: "zones", label: "near", algorithm: "ed25519" } as const;
+      const { keyId } = await client.generateKey(key);
+      const session = await client.openSession("zones", "test");
+      sign = () => session.sign({ keyId, encoding: "eddsa", data: randomBytes(32) });
+    });
+
+    placing(
+      "keeps that leader if the NATS login lacks the permission to find out which client sends the requests",
+      async () => {
+        const before = await streamLeader();
+        const placer = new LeaderPlacer(operator, silentLogger);
+        for (let pass = 0; pass < 35; pass++) {
+          await sign();
+          await placer.pass(true, 0);
+        }
+        expect(await streamLeader()).to.equal(before);
+      },
+    );
+
+    needs(slow, canChoose).using(step)(
+      "keeps that leader while --place-leader is off",
+      async () => {
+        for (let second = 0; second < 45; second++) await Promise.all([sign(), delay(1000)]);
+        expect(handovers()).to.deep.equal([]);
+      },
+    );
+
+    placing("moves that leader to the client's server, and no signature fails", async () => {
+      expect(await set("s2", "--place-leader", "on")).to.match(/^placement +on$/m);
+      const done = new AbortController();
+      const signing = async (): Promise<void> => {
+        while (!done.signal.aborted) await Promise.all([sign(), delay(50)]);
+        await sign();
+      };
+      const moved = async (): Promise<void> => {
+        await eventually("a handover", () => handovers().length > 0, 200_000);
+        await site.until("s2 to lead", async () => (await streamLeader()) === "s2");
+      };
+      await Promise.all([signing(), moved().finally(() => done.abort())]);
+      expect(handovers()).to.deep.equal(["s2"]);
     });
   });
 }

@@ -1,9 +1,25 @@
-/** @module The daily audit of an archive reads only the newest segments, and loses no finding by that. */
-import { open, readdir, readFile, rename, rm, utimes, writeFile } from "node:fs/promises";
+/** @module The daily audit of an archive saves checkpoints, reads only the newest segments, and loses no finding by that. */
+import {
+  open,
+  readdir,
+  readFile,
+  rename,
+  rm,
+  utimes,
+  writeFile,
+  appendFile,
+  truncate,
+} from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { expect } from "chai";
 import type { ArchiveAudit } from "../../../src/audit/archive/archive-audit.js";
-import { openHistory, readBookmark, runArchive, writeBookmark } from "../../../src/audit/index.js";
+import {
+  openHistory,
+  readBookmark,
+  runArchive,
+  writeBookmark,
+  type ArchiveRun,
+} from "../../../src/audit/index.js";
 import { HsmError } from "../../../src/errors.js";
 import { rangeOf, Receipts } from "../../../src/streams/topics/receipts.js";
 import { dayMs } from "../../../src/util/durations.js";
@@ -11,12 +27,30 @@ import { failure } from "../../support/errors.js";
 import { eventually } from "../../support/eventually.js";
 import { succeed } from "../../support/run.js";
 import { procedure } from "../../support/steps.js";
-import { startRig, type Rig } from "./rig.js";
 import { waitForSlowNodes } from "../../support/patient-clients.js";
 import { replacements } from "../../support/replace.js";
+import { AgentCluster } from "../../support/agents.js";
+import { succeedThsm } from "../../support/commands.js";
+import { startRig, type Rig } from "./rig.js";
+
+describe("the auditor of a cluster that has not signed yet", function () {
+  this.timeout(120_000);
+  const hosts = new AgentCluster({ servers: 1, isArchiving: true });
+  after(() => hosts.close());
+
+  it("has a clean audit, and saves no checkpoint", async () => {
+    await hosts.install();
+    await hosts.start();
+    const configFile = hosts.at("aud", "auditor.toml");
+    await appendFile(configFile, 'archive = "../archive"\n');
+    expect((await runArchive({ configFile })).audit).to.include({ clean: true });
+    expect(await runArchive({ configFile })).to.include({ outcome: "not-due", findings: 0 });
+    expect(await readdir(hosts.at("archive"))).not.to.include("checkpoints");
+  });
+});
 
 describe("the daily audit of an archive", function () {
-  this.timeout(120_000);
+  this.timeout(240_000);
   let rig: Rig;
   before(async () => (rig = await startRig(400)));
   after(() => rig.stop());
@@ -38,18 +72,100 @@ describe("the daily audit of an archive", function () {
     await history.close();
   }
 
+  const segments = async (): Promise<string[]> =>
+    (await readdir(rig.archive)).filter((name) => /^\d+$/.test(name));
+  const at = (name: string = ""): string => join(rig.archive, "checkpoints", name);
+  const archive = (): Promise<ArchiveRun> => runArchive({ configFile: rig.auditorFile });
+  const thsmAudit = (...words: string[]): Promise<unknown> =>
+    succeedThsm(["audit", ...words, "--as", rig.auditorFile]);
+
+  async function signAndAwaitCheckpoints(): Promise<void> {
+    waitForSlowNodes(replace);
+    await rig.sign(2);
+    await rig.hosts.settled();
+    const { last } = (await rig.reader.state("THSM_REQ"))!;
+    for (const node of rig.nodes.keys()) {
+      const subject = `thsm.v1.audit.node.${node}.checkpoint`;
+      await eventually("a checkpoint", async () => {
+        const message = await rig.reader.last("THSM_AUDIT", subject);
+        return Buffer.from(message?.payload ?? []).includes(`"size":${last},`);
+      });
+    }
+  }
+
   const replace = replacements();
   const step = procedure();
+
+  step("saves each checkpoint once, and stays short", async () => {
+    await signAndAwaitCheckpoints();
+    await archive();
+    await signAndAwaitCheckpoints();
+    for (const fromSegment of [1, 2, 3])
+      expect(await nextDay()).to.include({ clean: true, fromSegment });
+    const names = (await readdir(at())).toSorted();
+    expect(names.join()).to.match(/^000001-[\d-]+\.checkpoint,000002-[\d-]+\.checkpoint$/);
+    await thsmAudit("verify", "--jobs", "1", "--checkpoint", at(names[1]));
+  });
+
+  step("stops no archiving if the folder of the checkpoints is unreadable", async () => {
+    const [folder, aside] = [join(rig.archive, "checkpoints"), join(rig.archive, "../checkpoints")];
+    const { length } = await segments();
+    await rename(folder, aside);
+    await writeFile(folder, "");
+    await rig.sign(1);
+    await rig.hosts.settled();
+    await runArchive({ configFile: rig.auditorFile, isForced: true }).catch(() => undefined);
+    expect(await segments()).to.have.length(length + 1);
+    await rm(folder);
+    await rename(aside, folder);
+  });
+
+  step("needs no repair after the checkpoints were truncated", async () => {
+    for (const name of await readdir(at())) await truncate(at(name), 20);
+    expect((await rig.audit()).findings).to.deep.equal([]);
+    await archive();
+    await thsmAudit(
+      "verify",
+      "--jobs",
+      "1",
+      "--checkpoint",
+      at((await readdir(at())).toSorted().at(-1)),
+    );
+  });
+
+  step("has checkpoints that reveal an audit log that ends too early", async () => {
+    await signAndAwaitCheckpoints();
+    await thsmAudit("checkpoint", "--out", at("own.checkpoint"));
+    const { findings } = await rig.audit({ exportDir: rig.archive });
+    expect([...new Set(findings.map(({ code }) => code))]).to.have.members([
+      "AUDIT_CHECKPOINT_BEYOND_STREAM",
+      "AUDIT_CHECKPOINT_NOT_RECORDED",
+    ]);
+    expect(await nextDay()).to.include({ clean: true });
+  });
+
+  step("has the same finding as the live audit if a checkpoint is invalid", async () => {
+    const text = await readFile(at("own.checkpoint"), "utf8");
+    await writeFile(at("own.checkpoint"), text.replace("\n", "\n1"));
+    const { findings } = await nextDay();
+    expect(findings.map(({ code }) => code)).to.deep.equal(["AUDIT_CHECKPOINT_BAD"]);
+    expect(findings[0]?.text).to.contain(at("own.checkpoint"));
+    expect((await rig.audit()).findings).to.deep.equal(findings);
+    await rm(at("own.checkpoint"));
+    expect(await nextDay()).to.include({ clean: true });
+    expect(await archive()).to.include({ findings: 0 });
+  });
 
   step("reads only the new segment and the previous segment", async () => {
     waitForSlowNodes(replace);
     await rig.sign(20);
-    await runArchive({ configFile: rig.auditorFile });
-    for (const fromSegment of [1, 2]) {
+    await nextDay();
+    const { length: newest } = await segments();
+    for (const fromSegment of [newest, newest + 1]) {
       await rig.sign(3);
       const audit = await nextDay();
       expect(audit).to.include({ fromSegment, clean: true });
-      if (fromSegment === 2) expect(audit.summary.requests).to.be.within(6, 10);
+      if (fromSegment > newest) expect(audit.summary.requests).to.be.within(6, 10);
     }
   });
 
@@ -63,7 +179,8 @@ describe("the daily audit of an archive", function () {
     expect(codesOf(audit)).to.deep.equal(["AUDIT_BAD_SIGNATURE"]);
     await acknowledge(audit);
     expect(codesOf(await nextDay())).to.deep.equal(["AUDIT_ACKNOWLEDGED"]);
-    expect(await nextDay()).to.include({ clean: true, fromSegment: 7 });
+    const { length: newest } = await segments();
+    expect(await nextDay()).to.include({ clean: true, fromSegment: newest });
   });
 
   step("reads the whole archive once a week", async () => {
@@ -75,12 +192,11 @@ describe("the daily audit of an archive", function () {
 
   step("pauses after two audits that did not finish, and writes no segments for them", async () => {
     const configFile = rig.auditorFile;
-    const onProgress = (at: string): void => {
-      if (at === "verified") throw new HsmError("ERR_ABORTED", "a test");
+    const onProgress = (stage: string): void => {
+      if (stage === "verified") throw new HsmError("ERR_ABORTED", "a test");
     };
     for (const isForced of [true, false])
       await failure(runArchive({ configFile, isForced, onProgress }), "ERR_ABORTED");
-    const segments = async () => (await readdir(rig.archive)).filter((name) => /^\d/.test(name));
     const before = await segments();
     await failure(runArchive({ configFile }), "ERR_CONFLICT");
     expect(await segments()).to.deep.equal(before);

@@ -1,4 +1,4 @@
-/** @module Archiving with a second auditor that interferes, an interrupted trim, and a store that is lost and recovered. */
+/** @module Archiving with a former leader, a second auditor that interferes, an interrupted trim, and a store that is lost and recovered. */
 import { mkdir, rm } from "node:fs/promises";
 import { expect } from "chai";
 import { runArchive, type ArchiveRun } from "../../../src/audit/index.js";
@@ -7,10 +7,12 @@ import { provision } from "../../../src/streams/layout/provision.js";
 import { handOverSubject } from "../../../src/streams/topics/receipts.js";
 import { limitsFor } from "../../../src/streams/layout/settings.js";
 import { infoOf, isShrunk, restoreLimits, shrink } from "../../../src/streams/layout/shrink.js";
+import { StreamReader } from "../../../src/streams/access/read.js";
 import { nodeNames } from "../../node/harness.js";
 import { procedure } from "../../support/steps.js";
-import { startRig, type Rig } from "./rig.js";
 import { runThsm } from "../../support/commands.js";
+import { failure } from "../../support/errors.js";
+import { startRig, type Rig } from "./rig.js";
 
 describe("the archiving of the audit log, when it is disrupted,", function () {
   this.timeout(120_000);
@@ -22,11 +24,42 @@ describe("the archiving of the audit log, when it is disrupted,", function () {
     runArchive({ configFile: rig.auditorFile, isForced: true });
   const step = procedure();
 
+  /** A former leader of THSM_REQ answers the readers that `isMisled` selects. It lacks the last two entries, and passes for the leader until it hears of its successor. */
+  async function withFormerLeader<T>(
+    isMisled: (reader: StreamReader) => boolean,
+    work: () => Promise<T>,
+  ): Promise<T> {
+    const { prototype } = StreamReader;
+    const state = Reflect.get(prototype, "state");
+    prototype.state = async function (stream, source) {
+      const actual = await state.call(this, stream, source);
+      const isStale = actual !== undefined && stream === "THSM_REQ" && isMisled(this);
+      return isStale ? { ...actual, last: actual.last - 2 } : actual;
+    };
+    return await work().finally(() => (prototype.state = state));
+  }
+
+  step("begins no new history if a former leader answers once", async () => {
+    await rig.sign(5);
+    await rig.hosts.settled();
+    await archive();
+    let answers = 0;
+    const run = await withFormerLeader(() => answers++ === 0, archive);
+    expect(run).to.include({ receipt: "stored", findings: 0 });
+  });
+
+  step("writes no segment that ends before its predecessor", async () => {
+    // The export has a reader of its own.
+    let first: StreamReader | undefined;
+    const run = withFormerLeader((reader) => reader !== (first ??= reader), archive);
+    await failure(run, "ERR_CONFLICT");
+    expect(await archive()).to.include({ receipt: "stored", findings: 0 });
+  });
+
   step(
     "stores its receipt although another auditor redirects NATS replies to the receipt's subject",
     async () => {
-      await rig.sign(30);
-      await archive();
+      await rig.sign(25);
       await rig.hosts.adopt(await rig.hosts.adding("auditor", "other"));
       await rig.hosts.applied();
       const other = await rig.hosts.connect("other");
@@ -56,6 +89,8 @@ describe("the archiving of the audit log, when it is disrupted,", function () {
       "the normal limit",
       async () => !isShrunk(await infoOf(rig.admin, "THSM_SHARE")),
     );
+    // The day's fifth receipt needs streams that have grown.
+    await rig.sign(40);
     expect(await archive()).to.include({ receipt: "stored", findings: 0 });
   });
 

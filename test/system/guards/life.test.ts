@@ -1,4 +1,6 @@
-/** @module A guard through refused statements, vetoes, recoveries and a move. */
+/** @module A guard through refused statements, vetoes, recoveries, the loss of the NATS store, and a move. */
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { expect } from "chai";
 import { formatStatement } from "../../../src/ceremony/statement-text.js";
 import { openBus } from "../../../src/client/bus.js";
@@ -7,6 +9,7 @@ import { dealJointly } from "../../../src/client/changes/joint.js";
 import {
   IdentityLock,
   readClientConfig,
+  connect,
   type ApprovedStatement,
   type HsmClient,
   type KeyInfo,
@@ -14,6 +17,7 @@ import {
 import { readCluster } from "../../../src/identity/cluster.js";
 import { whyNotAutomatic } from "../../../src/keys/replacement.js";
 import { silentLogger } from "../../../src/log.js";
+import { createIdentity } from "../../../src/cli/enroll.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { requestFor } from "../../keys/limited-requests.js";
 import { failure } from "../../support/errors.js";
@@ -21,6 +25,7 @@ import { sshSignerOf, type SshSigner } from "../../support/ssh-signer.js";
 import { procedure } from "../../support/steps.js";
 import { auditOf } from "../../support/history.js";
 import { addNodes, approveAll, destroyNode, startServing } from "../../support/new-nodes.js";
+import { needs, slow } from "../../support/needs.js";
 import {
   ann,
   approved,
@@ -33,8 +38,7 @@ import {
   signRrset,
   type Ceremony,
 } from "./guarded-key.js";
-import { Intruder } from "./intruder.js";
-import { needs, slow } from "../../support/needs.js";
+import { Intruder, shareFiles } from "./intruder.js";
 
 const nodes = ["n1", "n2", "n3"];
 const dora = sshSignerOf("dora");
@@ -186,6 +190,76 @@ describe("statements, vetoes and moves of a guarded key:", function () {
     expect(await veto(vetoed, dora)).to.not.have.property("awaits");
     expect((await auditOf(cluster)).codes).to.deep.equal([]);
   });
+
+  const generate = (): Promise<KeyInfo> =>
+    client.generateKey({ token: "dns", label: "ksk", modulusBits: 1024 });
+
+  /** Each node must sign the approved RRset, and refuse it after a veto. */
+  async function expectGuarded(other: KeyInfo): Promise<void> {
+    const { text, data } = await holdCeremony(client, other);
+    const record = await intruder.recordOf(other);
+    for (const { kind, reason } of await intruder.ask(record, nodes, requestFor(8, data)))
+      expect(kind, reason).to.not.equal("refusal");
+    expect(
+      await client.vetoStatement({ text, veto: ann.sign(text, "thsm-veto") }),
+    ).to.not.have.property("awaits");
+    await intruder.expectRefusal(record, nodes, requestFor(8, data), "no statement in force");
+    expect((await shareFiles(cluster, nodes, other)).flat()).to.have.lengthOf(3);
+  }
+
+  needs(slow).using(step)(
+    "a guard stays in force when THSM_KEY is rebuilt after a rollback or a loss of the NATS store",
+    async () => {
+      const other = await generate();
+      await client.close();
+      await intruder.saveStore("older");
+      client = await cluster.client();
+      const { data } = await holdCeremony(client, await guardKey(cluster, client, other));
+      for (const store of ["older", undefined]) {
+        await client.close();
+        await intruder.replaceStore(store);
+        await cluster.thsmJson("cluster", "recover", "--dir", cluster.dir);
+        await cluster.up();
+        client = await cluster.client();
+        await signRrset(client, other, data);
+        await expectGuarded(other);
+      }
+    },
+  );
+
+  needs(slow).using(step)(
+    "a guard stays in force after the client that submitted the guard is retired",
+    async () => {
+      const { dir } = cluster;
+      const change = async (
+        parts: string[],
+        clients: string[],
+        retire: string[],
+      ): Promise<void> => {
+        await Promise.all([client.close(), intruder.close()]);
+        await cluster.down();
+        const flags = [
+          `--token=dns=${clients.join()}`,
+          ...retire.map((name) => `--retire=${name}`),
+        ];
+        await cluster.thsmJson("cluster", "change", "--dir", dir, ...flags, ...parts);
+        await cluster.up();
+        client = await cluster.client();
+      };
+      const pinSource = cluster.path("c2.pin");
+      writeFileSync(pinSource, cluster.pin, { mode: 0o600 });
+      await createIdentity({ role: "client", name: "c2", out: join(dir, "c2"), pinSource });
+      await change([join(dir, "c2/c2.public.toml")], ["c1", "c2"], []);
+      const other = await generate();
+      const submitter = await connect({ configFile: join(dir, "c2/client.toml") });
+      await submitter.unlock(cluster.pin);
+      const { data } = await holdCeremony(submitter, await guardKey(cluster, submitter, other));
+      await submitter.close();
+      await change([], ["c1"], ["c2"]);
+      await signRrset(client, other, data);
+      await expectGuarded(other);
+    },
+  );
 
   needs(slow).using(step)(
     "an interrupted move from a lost node is repeated under the same guard, and the veto holds on the new node",

@@ -6,9 +6,12 @@ import { join, resolve } from "node:path";
 import { expect } from "chai";
 import { faults, warningCodes } from "../../../src/diagnosis/faults.js";
 import { statusMetrics } from "../../../src/reports/metrics-file.js";
-import { queried } from "../../monitoring/metrics.js";
 import { judge } from "../../../src/diagnosis/cluster/judge.js";
+import { metricsText } from "../../../src/metrics/open-metrics.js";
+import { queried } from "../../monitoring/metrics.js";
 import { viewOf } from "../../diagnosis/view-fixture.js";
+import { metrics } from "../../monitoring/example-metrics.js";
+import { run } from "../../support/run.js";
 
 const file = resolve("packaging/monitoring/alerts.yml");
 
@@ -528,5 +531,11 @@ describe("the alerts for Prometheus", function () {
       );
       if (section !== undefined) expect(anchors, where).to.include(section);
     }
+  });
+
+  it("rely on metrics whose text format passes promtool's check", async () => {
+    const input = metricsText(metrics, "prometheus");
+    const outcome = await run("promtool", ["check", "metrics"], { input });
+    expect(outcome.code, outcome.text).to.equal(0);
   });
 });

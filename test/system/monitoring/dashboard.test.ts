@@ -1,4 +1,4 @@
-/** @module `thsm dashboard` on a running cluster, in a browser. */
+/** @module `thsm dashboard` on a real cluster, as a browser and Prometheus see it. */
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { readFile, writeFile } from "node:fs/promises";
@@ -7,8 +7,9 @@ import { expect } from "chai";
 import { Browser, chromium } from "../../support/browser.js";
 import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { eventually } from "../../support/eventually.js";
-import { need, needs } from "../../support/needs.js";
+import { need, needs, installed } from "../../support/needs.js";
 import { procedure } from "../../support/steps.js";
+import { reservePort } from "../../support/ports.js";
 
 const label = '<img src="http://elsewhere.test/x" onerror=alert(1)>';
 
@@ -90,6 +91,70 @@ describe("thsm dashboard", function () {
       .and.not.include("<img");
   });
 
+  const withPrometheus = needs(installed("prometheus")).using(step);
+  let address: string;
+
+  /** The values of one label in a query's result. */
+  async function query(expression: string, name: string): Promise<string> {
+    const target = `http://${address}/api/v1/query?query=${encodeURIComponent(expression)}`;
+    const reply = await fetch(target).catch(() => undefined);
+    if (reply?.ok !== true) return "no answer";
+    const { data } = (await reply.json()) as {
+      data: { result: { metric: Record<string, string> }[] };
+    };
+    return data.result.map(({ metric }) => metric[name]).join();
+  }
+
+  const pages = (names: string): Promise<unknown> =>
+    eventually(
+      `the pages are "${names}"`,
+      async () => {
+        // A request for the page shortens the pause between checks.
+        if (!dashboard.killed) await (await fetch(url)).text();
+        return (
+          (await query(
+            'ALERTS{severity="page",alertstate="firing",alertname!~"ThsmOutage|ThsmStatusPages"}',
+            "alertname",
+          )) === names
+        );
+      },
+      90_000,
+    );
+
+  /** Scrapes the dashboard with the packaged alert rules, whose minutes are shortened to seconds. */
+  async function startPrometheus(): Promise<void> {
+    const rules = (await readFile("packaging/monitoring/alerts.yml", "utf8"))
+      .replaceAll(/(for: \d+)m$/gm, "$1s")
+      .replaceAll(" 240", " 10")
+      .replace("interval: 15s", "interval: 500ms");
+    await writeFile(cluster.path("alerts.yml"), rules);
+    const job = {
+      job_name: "thsm-monitor",
+      scrape_interval: "500ms",
+      static_configs: [{ targets: [new URL(url).host] }],
+    };
+    const config = cluster.path("prometheus.yml");
+    await writeFile(config, JSON.stringify({ rule_files: ["alerts.yml"], scrape_configs: [job] }));
+    address = `127.0.0.1:${await reservePort()}`;
+    const flags = [
+      `--config.file=${config}`,
+      `--storage.tsdb.path=${cluster.path("tsdb")}`,
+      `--web.listen-address=${address}`,
+    ];
+    cluster.adopt(spawn("prometheus", flags, { stdio: "ignore" }));
+  }
+
+  withPrometheus("lets Prometheus page nobody while signing works", async () => {
+    await startPrometheus();
+    const isHealthy = async (): Promise<boolean> =>
+      (await query("thsm_cluster_signing == 1", "job")) === "thsm-monitor";
+    await eventually("a scrape", isHealthy, 90_000);
+    expect(await query("sort(thsm_cluster_node_up == 1)", "node"))
+      .to.include("n1")
+      .and.include("n2");
+    await pages("");
+  });
+
   const inBrowser = needs(need(chromium !== undefined, "Chromium")).using(step);
   const sees = (selector: string, text: string): Promise<unknown> =>
     eventually(text, async () => (await browser.text(selector)).includes(text), 60_000);
@@ -160,6 +225,11 @@ describe("thsm dashboard", function () {
     expect(browser.complaints).to.deep.equal([]);
   });
 
+  withPrometheus("lets Prometheus page when too few nodes work", async () => {
+    for (const node of ["n2", "n3"]) await cluster.kill(node);
+    await pages("ThsmStatusFails");
+  });
+
   inBrowser("declares the page stale after 15 s without an update", async () => {
     expect(await browser.text("main")).to.not.include("This page is stale");
     dashboard.kill("SIGKILL");
@@ -169,5 +239,10 @@ describe("thsm dashboard", function () {
       "{ const ms = Date.now() + Number(facts.fresh) + 1; Date.now = () => ms }",
     );
     await sees("main", "This page is stale");
+  });
+
+  withPrometheus("lets Prometheus page when the metrics stop", async () => {
+    dashboard.kill("SIGKILL");
+    await pages("ThsmStatusStale");
   });
 });

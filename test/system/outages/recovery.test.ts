@@ -2,25 +2,27 @@
  * @module Nodes and the broker die again and again under load: every signature right, history clean. And the NATS store
  * is lost or put back: the keys sign again.
  */
-import { expect } from "chai";
 import { createHash, randomInt, verify, type KeyObject } from "node:crypto";
-import { cp, rm } from "node:fs/promises";
+import { cp, rm, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { expect } from "chai";
 import type { RecoveredKeys } from "../../../src/audit/index.js";
 import type { HsmClient, KeyInfo, SigningSession } from "../../../src/client/index.js";
 import { describeError } from "../../../src/errors.js";
 import { acceptHistory } from "../../../src/node/storage/history-check.js";
+import { segmentPath } from "../../../src/streams/files/journal-segments.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { Knot, zone } from "../../support/knot.js";
 import { procedure } from "../../support/steps.js";
-import { approveAll } from "../../support/new-nodes.js";
+import { approveAll, startServing } from "../../support/new-nodes.js";
 import { publicKeyOf } from "../../support/sign-loop.js";
 import { until } from "../../support/until.js";
-import { isSlow } from "../../support/slow.js";
+import { isSlow, runsAll } from "../../support/slow.js";
 import { smallZone } from "../../support/small-zone.js";
+import { needs, slow } from "../../support/needs.js";
 
-const rounds = isSlow ? 50 : 6;
+const rounds = isSlow ? 50 : runsAll ? 6 : 3;
 const inFlight = 6;
 
 describe("a cluster under load", function () {
@@ -127,6 +129,29 @@ describe("a cluster under load", function () {
     });
     await expectCleanHistory();
   });
+
+  needs(slow).it(
+    "signs after most nodes have lost their marker file and their oldest journal file, for which thsm doctor advises no replacement",
+    async () => {
+      for (const node of ["n1", "n2"]) {
+        await cluster.kill(node);
+        const folder = join(cluster.dir, "nodes", node);
+        const journal = join(folder, "data/journal");
+        const [, ...later] = (await readFile(segmentPath(journal, 1), "utf8")).split("\n");
+        await writeFile(segmentPath(journal, 2), later.join("\n"), { mode: 0o600 });
+        await rm(segmentPath(journal, 1));
+        await writeFile(join(folder, "data/published"), "");
+        await startServing(cluster, node);
+        expect(await cluster.log(node)).to.include("marker-lost");
+        await cluster.processes.stop(node);
+        const { text } = await cluster.thsm("doctor", folder);
+        expect(text).to.include(`node ${node} is not running`).and.not.include("NODE_DATA");
+        await startServing(cluster, node);
+      }
+      await load((signsOn) => signsOn());
+      await expectCleanHistory();
+    },
+  );
 });
 
 describe("keys without custodians, when the NATS store fails", function () {

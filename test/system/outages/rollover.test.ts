@@ -1,16 +1,17 @@
 /** @module Key generation while only a quorum of the nodes runs. `life/zone.test.ts` has the name servers' rollovers. */
 import { generateKeyPairSync } from "node:crypto";
-import { appendFile, readdir, readFile, writeFile } from "node:fs/promises";
+import { appendFile, readdir, readFile, writeFile, mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
 import type { HsmClient } from "../../../src/client/index.js";
 import { clusterStatus } from "../../../src/diagnosis/index.js";
+import { readRequest } from "../../../src/custodians/restore-request.js";
 import { spawnNodeWith } from "../../node/harness.js";
 import { createCustodians } from "../../support/custodians.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { auditAndClose } from "../../support/final-audit.js";
 import { needs, slow } from "../../support/needs.js";
-import { configOf, sayAt, startServing } from "../../support/new-nodes.js";
+import { configOf, sayAt, startServing, addNodes, destroyNode } from "../../support/new-nodes.js";
 import { procedure } from "../../support/steps.js";
 import { storedBodies } from "../../support/stored-bodies.js";
 import { until } from "../../support/until.js";
@@ -185,6 +186,70 @@ describe("the three running nodes of a five-node cluster with custodians", funct
         expect(await keysWith("rollover-blocked")).to.not.deep.equal([]);
       } finally {
         await node.stop();
+      }
+    },
+  );
+
+  needs(slow).using(step)(
+    "generate keys whose backups restore them after the loss of a holder",
+    async () => {
+      const keys = await Promise.all([
+        client.generateKey({ token: "dns", label: "later ed25519", algorithm: "ed25519" }),
+        client.generateKey({ token: "dns", label: "later p256", algorithm: "p256" }),
+        client.generateKey({ token: "dns", label: "later rsa", modulusBits: 1024 }),
+      ]);
+      for (const { lacking } of keys) expect(lacking).to.deep.equal(absent);
+      for (const node of absent) await startServing(cluster, node);
+      await destroyNode(cluster, "n1");
+      await addNodes(cluster, ["n6"], ["n1"]);
+
+      const exchange = scratch.path("exchange");
+      await mkdir(exchange);
+      let screen = "";
+      const restore = [
+        "backup",
+        "restore",
+        "--all",
+        "--exchange",
+        exchange,
+        join(cluster.dir, "client/backup"),
+      ];
+      const restoring = cluster.thsmOnScreen((text) => (screen += text), ...restore);
+      await Promise.race([
+        restoring.then(({ text }) => expect.fail(text)),
+        until("there is a request", () => /^ *fingerprint \S/m.test(screen)),
+      ]);
+      const file = join(
+        exchange,
+        (await readdir(exchange)).find((one) => one.endsWith(".request"))!,
+      );
+      const approve = ["approve", "--fingerprint", readRequest(await readFile(file)).fingerprint];
+      for (const name of ["anna", "bert"]) {
+        const [key, code] = [
+          scratch.path(`custodians/${name}.custodian.key`),
+          scratch.path(`${name}.code`),
+        ];
+        await cluster.thsmJson(
+          "custodian",
+          ...approve,
+          "--key",
+          key,
+          "--passphrase-source",
+          code,
+          file,
+        );
+      }
+      expect((await restoring).code, screen).to.equal(0);
+
+      for (const node of ["n3", "n5"]) await cluster.kill(node);
+      for (const { keyId } of keys) {
+        const { code, text } = await cluster.thsm(
+          "sign",
+          "--key",
+          keyId,
+          join(cluster.dir, "plan.toml"),
+        );
+        expect(code, text).to.equal(0);
       }
     },
   );

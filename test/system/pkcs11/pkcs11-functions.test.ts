@@ -1,12 +1,16 @@
-/** @module What PKCS#11 has beside signing, with real nodes: decryption, pkcs11-tool's own tests. */
-import { expect } from "chai";
-import { randomBytes } from "node:crypto";
+/** @module What PKCS#11 has beside signing, with real nodes: decryption, objects, pkcs11-tool's own tests, and Cascade's calls. */
+import { randomBytes, generateKeyPairSync } from "node:crypto";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { writeFile } from "node:fs/promises";
+import { expect } from "chai";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { auditAndClose } from "../../support/final-audit.js";
 import { succeed } from "../../support/run.js";
 import { leaksIn } from "../../support/needles.js";
+import { compile } from "../../support/compile.js";
+import { needs, slow } from "../../support/needs.js";
+import { Bridge, randomHex } from "./cascade-bridge.js";
 
 describe("the PKCS#11 module on a real cluster", function () {
   this.timeout(300_000);
@@ -142,5 +146,57 @@ describe("the PKCS#11 module on a real cluster", function () {
     expect(await cluster.log("pkcs11d")).to.contain(
       "the application tried to import a private key",
     );
+  });
+
+  // These come last, because pkcs11-tool --test uses every key of the token.
+  needs(slow).describe("in a replay of the calls of the DNSSEC signer Cascade", () => {
+    let bridge: Bridge;
+    const thsm = async (...parameters: string[]): Promise<string> => {
+      const { code, text } = await cluster.thsm(...parameters);
+      expect(code, text).to.equal(0);
+      return text;
+    };
+
+    before(async () => {
+      await compile("test/system/pkcs11/cascade-bridge.c", cluster.path("bridge"));
+    });
+    beforeEach(() => (bridge = new Bridge(cluster)));
+    afterEach(() => bridge.stop());
+
+    for (const [algorithm, kind, tag] of [
+      ["RSASHA256", "rsa", 16598],
+      ["ECDSAP256SHA256", "ec", 50714],
+    ] as const) {
+      it(`generates, exports and relabels a key for ${algorithm}, and signs with it`, async () => {
+        const [id, label] = [randomHex(20), `example.com-${tag}-zsk`];
+        await bridge.request(0, "create", id, kind, randomHex(32), randomHex(32));
+        const key = await bridge.publicKey(id, 1);
+        await bridge.request(2, "activate", id, "priv");
+        await bridge.request(1, "rename", id, "pub", `${label}-pub`);
+        await bridge.request(0, "rename", id, "priv", `${label}-pri`);
+        await bridge.signs(id, kind, key);
+
+        // The first requests after a restart all find that nobody is logged in.
+        await bridge.stop();
+        bridge = new Bridge(cluster);
+        await bridge.signs(id, kind, key);
+
+        // The bridge has no request that destroys a key.
+        await thsm("key", "destroy", `${label}-pri`);
+        expect(await thsm("key", "list")).not.to.include(label);
+      });
+    }
+
+    it("signs with an imported key, and keeps its handles when the daemon restarts", async () => {
+      const { privateKey, publicKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
+      const [id, file] = [randomHex(20), cluster.path("old.pem")];
+      await writeFile(file, privateKey.export({ type: "pkcs8", format: "pem" }), { mode: 0o600 });
+      await thsm("key", "import", "--label", "old", "--id", id, file);
+      expect((await bridge.publicKey(id)).equals(publicKey)).to.equal(true);
+      await bridge.signs(id, "ec", publicKey);
+      await cluster.kill("pkcs11d");
+      await cluster.startDaemon();
+      await bridge.signs(id, "ec", publicKey);
+    });
   });
 });

@@ -1,27 +1,33 @@
-/** @module The automatic takeover meets deaths during rollovers, a hung Knot, an outage of the cluster and an old disk. */
+/** @module The automatic takeover meets deaths during rollovers, a hung Knot, an outage of the cluster, an old disk and cut links, and keeps its time. */
+import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import type { TestCluster } from "../../support/dev-cluster.js";
 import { needs } from "../../support/needs.js";
 import { until } from "../../support/until.js";
-import { Provider } from "./provider.js";
+import { Provider, type Options } from "./provider.js";
 import { newerKnot, startCluster } from "./reference.js";
 import { Unattended } from "./unattended.js";
 
-needs(newerKnot).describe("two signers that nobody attends to", function () {
-  this.timeout(600_000);
-  let cluster: TestCluster, dns: Provider, site: Unattended;
+let cluster: TestCluster, dns: Provider, site: Unattended;
 
+/** Gives the suite its own cluster and signers. */
+function onTwoSigners(options: Options): void {
   before(async () => {
     cluster = await startCluster();
-    dns = new Provider(cluster, { names: ["a", "b"] });
+    dns = new Provider(cluster, options);
     site = new Unattended(dns);
-    await dns.start("a", "b");
+    await dns.start(...options.names);
   });
-  beforeEach(() => site.begin());
   after(async () => {
     await dns?.close();
     await cluster?.close();
   });
+}
+
+needs(newerKnot).describe("two signers that nobody attends to", function () {
+  this.timeout(600_000);
+  onTwoSigners({ names: ["a", "b"] });
+  beforeEach(() => site.begin());
 
   const keys = (): Promise<string> => dns.servers[site.active].shell("keymgr a.com list -e");
   const hasTakenOver = async (): Promise<boolean> =>
@@ -177,5 +183,74 @@ needs(newerKnot).describe("two signers that nobody attends to", function () {
       "sed -i s/thsm-no-takeover/thsm-takeover/ /etc/knot/*.conf; knotc reload",
     );
     await site.end([0]);
+  });
+});
+
+const links = [
+  ["active", "standby"] as const,
+  ...(["active", "standby"] as const).flatMap((signer) =>
+    (["NATS", "source", "secondary1", "secondary2"] as const).map(
+      (other) => [signer, other] as const,
+    ),
+  ),
+];
+type Link = (typeof links)[number];
+// The secondaries are alike, so the second one is cut only beside the first.
+const faults = links
+  .flatMap((one, index) => [[one], ...links.slice(index + 1).map((other) => [one, other])])
+  .filter((some) => {
+    const ends: string[] = some.map(([, end]) => end);
+    return !ends.includes("secondary2") || ends.indexOf("secondary1") === 0;
+  });
+
+// Each link is cut, alone and in pairs, while updates arrive and the ZSKs roll all the time.
+needs(newerKnot).describe("two signers that nobody attends to keep their zones valid", function () {
+  this.timeout(600_000);
+  onTwoSigners({ names: ["a"], setupFlags: "--policy zsk-lifetime=25" });
+
+  async function cut([signer, other]: Link, isCut: boolean): Promise<void> {
+    if (other !== "NATS")
+      return dns.cut(site[signer], other === "standby" ? site.standby : other, isCut);
+    site.offline.add(site[signer]);
+    await dns.freezeDaemon(site[signer], isCut);
+  }
+
+  for (const fault of faults) {
+    const title = fault.map((link) => link.join("-")).join(" and ");
+    it(`without the link ${title}`, async () => {
+      await site.begin();
+      try {
+        for (const link of fault) await cut(link, true);
+        await site.endure();
+        await site.expectOneRolling();
+      } finally {
+        for (const link of fault) await cut(link, false);
+      }
+      // The standby refuses if it has missed a step of the rollover.
+      await site.end(title === "active-standby and active-NATS" ? [0, 1] : [0]);
+    });
+  }
+});
+
+const [minuteMs, reportMs] = [60_000, 80_000];
+
+needs(newerKnot).describe("ten zones on two signers with default settings", function () {
+  this.timeout(20 * minuteMs);
+  onTwoSigners({ names: Array.from({ length: 10 }, (_, index) => `z${index}`), watchFlags: "" });
+
+  it("get updates again within eight minutes of a death, and nothing pages", async () => {
+    await dns.status();
+    await dns.kill("signer1");
+    const diedMs = Date.now();
+    await dns.update();
+    // The last report before the five minutes have passed is the latest possible.
+    for (let dueMs = diedMs + 55_000; !(await dns.hasAllUpdates()); await sleep(1000)) {
+      expect(Date.now() - diedMs).to.be.below(8 * minuteMs);
+      if (Date.now() < dueMs) continue;
+      dueMs += reportMs;
+      expect((await dns.status()).pages).to.deep.equal([]);
+    }
+    expect(Date.now() - diedMs).to.be.above(5 * minuteMs);
+    await dns.expectUpdates();
   });
 });

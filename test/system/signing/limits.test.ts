@@ -1,5 +1,7 @@
-/** @module Keys with signing limits on real nodes. The tests of Knot, BIND and PowerDNS also sign with such keys. */
+/** @module Real nodes enforce a key's limits on what it signs, and on how often. */
 import { createHash, verify } from "node:crypto";
+import { readdir } from "node:fs/promises";
+import { join } from "node:path";
 import { expect } from "chai";
 import {
   connect,
@@ -13,6 +15,7 @@ import { readRequest } from "../../../src/streams/wire/open.js";
 import { StreamReader } from "../../../src/streams/access/read.js";
 import type { SignRequest } from "../../../src/streams/wire/requests.js";
 import { allRequests, streamNames } from "../../../src/streams/wire/subjects.js";
+import { Publisher } from "../../../src/streams/access/publish.js";
 import {
   day,
   dnssecAlgorithms,
@@ -25,7 +28,9 @@ import type { FakeClient } from "../../node/fake-client.js";
 import { nodeNames, startManagedHarness, startServing, type Harness } from "../../node/harness.js";
 import { failure } from "../../support/errors.js";
 import { eventually } from "../../support/eventually.js";
-import { fixture } from "../../support/steps.js";
+import { fixture, procedure } from "../../support/steps.js";
+import { runThsm } from "../../support/commands.js";
+import { replacements } from "../../support/replace.js";
 
 const names = { token: "zones", label: "limited" };
 const policy = { zone, exceptTypes: ["CDS", "CDNSKEY"], maxValidity: day };
@@ -47,7 +52,11 @@ describe("signing limits on a cluster", function () {
 
   before(async () => {
     harness = await startManagedHarness();
-    await Promise.all(nodeNames.map(async (name) => startServing(await harness.configure(name))));
+    await Promise.all(
+      nodeNames.map(async (name) =>
+        startServing(await harness.configure(name, "destroyDelayDays = 7")),
+      ),
+    );
     client = await connect({ configFile: await harness.clientConfig("alice") });
     session = await client.openSession("zones", "test");
     direct = await harness.client("alice");
@@ -141,5 +150,70 @@ describe("signing limits on a cluster", function () {
     expect(error.message).to.contain("pass it as preimage");
     await failure(() => signs(key, 13, data), "ERR_REFUSED_BY_POLICY");
     expect((await lastRequest()).preimages).to.deep.equal([data.toString("hex")]);
+  });
+
+  describe("the nodes' limit on a key's signing rate", () => {
+    const replace = replacements();
+    let eve: HsmClient;
+    let keyId: string;
+
+    before(async () => {
+      eve = await connect({ configFile: await harness.clientConfig("eve", "threshold = 3") });
+    });
+    after(() => eve.close());
+
+    const buckets = (): Promise<string[]> => readdir(join(harness.dataDir("n1"), "rates"));
+    const untilShares = (count: number): Promise<unknown> =>
+      eventually(
+        `${count} shares`,
+        async () => (await harness.keyFiles("n1", keyId)).length === count,
+      );
+
+    const step = procedure();
+
+    step("still applies after the key is destroyed during a refresh and then revived", async () => {
+      const rate = { signatures: 1, perSeconds: 30 * 86_400 };
+      const terms = { token: "other", label: "k", algorithm: "ed25519" } as const;
+      const key = await eve.generateKey({ ...terms, policy: { rate } });
+      // Otherwise the client might not ask n1, whose bucket the test reads.
+      expect(key.threshold).to.equal(nodeNames.length);
+      ({ keyId } = key);
+      const own = await eve.openSession("other", "test");
+      const sign = (): Promise<string> =>
+        own.sign({ keyId, encoding: "eddsa", data: Buffer.of(1) }).then(() => "signed", String);
+      expect(await sign()).to.equal("signed");
+
+      // The refresh stays open while its activation is held back.
+      let release: (() => void) | undefined;
+      const publish: Publisher["publish"] = Reflect.get(Publisher.prototype, "publish");
+      replace.value(
+        Publisher.prototype,
+        "publish",
+        async function (this: Publisher, message, limits) {
+          if (release === undefined && Buffer.from(message.payload).includes('"joint-activated"'))
+            await new Promise<void>((resolve) => (release = resolve));
+          return await publish.call(this, message, limits);
+        },
+      );
+      const refreshing = eve.refreshKeys({ keyIds: [keyId] });
+      await eventually("the activation", () => release);
+      await untilShares(2);
+      await eve.destroyKey(keyId, { waitMs: 0 });
+      await untilShares(1);
+      release?.();
+      await refreshing;
+      await eve.keepKey(keyId);
+      expect(await buckets()).to.have.length(1);
+      expect(await sign()).to.include("rate limit");
+    });
+
+    step("is forgotten when a node erases its last share of the key", async () => {
+      await eve.destroyKey(keyId);
+      const erase = ["--config", join(harness.dir, "n1.toml"), "node", "erase", keyId, "--yes"];
+      await eventually("the erasure", async () => {
+        await runThsm(erase);
+        return (await buckets()).length === 0;
+      });
+    });
   });
 });

@@ -1,7 +1,8 @@
-/** @module Runs docs/start/tutorial.md, and checks the output that it tells its reader to expect. */
+/** @module Pastes the tutorial and the drills into a shell, as their reader does, and checks the output that they promise. */
 import { expect } from "chai";
-import { pasteSections, sectionsOf } from "./pasted-page.js";
 import { natsServers } from "../../support/nats-servers.js";
+import { needs, slow } from "../../support/needs.js";
+import { pasteSections, sectionsOf } from "./pasted-page.js";
 
 const expected: Readonly<Record<string, readonly RegExp[]>> = {
   "Start a development cluster": [],
@@ -35,6 +36,22 @@ PATH=$PATH:/usr/sbin knotc -c knot.conf stop
 thsm dev down --dir cluster`,
     check({ title }, output) {
       for (const pattern of expected[title] ?? []) expect(output).to.match(pattern);
+    },
+  });
+});
+
+const drills = sectionsOf("docs/repair/drills.md");
+// If the page's format changes, the drills must not silently go untested.
+expect(drills.filter(({ script }) => script !== "")).to.have.length.at.least(9);
+
+needs(slow).describe("the drills of the manual", function () {
+  this.timeout(600_000);
+  pasteSections({
+    sections: drills,
+    cleanUp: "thsm dev down --dir drill",
+    check({ script }, output) {
+      if (/^replace n/m.test(script)) expect(output).to.include("The change is complete.");
+      if (script.includes("\nsame_key\n")) expect(output).to.match(/^SIGNING WORKS;/m);
     },
   });
 });
