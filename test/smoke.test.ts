@@ -9,7 +9,7 @@ import { eventually } from "./support/eventually.js";
 import { TestCluster } from "./support/dev-cluster.js";
 import { Knot, zone } from "./support/knot.js";
 import { AdminConsole } from "./support/console.js";
-import { gate, needs } from "./support/needs.js";
+import { gate, needs, slow } from "./support/needs.js";
 import { procedure } from "./support/steps.js";
 
 const algorithms = [
@@ -86,7 +86,8 @@ describe("a cluster behind Knot", function () {
         await expectCleanAudit();
       });
 
-      needs(gate).using(step)(
+      // In the gate, system/keys/refresh.test.ts and redeal.test.ts do this with a shorter RSA key.
+      needs(name === "rsa" ? slow : gate).using(step)(
         "signs after a refresh and a redeal, and passes the audit",
         async () => {
           const [published, keys] = [dnskeys(), await keysOf(name)];

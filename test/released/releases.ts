@@ -17,8 +17,8 @@ export const releasedFolder: string = join(packageFolder, "test/released");
 export const previous = { version: "0.6.0", commit: "b90899f" } as const;
 export const previousBuild: string = join(packageFolder, ".tools/released", previous.commit);
 
-/** The gate opens the stored clusters of these releases, and `test:all` opens all. */
-export const releasesInGate: readonly string[] = ["0.1.0", "0.4.0", previous.version];
+/** The gate opens the stored production clusters of these releases, and `test:all` opens all. */
+export const releasesInGate: readonly string[] = ["0.4.0", previous.version];
 
 /** Unpacks an archive, and moves its cluster to `dir` and to a free port. `clusterFile` has the original port. */
 export async function unpack(archive: string, dir: string, clusterFile: string): Promise<void> {

@@ -21,6 +21,7 @@ import { rotatedStreams, type RotatedStream } from "../../../src/streams/layout/
 import type { Archived } from "../../../src/streams/wire/receipt-event.js";
 import { fractionOf, rangeOf, Receipts } from "../../../src/streams/topics/receipts.js";
 import { dayMs } from "../../../src/util/durations.js";
+import { critical } from "../../../src/agent/trim-plan.js";
 import { programOf } from "../../support/agents.js";
 import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { Knot } from "../../support/knot.js";
@@ -29,9 +30,8 @@ import { needs, slow } from "../../support/needs.js";
 import { succeed } from "../../support/run.js";
 import { smallZone } from "../../support/small-zone.js";
 import { procedure } from "../../support/steps.js";
-import { startRig, type Rig } from "./rig.js";
-import { critical } from "../../../src/agent/trim-plan.js";
 import { isSlow } from "../../support/slow.js";
+import { startRig, type Rig } from "./rig.js";
 
 const pin = "48291673-59302784";
 const living = ["s1", "s2"];
@@ -212,7 +212,8 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
     },
   );
 
-  step(
+  // In the gate, keys/production-defaults.test.ts has streams that refuse, and daily.test.ts the audits.
+  needs(slow).using(step)(
     "lose no further unarchived entries while the auditor runs, and the audits are clean",
     async () => {
       const history = await openHistory({ configFile: rig.auditorFile });
@@ -245,7 +246,7 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
     },
   );
 
-  step("have clean daily and weekly audits", async () => {
+  needs(slow).using(step)("have clean daily and weekly audits", async () => {
     const ago = (days: number): string => new Date(Date.now() - days * dayMs).toISOString();
     const [path, owner] = [join(rig.archive, "bookmark"), { cluster: rig.cluster, auditor: "aud" }];
     for (const days of [1, 7]) {
@@ -260,7 +261,7 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
     }
   });
 
-  step(
+  needs(slow).using(step)(
     "stop signing, and lose no unarchived entry, once they are set to refuse new entries when full",
     async () => {
       await Promise.all(

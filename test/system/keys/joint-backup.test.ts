@@ -292,12 +292,15 @@ describe("the backup of keys by the nodes, without a dealer,", function () {
       ["missing", () => []],
       ["wrong", altered],
     ] as const) {
-      it(`generates the key without a node whose envelope is ${what}`, async () => {
-        onEnvelope("n2", change);
-        const key = await generate("ed25519");
-        expect(await partiesIn(key)).to.deep.equal([1, 3, 4, 5]);
-        succeeded(await restore(pathOf(key), { isRehearsal: true }));
-      });
+      needs(what === "missing" && slow).it(
+        `generates the key without a node whose envelope is ${what}`,
+        async () => {
+          onEnvelope("n2", change);
+          const key = await generate("ed25519");
+          expect(await partiesIn(key)).to.deep.equal([1, 3, 4, 5]);
+          succeeded(await restore(pathOf(key), { isRehearsal: true }));
+        },
+      );
     }
 
     it("warns of a backup with too few spare envelopes when it is made and verified", async () => {

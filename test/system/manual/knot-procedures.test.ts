@@ -35,7 +35,8 @@ describe("a zone behind a secondary and a caching resolver", function () {
       zone = await ServedZone.start(cluster, program);
     });
 
-    it("stays valid through a KSK rollover", () => rollKsk());
+    // In the gate, life/zone.test.ts and signers/life.test.ts roll both keys.
+    needs(slow).it("stays valid through a KSK rollover", () => rollKsk());
 
     needs(slow).it(
       "becomes bogus if the new KSK is confirmed to Knot before the DS TTL has passed",
@@ -46,7 +47,7 @@ describe("a zone behind a secondary and a caching resolver", function () {
       },
     );
 
-    it("keeps a retired ZSK for the zone's longest TTL", async () => {
+    needs(slow).it("keeps a retired ZSK for the zone's longest TTL", async () => {
       await zone.active.shell(`knotc zone-begin example.com
         knotc zone-set example.com long 86400 TXT cached
         knotc zone-commit example.com`);
@@ -58,7 +59,8 @@ describe("a zone behind a secondary and a caching resolver", function () {
       expect(await zone.tags("ZSK")).to.have.length(1);
     });
 
-    it("is signed again after an outage, and keeps its valid signatures", async () => {
+    // The gate has the outage during a rollover, below.
+    needs(slow).it("is signed again after an outage, and keeps its valid signatures", async () => {
       const { active, clock } = zone;
       const rrsigOf = (name: string): Promise<string> =>
         active.shell(`knotc zone-read example.com ${name} RRSIG`);

@@ -8,16 +8,17 @@ import { join } from "node:path";
 import { inspect } from "node:util";
 import { expect } from "chai";
 import { connect } from "../../../src/client/index.js";
+import { clusterStatus, type ClusterStatus } from "../../../src/diagnosis/index.js";
 import { startServing, type NodeProcess } from "../../node/harness.js";
 import { nodeNames, startCluster, type TestCluster } from "../../support/cluster.js";
 import { outlastsFullDisk, oldestAndNewest } from "../../support/nats-servers.js";
-import { type Outcome } from "../../support/run.js";
+import type { Outcome } from "../../support/run.js";
 import { fillDisk, serverOnSmallDisk } from "../../support/small-disk.js";
 import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
 import { need, needs, skipWithout } from "../../support/needs.js";
-import { clusterStatus, type ClusterStatus } from "../../../src/diagnosis/index.js";
 import { runThsm } from "../../support/commands.js";
+import { runsAll } from "../../support/slow.js";
 
 const allNodes = "nodes: 5 of 5 work, 2 may fail";
 const allServers = "NATS servers: 3 of 3 work, 1 may fail";
@@ -95,22 +96,21 @@ async function comesTo(
   await until("the line", isIt).catch(() => expect(line).to.equal(expected));
 }
 
-describe("the first line of thsm status, on the oldest and the newest nats-server", function () {
+describe("the first line of thsm status, with three NATS servers", function () {
   this.timeout(480_000);
-  const cleanups = oldestAndNewest.map((): Cleanups => []);
+  const binaries = runsAll ? oldestAndNewest : oldestAndNewest.slice(-1);
+  const cleanups = binaries.map((): Cleanups => []);
   let sites: Site[];
   const step = procedure();
 
   before(async () => {
     sites = await Promise.all(
-      oldestAndNewest.map((binary, index) =>
-        startSite(binary, 3, nodeNames, cleanups[index] ?? []),
-      ),
+      binaries.map((binary, index) => startSite(binary, 3, nodeNames, cleanups[index] ?? [])),
     );
   });
   after(() => Promise.all(cleanups.map(cleanUp)));
 
-  /** The steps mostly wait for timers, so both releases take them at the same time. */
+  /** The steps mostly wait for timers, so the releases take them at the same time. */
   function onEach(title: string, body: (site: Site) => Promise<void>): void {
     const take = (site: Site): Promise<void> =>
       body(site).catch((cause: unknown) => {
@@ -126,7 +126,7 @@ describe("the first line of thsm status, on the oldest and the newest nats-serve
     await Promise.all(["op", "alice"].map((member) => comesTo(site, line, member, printedLine)));
   });
 
-  needs(need(oldestAndNewest.some(outlastsFullDisk), "nats-server 2.10 or later")).using(onEach)(
+  needs(need(binaries.some(outlastsFullDisk), "nats-server 2.10 or later")).using(onEach)(
     "names the disk that is full",
     async (site) => {
       const { binary, cluster, sign } = site;

@@ -2,7 +2,7 @@
 import { readFileSync } from "node:fs";
 import { expect } from "chai";
 import { bootableHosts, Hosts } from "../../support/hosts.js";
-import { needs } from "../../support/needs.js";
+import { needs, slow } from "../../support/needs.js";
 import { procedure } from "../../support/steps.js";
 
 /** Too long for a Unix socket, and with characters that a shell, a URI or Knot's configuration would interpret. */
@@ -44,7 +44,8 @@ needs(bootableHosts()).describe("the source on Debian 13", function () {
     expect(Math.max(...minors)).to.be.within(17, 36);
   });
 
-  step(
+  // The gate itself starts with the quickstart.
+  needs(slow).using(step)(
     "runs the quickstart for an ordinary user in a directory whose path has unusual characters",
     async () => {
       // The host cannot download npm packages, so the JavaScript comes from this machine's build.

@@ -160,40 +160,43 @@ describe("Debian's name servers, set up with the cluster as the guides describe:
     after(() => server?.stop());
 
     for (const algorithm of ["rsasha256", "ecdsap256sha256"]) {
-      it(`can stay on the same Knot that has signed it with ${algorithm} key files`, async () => {
-        const zone = `${algorithm}.example`;
-        const sh = async (script: string): Promise<string> =>
-          (await machine.succeed("sh", ["-euc", script])).text;
-        const conf = `/etc/knot/${zone}.conf`;
-        await sh(`printf '${records}\n' >/var/lib/knot/${zone}.zone
+      needs(algorithm === "rsasha256" && slow).it(
+        `can stay on the same Knot that has signed it with ${algorithm} key files`,
+        async () => {
+          const zone = `${algorithm}.example`;
+          const sh = async (script: string): Promise<string> =>
+            (await machine.succeed("sh", ["-euc", script])).text;
+          const conf = `/etc/knot/${zone}.conf`;
+          await sh(`printf '${records}\n' >/var/lib/knot/${zone}.zone
           printf 'policy:\n- id: ${zone}\n  algorithm: ${algorithm}\n' >${conf}
           printf 'zone:\n- domain: ${zone}\n  dnssec-signing: on\n  dnssec-policy: ${zone}\n' >>${conf}
           echo 'include: ${conf}' >>/etc/knot/knot.conf; knotc reload`);
-        await until("Knot has loaded the zone", () => server.said.includes(`[${zone}.] loaded`));
-        const publishedKeys = `knotc zone-read ${zone} @ DNSKEY`;
-        const before = await sh(publishedKeys);
-        await sh(`sed -i '/algorithm:/a\\  manual: on' ${conf}; knotc reload`);
-        const move = guide("move", { "runuser -u knot -- ": "" });
-        await move.follow("Keep the same Knot");
-        await sh(`sed -i 's/manual: on/keystore: hsm/' ${conf}; knotc reload`);
-        expect(await sh(`knotc conf-read 'policy[${zone}].keystore'`)).to.contain("= hsm");
-        // "Undo the move": without the keystore, Knot signs with its key files again.
-        const requests = async (): Promise<number> =>
-          (await cluster.thsm("audit", "list")).text.split("\n").length;
-        await sh(`sed -i 's/keystore: hsm/manual: off/' ${conf}; knotc -b reload`);
-        const signedBefore = await requests();
-        await sh(`knotc -b -t 120 zone-sign ${zone}`);
-        expect(await requests()).to.equal(signedBefore);
-        await sh(`sed -i 's/manual: off/keystore: hsm/' ${conf}; knotc -b reload`);
-        await sh("touch /var/lib/knot/keys/keys/other.pem");
-        await move.follow("Remove Knot's key files");
-        expect(await sh("ls /var/lib/knot/keys/keys")).to.equal("other.pem\n");
-        await sh(`knotc -b -t 120 zone-sign ${zone}`);
-        const verify = guide("knot", { "example.com": zone });
-        expect(await verify.follow("Verify the signed zone")).to.contain("Zone fully signed");
-        expect(await sh(publishedKeys)).to.equal(before);
-        expect(server.said).not.to.contain(`error: [${zone}.]`);
-      });
+          await until("Knot has loaded the zone", () => server.said.includes(`[${zone}.] loaded`));
+          const publishedKeys = `knotc zone-read ${zone} @ DNSKEY`;
+          const before = await sh(publishedKeys);
+          await sh(`sed -i '/algorithm:/a\\  manual: on' ${conf}; knotc reload`);
+          const move = guide("move", { "runuser -u knot -- ": "" });
+          await move.follow("Keep the same Knot");
+          await sh(`sed -i 's/manual: on/keystore: hsm/' ${conf}; knotc reload`);
+          expect(await sh(`knotc conf-read 'policy[${zone}].keystore'`)).to.contain("= hsm");
+          // "Undo the move": without the keystore, Knot signs with its key files again.
+          const requests = async (): Promise<number> =>
+            (await cluster.thsm("audit", "list")).text.split("\n").length;
+          await sh(`sed -i 's/keystore: hsm/manual: off/' ${conf}; knotc -b reload`);
+          const signedBefore = await requests();
+          await sh(`knotc -b -t 120 zone-sign ${zone}`);
+          expect(await requests()).to.equal(signedBefore);
+          await sh(`sed -i 's/manual: off/keystore: hsm/' ${conf}; knotc -b reload`);
+          await sh("touch /var/lib/knot/keys/keys/other.pem");
+          await move.follow("Remove Knot's key files");
+          expect(await sh("ls /var/lib/knot/keys/keys")).to.equal("other.pem\n");
+          await sh(`knotc -b -t 120 zone-sign ${zone}`);
+          const verify = guide("knot", { "example.com": zone });
+          expect(await verify.follow("Verify the signed zone")).to.contain("Zone fully signed");
+          expect(await sh(publishedKeys)).to.equal(before);
+          expect(server.said).not.to.contain(`error: [${zone}.]`);
+        },
+      );
     }
   });
 

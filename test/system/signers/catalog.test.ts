@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import type { TestCluster } from "../../support/dev-cluster.js";
-import { needs } from "../../support/needs.js";
+import { needs, slow } from "../../support/needs.js";
 import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
 import { dig } from "../ceremony/resolver.js";
@@ -118,44 +118,51 @@ needs(newerKnot).describe("a catalog's zones on the two signers of the manual", 
     },
   );
 
-  step("stay valid when the other signer dies during a KSK rollover", async () => {
-    await dns.boot("signer1");
-    await dns.servers.signer1.guide("setup").follow("Resume the rollovers");
-    await dns.inStep();
-    expect(await dns.activeRoles()).to.deep.equal(["signer2"]);
-    await dns.servers.signer2.shell("knotc -b zone-key-rollover b.com ksk");
-    await dns.reportOf("signer2", ({ zones }) => zones.some(({ awaitedDs }) => awaitedDs));
-    await expectTakeover("signer2", "signer1");
-    await dns.delegate("b");
-    await until(
-      "the old KSK has left",
-      async () => !(await dns.tags("b", "KSK")).includes(formerKsk[0]!),
-    );
-    await dns.expectUpdates();
-  });
+  // The gate has the death during a ZSK rollover, and life.test.ts the KSK rollover.
+  needs(slow).using(step)(
+    "stay valid when the other signer dies during a KSK rollover",
+    async () => {
+      await dns.boot("signer1");
+      await dns.servers.signer1.guide("setup").follow("Resume the rollovers");
+      await dns.inStep();
+      expect(await dns.activeRoles()).to.deep.equal(["signer2"]);
+      await dns.servers.signer2.shell("knotc -b zone-key-rollover b.com ksk");
+      await dns.reportOf("signer2", ({ zones }) => zones.some(({ awaitedDs }) => awaitedDs));
+      await expectTakeover("signer2", "signer1");
+      await dns.delegate("b");
+      await until(
+        "the old KSK has left",
+        async () => !(await dns.tags("b", "KSK")).includes(formerKsk[0]!),
+      );
+      await dns.expectUpdates();
+    },
+  );
 
-  step("get new keys as the manual says, if theirs were destroyed before they return", async () => {
-    const [old] = await dns.tags("new", "KSK");
-    await dns.remove("new");
-    await dns.resolver.delegate("", "new");
-    await dns.reportOf("signer1", ({ zones }) => zones.length === 2);
-    const ids = await dns.servers.signer1.shell(
-      "keymgr -D /var/lib/knot/keys new.com list | cut -d ' ' -f 1",
-    );
-    for (const id of ids.split("\n"))
-      expect(
-        (await cluster.pkcs11Tool("--delete-object", "--type", "privkey", "--id", id)).code,
-      ).to.equal(0);
-    await dns.add("new");
-    await dns.reportOf("signer1", ({ zones }) =>
-      zones.some(({ problem }) => problem?.includes("this returning zone")),
-    );
-    for (const id of ids.split("\n"))
-      await dns.servers.signer1.attempt(`keymgr new.com delete ${id}`);
-    await dns.delegate("new");
-    expect(await dns.tags("new", "KSK"))
-      .to.have.length(1)
-      .and.not.include(old);
-    await dns.expectUpdates();
-  });
+  needs(slow).using(step)(
+    "get new keys as the manual says, if theirs were destroyed before they return",
+    async () => {
+      const [old] = await dns.tags("new", "KSK");
+      await dns.remove("new");
+      await dns.resolver.delegate("", "new");
+      await dns.reportOf("signer1", ({ zones }) => zones.length === 2);
+      const ids = await dns.servers.signer1.shell(
+        "keymgr -D /var/lib/knot/keys new.com list | cut -d ' ' -f 1",
+      );
+      for (const id of ids.split("\n"))
+        expect(
+          (await cluster.pkcs11Tool("--delete-object", "--type", "privkey", "--id", id)).code,
+        ).to.equal(0);
+      await dns.add("new");
+      await dns.reportOf("signer1", ({ zones }) =>
+        zones.some(({ problem }) => problem?.includes("this returning zone")),
+      );
+      for (const id of ids.split("\n"))
+        await dns.servers.signer1.attempt(`keymgr new.com delete ${id}`);
+      await dns.delegate("new");
+      expect(await dns.tags("new", "KSK"))
+        .to.have.length(1)
+        .and.not.include(old);
+      await dns.expectUpdates();
+    },
+  );
 });

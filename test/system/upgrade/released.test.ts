@@ -13,7 +13,7 @@ import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { connect } from "../../../src/client/index.js";
 import { readCluster } from "../../../src/identity/cluster.js";
-import { releases, releasesInGate, unpack } from "../../released/releases.js";
+import { releases, unpack, previous } from "../../released/releases.js";
 import { sayAt } from "../../support/new-nodes.js";
 import { run, succeed, type Outcome } from "../../support/run.js";
 import { runThsm, succeedThsm } from "../../support/commands.js";
@@ -33,7 +33,8 @@ function fieldsOf(value: unknown, path = ""): string[] {
 }
 
 for (const release of releases) {
-  needs(!releasesInGate.includes(release) && slow).describe(
+  // In the gate, released-roster.test.ts opens a release between these two.
+  needs(release !== releases[0] && release !== previous.version && slow).describe(
     `a cluster that release ${release} created, run by the current release,`,
     function () {
       this.timeout(300_000);
