@@ -28,6 +28,7 @@ const testOutdir = "dist/test-programs";
 const testFiles = {
   "fake-daemon": "dist/test/pkcs11-bridge/fake-daemon.js",
   "signing-process": "dist/test/system/audit/signing-process.js",
+  dealer: "dist/test/system/adversary/dealer.js",
 };
 const programs = [
   ...Object.entries(files).map(([name, file]) => ({ name, file, folder: outdir })),

@@ -2,6 +2,6 @@
 import { join } from "node:path";
 import { packageFolder } from "../../src/package.js";
 
-export function testProgram(name: "fake-daemon" | "signing-process"): string {
+export function testProgram(name: "fake-daemon" | "signing-process" | "dealer"): string {
   return join(packageFolder, "dist/test-programs", `${name}.js`);
 }
