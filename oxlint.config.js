@@ -1,67 +1,86 @@
 /** The linter's rules. They hold the layers of docs/reference/architecture.md, and the boundary of docs/security/audit-scope.md. */
 import { readdirSync } from "node:fs";
+import { dirname, join, relative } from "node:path";
 
-const base = "util process native validation metrics";
-const formats = `${base} dns identity ceremony`;
-const rules = `${formats} scheme streams keys`;
-const member = `${rules} checkpoint members custodians evidence`;
-const tools = `${member} client audit deployment diagnosis approvals knot`;
+const base = "base/util base/process base/native base/validation base/metrics";
+const formats = `${base} dns identity keys/ceremony`;
+const streams = "streams streams/wire";
+const rules = `${formats} scheme ${streams} keys`;
+const member = `${rules} streams/checkpoint streams/members keys/custodians keys/evidence`;
+const tools = `${member} client audit deployment health identity/approvals knot`;
+const views = "base/html health/views admin/views";
 
-/** What each folder of src/ may import: whole folders, and after a slash, only a part of one. */
+/**
+ * What each layer of src/ may import: other layers, and single files. A layer is a folder, without those of its subfolders that
+ * are layers themselves. `admin/views` stands for the folder `views` of every feature. Each layer may import the files that lie
+ * directly in base/.
+ */
 const layers = {
-  util: "",
-  native: "util",
-  process: "util native",
-  validation: "util",
-  metrics: "util validation",
-  dns: "",
-  scheme: "util native",
+  base: "base/util",
+  "base/util": "",
+  "base/html": "base/util",
+  "base/native": "base/util",
+  "base/process": "base/util base/native",
+  "base/validation": "base/util",
+  "base/metrics": "base/util base/validation",
+  dns: "base/util base/validation",
+  scheme: "base/util base/native",
   identity: base,
-  checkpoint: `${base} identity`,
-  approvals: `${base} identity`,
+  "identity/approvals": `${base} identity`,
   knot: `${base} dns identity`,
-  ceremony: `${formats} streams/wire`,
   "streams/wire": `${base} identity`,
-  streams: `${base} identity checkpoint`,
+  "streams/checkpoint": `${base} identity`,
+  streams: `${base} identity streams/wire streams/checkpoint`,
+  "streams/members": `${base} identity ${streams}`,
+  "keys/ceremony": `${formats} streams/wire`,
   keys: `${formats} scheme streams/wire`,
-  custodians: rules,
-  evidence: rules,
-  members: `${base} dns identity ceremony streams keys`,
-  deployment: `${base} identity ceremony streams`,
-  node: `${base} identity ceremony scheme checkpoint streams keys custodians approvals`,
-  "node/vault": `${base} identity scheme streams/wire keys custodians`,
-  agent: `${base} identity ceremony checkpoint streams keys evidence deployment`,
+  "keys/custodians": rules,
+  "keys/evidence": rules,
+  deployment: `${base} identity ${streams}`,
+  "node/vault": `${base} identity scheme streams/wire keys keys/custodians`,
+  node: `${base} identity identity/approvals scheme ${streams} streams/checkpoint keys keys/ceremony keys/custodians node/vault`,
+  agent: `${base} identity ${streams} streams/checkpoint keys keys/evidence deployment`,
   client: member,
   audit: member,
-  "pkcs11-bridge": `${base} dns ceremony client/index.js`,
-  diagnosis: `${tools} node/config.js pkcs11-bridge/config.js pkcs11-bridge/check.js pkcs11-bridge/ckr.js pkcs11-bridge/rpc`,
-  reports: tools,
-  procedures: `${tools} reports node/index.js`,
-  cli: `${formats} streams approvals custodians deployment knot diagnosis reports procedures client/index.js audit/index.js`,
-  api: `${tools} procedures`,
+  "pkcs11-bridge": `${base} dns client/index.ts`,
+  health: `${tools} node/config.ts pkcs11-bridge/config.ts pkcs11-bridge/check.ts pkcs11-bridge/ckr.ts pkcs11-bridge/rpc/`,
+  "health/views": `${tools} base/html`,
+  "admin/views": `${tools} ${views}`,
+  admin: `${tools} ${views} node/index.ts`,
+  cli: `${formats} ${streams} identity/approvals keys/custodians deployment knot health ${views} admin client/index.ts audit/index.ts`,
+  ".": `${tools} admin`,
 };
 
-const folders = readdirSync("src", { withFileTypes: true })
-  .filter((entry) => entry.isDirectory() && entry.name !== "addon")
-  .map(({ name }) => name);
-const unlisted = folders.filter((name) => !(name in layers));
-if (unlisted.length > 0)
-  throw new Error(`add src/${unlisted[0]} to the layers of oxlint.config.js`);
+/** The source files, by their folder in src/. */
+const folders = Map.groupBy(
+  readdirSync("src", { recursive: true }).filter((file) => file.endsWith(".ts")),
+  dirname,
+);
+
+function findLayer(folder) {
+  if (/^admin\/[^/]+\/views/.test(folder)) return "admin/views";
+  if (folder in layers) return folder;
+  if (!folder.includes("/")) throw new Error(`add src/${folder} to the layers of oxlint.config.js`);
+  return findLayer(dirname(folder));
+}
 
 const message = "see the layers in docs/reference/architecture.md";
 
-/** The patterns that keep the files of `folder` to its layer. */
-function layerOf(folder) {
-  const allowed = [folder, ...layers[folder].split(" ")];
-  const forbidden = folders.filter((name) => !allowed.includes(name));
-  const parts = allowed.filter((name) => name.includes("/"));
-  return {
-    group: [
-      `../**/{${forbidden.join()}}/**`,
-      ...parts.map((part) => `!../**/${part}${part.endsWith(".js") ? "" : "/**"}`),
-    ],
-    message,
-  };
+/** The pattern of all imports that would lead from this folder out of what its layer may use. */
+function forbiddenImports(folder) {
+  const layer = findLayer(folder);
+  const allowed = ["base", layer, ...layers[layer].split(" ")];
+  const paths = [];
+  for (const [target, files] of folders) {
+    if (allowed.includes(findLayer(target)) || allowed.includes(`${target}/`)) continue;
+    const path = relative(folder, target);
+    const prefix = path.startsWith("..") ? path : `./${path}`;
+    const others = files.filter((file) => !allowed.includes(file));
+    const names = others.map((file) => relative(target, file).slice(0, -".ts".length));
+    const name = others.length === files.length ? "[^/]+" : `(${names.join("|")})`;
+    paths.push(`${prefix.replaceAll(".", "\\.")}/${name}`);
+  }
+  return { regex: `^(${paths.join("|")})\\.js$`, message };
 }
 
 const noNats = { group: ["nats", "@nats-io/jetstream"], message: "this folder has no transport" };
@@ -91,14 +110,11 @@ const restrictions = {
       message: "scheme/ does no I/O",
     },
   ],
-  "streams/wire": [noNats, { regex: "^\\.\\./[^.]", message: "wire formats import no transport" }],
+  "streams/wire": [noNats],
   keys: [noNats, ...noShares],
-  "node/vault": [
-    noNats,
-    { regex: "^\\.\\./[^.]", message: "the vault imports nothing else of the node" },
-  ],
+  "node/vault": [noNats],
   node: noShares,
-  diagnosis: [
+  health: [
     {
       group: ["**/process/{users,service-user}.js"],
       importNames: ["asOwner", "asUserFor"],
@@ -106,8 +122,8 @@ const restrictions = {
     },
   ],
   identity: [noNats],
-  approvals: [noNats],
-  ceremony: [noNats],
+  "identity/approvals": [noNats],
+  "keys/ceremony": [noNats],
   cli: [{ group: ["**/no-roster/*", "!**/no-roster/index.js"], message }],
 };
 
@@ -119,11 +135,11 @@ const unguardedWrites = ["fs", "node:fs", "fs/promises", "node:fs/promises"].map
     ...writers.split(" ").flatMap((one) => [one, `${one}Sync`]),
     ..."createWriteStream WriteStream promises default".split(" "),
   ],
-  message: "use process/files.ts, which keeps root out of the services' directories",
+  message: "use base/process/files.ts, which keeps root out of the services' directories",
 }));
 
-/** util/ and native/ are below process/, and only read. A node has left root's rights behind before it uses its files. */
-const mayUseFs = ["util", "native", "node"];
+/** base/util/ and base/native/ are below base/process/, and only read. A node has left root's rights behind before it uses its files. */
+const mayUseFs = ["base", "base/util", "base/native", "node", "."];
 
 function restricted(files, patterns, excludeFiles = [], paths = []) {
   return {
@@ -155,20 +171,17 @@ export default {
     "typescript/switch-exhaustiveness-check": "error",
   },
   overrides: [
-    restricted(["src/*.ts"], [{ group: ["./*/**", "!./util/**"], message }], ["src/index.ts"]),
-    // A later override replaces an earlier one, so a subfolder follows its folder.
-    ...Object.keys(layers)
-      .toSorted()
-      .map((folder) =>
-        restricted(
-          [`src/${folder}/**`],
-          [layerOf(folder), ...(restrictions[folder] ?? [])],
-          [],
-          mayUseFs.includes(folder) ? [] : unguardedWrites,
-        ),
-      ),
+    ...folders.keys().map((folder) => {
+      const layer = findLayer(folder);
+      return restricted(
+        [join("src", folder, "*.ts")],
+        [forbiddenImports(folder), ...(restrictions[layer] ?? [])],
+        [],
+        mayUseFs.includes(layer) ? [] : unguardedWrites,
+      );
+    }),
     {
-      files: ["src/node/**", "src/keys/**"],
+      files: ["src/node/**", "src/keys/*.ts"],
       excludeFiles: ["src/node/vault/**"],
       rules: {
         "no-restricted-properties": [

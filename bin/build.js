@@ -80,7 +80,7 @@ part("code", code, compiled, (isIntact) => {
 });
 
 const libraries = () =>
-  filesIn("dist/module", "dist/src/native").filter((file) =>
+  filesIn("dist/module", "dist/src/base/native").filter((file) =>
     /(module\/[^/]+\.so|(kernel|elliptic)\.node)$/.test(file),
   );
 const { CC, CFLAGS, LDFLAGS, WERROR } = process.env;

@@ -18,7 +18,7 @@ const files = {
   "signing-worker": "dist/src/node/vault/signing-worker.js",
   "arithmetic-worker": "dist/src/audit/checks/arithmetic-worker.js",
   "dealer-child": "dist/src/client/dealer/dealer-child.js",
-  "diagnosis-child": "dist/src/diagnosis/jobs/diagnosis-child.js",
+  "diagnosis-child": "dist/src/health/jobs/diagnosis-child.js",
   // piscina's thread entry point, which loads our workers. piscina requires this name.
   worker: "node_modules/piscina/dist/worker.js",
 };
@@ -77,15 +77,15 @@ const built = await Promise.all(
 );
 execFileSync("bin/version", ["--write"]);
 for (const folder of folders) {
-  await copyFile("dist/src/native/kernel.node", `${folder}/kernel.node`);
+  await copyFile("dist/src/base/native/kernel.node", `${folder}/kernel.node`);
   // Only 64-bit platforms build this one.
-  const elliptic = "dist/src/native/elliptic.node";
+  const elliptic = "dist/src/base/native/elliptic.node";
   if (existsSync(elliptic)) await copyFile(elliptic, `${folder}/elliptic.node`);
 }
 // Native libsodium for the most common platforms. Others use OpenSSL and `bigint`.
 const native = "node_modules/sodium-native";
 for (const machine of ["linux-x64", "linux-arm64"]) {
-  for (const folder of ["dist/src/native", ...folders]) {
+  for (const folder of ["dist/src/base/native", ...folders]) {
     const file = `${folder}/sodium-${machine}.node`;
     await copyFile(`${native}/prebuilds/${machine}/sodium-native.node`, file);
   }

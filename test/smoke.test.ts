@@ -3,7 +3,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
 import type { HsmClient, KeyInfo } from "../src/client/index.js";
-import type { ZoneReport } from "../src/api/audit.js";
+import type { ZoneReport } from "../src/audit.js";
 import { writeTldZone } from "../tools/bench/tld-zone.js";
 import { eventually } from "./support/eventually.js";
 import { TestCluster } from "./support/dev-cluster.js";

@@ -4,7 +4,7 @@ import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } f
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { packageFolder } from "../src/package.js";
+import { packageFolder } from "../src/base/package.js";
 import { installed, needs } from "./support/needs.js";
 import { run, succeed } from "./support/run.js";
 

@@ -1,10 +1,10 @@
 /** @module The command line of `thsm-agent`. */
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
-import { describeError } from "../errors.js";
-import { createLogger } from "../log.js";
-import { softwareVersion } from "../package.js";
-import { actingFor } from "../process/service-user.js";
+import { describeError } from "../base/errors.js";
+import { createLogger } from "../base/log.js";
+import { softwareVersion } from "../base/package.js";
+import { actingFor } from "../base/process/service-user.js";
 
 const help = `usage: thsm-agent [--config FILE] [--supervise]
 

@@ -2,8 +2,8 @@
 import type { StreamInfo } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
 import { placementCalls } from "../deployment/agent-permissions.js";
-import { HsmError, reasonOf, unlessRefused } from "../errors.js";
-import type { Logger } from "../log.js";
+import { HsmError, reasonOf, unlessRefused } from "../base/errors.js";
+import type { Logger } from "../base/log.js";
 import { StreamReader } from "../streams/access/read.js";
 import { canChooseLeader } from "../streams/connection/server-versions.js";
 import { parseSubject, sharesTo, streamNames } from "../streams/wire/subjects.js";

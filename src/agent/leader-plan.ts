@@ -3,7 +3,7 @@
  * site saves up to one round trip per signature. But an election delays signing, so in doubt the leader stays.
  */
 import type { PeerInfo } from "@nats-io/jetstream";
-import { dayMs } from "../util/durations.js";
+import { dayMs } from "../base/util/durations.js";
 import { keepsUp } from "../streams/layout/replicas.js";
 
 /** What an agent sees in one pass. Passes are at least a second apart. */

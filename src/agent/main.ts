@@ -1,8 +1,8 @@
 #!/usr/bin/env -S node --max-semi-space-size=2 --v8-pool-size=1
 /** @module The entry point of `thsm-agent`. */
-import { concealProcess } from "../process/conceal.js";
-import { resetSemiSpaceFlag } from "../process/heap.js";
-import { runToEnd } from "../process/unfinished.js";
+import { concealProcess } from "../base/process/conceal.js";
+import { resetSemiSpaceFlag } from "../base/process/heap.js";
+import { runToEnd } from "../base/process/unfinished.js";
 
 resetSemiSpaceFlag();
 concealProcess();

@@ -5,10 +5,10 @@
 import { randomUUID } from "node:crypto";
 import type { StreamInfo } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
-import { unlessRefused } from "../errors.js";
-import { Ledger, ledgerSubjects, readLedger, type OpenBlame } from "../evidence/ledger.js";
+import { unlessRefused } from "../base/errors.js";
+import { Ledger, ledgerSubjects, readLedger, type OpenBlame } from "../keys/evidence/ledger.js";
 import type { Cluster } from "../identity/cluster.js";
-import type { Logger } from "../log.js";
+import type { Logger } from "../base/log.js";
 import { readAck } from "../streams/access/acks.js";
 import { evicts } from "../streams/layout/eviction.js";
 import { StreamReader } from "../streams/access/read.js";

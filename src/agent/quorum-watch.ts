@@ -1,6 +1,6 @@
 /** @module Follows the keys and the other nodes' heartbeats, to tell whether signing can do without one node. */
 import type { NatsConnection } from "nats";
-import { unlessRefused } from "../errors.js";
+import { unlessRefused } from "../base/errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { KeyTracker } from "../keys/key-tracker.js";
 import { maxListedKeys } from "../streams/wire/beats.js";

@@ -6,12 +6,12 @@ import { dirname } from "node:path";
 import type { NatsConnection } from "nats";
 import { isolates } from "../deployment/nats-config.js";
 import { isWrittenByAgent, type ServerConf } from "../deployment/server-conf.js";
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 import { readIfPresent, syncDirectory, writeFileDurably } from "../identity/secret-file.js";
-import type { Logger } from "../log.js";
+import type { Logger } from "../base/log.js";
 import { isConnected } from "../streams/connection/connection.js";
-import { rename, rm } from "../process/files.js";
-import { waitAtMost } from "../util/waiting.js";
+import { rename, rm } from "../base/process/files.js";
+import { waitAtMost } from "../base/util/waiting.js";
 import { signalServer, testConfiguration } from "./server-process.js";
 
 /** How long a server gets to start or to reload. */

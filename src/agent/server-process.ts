@@ -2,8 +2,8 @@
 import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { packagedServer } from "../deployment/agent-config.js";
-import { HsmError, reasonOf } from "../errors.js";
-import { explainExit, runProgram } from "../process/run-program.js";
+import { HsmError, reasonOf } from "../base/errors.js";
+import { explainExit, runProgram } from "../base/process/run-program.js";
 
 export function natsServerProgram(): string {
   return (

@@ -10,7 +10,7 @@ import { mayLogIn } from "../identity/membership.js";
 import { isConnected } from "../streams/connection/connection.js";
 import { rotatedStreams } from "../streams/layout/eviction.js";
 import { streamNames } from "../streams/wire/subjects.js";
-import { stampOf } from "../util/file-stamp.js";
+import { stampOf } from "../base/util/file-stamp.js";
 import type { AgentContext } from "./session.js";
 
 /** The paths to watch in a folder of message blocks. */

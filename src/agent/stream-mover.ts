@@ -16,10 +16,10 @@ import {
   isCopied,
   streamFolder,
 } from "../deployment/server-store.js";
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 import { syncDirectory, writeFileDurably } from "../identity/secret-file.js";
-import type { Logger } from "../log.js";
-import { rm } from "../process/files.js";
+import type { Logger } from "../base/log.js";
+import { rm } from "../base/process/files.js";
 import { keepsUp } from "../streams/layout/replicas.js";
 import { keptStreams, streamNames } from "../streams/wire/subjects.js";
 import type { LocalFiles } from "./local-files.js";

@@ -6,12 +6,12 @@ import { dirname, join } from "node:path";
 import { agentFiles, readAgentConfig } from "../deployment/agent-config.js";
 import { isolates } from "../deployment/nats-config.js";
 import { restrictsLogins } from "../deployment/server-conf.js";
-import { HsmError } from "../errors.js";
-import type { Logger } from "../log.js";
-import { limitServerCores } from "../process/cores.js";
-import { mkdir } from "../process/files.js";
-import { harmlessEnvironment, isImpersonating } from "../process/users.js";
-import { pause } from "../util/waiting.js";
+import { HsmError } from "../base/errors.js";
+import type { Logger } from "../base/log.js";
+import { limitServerCores } from "../base/process/cores.js";
+import { mkdir } from "../base/process/files.js";
+import { harmlessEnvironment, isImpersonating } from "../base/process/users.js";
+import { pause } from "../base/util/waiting.js";
 import { natsServerProgram } from "./server-process.js";
 
 const restartMs = 2000;

@@ -1,6 +1,6 @@
 /** @module Checks the receipts that auditors hand to the agents. Auditors cannot write to a stream themselves. */
 import type { Msg } from "nats";
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { openClusterEvent } from "../streams/wire/cluster-events.js";
 import { assembleMessage, signatureHeader, type SignedMessage } from "../streams/wire/envelope.js";

@@ -5,7 +5,7 @@
  */
 import type { StreamInfo } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
-import type { Logger } from "../log.js";
+import type { Logger } from "../base/log.js";
 import type { AgentBeat } from "../streams/channels/agent-beats.js";
 import { isConnected } from "../streams/connection/connection.js";
 import { streamNames } from "../streams/wire/subjects.js";

@@ -1,6 +1,6 @@
 /** @module The agent's current warnings, by task. A task that fails does not stop the others. */
-import { reasonOf } from "../errors.js";
-import type { Logger } from "../log.js";
+import { reasonOf } from "../base/errors.js";
+import type { Logger } from "../base/log.js";
 
 /** A reason can contain a number that changes with every attempt. */
 const logEveryMs = 30_000;

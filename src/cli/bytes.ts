@@ -4,7 +4,7 @@
  * @module
  */
 import { InvalidArgumentError } from "commander";
-import { printWarning } from "../process/terminal.js";
+import { printWarning } from "../base/process/terminal.js";
 
 /**
  * `G` is a GiB, as in Knot and df. `GB` is decimal, as on a disk's label, so that the size fits such a disk.

@@ -1,6 +1,6 @@
 /** @module `thsm cluster bundle` writes a current bundle, and `thsm cluster rebuild` sets up a new workstation from one. */
-import { describeResult } from "../procedures/roster/change.js";
-import { rebuildWorkstation, refreshBundle } from "../procedures/roster/rebuild.js";
+import { describeResult } from "../admin/roster/change.js";
+import { rebuildWorkstation, refreshBundle } from "../admin/roster/rebuild.js";
 import { actingOnWorkstation, workstationFlag } from "./workstation-flag.js";
 import { command, type Row } from "./row.js";
 

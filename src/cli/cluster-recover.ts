@@ -5,11 +5,11 @@
  */
 import { join } from "node:path";
 import type { RecoveredKeys } from "../audit/index.js";
-import { oneLine } from "../util/one-line.js";
+import { oneLine } from "../base/util/one-line.js";
 import { keyLogName } from "../streams/files/key-log.js";
-import { type RecoverFlags, recoverCluster } from "../procedures/cluster/recover.js";
+import { type RecoverFlags, recoverCluster } from "../admin/cluster/recover.js";
 import { collect } from "./parse.js";
-import { isDevelopmentCluster } from "../procedures/dev/layout.js";
+import { isDevelopmentCluster } from "../admin/dev/layout.js";
 import { command, type Row } from "./row.js";
 import { listFlag } from "./flags.js";
 import { warnOfUnusedFlag } from "./flag-checks.js";

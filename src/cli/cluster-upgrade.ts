@@ -1,17 +1,17 @@
 /** @module `thsm cluster upgrade`: shows what separates this machine from one of a new cluster, and asks before each step. */
 import { InvalidArgumentError } from "commander";
-import { HsmError } from "../errors.js";
-import { effects, type Step } from "../procedures/cluster/upgrade-steps.js";
+import { HsmError } from "../base/errors.js";
+import { effects, type Step } from "../admin/cluster/upgrade-steps.js";
 import {
   hostsToUpgrade,
   migrate,
   openSteps,
   takeSteps,
   type Upgraded,
-} from "../procedures/cluster/upgrade.js";
-import { asHost } from "../procedures/join/host.js";
-import { describeResult } from "../procedures/roster/change.js";
-import { printMessage } from "../process/terminal.js";
+} from "../admin/cluster/upgrade.js";
+import { asHost } from "../admin/join/host.js";
+import { describeResult } from "../admin/roster/change.js";
+import { printMessage } from "../base/process/terminal.js";
 import { parseList } from "./parse.js";
 import { command, type Input, type Result, type Row } from "./row.js";
 import { answersYes } from "./login.js";

@@ -4,10 +4,10 @@
  * @module
  */
 import { inspect } from "node:util";
-import { describeError, ErrorWithLog, HsmError, codeOf, withPath } from "../errors.js";
-import { oneLine, printable } from "../util/one-line.js";
-import { withUserHint } from "../process/service-user.js";
-import { withFileAdvice } from "../process/file-errors.js";
+import { describeError, ErrorWithLog, HsmError, codeOf, withPath } from "../base/errors.js";
+import { oneLine, printable } from "../base/util/one-line.js";
+import { withUserHint } from "../base/process/service-user.js";
+import { withFileAdvice } from "../base/process/file-errors.js";
 import { withDashedValues } from "./parse.js";
 import { addCommands, asksForOverview, createProgram } from "./program.js";
 import { rootWriterFlag, serveAsRootWriter } from "./root-writer.js";

@@ -5,7 +5,7 @@
  */
 // oxlint-disable-next-line no-restricted-imports -- Only for standard output.
 import { closeSync, fdatasyncSync, fstatSync, openSync, readSync, writeFileSync } from "node:fs";
-import { codeOf, wrapError, type HsmError } from "../errors.js";
+import { codeOf, wrapError, type HsmError } from "../base/errors.js";
 
 export class ConfirmedOutput {
   readonly #isFile: boolean = fstatSync(process.stdout.fd).isFile();

@@ -3,13 +3,13 @@
  *
  * @module
  */
-import { oneLine } from "../util/one-line.js";
-import { printIfTerminal } from "../process/terminal.js";
-import { examine } from "../diagnosis/host/examine.js";
-import type { DoctorFinding } from "../diagnosis/host/doctor-run.js";
-import { codeOf, describeError } from "../errors.js";
+import { oneLine } from "../base/util/one-line.js";
+import { printIfTerminal } from "../base/process/terminal.js";
+import { examine } from "../health/host/examine.js";
+import type { DoctorFinding } from "../health/host/doctor-run.js";
+import { codeOf, describeError } from "../base/errors.js";
 import { isUnsettled, reportSoon } from "./report-soon.js";
-import { reportHost } from "../diagnosis/host-report.js";
+import { reportHost } from "../health/host-report.js";
 import { command, type Result, type Row } from "./row.js";
 import { warnOfUnusedFlag } from "./flag-checks.js";
 

@@ -1,8 +1,8 @@
 /** @module After a command has failed to reach the cluster, the doctor's checks name the cause. */
 import { installedRoleOf } from "../deployment/layouts.js";
-import { printMessage } from "../process/terminal.js";
-import { usedConfig } from "../process/service-user.js";
-import { waitAtMost } from "../util/waiting.js";
+import { printMessage } from "../base/process/terminal.js";
+import { usedConfig } from "../base/process/service-user.js";
+import { waitAtMost } from "../base/util/waiting.js";
 
 const symptoms = /^ERR_(BROKER|BROKER_UNREACHABLE|DEADLINE|QUORUM_NOT_REACHED|STREAM_FULL)$/;
 const limitMs = 30_000;
@@ -17,8 +17,8 @@ export async function explainFailure(code: string): Promise<boolean> {
   if (!isInstalled && !process.stderr.isTTY) return true;
   if (process.stderr.isTTY) printMessage("looking for the cause…");
   const [{ examine }, { faults }, { formatDoctorFinding }] = await Promise.all([
-    import("../diagnosis/host/examine.js"),
-    import("../diagnosis/faults.js"),
+    import("../health/host/examine.js"),
+    import("../health/faults.js"),
     import("./doctor.js"),
   ]);
   const checks = examine([file], {}, "failure").catch(() => ({ findings: [] }));

@@ -1,6 +1,6 @@
 /** @module Finds flags that have no effect. Most cause only a warning, so that existing scripts keep working. */
 import type { Command, Option } from "commander";
-import { printMessage } from "../process/terminal.js";
+import { printMessage } from "../base/process/terminal.js";
 import { pathOf } from "./help.js";
 import { UsageError, type Parameter } from "./row.js";
 

@@ -4,8 +4,8 @@ import { longestDestroyDelayDays } from "../streams/wire/erasures.js";
 import { integerBetween, parseList, parseZone } from "./parse.js";
 import type { Parsed } from "./row.js";
 import { maxCustodians } from "../identity/custodian.js";
-import { typedSeconds } from "../procedures/typed-duration.js";
-import { parseSeconds } from "../util/durations.js";
+import { typedSeconds } from "../admin/typed-duration.js";
+import { parseSeconds } from "../base/util/durations.js";
 
 export const keyArgument = { "<key>": "the key's label, id, id prefix or CKA_ID" };
 export const backupsArgument = { "<backups...>": "backup files, or directories that contain them" };

@@ -1,16 +1,16 @@
 /** @module `thsm knot import`: imports the key files of all of Knot's zones, and reports whether Knot can use the token. */
 import { dnskeyOf, publicKeyObject, type KeyInfo } from "../client/index.js";
 import { keyTagOf, rsaHashes } from "../dns/dnskey.js";
-import { codeOf, reasonOf } from "../errors.js";
+import { codeOf, reasonOf } from "../base/errors.js";
 import { Control } from "../knot/control.js";
 import { openKeyFiles, type KnotKey } from "../knot/key-files.js";
-import { chooseToken } from "../procedures/choose-key.js";
-import { noteUncopiedBackup } from "../procedures/key/copy-notice.js";
-import { policyOf } from "../procedures/key/policy.js";
-import { asUserFor } from "../process/service-user.js";
-import { printWarning } from "../process/terminal.js";
-import { keysText, listText } from "../util/key-groups.js";
-import { oneLine } from "../util/one-line.js";
+import { chooseToken } from "../admin/key/choose-key.js";
+import { noteUncopiedBackup } from "../admin/backup/copy-notice.js";
+import { policyOf } from "../admin/key/policy.js";
+import { asUserFor } from "../base/process/service-user.js";
+import { printWarning } from "../base/process/terminal.js";
+import { keysText, listText } from "../base/util/key-groups.js";
+import { oneLine } from "../base/util/one-line.js";
 import { command, type Context, type Row } from "./row.js";
 import { openUnlockedClient } from "./login.js";
 import { untilInterrupted } from "./run.js";

@@ -2,13 +2,13 @@
 import { getServers } from "node:dns";
 import { resolve } from "node:path";
 import { InvalidArgumentError } from "commander";
-import { installedModule } from "../diagnosis/host/services/programs.js";
+import { installedModule } from "../health/host/services/programs.js";
 import { withALabels } from "../dns/names.js";
 import { isServerAddress } from "../dns/query.js";
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 import { secondaryConfig, sourceConfig, type Layout } from "../knot/generate.js";
 import { installSigner } from "../knot/install.js";
-import { defaultPinFile } from "../procedures/identity.js";
+import { defaultPinFile } from "../admin/join/identity.js";
 import { command, type Row } from "./row.js";
 import { repeatable } from "./parse.js";
 

@@ -1,22 +1,22 @@
 /** @module `thsm knot`: the takeover between two Knot signers, and the service beside Knot. */
 import { lstatSync, statSync } from "node:fs";
 import { dirname } from "node:path";
-import { HsmError, reasonOf } from "../errors.js";
+import { HsmError, reasonOf } from "../base/errors.js";
 import type { TokenKey } from "../knot/fit.js";
 import { Failover } from "../knot/failover.js";
 import { hasProblem, readReport, watchUnit } from "../knot/report.js";
 import { Signer, type KnotPaths } from "../knot/signer.js";
 import { Takeover, type TakeoverResult } from "../knot/takeover.js";
 import { Watch } from "../knot/watch.js";
-import { createLogger } from "../log.js";
-import { chosenConfig } from "../procedures/member-config.js";
-import { actingUser } from "../process/service-user.js";
-import { becomeUser, userWith } from "../process/users.js";
-import { counted } from "../reports/format.js";
-import { alignColumns } from "../util/columns.js";
-import { stampOf } from "../util/file-stamp.js";
-import { groupKeys, listText } from "../util/key-groups.js";
-import { oneLine } from "../util/one-line.js";
+import { createLogger } from "../base/log.js";
+import { chosenConfig } from "../admin/member-config.js";
+import { actingUser } from "../base/process/service-user.js";
+import { becomeUser, userWith } from "../base/process/users.js";
+import { counted } from "../base/util/format.js";
+import { alignColumns } from "../base/util/columns.js";
+import { stampOf } from "../base/util/file-stamp.js";
+import { groupKeys, listText } from "../base/util/key-groups.js";
+import { oneLine } from "../base/util/one-line.js";
 import { collect } from "./parse.js";
 import { command, type GlobalOptions, type Group, type Result } from "./row.js";
 import { durationFlag } from "./flags.js";
@@ -132,8 +132,8 @@ export const knotGroup: Group = {
 
 /** Another process becomes the client's user, because this one must still become Knot's. */
 async function tokenKeys(options: GlobalOptions): Promise<TokenKey[]> {
-  const { readTokenKeys } = await import("../diagnosis/jobs/jobs.js");
-  const { runJob } = await import("../diagnosis/jobs/run-job.js");
+  const { readTokenKeys } = await import("../health/jobs/jobs.js");
+  const { runJob } = await import("../health/jobs/run-job.js");
   const configFile = chosenConfig(options);
   return await runJob(actingUser(configFile), readTokenKeys, configFile);
 }

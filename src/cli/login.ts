@@ -2,15 +2,10 @@
 import { createInterface } from "node:readline/promises";
 import { Writable } from "node:stream";
 import { readClientConfig, type HsmClient } from "../client/index.js";
-import { HsmError } from "../errors.js";
-import { printWarning, prompted } from "../process/terminal.js";
-import { configFile, withClient } from "../procedures/member-config.js";
-import {
-  withPinFrom,
-  newPinFrom,
-  passphrasesFrom,
-  readSecret,
-} from "../procedures/secret-sources.js";
+import { HsmError } from "../base/errors.js";
+import { printWarning, prompted } from "../base/process/terminal.js";
+import { configFile, withClient } from "../admin/member-config.js";
+import { withPinFrom, newPinFrom, passphrasesFrom, readSecret } from "../admin/secret-sources.js";
 import type { Context, GlobalOptions } from "./row.js";
 
 /** Connects the client of --config, until the command ends. From here on, root acts as that client's user. */

@@ -9,8 +9,8 @@
  *
  * @module
  */
-import { concealProcess } from "../process/conceal.js";
-import { runToEnd } from "../process/unfinished.js";
+import { concealProcess } from "../base/process/conceal.js";
+import { runToEnd } from "../base/process/unfinished.js";
 
 // Source maps must be enabled before the rest is loaded. They cost 30 ms, so only --debug enables them.
 if (process.argv.includes("--debug")) process.setSourceMapsEnabled(true);

@@ -1,7 +1,7 @@
 /** @module `thsm node confirm`: the administrator of a node that has lost state compares it with another node. */
-import { printMessage, prompted } from "../process/terminal.js";
-import { askForReport, confirmState } from "../procedures/console/state.js";
-import { describeState } from "../reports/console.js";
+import { printMessage, prompted } from "../base/process/terminal.js";
+import { askForReport, confirmState } from "../admin/console/state.js";
+import { describeState } from "../admin/console/views/screens.js";
 import { normalizeFingerprint } from "../identity/approvals.js";
 import { defaultNodeConfig, onConsole } from "./node-prompts.js";
 import { command, type Row } from "./row.js";

@@ -1,7 +1,7 @@
 /** @module `thsm node erase` and `thsm node keep`: a node's administrator ends or cancels a deletion delay, without NATS. */
-import { HsmError } from "../errors.js";
-import { printMessage } from "../process/terminal.js";
-import { listShares, orderErasure } from "../procedures/console/erasures.js";
+import { HsmError } from "../base/errors.js";
+import { printMessage } from "../base/process/terminal.js";
+import { listShares, orderErasure } from "../admin/console/erasures.js";
 import { onConsole } from "./node-prompts.js";
 import { command, type Context, type Row } from "./row.js";
 import { answersYes } from "./login.js";

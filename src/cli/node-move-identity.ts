@@ -1,5 +1,5 @@
 /** @module `thsm node move-identity`. */
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 import { defaultNodeConfig } from "./node-prompts.js";
 import { command, type Row } from "./row.js";
 import { describeNextStep, withSealer } from "./node-seal.js";

@@ -1,15 +1,15 @@
 /** @module The prompts on a node's console, and what its commands share. */
 import { dirname } from "node:path";
-import type { ShownGuard, ShownRedeal } from "../approvals/requests.js";
-import { approves, leastGuardDigits } from "../approvals/verdict.js";
-import { statementId } from "../ceremony/statement-text.js";
-import { HsmError } from "../errors.js";
-import type { ConsoleSite, Decision, Outcome } from "../procedures/console/decision.js";
-import type { ConsoleRequests } from "../procedures/console/requests.js";
-import { printMessage, prompted } from "../process/terminal.js";
-import { describeGuard, describeProposal } from "../reports/console.js";
+import type { ShownGuard, ShownRedeal } from "../identity/approvals/requests.js";
+import { approves, leastGuardDigits } from "../identity/approvals/verdict.js";
+import { statementId } from "../keys/ceremony/statement-text.js";
+import { HsmError } from "../base/errors.js";
+import type { ConsoleSite, Decision, Outcome } from "../admin/console/decision.js";
+import type { ConsoleRequests } from "../admin/console/requests.js";
+import { printMessage, prompted } from "../base/process/terminal.js";
+import { describeGuard, describeProposal } from "../admin/console/views/screens.js";
 import { normalizeFingerprint } from "../identity/approvals.js";
-import { inDataDirectory } from "../procedures/console/data-directory.js";
+import { inDataDirectory } from "../admin/console/data-directory.js";
 import type { Context } from "./row.js";
 import { answersYes } from "./login.js";
 

@@ -2,11 +2,11 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { layouts } from "../deployment/layouts.js";
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 import { normalizedRecoveryCode } from "../identity/recovery-code.js";
-import { NodeSealer, type SealSteps } from "../procedures/seal/node-sealer.js";
-import { hasTpm } from "../procedures/seal/tpm-credential.js";
-import { printMessage } from "../process/terminal.js";
+import { NodeSealer, type SealSteps } from "../admin/seal/node-sealer.js";
+import { hasTpm } from "../admin/seal/tpm-credential.js";
+import { printMessage } from "../base/process/terminal.js";
 import { defaultNodeConfig } from "./node-prompts.js";
 import { command, type Context, type Input, type Parameter, type Result, type Row } from "./row.js";
 import { readSecretText } from "./login.js";

@@ -8,8 +8,8 @@ import { InvalidArgumentError } from "commander";
 import { absolute, nameInWire, wireOf, withALabels } from "../dns/names.js";
 import { memberName } from "../identity/names.js";
 import type { TokenPlan } from "../deployment/cluster-plan.js";
-import { metricsAddress } from "../metrics/endpoint.js";
-import { typedSeconds } from "../procedures/typed-duration.js";
+import { metricsAddress } from "../base/metrics/endpoint.js";
+import { typedSeconds } from "../admin/typed-duration.js";
 
 export function parseName(text: string): string {
   if (!memberName.test(text)) {

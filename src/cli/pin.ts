@@ -4,8 +4,8 @@
  * @module
  */
 import { IdentityLock, readClientConfig } from "../client/index.js";
-import { HsmError } from "../errors.js";
-import { configFile } from "../procedures/member-config.js";
+import { HsmError } from "../base/errors.js";
+import { configFile } from "../admin/member-config.js";
 import { command, type Context, type Group } from "./row.js";
 import { readNewPin, readSecretText, withPin } from "./login.js";
 

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { oneLine } from "../util/one-line.js";
+import { oneLine } from "../base/util/one-line.js";
 
 export interface Progress {
   update(text: string): void;

@@ -1,10 +1,10 @@
 /** @module Brings the next machine report forward while a host's state is likely to change. */
 import { uptime } from "node:os";
 import { reportTimer } from "../deployment/layouts.js";
-import type { WarningCode } from "../diagnosis/findings.js";
-import type { Publication } from "../diagnosis/host-report.js";
-import { runProgram } from "../process/run-program.js";
-import { findProgram } from "../process/find-program.js";
+import type { WarningCode } from "../health/findings.js";
+import type { Publication } from "../health/host-report.js";
+import { runProgram } from "../base/process/run-program.js";
+import { findProgram } from "../base/process/find-program.js";
 
 /** These do not affect signing yet, and may last for weeks. */
 const lasting: readonly WarningCode[] = [

@@ -5,10 +5,15 @@
 import { fork } from "node:child_process";
 import { once } from "node:events";
 import { basename, dirname, resolve } from "node:path";
-import { HsmError, reasonOf } from "../errors.js";
+import { HsmError, reasonOf } from "../base/errors.js";
 import { writeFileDurably } from "../identity/secret-file.js";
-import { delegate, removePublicFile, setRootWriter, type PublicChange } from "../process/files.js";
-import { statOf } from "../process/trust.js";
+import {
+  delegate,
+  removePublicFile,
+  setRootWriter,
+  type PublicChange,
+} from "../base/process/files.js";
+import { statOf } from "../base/process/trust.js";
 
 export const rootWriterFlag = "--root-writer";
 

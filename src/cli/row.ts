@@ -4,7 +4,7 @@
  *
  * @module
  */
-import type { ClientChoice } from "../procedures/member-config.js";
+import type { ClientChoice } from "../admin/member-config.js";
 
 /** An argument or flag. One that needs only `help` may be written as that text. */
 export interface Parameter {

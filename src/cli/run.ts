@@ -6,9 +6,9 @@
  */
 // oxlint-disable-next-line no-restricted-imports -- Only for standard output.
 import { writeFileSync } from "node:fs";
-import { reasonOf } from "../errors.js";
-import { printMessage } from "../process/terminal.js";
-import { escapeJson, printable } from "../util/one-line.js";
+import { reasonOf } from "../base/errors.js";
+import { printMessage } from "../base/process/terminal.js";
+import { escapeJson, printable } from "../base/util/one-line.js";
 import { showProgress, type Progress } from "./progress.js";
 import type { Context, GlobalOptions, Result, Row } from "./row.js";
 

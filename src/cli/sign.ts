@@ -1,10 +1,10 @@
 /** @module `thsm sign`: signs a file. */
 import { hashes } from "../client/index.js";
-import { toHex } from "../util/encoding.js";
-import { signFile } from "../procedures/key/sign-file.js";
-import { printWarning } from "../process/terminal.js";
-import { writeFile } from "../process/files.js";
-import { chooseKey } from "../procedures/choose-key.js";
+import { toHex } from "../base/util/encoding.js";
+import { signFile } from "../admin/key/sign-file.js";
+import { printWarning } from "../base/process/terminal.js";
+import { writeFile } from "../base/process/files.js";
+import { chooseKey } from "../admin/key/choose-key.js";
 import { command, type Row } from "./row.js";
 import { openUnlockedClient } from "./login.js";
 import { tokenFlag } from "./flags.js";

@@ -1,7 +1,7 @@
 /** @module The flag --dir of the commands for the admin workstation. */
 import { findWorkstation, operatorIn } from "../deployment/find-workstation.js";
-import { actingFor } from "../process/service-user.js";
-import { ownerOf } from "../process/trust.js";
+import { actingFor } from "../base/process/service-user.js";
+import { ownerOf } from "../base/process/trust.js";
 import type { Parameter } from "./row.js";
 
 /** Required only if the directory cannot be found. */

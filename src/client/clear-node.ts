@@ -1,7 +1,7 @@
 /** @module Records an operator's decision that a node may be trusted again. */
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 import { formatVersion } from "../streams/wire/fields.js";
-import { withOperator } from "../members/operator.js";
+import { withOperator } from "../streams/members/operator.js";
 import type { Written } from "../streams/wire/written.js";
 import type { NodeCleared } from "../streams/wire/audit-events.js";
 

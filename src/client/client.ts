@@ -1,10 +1,10 @@
 /** @module The implementation of `HsmClient`. It connects in the background and gives every call a deadline. */
 import { setMaxListeners } from "node:events";
-import { parseStatement } from "../ceremony/statement-text.js";
+import { parseStatement } from "../keys/ceremony/statement-text.js";
 import type { Dnskey } from "../dns/dnskey.js";
-import { describeError, HsmError, reasonOf } from "../errors.js";
+import { describeError, HsmError, reasonOf } from "../base/errors.js";
 import type { Cluster } from "../identity/cluster.js";
-import type { Logger } from "../log.js";
+import type { Logger } from "../base/log.js";
 import { modulusSizes } from "../scheme/index.js";
 import type {
   ApprovedStatement,
@@ -38,7 +38,7 @@ import type {
   StoreObjectOptions,
   TokenObject,
 } from "./api.js";
-import { softwareVersion } from "../package.js";
+import { softwareVersion } from "../base/package.js";
 import { expiriesOf } from "../streams/connection/certificates.js";
 import { isConnected } from "../streams/connection/connection.js";
 import { whyUnavailable } from "../streams/access/refusals.js";
@@ -84,7 +84,7 @@ import { objectOf, relabelObject, removeObject, storeObject } from "./token-obje
 import { whileAdvancing, within } from "./deadline.js";
 import { Replacements } from "./redeal/replacements.js";
 import { sendPulses } from "../streams/channels/report-relay.js";
-import { pause, waitAtMost } from "../util/waiting.js";
+import { pause, waitAtMost } from "../base/util/waiting.js";
 
 const keygenMs = 1_200_000;
 const connectMs = 10_000;

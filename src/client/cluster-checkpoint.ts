@@ -7,9 +7,9 @@ import {
   clusterNoteKey,
   isSignedBy,
   parseCheckpoint,
-} from "../checkpoint/checkpoint.js";
-import { formatNote, parseNote, signatureOf } from "../checkpoint/note.js";
-import { HsmError } from "../errors.js";
+} from "../streams/checkpoint/checkpoint.js";
+import { formatNote, parseNote, signatureOf } from "../streams/checkpoint/note.js";
+import { HsmError } from "../base/errors.js";
 import type { CallOptions, HsmClient, KeyInfo } from "./api.js";
 import { publicKeyDer } from "../keys/public-key.js";
 

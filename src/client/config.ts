@@ -1,14 +1,14 @@
 /** @module The settings in client.toml. The file contains no secrets, only their paths. */
 import { dirname, join, resolve } from "node:path";
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 import { maxCustodians } from "../identity/custodian.js";
 import { LoginSettings } from "../identity/login-settings.js";
 import { memberName } from "../identity/names.js";
 import { IsPath, readConfig } from "../identity/settings-file.js";
-import { logLevels, type LogLevel } from "../log.js";
-import { AcceptedCustodians, AcceptedKeyLoss } from "../members/member.js";
-import { Setting } from "../validation/setting.js";
-import { maxParties } from "../util/threshold.js";
+import { logLevels, type LogLevel } from "../base/log.js";
+import { AcceptedCustodians, AcceptedKeyLoss } from "../streams/members/member.js";
+import { Setting } from "../base/validation/setting.js";
+import { maxParties } from "../base/util/threshold.js";
 import {
   ArrayMaxSize,
   ArrayMinSize,
@@ -21,7 +21,7 @@ import {
   Matches,
   Max,
   Min,
-} from "../validation/validators.js";
+} from "../base/validation/validators.js";
 
 export const maxEnrollmentMs = 60_000;
 

@@ -1,5 +1,5 @@
 /** @module Adds a deadline and cancellation to promises that have neither. */
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 
 interface WaitLimits {
   readonly deadlineMs: number;

@@ -1,9 +1,9 @@
 /** @module The backup that a new key gets unless its caller specifies one. */
-import { readCustodian } from "../custodians/key-file.js";
+import { readCustodian } from "../keys/custodians/key-file.js";
 import type { Cluster } from "../identity/cluster.js";
 import { generationFault, type KeySettings } from "../identity/key-settings.js";
 import { areFormerCustodians } from "../keys/other-custodians.js";
-import { majorityOf } from "../util/threshold.js";
+import { majorityOf } from "../base/util/threshold.js";
 import type { BackupWish } from "./api.js";
 import type { ClientConfig } from "./config.js";
 

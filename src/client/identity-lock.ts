@@ -5,7 +5,7 @@
 import { createHmac, randomBytes } from "node:crypto";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { HsmError, unlessRefused } from "../errors.js";
+import { HsmError, unlessRefused } from "../base/errors.js";
 import { readIdentityFile, type IdentityFile } from "../identity/identity-file.js";
 import type { IdentityKey } from "../identity/identity-key.js";
 import { PinAttempts, type PinState } from "../identity/pin-attempts.js";

@@ -3,11 +3,11 @@
  * passes on what they need from folders that they may not import.
  */
 import { stat } from "node:fs/promises";
-import { readCustodian } from "../custodians/key-file.js";
-import { HsmError } from "../errors.js";
+import { readCustodian } from "../keys/custodians/key-file.js";
+import { HsmError } from "../base/errors.js";
 import { readCluster, requireRoster } from "../identity/cluster.js";
 import { requireSecretFiles } from "../identity/secret-file.js";
-import { silentLogger, type Logger } from "../log.js";
+import { silentLogger, type Logger } from "../base/log.js";
 import type { HsmClient } from "./api.js";
 import { Client } from "./client.js";
 import { readClientConfig, type ClientConfig } from "./config.js";
@@ -17,11 +17,11 @@ export type * from "./api.js";
 export { encodings, hashes, keyAlgorithms } from "./api.js";
 export { canGenerate, defaultPolicy, defaultPolicyOf } from "./keygen/key-proposal.js";
 export { IdentityLock } from "./identity-lock.js";
-export { weigh, type Guilt, type Weighed } from "../evidence/evidence.js";
-export { readEvidence } from "../evidence/evidence-file.js";
+export { weigh, type Guilt, type Weighed } from "../keys/evidence/evidence.js";
+export { readEvidence } from "../keys/evidence/evidence-file.js";
 export { signedByCluster } from "./cluster-checkpoint.js";
 export { clearNode, type Cleared } from "./clear-node.js";
-export { withOperator, type Operator } from "../members/operator.js";
+export { withOperator, type Operator } from "../streams/members/operator.js";
 export { toleranceOf } from "./keys/key-loss.js";
 export { automaticThreshold } from "./default-backup.js";
 export type { KeyMargin, LackCause } from "./keys/margins.js";

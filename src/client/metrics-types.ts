@@ -1,6 +1,6 @@
 /** @module The result of `HsmClient.figures`. */
-import type { HsmErrorCode } from "../errors.js";
-import type { Histogram } from "../metrics/measures.js";
+import type { HsmErrorCode } from "../base/errors.js";
+import type { Histogram } from "../base/metrics/measures.js";
 import type { NodeSeen } from "./signing/node-health.js";
 import type { KeyMargin } from "./keys/margins.js";
 

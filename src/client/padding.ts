@@ -3,7 +3,7 @@
  * constant-time decoders are in scheme/.
  */
 import { constants, publicEncrypt, randomBytes } from "node:crypto";
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 import type { IdentityKey } from "../identity/identity-key.js";
 import {
   decodeOaep,

@@ -5,8 +5,8 @@
 import { randomBytes } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
-import { HsmError } from "../errors.js";
-import { toBase64url } from "../util/encoding.js";
+import { HsmError } from "../base/errors.js";
+import { toBase64url } from "../base/util/encoding.js";
 import { blind, hashLengths, rsaKeyOf, type ThresholdKey } from "../scheme/index.js";
 import type { KeyRecord } from "../keys/key-record.js";
 import { needsPreimage, testOf } from "../keys/policy.js";

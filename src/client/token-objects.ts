@@ -1,7 +1,7 @@
 /** @module Stores, renames and removes the certificates and data objects of a token. */
 import { createHash, randomBytes } from "node:crypto";
-import { HsmError } from "../errors.js";
-import { fromBase64url, fromHex, toBase64url, toHex } from "../util/encoding.js";
+import { HsmError } from "../base/errors.js";
+import { fromBase64url, fromHex, toBase64url, toHex } from "../base/util/encoding.js";
 import { formatVersion } from "../streams/wire/fields.js";
 import {
   ObjectDescribed,
@@ -11,7 +11,7 @@ import {
 } from "../streams/wire/objects.js";
 import { formatSubject, streamNames } from "../streams/wire/subjects.js";
 import { maxObjects, type KeptObject } from "../streams/wire/token-objects.js";
-import { validated } from "../validation/validate.js";
+import { validated } from "../base/validation/validate.js";
 import type {
   CallOptions,
   CertificateDescription,

@@ -1,7 +1,7 @@
 /** @module Verifies a signature locally with the public key. */
 import { constants, publicEncrypt, verify } from "node:crypto";
 import { isEcdsa } from "../dns/ecdsa-curves.js";
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 import { publicKeyObject } from "../keys/public-key.js";
 import { encodeMessage, encodingsOf, pssSaltOf, verifyDigest } from "../scheme/index.js";
 import type { KeyInfo, SignInput } from "./api.js";

@@ -1,7 +1,7 @@
 /** @module Installs the agent of a NATS server: its logins, agent.toml and the first server.conf. */
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { ErrorWithLog, HsmError } from "../errors.js";
+import { ErrorWithLog, HsmError } from "../base/errors.js";
 import { readCluster } from "../identity/cluster.js";
 import { readIfPresent, writeFileDurably } from "../identity/secret-file.js";
 import {

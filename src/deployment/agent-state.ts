@@ -3,7 +3,7 @@ import { hash } from "node:crypto";
 import { join } from "node:path";
 import { isLocked } from "../identity/process-lock.js";
 import { readStateFile } from "../identity/state-file.js";
-import { IsArray, IsInt, IsString } from "../validation/validators.js";
+import { IsArray, IsInt, IsString } from "../base/validation/validators.js";
 import { agentFiles, type AgentConfig } from "./agent-config.js";
 
 export class AgentState {

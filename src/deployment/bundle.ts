@@ -3,13 +3,13 @@
  * that writes it is not trusted, so it has only validated values, and no paths or configuration text.
  */
 import { hash, X509Certificate } from "node:crypto";
-import { HsmError, unlessRefused, wrapError } from "../errors.js";
+import { HsmError, unlessRefused, wrapError } from "../base/errors.js";
 import { Cluster, ClusterFile } from "../identity/cluster.js";
 import { userNKey } from "../identity/names.js";
 import type { Roster } from "../identity/roster.js";
 import { codeOfHash, StartingSettings } from "../identity/roster-change.js";
-import { MetricsAddress } from "../metrics/endpoint.js";
-import { parseJson, validated } from "../validation/validate.js";
+import { MetricsAddress } from "../base/metrics/endpoint.js";
+import { parseJson, validated } from "../base/validation/validate.js";
 import {
   ArrayMinSize,
   Equals,
@@ -21,7 +21,7 @@ import {
   IsOptional,
   IsString,
   Matches,
-} from "../validation/validators.js";
+} from "../base/validation/validators.js";
 import { checkedPart, type PublicPart } from "./public-part.js";
 import { retentionForm } from "../streams/layout/eviction.js";
 

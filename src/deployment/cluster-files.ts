@@ -5,12 +5,12 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { stringify } from "smol-toml";
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 import { caFolder } from "./cluster-certificates.js";
 import { folder, ofRole, type ClusterPlan } from "./cluster-plan.js";
 import { type PartRole, type PublicPart } from "./public-part.js";
 import { writeFileDurably } from "../identity/secret-file.js";
-import { omitUndefined } from "../util/defined-fields.js";
+import { omitUndefined } from "../base/util/defined-fields.js";
 
 /** These files decide whom a program trusts, so only the owner may write them, regardless of the umask. */
 export const settingsMode = 0o644;

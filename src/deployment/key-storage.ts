@@ -2,7 +2,7 @@
 import type { ClusterPlan } from "./cluster-plan.js";
 import { defaultMaxBytes } from "./nats-config.js";
 import type { CommonSettings } from "./server-settings.js";
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 import { bytesPerShare, limitsFor, reserve } from "../streams/layout/settings.js";
 
 /** Holds two signings of a million delegations, with the most bytes that a signature takes. */

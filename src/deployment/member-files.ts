@@ -3,7 +3,7 @@ import { dirname, join } from "node:path";
 import { createUser } from "@nats-io/nkeys";
 import { createIdentityFile, type PinProtection } from "../identity/identity-file.js";
 import { writeSecretFile } from "../identity/secret-file.js";
-import { mkdir } from "../process/files.js";
+import { mkdir } from "../base/process/files.js";
 import { loginKeyOf } from "../streams/connection/login.js";
 import {
   checkedPart,
@@ -12,7 +12,7 @@ import {
   type PartRole,
   type PublicPart,
 } from "./public-part.js";
-import { omitUndefined } from "../util/defined-fields.js";
+import { omitUndefined } from "../base/util/defined-fields.js";
 
 export interface MemberPlan {
   readonly dir: string;

@@ -1,8 +1,8 @@
 /** @module Fills a new directory completely or not at all. */
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { HsmError } from "../errors.js";
-import { mkdir, rm } from "../process/files.js";
+import { HsmError } from "../base/errors.js";
+import { mkdir, rm } from "../base/process/files.js";
 
 /**
  * Creates `dir` and runs `fill`. On failure it removes what was written, so that a partial cluster is not later

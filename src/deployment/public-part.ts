@@ -5,13 +5,13 @@
 import { isIP } from "node:net";
 import { deflateSync, inflateSync } from "node:zlib";
 import { stringify } from "smol-toml";
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 import { roles, type Role } from "../identity/cluster.js";
 import { computeFingerprint } from "../identity/fingerprint.js";
 import { memberName, userNKey } from "../identity/names.js";
 import { fileProblem, parseToml, readText } from "../identity/settings-file.js";
-import { printWarning } from "../process/terminal.js";
-import { validated } from "../validation/validate.js";
+import { printWarning } from "../base/process/terminal.js";
+import { validated } from "../base/validation/validate.js";
 import {
   ArrayMinSize,
   Equals,
@@ -20,7 +20,7 @@ import {
   IsOptional,
   IsString,
   Matches,
-} from "../validation/validators.js";
+} from "../base/validation/validators.js";
 
 /** The roles of cluster.toml, and the two participants that have no identity key. */
 export const partRoles: readonly [

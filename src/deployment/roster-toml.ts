@@ -5,7 +5,7 @@ import { parseCluster, type ClusterFile, type Role } from "../identity/cluster.j
 import type { Roster } from "../identity/roster.js";
 import { storeRosters } from "../identity/roster-files.js";
 import { writeFileDurably } from "../identity/secret-file.js";
-import { omitUndefined } from "../util/defined-fields.js";
+import { omitUndefined } from "../base/util/defined-fields.js";
 
 /** The settings that no roster covers. */
 export interface LocalSettings {

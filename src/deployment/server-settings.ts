@@ -4,7 +4,7 @@
  * trusted, and a bundle may be outdated.
  */
 import { retentionForm, whenFullModes, type WhenFull } from "../streams/layout/eviction.js";
-import { IsIn, IsInt, IsOptional, Matches, Min } from "../validation/validators.js";
+import { IsIn, IsInt, IsOptional, Matches, Min } from "../base/validation/validators.js";
 import { defaultRetention, retentionMsOf } from "./agent-config.js";
 import { defaultMaxBytes } from "./nats-config.js";
 

@@ -15,9 +15,9 @@ import {
 } from "node:crypto";
 import { isIP } from "node:net";
 import forge from "node-forge";
-import { HsmError, wrapError } from "../errors.js";
+import { HsmError, wrapError } from "../base/errors.js";
 import { certificateDays } from "../streams/connection/certificates.js";
-import { dayMs } from "../util/durations.js";
+import { dayMs } from "../base/util/durations.js";
 
 /** For CAs and members. A member's certificate cannot pass as a server's, and the roster revokes its login. */
 const lastingDays = 30 * 365;

@@ -2,7 +2,7 @@
 import { keyTagOfData } from "./dnskey.js";
 import { keyRdataOf, zoneKeyOf, zoneRecords, type ZoneKey } from "./master-file.js";
 import { algorithmName, typeNumber } from "./names.js";
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 
 interface GivenKey extends ZoneKey {
   readonly data: Buffer;

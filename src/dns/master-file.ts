@@ -4,7 +4,7 @@
  */
 import { domainToASCII } from "node:url";
 import { namedCurves } from "./ecdsa-curves.js";
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 import { keyTagOfData } from "./dnskey.js";
 import { absolute, algorithmNumber, nameInWire, typeName, typeOf, wireOf } from "./names.js";
 

@@ -5,7 +5,7 @@
 import { createSocket } from "node:dgram";
 import { connect, isIP } from "node:net";
 import { connect as connectTls } from "node:tls";
-import { isExhaustion } from "../errors.js";
+import { isExhaustion } from "../base/errors.js";
 import { nameInWire, typeOf, wireOf } from "./names.js";
 
 export interface Question {

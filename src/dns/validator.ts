@@ -1,6 +1,6 @@
 /** @module Validates RRsets against their zone's DNSKEY RRset, as a resolver would (RFC 4035 §5.3). */
 import { hash, type KeyObject } from "node:crypto";
-import { unlessRefused } from "../errors.js";
+import { unlessRefused } from "../base/errors.js";
 import { keyTagOfData } from "./dnskey.js";
 import { isSupportedAlgorithm, rsaAlgorithms, zoneKeyIn, type ZoneKey } from "./master-file.js";
 import { labelsIn, nameInWire, typeOf, wireOf } from "./names.js";

@@ -1,5 +1,5 @@
 /** @module Notices a zone transfer that broke off, from the comments that dig and kdig write among its records. */
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 
 const header = /^(?:; <<>> DiG .*[ =][ai]xfr\b|;; [AI]XFR for )/i;
 const failure =

@@ -2,8 +2,8 @@
  * @module The fingerprints that people read to each other before they approve. That of a set of requests identifies exactly
  * those by their hashes, which cover all terms and the one-time keys that receive the secrets.
  */
-import { fromBase64url } from "../util/encoding.js";
-import { dayMs } from "../util/durations.js";
+import { fromBase64url } from "../base/util/encoding.js";
+import { dayMs } from "../base/util/durations.js";
 import { computeFingerprint } from "./fingerprint.js";
 
 /** For how long a request may wait for approvals, and an unsigned approval for its effect. */

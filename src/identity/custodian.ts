@@ -2,7 +2,7 @@
  * @module Custodians: people who can jointly open a key's backup. They are not members and never connect to
  * NATS, so others relay their signed approvals.
  */
-import { fromBase64url, fromHex, toBase64url } from "../util/encoding.js";
+import { fromBase64url, fromHex, toBase64url } from "../base/util/encoding.js";
 import { computeFingerprint } from "./fingerprint.js";
 import { IdentityPublicKey } from "./identity-key.js";
 

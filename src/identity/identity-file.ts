@@ -4,11 +4,19 @@
  * recovery passphrase that is kept elsewhere.
  */
 import { randomBytes } from "node:crypto";
-import { asHsmError, HsmError } from "../errors.js";
-import { decodeText, encodingFault } from "../util/small-file.js";
-import { validated } from "../validation/validate.js";
-import { Equals, IsIn, IsInt, Matches, Max, Min, ValidateIf } from "../validation/validators.js";
-import { fromBase64url, toBase64url } from "../util/encoding.js";
+import { asHsmError, HsmError } from "../base/errors.js";
+import { decodeText, encodingFault } from "../base/util/small-file.js";
+import { validated } from "../base/validation/validate.js";
+import {
+  Equals,
+  IsIn,
+  IsInt,
+  Matches,
+  Max,
+  Min,
+  ValidateIf,
+} from "../base/validation/validators.js";
+import { fromBase64url, toBase64url } from "../base/util/encoding.js";
 import { IdentityKey, IdentityPublicKey, seedLength } from "./identity-key.js";
 import { memberName } from "./names.js";
 import { cost, deriveKey, openSeed, encryptSeed, type EncryptedSeed } from "./pin-encryption.js";

@@ -10,10 +10,10 @@ import {
   verify,
   type KeyObject,
 } from "node:crypto";
-import { HsmError } from "../errors.js";
-import { lockedBytes, sodiumFunction } from "../native/libsodium.js";
-import { toBase64url } from "../util/encoding.js";
-import { flattened } from "../util/lists.js";
+import { HsmError } from "../base/errors.js";
+import { lockedBytes, sodiumFunction } from "../base/native/libsodium.js";
+import { toBase64url } from "../base/util/encoding.js";
+import { flattened } from "../base/util/lists.js";
 
 export const seedLength = 32;
 const publicKeyLength = 32;

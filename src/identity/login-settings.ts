@@ -2,8 +2,8 @@
  * @module The settings shared by everything that logs in to NATS: nodes, clients, auditors, operators and the
  * provisioner.
  */
-import { Setting } from "../validation/setting.js";
-import { Equals, IsOptional } from "../validation/validators.js";
+import { Setting } from "../base/validation/setting.js";
+import { Equals, IsOptional } from "../base/validation/validators.js";
 import { IsPath } from "./settings-file.js";
 
 export class LoginSettings {

@@ -1,10 +1,16 @@
 /** @module The members and tokens of a cluster at one time, and the rules that every such list must meet. */
-import { HsmError, wrapError } from "../errors.js";
-import { fromBase64url, toBase64url } from "../util/encoding.js";
-import { maxParties } from "../util/threshold.js";
-import { Setting } from "../validation/setting.js";
-import { validated } from "../validation/validate.js";
-import { IsArray, IsBoolean, IsOptional, Matches, MaxLength } from "../validation/validators.js";
+import { HsmError, wrapError } from "../base/errors.js";
+import { fromBase64url, toBase64url } from "../base/util/encoding.js";
+import { maxParties } from "../base/util/threshold.js";
+import { Setting } from "../base/validation/setting.js";
+import { validated } from "../base/validation/validate.js";
+import {
+  IsArray,
+  IsBoolean,
+  IsOptional,
+  Matches,
+  MaxLength,
+} from "../base/validation/validators.js";
 import { IdentityPublicKey } from "./identity-key.js";
 import { memberName, nkeyBytes, userNKey } from "./names.js";
 

@@ -5,9 +5,9 @@
 import { constants, type Stats } from "node:fs";
 import { stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { HsmError } from "../errors.js";
-import { open, requireMayWrite, truncate, unlink } from "../process/files.js";
-import { resolvePath, statOf } from "../process/trust.js";
+import { HsmError } from "../base/errors.js";
+import { open, requireMayWrite, truncate, unlink } from "../base/process/files.js";
+import { resolvePath, statOf } from "../base/process/trust.js";
 import { syncDirectory } from "./secret-file.js";
 
 export type SavePassphrase = (passphrase: string) => Promise<void>;

@@ -6,9 +6,9 @@
 import { createHash } from "node:crypto";
 import { basename, dirname } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { hasCode, HsmError, reasonOf, WrongPinError } from "../errors.js";
-import { parseJson, validated } from "../validation/validate.js";
-import { Equals, IsInt, Max, Min } from "../validation/validators.js";
+import { hasCode, HsmError, reasonOf, WrongPinError } from "../base/errors.js";
+import { parseJson, validated } from "../base/validation/validate.js";
+import { Equals, IsInt, Max, Min } from "../base/validation/validators.js";
 import { lockDirectory, type Release } from "./process-lock.js";
 import {
   eraseDrafts,

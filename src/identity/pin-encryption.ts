@@ -1,6 +1,6 @@
 /** @module Encrypts a seed under a PIN or recovery passphrase, with scrypt (RFC 7914) and AES-256-GCM. */
 import { createCipheriv, createDecipheriv, randomBytes, scrypt } from "node:crypto";
-import { fromBase64url, toBase64url } from "../util/encoding.js";
+import { fromBase64url, toBase64url } from "../base/util/encoding.js";
 
 /** The cost of scrypt for new files: 32 MiB and about 0.1 s per guess. */
 export const cost = { scryptN: 32768, scryptR: 8, scryptP: 1 };

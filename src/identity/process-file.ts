@@ -6,8 +6,8 @@
 import { createHash, randomBytes } from "node:crypto";
 import { readdir, stat, type FileHandle } from "node:fs/promises";
 import { join } from "node:path";
-import { tryLock } from "../native/kernel.js";
-import { open, rename, rm } from "../process/files.js";
+import { tryLock } from "../base/native/kernel.js";
+import { open, rename, rm } from "../base/process/files.js";
 import { isMissing, readIfPresent } from "./secret-file.js";
 
 /** Keeps the handles reachable. Garbage collection would close them and release their locks. */

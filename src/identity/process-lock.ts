@@ -11,10 +11,10 @@
 import { randomBytes } from "node:crypto";
 import { readdir, readFile, type FileHandle } from "node:fs/promises";
 import { join } from "node:path";
-import { codeOf, hasCode, HsmError, withDetail, wrapError } from "../errors.js";
-import { tryLock } from "../native/kernel.js";
-import { link, open, rename, rm, unlink } from "../process/files.js";
-import { readProcessStat } from "../process/proc-stat.js";
+import { codeOf, hasCode, HsmError, withDetail, wrapError } from "../base/errors.js";
+import { tryLock } from "../base/native/kernel.js";
+import { link, open, rename, rm, unlink } from "../base/process/files.js";
+import { readProcessStat } from "../base/process/proc-stat.js";
 import { isMissing } from "./secret-file.js";
 
 export type Release = () => Promise<void>;

@@ -3,7 +3,7 @@
  * unambiguous characters. A code is generated with the identity and shown once.
  */
 import { randomInt } from "node:crypto";
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 
 /** Crockford's base 32: without I, L, O and U. */
 const alphabet = "0123456789ABCDEFGHJKMNPQRSTVWXYZ";

@@ -1,8 +1,8 @@
 /** @module A proposal: the difference between a roster and its successor. Its exact text is hashed and approved. */
 import { hash, randomBytes } from "node:crypto";
-import { HsmError } from "../errors.js";
-import { maxParties } from "../util/threshold.js";
-import { parseJson, validated } from "../validation/validate.js";
+import { HsmError } from "../base/errors.js";
+import { maxParties } from "../base/util/threshold.js";
+import { parseJson, validated } from "../base/validation/validate.js";
 import {
   Equals,
   IsArray,
@@ -15,7 +15,7 @@ import {
   Max,
   Min,
   ValidateIf,
-} from "../validation/validators.js";
+} from "../base/validation/validators.js";
 import { groupDigits } from "./fingerprint.js";
 import { parseKeySettings, type KeysSection } from "./key-settings.js";
 import { AuditorEntry, roles, TokenEntry, type Role, type Token } from "./membership.js";

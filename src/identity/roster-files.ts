@@ -18,10 +18,10 @@ import {
 /* oxlint-enable no-restricted-imports */
 import { readdir } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
-import { describeError, HsmError, reasonOf, unlessRefused } from "../errors.js";
-import type { Logger } from "../log.js";
-import { parseJson, validated } from "../validation/validate.js";
-import { requireMayWrite } from "../process/files.js";
+import { describeError, HsmError, reasonOf, unlessRefused } from "../base/errors.js";
+import type { Logger } from "../base/log.js";
+import { parseJson, validated } from "../base/validation/validate.js";
+import { requireMayWrite } from "../base/process/files.js";
 import { RosterStep, type Roster } from "./roster.js";
 import { parseProposal, proposalHash } from "./roster-change.js";
 import { readSettings, settingsError } from "./settings-file.js";

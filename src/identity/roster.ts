@@ -3,11 +3,11 @@
  * nodes whose administrators approved it, so anyone who has cluster.toml can verify it, wherever it came from.
  */
 import { hash as digestOf } from "node:crypto";
-import { HsmError, unlessRefused } from "../errors.js";
-import { fromBase64url, toBase64url } from "../util/encoding.js";
-import { majorityOf, maxParties } from "../util/threshold.js";
-import { Setting } from "../validation/setting.js";
-import { validated } from "../validation/validate.js";
+import { HsmError, unlessRefused } from "../base/errors.js";
+import { fromBase64url, toBase64url } from "../base/util/encoding.js";
+import { majorityOf, maxParties } from "../base/util/threshold.js";
+import { Setting } from "../base/validation/setting.js";
+import { validated } from "../base/validation/validate.js";
 import {
   ArrayMaxSize,
   Equals,
@@ -16,7 +16,7 @@ import {
   IsOptional,
   IsString,
   Matches,
-} from "../validation/validators.js";
+} from "../base/validation/validators.js";
 import type { IdentityKey } from "./identity-key.js";
 import { at, parseMember, Membership, type Member, type Token } from "./membership.js";
 import { memberName } from "./names.js";

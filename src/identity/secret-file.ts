@@ -4,7 +4,7 @@
  */
 import { randomBytes } from "node:crypto";
 import { constants, realpathSync, statSync, type Stats } from "node:fs";
-/* oxlint-disable no-restricted-imports -- The exported functions apply the rule of process/files.ts. */
+/* oxlint-disable no-restricted-imports -- The exported functions apply the rule of base/process/files.ts. */
 import {
   open,
   readdir,
@@ -17,16 +17,16 @@ import {
 } from "node:fs/promises";
 /* oxlint-enable no-restricted-imports */
 import { dirname, join } from "node:path";
-import { codeOf, HsmError, reasonOf, withDetail, withPath, wrapError } from "../errors.js";
-import { readOpenFile } from "../util/small-file.js";
+import { codeOf, HsmError, reasonOf, withDetail, withPath, wrapError } from "../base/errors.js";
+import { readOpenFile } from "../base/util/small-file.js";
 import {
   byDirectoryOwner,
   orByRoot,
   renamed,
   requireMayWrite,
   byCaller,
-} from "../process/files.js";
-import { isServiceUser } from "../process/users.js";
+} from "../base/process/files.js";
+import { isServiceUser } from "../base/process/users.js";
 
 /** Far above the largest secret, which is a key share. */
 const maxSecretBytes = 1 << 20;

@@ -1,6 +1,6 @@
 /** @module The text of a PIN, passphrase or code file, in each of the ways in which programs read it. */
-import { HsmError } from "../errors.js";
-import { decodeText, encodingFault, encodingOf } from "../util/small-file.js";
+import { HsmError } from "../base/errors.js";
+import { decodeText, encodingFault, encodingOf } from "../base/util/small-file.js";
 
 export interface SecretText {
   /** The first line that is not empty, without blanks at either end. */

@@ -6,12 +6,12 @@ import type { Stats } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { basename, dirname, resolve } from "node:path";
 import { parse, TomlError } from "smol-toml";
-import { hasCode, HsmError, reasonOf } from "../errors.js";
-import { decodeText, encodingFault, readOpenFile, readSmallFile } from "../util/small-file.js";
-import { validated } from "../validation/validate.js";
-import { getMetadataStorage, IsNotEmpty, IsString } from "../validation/validators.js";
-import { open } from "../process/files.js";
-import { isServiceUser } from "../process/users.js";
+import { hasCode, HsmError, reasonOf } from "../base/errors.js";
+import { decodeText, encodingFault, readOpenFile, readSmallFile } from "../base/util/small-file.js";
+import { validated } from "../base/validation/validate.js";
+import { getMetadataStorage, IsNotEmpty, IsString } from "../base/validation/validators.js";
+import { open } from "../base/process/files.js";
+import { isServiceUser } from "../base/process/users.js";
 import { requireSafeDirectory, wrongMode, wrongOwner } from "./secret-file.js";
 
 /** A cluster.toml takes 150 bytes per member, and a plan.toml 1,500. */

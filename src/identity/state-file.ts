@@ -1,7 +1,7 @@
 /** @module Reads small JSON files: the state that a program keeps for itself, and files that a user names. */
-import { wrapError } from "../errors.js";
-import { decodeText, readSmallFile } from "../util/small-file.js";
-import { parseIfValid, parseJson } from "../validation/validate.js";
+import { wrapError } from "../base/errors.js";
+import { decodeText, readSmallFile } from "../base/util/small-file.js";
+import { parseIfValid, parseJson } from "../base/validation/validate.js";
 import { readIfPresent } from "./secret-file.js";
 
 /**

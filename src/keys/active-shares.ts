@@ -1,5 +1,5 @@
 /** @module Lists the shares that a node must have, from the messages of its key log. Those were verified when it logged them. */
-import { unlessRefused } from "../errors.js";
+import { unlessRefused } from "../base/errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { claimedSender, type StoredMessage } from "../streams/wire/envelope.js";
 import { KeyTracker, type TrackerState } from "./key-tracker.js";

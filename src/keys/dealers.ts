@@ -2,7 +2,7 @@
  * @module The refusal of a client that the roster does not list as a dealer. It applies to live requests only. The rules
  * of THSM_KEY never read the list, so it cannot invalidate a key that was dealt earlier.
  */
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 import type { Cluster } from "../identity/cluster.js";
 
 type Dealers = Pick<Cluster, "dealers" | "mayDeal">;

@@ -9,7 +9,7 @@ import {
   type KeyEvent,
   type StepEvent,
 } from "../streams/wire/keys.js";
-import { ascending } from "../util/threshold.js";
+import { ascending } from "../base/util/threshold.js";
 import { conflict, unauthorised, type KeyRefusal } from "./refusal.js";
 
 /** `retired`: a later dealing has replaced it, and its holders erase their shares once a successor is proved. */

@@ -1,7 +1,7 @@
 /** @module The succession of a key's dealings: which may follow, which one signs, and what ends the others. */
 import { isBlank, wasActivated, type Dealing, type DealingRecord } from "./dealing.js";
 import { dealingsOf, type Change, type KeyRecord } from "./key-record.js";
-import { ascending } from "../util/threshold.js";
+import { ascending } from "../base/util/threshold.js";
 import type { Proposal } from "../streams/wire/key-event.js";
 
 export const supersededReason = "another operation changed the key's shares first";

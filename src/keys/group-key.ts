@@ -1,7 +1,7 @@
 /** @module The validated public values of a recorded key, which nodes use to sign and others use to verify. */
 import { isEcdsa } from "../dns/ecdsa-curves.js";
-import { HsmError, unlessRefused } from "../errors.js";
-import { fromBase64url, toBase64url } from "../util/encoding.js";
+import { HsmError, unlessRefused } from "../base/errors.js";
+import { fromBase64url, toBase64url } from "../base/util/encoding.js";
 import { openPartyKey, partySchemeOf } from "../scheme/party-schemes.js";
 import type { PartyKey, PublicRecord } from "../scheme/scheme.js";
 import { schemeNameOf } from "../scheme/rsa/party.js";

@@ -1,9 +1,9 @@
 /** @module What a guarded key may sign. Nodes enforce it, and auditors check that they did. */
-import { bundleTypes, findCoveringBundle } from "../ceremony/bundle.js";
-import type { GuardStatement, SignStatement } from "../ceremony/statement.js";
+import { bundleTypes, findCoveringBundle } from "./ceremony/bundle.js";
+import type { GuardStatement, SignStatement } from "./ceremony/statement.js";
 import { rrsigHead } from "../dns/signed-data.js";
 import { typeOf } from "../dns/names.js";
-import { asBuffer } from "../util/encoding.js";
+import { asBuffer } from "../base/util/encoding.js";
 import { limitsViolation, decodePreimages, type LimitClock } from "./limits.js";
 
 export const lockedReason = "the key is locked until it has a guard: run thsm ceremony guard";

@@ -1,6 +1,6 @@
 /** @module Compares what a guard says about a key with the key's record, and with requests to change its shares. */
-import { bundleTypes } from "../ceremony/bundle.js";
-import { formatBackup, formatHolders } from "../ceremony/statement-text.js";
+import { bundleTypes } from "./ceremony/bundle.js";
+import { formatBackup, formatHolders } from "./ceremony/statement-text.js";
 import {
   isSameKey,
   statementAlgorithms,
@@ -8,9 +8,9 @@ import {
   type GuardHolders,
   type GuardStatement,
   type StatementKey,
-} from "../ceremony/statement.js";
+} from "./ceremony/statement.js";
 import { possibleDnskeys } from "../dns/dnskey.js";
-import { unlessRefused } from "../errors.js";
+import { unlessRefused } from "../base/errors.js";
 import { custodianFingerprint } from "../identity/custodian.js";
 import type { Proposal } from "../streams/wire/key-event.js";
 import { jointSchemeOf } from "../scheme/party-schemes.js";

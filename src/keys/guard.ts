@@ -2,16 +2,16 @@
  * @module The rules for statements, vetoes and guards. They use no clock. They say what THSM_KEY shows; each node also
  * keeps its own guard on disk, because the broker can hide events.
  */
-import { approvalNamespace, sshSigner, vetoNamespace } from "../ceremony/ssh-signature.js";
-import { parseStatement, statementId } from "../ceremony/statement-text.js";
+import { approvalNamespace, sshSigner, vetoNamespace } from "./ceremony/ssh-signature.js";
+import { parseStatement, statementId } from "./ceremony/statement-text.js";
 import {
   isSameKey,
   needsUpgrade,
   type Approver,
   type GuardStatement,
   type Statement,
-} from "../ceremony/statement.js";
-import { HsmError } from "../errors.js";
+} from "./ceremony/statement.js";
+import { HsmError } from "../base/errors.js";
 import type { KeyEvent, StepEvent } from "../streams/wire/keys.js";
 import { wasActivated } from "./dealing.js";
 import { endChanges } from "./epochs.js";

@@ -4,7 +4,7 @@
  */
 import { isDeepStrictEqual } from "node:util";
 import { wasActivated } from "./dealing.js";
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { claimedSender, type StoredMessage } from "../streams/wire/envelope.js";
 import { parseSubject } from "../streams/wire/subjects.js";

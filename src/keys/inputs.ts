@@ -1,5 +1,5 @@
 /** @module Encodes the inputs of a request. Nodes and auditors must derive the same bytes, even years apart. */
-import { fromHex } from "../util/encoding.js";
+import { fromHex } from "../base/util/encoding.js";
 import type { PartyKey } from "../scheme/index.js";
 import type { SignRequest } from "../streams/wire/requests.js";
 

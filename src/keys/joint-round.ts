@@ -1,10 +1,10 @@
 /** @module The public arithmetic of one attempt at a joint dealing, which nodes, clients and auditors all repeat. */
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 import type { PublicRecord, PartyKey } from "../scheme/index.js";
 import type { JointPlan, JointScheme, JointValues } from "../scheme/joint.js";
 import type { JointDealt, JointReady } from "../streams/wire/joint.js";
 import type { Proposal } from "../streams/wire/key-event.js";
-import { fromBase64url } from "../util/encoding.js";
+import { fromBase64url } from "../base/util/encoding.js";
 import { jointSchemeOf } from "../scheme/party-schemes.js";
 import type { DealingRecord } from "./dealing.js";
 import { followsFrom, openProposedKey } from "./group-key.js";

@@ -3,7 +3,7 @@
  * sub-shares. A resharing also needs the approvals of a redeal. These rules check no arithmetic; `joint-round.ts` does.
  */
 import type { JointRecorded } from "../streams/wire/joint.js";
-import { ascending } from "../util/threshold.js";
+import { ascending } from "../base/util/threshold.js";
 import { custodianSetFault, namedCustodianSet } from "./backups.js";
 import { isBlank, type DealingRecord } from "./dealing.js";
 import { endChanges, updateChange } from "./epochs.js";

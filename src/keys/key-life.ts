@@ -6,7 +6,7 @@
 import { settingsKey } from "../streams/wire/erasures.js";
 import { neverEnds } from "../streams/wire/key-attributes.js";
 import { isStep, type KeyEvent, type StepEvent } from "../streams/wire/keys.js";
-import { omitUndefined } from "../util/defined-fields.js";
+import { omitUndefined } from "../base/util/defined-fields.js";
 import { recordBackup } from "./backups.js";
 import { advanceChange, requestChange } from "./change.js";
 import { afterParty, newDealing, wasActivated, type PartyKeyEvent } from "./dealing.js";

@@ -1,6 +1,6 @@
 /** @module What a member knows of every key without unpacking its record. Pure. */
 import { Proposal } from "../streams/wire/key-event.js";
-import { omitUndefined } from "../util/defined-fields.js";
+import { omitUndefined } from "../base/util/defined-fields.js";
 import { hasWeakBackup, presentBackup } from "./backups.js";
 import { isBlank, isConfirmable, newDealing, wasActivated, type DealingRecord } from "./dealing.js";
 import { needsGuard } from "./guard-record.js";

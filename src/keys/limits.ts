@@ -10,7 +10,7 @@ import type { Encoding, Hash, KeyAlgorithm } from "../scheme/index.js";
 import type { Proposal } from "../streams/wire/key-event.js";
 import type { Limits } from "../streams/wire/limits.js";
 import type { SignRequest } from "../streams/wire/requests.js";
-import { fromHex } from "../util/encoding.js";
+import { fromHex } from "../base/util/encoding.js";
 
 export type { Limits };
 

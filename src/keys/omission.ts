@@ -2,12 +2,12 @@
  * @module Lets a recovery leave out the messages with which a compromised client has flooded THSM_KEY. Each key has a subject
  * of its own, and no rule relates two keys, so what is left out on one subject cannot change another key.
  */
-import { HsmError, unlessRefused } from "../errors.js";
+import { HsmError, unlessRefused } from "../base/errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { claimedSender, type StoredMessage } from "../streams/wire/envelope.js";
 import { settingsKey } from "../streams/wire/erasures.js";
 import { keySubject, parseSubject } from "../streams/wire/subjects.js";
-import { parseJson } from "../validation/validate.js";
+import { parseJson } from "../base/validation/validate.js";
 
 /** The keys and objects that this client has created since this time, and its floods on older ones. */
 export interface Omission {

@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import { absolute } from "../dns/names.js";
 import { rrsetFault, type ZoneRules } from "../dns/signed-data.js";
-import { fromHex } from "../util/encoding.js";
+import { fromHex } from "../base/util/encoding.js";
 import type { PartyScheme } from "../scheme/index.js";
 import type { Proposal } from "../streams/wire/key-event.js";
 import type { SignRequest } from "../streams/wire/requests.js";

@@ -2,7 +2,7 @@
 import { createPublicKey, type webcrypto, type KeyObject } from "node:crypto";
 import { curveWith, ecdsaJwk } from "../dns/ecdsa-curves.js";
 import { rsaKeyData, type Dnskey } from "../dns/dnskey.js";
-import { fromBase64url, toBase64url } from "../util/encoding.js";
+import { fromBase64url, toBase64url } from "../base/util/encoding.js";
 
 /** Big-endian. */
 export interface RsaNumbers {

@@ -4,7 +4,7 @@
  * as far as k logs agree on it, and beyond that only if it changes no key.
  */
 import { isDeepStrictEqual } from "node:util";
-import { HsmError, unlessRefused } from "../errors.js";
+import { HsmError, unlessRefused } from "../base/errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { verifyMessage, type StoredMessage } from "../streams/wire/envelope.js";
 import { isStep, maxKeyPayloadBytes, type KeyEvent } from "../streams/wire/keys.js";

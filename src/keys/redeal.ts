@@ -1,6 +1,6 @@
 /** @module Who authorises a redeal: the holders' administrators approve it, or, in a restore, the custodians do. */
 import { custodianApprovalBytes, hasSigned } from "../identity/custodian.js";
-import { isValidThreshold } from "../util/threshold.js";
+import { isValidThreshold } from "../base/util/threshold.js";
 import { requestLifetimeMs } from "../identity/approvals.js";
 import { custodianSetFault, isFinished, namedCustodianSet } from "./backups.js";
 import {

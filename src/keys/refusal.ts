@@ -1,5 +1,5 @@
 /** @module The reasons for which the life-cycle rules refuse a key event. */
-import type { HsmErrorCode } from "../errors.js";
+import type { HsmErrorCode } from "../base/errors.js";
 
 export interface KeyRefusal {
   readonly code: Extract<HsmErrorCode, "ERR_UNKNOWN_KEY" | "ERR_UNKNOWN_SENDER" | "ERR_CONFLICT">;

@@ -2,13 +2,13 @@
  * @module Which roster is in force at a position of THSM_KEY, and which successors are proposed. The cluster itself
  * always has the newest roster, which may be a later one.
  */
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import type { Roster } from "../identity/roster.js";
 import { parseProposal, proposalHash } from "../identity/roster-change.js";
 import type { ClusterEvent } from "../streams/wire/cluster-events.js";
 import { requestLifetimeMs } from "../identity/approvals.js";
-import { dayMs } from "../util/durations.js";
+import { dayMs } from "../base/util/durations.js";
 
 /** An operator's further proposals displace its own oldest ones, and never those of another operator. */
 const maxProposals = 16;

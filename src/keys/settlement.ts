@@ -2,11 +2,11 @@
  * @module Verifies the confirmations and proofs of a dealing. If its public values are consistent and all its parties have proved
  * their shares, they know the key together, even if an attacker wrote the record.
  */
-import { unlessRefused } from "../errors.js";
+import { unlessRefused } from "../base/errors.js";
 import { rsaKeyOf } from "../scheme/rsa/party.js";
 import { derivedBase, descendsFrom } from "../scheme/rsa/integer-base.js";
 import type { PartyKey } from "../scheme/index.js";
-import { fromBase64url } from "../util/encoding.js";
+import { fromBase64url } from "../base/util/encoding.js";
 import { jointSchemeOf } from "../scheme/party-schemes.js";
 import {
   isConfirmable,

@@ -1,5 +1,5 @@
 /** @module What a key's record holds about its statements and vetoes. */
-import type { GuardStatement, SignStatement, Statement } from "../ceremony/statement.js";
+import type { GuardStatement, SignStatement, Statement } from "./ceremony/statement.js";
 
 /**
  * - `pending`: a guard that fewer than k holders have confirmed.

@@ -3,7 +3,7 @@
  * the key records of a removed member, and generates keys for a new one before anyone has asked its parent.
  */
 import { join } from "node:path";
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 import { readIfPresent, writeFileDurably } from "../identity/secret-file.js";
 import type { Control } from "./control.js";
 import { isMember, marks } from "./marks.js";

@@ -1,10 +1,10 @@
 /** @module Runs Knot's own tools against a running server. */
 import { apexRecordsIn } from "../dns/apex.js";
 import type { WireRecord } from "../dns/query.js";
-import { HsmError } from "../errors.js";
-import { findProgram } from "../process/find-program.js";
-import { runProgram } from "../process/run-program.js";
-import { statOf } from "../process/trust.js";
+import { HsmError } from "../base/errors.js";
+import { findProgram } from "../base/process/find-program.js";
+import { runProgram } from "../base/process/run-program.js";
+import { statOf } from "../base/process/trust.js";
 import { KnotSettings } from "./settings.js";
 
 export interface Output {

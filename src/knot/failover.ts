@@ -1,9 +1,9 @@
 /** @module Lets the standby take over by itself, with every check and without any flag that overrides one. */
-import { reasonOf } from "../errors.js";
+import { reasonOf } from "../base/errors.js";
 import { readStateFile } from "../identity/state-file.js";
-import type { Logger } from "../log.js";
-import { hourMs } from "../util/durations.js";
-import { IsInt, IsOptional } from "../validation/validators.js";
+import type { Logger } from "../base/log.js";
+import { hourMs } from "../base/util/durations.js";
+import { IsInt, IsOptional } from "../base/validation/validators.js";
 import type { Obstacle } from "./obstacles.js";
 import { problemOf, type Problem } from "./problems.js";
 import type { Report } from "./report.js";

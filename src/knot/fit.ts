@@ -1,6 +1,6 @@
 /** @module Whether this signer's keys can continue a published zone, and how to make them fit. */
 import { dnskeyIn } from "../dns/dnskey.js";
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 import { tagOf } from "./kasp.js";
 import { keyWith, type ListedKey } from "./key-lists.js";
 import type { Policy } from "./setup.js";

@@ -1,5 +1,5 @@
 /** @module Applies the other signer's list of keys to this signer's database. */
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 import { has, signersOf, tagsOf } from "./fit.js";
 import { isNewer, type ListedKey } from "./key-lists.js";
 import type { Survey } from "./signer.js";

@@ -1,10 +1,10 @@
 /** @module Writes a signer's files beside knot.conf. If Knot or the service would not accept them, it puts the former ones back. */
 import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 import { readIfPresent, writeFileDurably } from "../identity/secret-file.js";
-import { byDirectoryOwner, chown, mkdir, rm } from "../process/files.js";
-import { currentUser, userNamed } from "../process/users.js";
+import { byDirectoryOwner, chown, mkdir, rm } from "../base/process/files.js";
+import { currentUser, userNamed } from "../base/process/users.js";
 import { Control, runTool, textOf } from "./control.js";
 import { signerConfig, type Layout } from "./generate.js";
 import { KnotSettings } from "./settings.js";

@@ -3,8 +3,8 @@ import { constants, existsSync } from "node:fs";
 import type { FileHandle } from "node:fs/promises";
 import { join } from "node:path";
 import { keymgrZone } from "../dns/names.js";
-import { HsmError } from "../errors.js";
-import { open } from "../process/files.js";
+import { HsmError } from "../base/errors.js";
+import { open } from "../base/process/files.js";
 import { runTool, statesIn, textOf, type Control } from "./control.js";
 import { keyLinesIn } from "./key-lines.js";
 

@@ -1,6 +1,6 @@
 /** @module What one signer tells the other: for each zone, which keys of the token it uses, and their timers. Nothing here is secret. */
-import { HsmError } from "../errors.js";
-import { parseJson, validated } from "../validation/validate.js";
+import { HsmError } from "../base/errors.js";
+import { parseJson, validated } from "../base/validation/validate.js";
 import {
   ArrayMaxSize,
   ArrayMinSize,
@@ -12,7 +12,7 @@ import {
   Matches,
   Max,
   Min,
-} from "../validation/validators.js";
+} from "../base/validation/validators.js";
 import { isAfter } from "./serials.js";
 
 export const timerNames = [

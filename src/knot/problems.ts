@@ -1,5 +1,5 @@
 /** @module The problems of a signer. Other machines get only these texts, because an error may quote a secret. */
-import { reasonOf } from "../errors.js";
+import { reasonOf } from "../base/errors.js";
 
 export const pairCauses = {
   failed: "a step has failed on this signer",

@@ -1,10 +1,17 @@
 /** @module The result of the service's last round, which `thsm knot status` and the doctor read. */
 import { readFile, type FileHandle } from "node:fs/promises";
 import { join } from "node:path";
-import { tryLock } from "../native/kernel.js";
-import { open, rename, writeFile } from "../process/files.js";
-import { parseJson, validated } from "../validation/validate.js";
-import { IsArray, IsBoolean, IsIn, IsInt, IsOptional, IsString } from "../validation/validators.js";
+import { tryLock } from "../base/native/kernel.js";
+import { open, rename, writeFile } from "../base/process/files.js";
+import { parseJson, validated } from "../base/validation/validate.js";
+import {
+  IsArray,
+  IsBoolean,
+  IsIn,
+  IsInt,
+  IsOptional,
+  IsString,
+} from "../base/validation/validators.js";
 import { pairCauses, type PairCause } from "./problems.js";
 
 export const watchUnit = "thsm-knot-watch.service";

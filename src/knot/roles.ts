@@ -5,7 +5,7 @@
  * even and the other's are odd. A signer rolls keys only while the secondaries serve its own serials.
  */
 import { dnskeyIn, dsOf } from "../dns/dnskey.js";
-import { stampOf } from "../util/file-stamp.js";
+import { stampOf } from "../base/util/file-stamp.js";
 import { judgeAdditions, type Addition } from "./additions.js";
 import { applyMembers, applyPermissions } from "./apply.js";
 import { isAuthentic, misfitOf, signersOf, withRestartedWaits } from "./fit.js";

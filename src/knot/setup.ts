@@ -1,6 +1,6 @@
 /** @module Reads a signer's setup from Knot's configuration, which is its only home. */
 import { join } from "node:path";
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 import { isMember, marks, secondariesGroup, unpaused } from "./marks.js";
 import type { KnotSettings, Remote } from "./settings.js";
 import { faultsIn } from "./supported.js";

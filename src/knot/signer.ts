@@ -1,8 +1,8 @@
 /** @module A signer: collects what its decisions rest on, and sends its lists of keys to the other signer. */
 import { join } from "node:path";
 import { writeFileDurably } from "../identity/secret-file.js";
-import { stampOf } from "../util/file-stamp.js";
-import { poll } from "../util/waiting.js";
+import { stampOf } from "../base/util/file-stamp.js";
+import { poll } from "../base/util/waiting.js";
 import { Control } from "./control.js";
 import { Kasp } from "./kasp.js";
 import { isSame, listsInZone, zoneFileOf, type KeyList } from "./key-lists.js";

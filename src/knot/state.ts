@@ -1,11 +1,11 @@
 /** @module What a signer remembers across reboots, and the lock that keeps its service and a takeover apart. */
 import { join } from "node:path";
-import { HsmError, unlessRefused } from "../errors.js";
+import { HsmError, unlessRefused } from "../base/errors.js";
 import { readIfPresent, writeFileDurably } from "../identity/secret-file.js";
-import { tryLock } from "../native/kernel.js";
-import { mkdir, open, rename } from "../process/files.js";
-import { pollUntil } from "../util/waiting.js";
-import { parseJson, validated } from "../validation/validate.js";
+import { tryLock } from "../base/native/kernel.js";
+import { mkdir, open, rename } from "../base/process/files.js";
+import { pollUntil } from "../base/util/waiting.js";
+import { parseJson, validated } from "../base/validation/validate.js";
 import {
   Equals,
   IsArray,
@@ -13,7 +13,7 @@ import {
   IsInt,
   IsOptional,
   IsString,
-} from "../validation/validators.js";
+} from "../base/validation/validators.js";
 import { signingSeconds } from "./control.js";
 import { listsIn, type KeyList } from "./key-lists.js";
 

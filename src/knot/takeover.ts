@@ -2,7 +2,7 @@
 import { availableParallelism } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
 import { absolute } from "../dns/names.js";
-import { codeOf, HsmError, reasonOf } from "../errors.js";
+import { codeOf, HsmError, reasonOf } from "../base/errors.js";
 import { dsRecordsOf } from "./additions.js";
 import { signingSeconds, textOf, zoneIn } from "./control.js";
 import { adoptedKeys, isAuthentic, type TokenKey } from "./fit.js";

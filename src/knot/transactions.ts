@@ -1,8 +1,8 @@
 /** @module Changes a running Knot. An open transaction blocks reloads and updates, so a marker lets the next process abort it. */
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { HsmError } from "../errors.js";
-import { rm, writeFile } from "../process/files.js";
+import { HsmError } from "../base/errors.js";
+import { rm, writeFile } from "../base/process/files.js";
 import {
   signingSeconds,
   statesIn,

@@ -1,7 +1,7 @@
 /** @module The service beside Knot. It repeats failed signing, and on a signer of docs/guides/setup.md it also maintains the zones, the roles and the keys. */
 import type { FileHandle } from "node:fs/promises";
-import type { Logger } from "../log.js";
-import { pause } from "../util/waiting.js";
+import type { Logger } from "../base/log.js";
+import { pause } from "../base/util/waiting.js";
 import type { ZoneStatus } from "./control.js";
 import type { Failover } from "./failover.js";
 import { marks } from "./marks.js";

@@ -5,12 +5,12 @@
 import { once } from "node:events";
 import { setTimeout as delay } from "node:timers/promises";
 import type { NatsConnection } from "nats";
-import { describeError, hasCode, HsmError } from "../errors.js";
+import { describeError, hasCode, HsmError } from "../base/errors.js";
 import type { Cluster } from "../identity/cluster.js";
-import type { Logger } from "../log.js";
+import type { Logger } from "../base/log.js";
 import { connectNats } from "../streams/connection/connection.js";
 import { keepCertificate } from "../streams/connection/renewals.js";
-import { pauseInBackground } from "../util/waiting.js";
+import { pauseInBackground } from "../base/util/waiting.js";
 import type { NodeConfig } from "./config.js";
 
 const startRetryMs = 1000;

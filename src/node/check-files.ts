@@ -1,13 +1,13 @@
 /** @module Checks a node's data directory without NATS. It changes nothing, so the node may be running. */
 import { access, constants, readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { HsmError, reasonOf, withDetail, wrapError } from "../errors.js";
+import { HsmError, reasonOf, withDetail, wrapError } from "../base/errors.js";
 import type { Cluster } from "../identity/cluster.js";
 import { isMissing } from "../identity/secret-file.js";
 import { ActiveShares, type ActiveShare, type ShareList } from "../keys/active-shares.js";
 import { keyLogName } from "../streams/files/key-log.js";
 import { replayKeyLog } from "../streams/files/logged-history.js";
-import { requireMayWrite } from "../process/files.js";
+import { requireMayWrite } from "../base/process/files.js";
 import { Vault } from "./vault/index.js";
 import { Inventory } from "./keys/inventory.js";
 

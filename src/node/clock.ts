@@ -1,5 +1,5 @@
 /** @module The time of a node, and the schedule of its periodic jobs. */
-import { every } from "../util/every.js";
+import { every } from "../base/util/every.js";
 
 /** Periodic jobs, by name. A job handles its own failures. */
 export type Jobs = Readonly<Record<string, readonly [intervalMs: number, run: () => void]>>;

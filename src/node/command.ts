@@ -11,22 +11,22 @@ import {
   HsmError,
   reasonOf,
   wrapError,
-} from "../errors.js";
-import { collectSooner, limitHeapGrowth } from "../process/heap.js";
+} from "../base/errors.js";
+import { collectSooner, limitHeapGrowth } from "../base/process/heap.js";
 import { readCluster, requireRoster, type Cluster } from "../identity/cluster.js";
 import { readIdentityFile } from "../identity/identity-file.js";
 import type { IdentityKey, IdentityPublicKey } from "../identity/identity-key.js";
 import { lockDirectory } from "../identity/process-lock.js";
 import { requireSecretFiles } from "../identity/secret-file.js";
-import { createLogger, type Logger } from "../log.js";
-import { softwareVersion } from "../package.js";
-import { serveMetrics } from "../metrics/endpoint.js";
+import { createLogger, type Logger } from "../base/log.js";
+import { softwareVersion } from "../base/package.js";
+import { serveMetrics } from "../base/metrics/endpoint.js";
 import { arithmeticFor } from "../scheme/index.js";
-import type { Metric } from "../metrics/open-metrics.js";
-import { optionalSettings } from "../validation/setting.js";
+import type { Metric } from "../base/metrics/open-metrics.js";
+import { optionalSettings } from "../base/validation/setting.js";
 import { expiringFiles, expiriesOf } from "../streams/connection/certificates.js";
-import { actingFor } from "../process/service-user.js";
-import { mkdir } from "../process/files.js";
+import { actingFor } from "../base/process/service-user.js";
+import { mkdir } from "../base/process/files.js";
 import { checkShares, checkStateFiles } from "./check-files.js";
 import { identityPlaceOf, NodeFile, readNodeConfig, type NodeConfig } from "./config.js";
 import { retryOnFullDisk } from "./storage/full-disk.js";
@@ -37,7 +37,7 @@ import { systemClock } from "./clock.js";
 import { startNode, type RunningNode } from "./service.js";
 import { sendFullDiskHeartbeats } from "./monitoring/full-disk-heartbeat.js";
 import { listSegments } from "../streams/files/journal-segments.js";
-import { reportFailure } from "../process/last-failure.js";
+import { reportFailure } from "../base/process/last-failure.js";
 import { NodeIdentity, requireArithmetic, Vault, type IdentityPlace } from "./vault/index.js";
 
 const help =

@@ -4,10 +4,10 @@
  * 16 MiB it occupies 20 MB more and signs no faster; with 2 MiB it reads a thousand keys a tenth slower. More V8 helper
  * threads would each keep memory of their own, and gain nothing.
  */
-import { concealProcess } from "../process/conceal.js";
-import { resetSemiSpaceFlag } from "../process/heap.js";
-import { keepLastFailure } from "../process/last-failure.js";
-import { runToEnd } from "../process/unfinished.js";
+import { concealProcess } from "../base/process/conceal.js";
+import { resetSemiSpaceFlag } from "../base/process/heap.js";
+import { keepLastFailure } from "../base/process/last-failure.js";
+import { runToEnd } from "../base/process/unfinished.js";
 
 resetSemiSpaceFlag();
 concealProcess();

@@ -3,8 +3,8 @@
  * logins and one signing session per token, and cannot use another application's login.
  */
 import type { HsmClient, SigningSession } from "../client/index.js";
-import { describeError } from "../errors.js";
-import type { Logger } from "../log.js";
+import { describeError } from "../base/errors.js";
+import type { Logger } from "../base/log.js";
 import type { ObjectDirectory } from "./object-directory.js";
 import type { Hello } from "./rpc/messages.js";
 import {

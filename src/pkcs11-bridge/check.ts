@@ -15,10 +15,10 @@ import {
   HsmError,
   withDetail,
   type ErrorDetail,
-} from "../errors.js";
-import { loadAddon } from "../native/kernel.js";
-import { silentLogger, type Logger } from "../log.js";
-import { requireMayWrite } from "../process/files.js";
+} from "../base/errors.js";
+import { loadAddon } from "../base/native/kernel.js";
+import { silentLogger, type Logger } from "../base/log.js";
+import { requireMayWrite } from "../base/process/files.js";
 import { readDaemonConfig } from "./config.js";
 import { requirePeers } from "./peers.js";
 import { isListening } from "./server.js";

@@ -2,18 +2,18 @@
 import { dirname, resolve } from "node:path";
 import { Command } from "commander";
 import { connect } from "../client/index.js";
-import { limitHeapGrowth } from "../process/heap.js";
-import { createLogger } from "../log.js";
-import { softwareVersion } from "../package.js";
-import { optionalSettings } from "../validation/setting.js";
-import { actingFor, pathsIn } from "../process/service-user.js";
+import { limitHeapGrowth } from "../base/process/heap.js";
+import { createLogger } from "../base/log.js";
+import { softwareVersion } from "../base/package.js";
+import { optionalSettings } from "../base/validation/setting.js";
+import { actingFor, pathsIn } from "../base/process/service-user.js";
 import { checkDaemon, type CheckResult } from "./check.js";
 import { DaemonConfig, readDaemonConfig } from "./config.js";
 import { runDaemon } from "./daemon.js";
 import { SavedObjects } from "./saved-objects.js";
 import { inheritedSocket } from "./service-manager.js";
-import { reportFailure } from "../process/last-failure.js";
-import { omitUndefined } from "../util/defined-fields.js";
+import { reportFailure } from "../base/process/last-failure.js";
+import { omitUndefined } from "../base/util/defined-fields.js";
 
 interface Options {
   readonly config: string;

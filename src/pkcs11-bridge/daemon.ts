@@ -1,9 +1,9 @@
 /** @module Starts and stops the daemon. It listens early, and retries the cluster connection indefinitely. */
 import type { HsmClient } from "../client/index.js";
-import { describeError, HsmError } from "../errors.js";
-import { serveMetrics, type MetricsEndpoint } from "../metrics/endpoint.js";
-import type { Metric } from "../metrics/open-metrics.js";
-import { pause, waitAtMost } from "../util/waiting.js";
+import { describeError, HsmError } from "../base/errors.js";
+import { serveMetrics, type MetricsEndpoint } from "../base/metrics/endpoint.js";
+import type { Metric } from "../base/metrics/open-metrics.js";
+import { pause, waitAtMost } from "../base/util/waiting.js";
 import { daemonMetrics } from "./metrics.js";
 import { RefreshTimer } from "./refresh-timer.js";
 import { Pkcs11Server, type ServerOptions } from "./server.js";

@@ -1,5 +1,5 @@
 /** @module Maps `HsmError` codes to PKCS#11 return values. */
-import { hasCode, HsmError, type HsmErrorCode } from "../errors.js";
+import { hasCode, HsmError, type HsmErrorCode } from "../base/errors.js";
 import { ckr } from "./ckr.js";
 import { CkrError } from "./ckr-error.js";
 import type { OpName } from "./rpc/ops.js";

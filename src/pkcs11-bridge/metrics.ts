@@ -1,6 +1,6 @@
 /** @module The daemon's metrics, with their names and help texts. docs/reference/metrics.md is generated from them. */
 import type { ClientFigures, SigningFigures } from "../client/index.js";
-import type { HsmErrorCode } from "../errors.js";
+import type { HsmErrorCode } from "../base/errors.js";
 import {
   certificateMetric,
   counter,
@@ -9,7 +9,7 @@ import {
   labelled,
   type Metric,
   type Sample,
-} from "../metrics/open-metrics.js";
+} from "../base/metrics/open-metrics.js";
 import { ckr } from "./ckr.js";
 import type { OpName } from "./rpc/ops.js";
 

@@ -10,7 +10,7 @@ import type {
   KeySummary,
   TokenObject,
 } from "../client/index.js";
-import { waitAtMost } from "../util/waiting.js";
+import { waitAtMost } from "../base/util/waiting.js";
 import { isTransient } from "./errors-to-ckr.js";
 import {
   compact,

@@ -1,6 +1,6 @@
 /** @module Finds key pairs and stored objects by id, label, handle or owner, in constant time. */
 import type { KeySummary, TokenObject } from "../client/index.js";
-import { toHex } from "../util/encoding.js";
+import { toHex } from "../base/util/encoding.js";
 import { handlesOf } from "./objects.js";
 
 /** An id is in hex. A pair is a handle without its lowest bit. An owner is an application's tag. */

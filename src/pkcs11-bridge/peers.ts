@@ -4,8 +4,8 @@
  */
 import { readFileSync, statSync } from "node:fs";
 import type { Socket } from "node:net";
-import { HsmError, reasonOf } from "../errors.js";
-import { loadAddon } from "../native/kernel.js";
+import { HsmError, reasonOf } from "../base/errors.js";
+import { loadAddon } from "../base/native/kernel.js";
 
 export interface Peer {
   readonly pid: number;

@@ -16,9 +16,9 @@ import {
   readSecretFile,
   writeFileDurably,
 } from "../client/index.js";
-import { describeError } from "../errors.js";
-import type { Logger } from "../log.js";
-import { writeFile } from "../process/files.js";
+import { describeError } from "../base/errors.js";
+import type { Logger } from "../base/log.js";
+import { writeFile } from "../base/process/files.js";
 import { compact, type Entry } from "./object-index.js";
 import { Writer } from "./rpc/codec.js";
 

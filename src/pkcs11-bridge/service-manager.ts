@@ -1,5 +1,5 @@
 /** @module The socket that systemd hands to the daemon it starts: sd_listen_fds(3). */
-import { HsmError } from "../errors.js";
+import { HsmError } from "../base/errors.js";
 
 const firstDescriptor = 3;
 

@@ -5,9 +5,9 @@
  */
 import { createHash } from "node:crypto";
 import type { HsmClient, KeyBond, KeyInfo } from "../client/index.js";
-import { describeError } from "../errors.js";
-import type { Logger } from "../log.js";
-import { pauseInBackground } from "../util/waiting.js";
+import { describeError } from "../base/errors.js";
+import type { Logger } from "../base/log.js";
+import { pauseInBackground } from "../base/util/waiting.js";
 import type { ObjectDirectory } from "./object-directory.js";
 
 /** The part of an `Application` that its session keys depend on. */

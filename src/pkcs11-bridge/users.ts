@@ -2,7 +2,7 @@
  * @module Tracks connected local users, as the kernel identifies them. Limits per application are not enough,
  * because a process chooses its application id and could claim many.
  */
-import type { Logger } from "../log.js";
+import type { Logger } from "../base/log.js";
 import { CallLimiter } from "./turns.js";
 
 export interface UserLimits {

@@ -12,7 +12,7 @@ export { decodeOaep, decodeType2, encodeOaep, encodeType2, type OaepOptions } fr
 export { encodeMessage, pssSaltOf, type EncodingInput } from "./rsa/emsa.js";
 export { requireDealable, type DealableOptions } from "./rsa/foreign-key.js";
 export { groupKeyBytes, isModulusSize, parseGroupKey } from "./rsa/group-key.js";
-export { isValidThreshold } from "../util/threshold.js";
+export { isValidThreshold } from "../base/util/threshold.js";
 export { dealOverIntegers } from "./rsa/integer-dealer.js";
 export { parseKeyShare, serializeKeyShare, verifyKeyShare } from "./rsa/key-share.js";
 export { arithmeticFor } from "./math/modexp.js";

@@ -1,6 +1,6 @@
 /** @module The parts of a joint dealing that are the same in every scheme. */
-import { HsmError } from "../errors.js";
-import { isValidThreshold } from "../util/threshold.js";
+import { HsmError } from "../base/errors.js";
+import { isValidThreshold } from "../base/util/threshold.js";
 import type { JointPlan, JointScheme } from "./joint.js";
 import { framedHash } from "./math/bytes.js";
 import type { PartyKey } from "./scheme.js";

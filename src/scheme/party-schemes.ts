@@ -1,6 +1,6 @@
 /** @module The registry of what a party needs of each scheme, by the names in a key's proposal. `schemes.ts` has the rest. */
-import { HsmError } from "../errors.js";
-import { isValidThreshold, majorityOf } from "../util/threshold.js";
+import { HsmError } from "../base/errors.js";
+import { isValidThreshold, majorityOf } from "../base/util/threshold.js";
 import { ecdsaCurves } from "./ecdsa/curves.js";
 import { prssJointOn } from "./ecdsa/joint.js";
 import { prssPartyOn } from "./ecdsa/party.js";

@@ -2,9 +2,9 @@
  * @module Collects one answer per party and combines the first k. It looks for misbehaving parties only if
  * that fails.
  */
-import { describeError, HsmError } from "../errors.js";
-import { defined } from "../util/lists.js";
-import { ascending } from "../util/threshold.js";
+import { describeError, HsmError } from "../base/errors.js";
+import { defined } from "../base/util/lists.js";
+import { ascending } from "../base/util/threshold.js";
 import { maxQuorumsTried } from "./rsa/quorum.js";
 import type { Attempt, Judgement, PartyShare, ThresholdKey } from "./scheme.js";
 import type { ProofContext } from "./types.js";

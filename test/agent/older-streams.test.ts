@@ -6,7 +6,7 @@ import { jetstreamManager, type JetStreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
 import { connect, type NatsConnection } from "nats";
 import { consumersOf, StreamKeeper, type StreamGoal } from "../../src/agent/stream-keeper.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { Publisher } from "../../src/streams/access/publish.js";
 import { StreamReader } from "../../src/streams/access/read.js";
 import { canStopRepublishing } from "../../src/streams/connection/server-versions.js";

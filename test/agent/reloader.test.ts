@@ -9,7 +9,7 @@ import { expect } from "chai";
 import type { NatsConnection } from "nats";
 import { Reloader } from "../../src/agent/reloader.js";
 import type { ServerConf } from "../../src/deployment/server-conf.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 
 describe("an agent whose NATS server was down", () => {
   for (const [what, isLong, afterMs, signal] of [

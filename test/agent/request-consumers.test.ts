@@ -3,7 +3,7 @@ import type { JetStreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
 import type { NatsConnection } from "nats";
 import { RequestConsumers } from "../../src/agent/request-consumers.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { sharedConsumer } from "../../src/streams/layout/settings.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 

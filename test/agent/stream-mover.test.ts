@@ -6,7 +6,7 @@ import { JetStreamApiCodes, JetStreamApiError } from "@nats-io/jetstream";
 import { expect } from "chai";
 import { moveStreams, type Move } from "../../src/agent/stream-mover.js";
 import { streamFolder } from "../../src/deployment/server-store.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { keptStreams, streamNames } from "../../src/streams/wire/subjects.js";
 import { rejection } from "../support/errors.js";
 

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { jetstreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
 import { connect, type NatsConnection } from "nats";
-import { pause } from "../../src/util/waiting.js";
+import { pause } from "../../src/base/util/waiting.js";
 import { planTrim } from "../../src/agent/trim-plan.js";
 import { Trimmer } from "../../src/agent/trimmer.js";
 import { Warnings } from "../../src/agent/warnings.js";
@@ -18,11 +18,11 @@ import {
   nodeNoteKey,
   originOf,
   signCheckpoint,
-} from "../../src/checkpoint/checkpoint.js";
-import { GrowingTree } from "../../src/checkpoint/merkle.js";
-import { formatNote } from "../../src/checkpoint/note.js";
+} from "../../src/streams/checkpoint/checkpoint.js";
+import { GrowingTree } from "../../src/streams/checkpoint/merkle.js";
+import { formatNote } from "../../src/streams/checkpoint/note.js";
 import type { Cluster } from "../../src/identity/cluster.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { CheckpointResume } from "../../src/node/storage/checkpoint-resume.js";
 import { Checkpoints } from "../../src/node/storage/checkpoints.js";
 import { signClusterEvent } from "../../src/streams/wire/cluster-events.js";
@@ -34,7 +34,7 @@ import { entryHash, witnessedTree } from "../../src/streams/topics/receipts.js";
 import { rotatedStreams, type RotatedStream } from "../../src/streams/layout/eviction.js";
 import { restoreLimits, shrink } from "../../src/streams/layout/shrink.js";
 import { keptStreams } from "../../src/streams/wire/subjects.js";
-import { toHex } from "../../src/util/encoding.js";
+import { toHex } from "../../src/base/util/encoding.js";
 import { failure } from "../support/errors.js";
 import { eventually } from "../support/eventually.js";
 import { startNatsServer, type NatsServer } from "../support/nats-server.js";

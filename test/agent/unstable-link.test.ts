@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import type { NatsConnection } from "nats";
 import { UnstableLink } from "../../src/agent/unstable-link.js";
-import type { Logger } from "../../src/log.js";
+import type { Logger } from "../../src/base/log.js";
 import type { AgentBeat } from "../../src/streams/channels/agent-beats.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 

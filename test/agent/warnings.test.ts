@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { Warnings } from "../../src/agent/warnings.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { replacements } from "../support/replace.js";
 
 describe("an agent's warning", () => {

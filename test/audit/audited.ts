@@ -5,7 +5,7 @@ import { byStream, type HistorySource } from "../../src/audit/history/sources.js
 import type { AuditSummary } from "../../src/audit/checks/audit-items.js";
 import { verifyHistory, type VerifyOptions } from "../../src/audit/checks/verify.js";
 import type { Cluster } from "../../src/identity/cluster.js";
-import { toBase64url } from "../../src/util/encoding.js";
+import { toBase64url } from "../../src/base/util/encoding.js";
 import type { Streams } from "./history.js";
 import type { KeptStream } from "../../src/streams/wire/subjects.js";
 

@@ -6,13 +6,13 @@ import { expect } from "chai";
 import type { Msg, NatsConnection, PublishOptions } from "nats";
 import { selectionOf } from "../../src/audit/backups/fetch.js";
 import { Allowances } from "../../src/audit/backups/store.js";
-import { listBackups } from "../../src/custodians/backup-directory.js";
-import { backupHash } from "../../src/custodians/backup.js";
+import { listBackups } from "../../src/keys/custodians/backup-directory.js";
+import { backupHash } from "../../src/keys/custodians/backup.js";
 import { withAgent, type AgentInput } from "../../src/deployment/agent-permissions.js";
 import { permissionsByRole } from "../../src/deployment/nats-permissions.js";
 import type { Role } from "../../src/identity/cluster.js";
 import { writeFileDurably } from "../../src/identity/secret-file.js";
-import { keptBackupsOf } from "../../src/members/member.js";
+import { keptBackupsOf } from "../../src/streams/members/member.js";
 import {
   copySubject,
   mostWanted,

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { readBookmark, writeBookmark } from "../../src/audit/history/bookmark.js";
 import type { Mark } from "../../src/audit/history/positions.js";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { audited } from "./audited.js";
 import { honestHistory, type HistoryBuilder } from "./history.js";
 

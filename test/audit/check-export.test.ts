@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { stringify } from "smol-toml";
 import { writeHistory } from "../../src/audit/history/export.js";
-import { formatNote } from "../../src/checkpoint/note.js";
+import { formatNote } from "../../src/streams/checkpoint/note.js";
 import type { KeptStream } from "../../src/streams/wire/subjects.js";
 import { checkExport, cryptography } from "../support/export-checker.js";
 import { needs } from "../support/needs.js";

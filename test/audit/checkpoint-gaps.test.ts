@@ -7,21 +7,21 @@ import {
   proveConsistency,
   proveInclusion,
 } from "../../src/audit/checkpoints/proofs.js";
-import { checkpointIn } from "../../src/checkpoint/checkpoint-note.js";
+import { checkpointIn } from "../../src/streams/checkpoint/checkpoint-note.js";
 import {
   checkpointText,
   leafOfMessage,
   nodeNoteKey,
   originOf,
   signCheckpoint,
-} from "../../src/checkpoint/checkpoint.js";
-import { consistencyProof, inclusionProof, leafHash } from "../../src/checkpoint/merkle.js";
-import { formatNote, type Note } from "../../src/checkpoint/note.js";
-import { RequestTree } from "../../src/checkpoint/request-tree.js";
+} from "../../src/streams/checkpoint/checkpoint.js";
+import { consistencyProof, inclusionProof, leafHash } from "../../src/streams/checkpoint/merkle.js";
+import { formatNote, type Note } from "../../src/streams/checkpoint/note.js";
+import { RequestTree } from "../../src/streams/checkpoint/request-tree.js";
 import { Cluster } from "../../src/identity/cluster.js";
 import { assembleMessage } from "../../src/streams/wire/envelope.js";
 import { witnessedTree } from "../../src/streams/topics/receipts.js";
-import { toHex } from "../../src/util/encoding.js";
+import { toHex } from "../../src/base/util/encoding.js";
 import { failure } from "../support/errors.js";
 import { audited, memoryHistory } from "./audited.js";
 import { HistoryBuilder } from "./history.js";

@@ -5,9 +5,9 @@ import {
   nodeNoteKey,
   originOf,
   signCheckpoint,
-} from "../../src/checkpoint/checkpoint.js";
-import { GrowingTree } from "../../src/checkpoint/merkle.js";
-import { formatNote, type Note } from "../../src/checkpoint/note.js";
+} from "../../src/streams/checkpoint/checkpoint.js";
+import { GrowingTree } from "../../src/streams/checkpoint/merkle.js";
+import { formatNote, type Note } from "../../src/streams/checkpoint/note.js";
 import { assembleMessage } from "../../src/streams/wire/envelope.js";
 import type { HistoryBuilder } from "./history.js";
 

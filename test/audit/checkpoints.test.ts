@@ -1,7 +1,7 @@
 /** @module Checkpoints in a history and beside it: what an owner of the store can no longer hide. */
 import { expect } from "chai";
-import { clusterNoteKey } from "../../src/checkpoint/checkpoint.js";
-import { parseNote, signatureOf } from "../../src/checkpoint/note.js";
+import { clusterNoteKey } from "../../src/streams/checkpoint/checkpoint.js";
+import { parseNote, signatureOf } from "../../src/streams/checkpoint/note.js";
 import { witnessedCheckpoint } from "../../src/audit/checkpoints/witnessed.js";
 import { failure } from "../support/errors.js";
 import { audited, memoryHistory } from "./audited.js";

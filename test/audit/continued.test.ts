@@ -1,13 +1,13 @@
 /** @module An audit that leaves out what an earlier one has read still reports the faults of new entries. */
 import { expect } from "chai";
 import type { HistorySource } from "../../src/audit/index.js";
-import { GrowingTree } from "../../src/checkpoint/merkle.js";
-import { leafOfMessage } from "../../src/checkpoint/checkpoint.js";
-import { formatNote } from "../../src/checkpoint/note.js";
+import { GrowingTree } from "../../src/streams/checkpoint/merkle.js";
+import { leafOfMessage } from "../../src/streams/checkpoint/checkpoint.js";
+import { formatNote } from "../../src/streams/checkpoint/note.js";
 import { Cluster } from "../../src/identity/cluster.js";
 import { assembleMessage } from "../../src/streams/wire/envelope.js";
 import type { Archived } from "../../src/streams/wire/receipt-event.js";
-import { toHex } from "../../src/util/encoding.js";
+import { toHex } from "../../src/base/util/encoding.js";
 import { auditedSource, memoryHistory } from "./audited.js";
 import { noteOf, publish } from "./checkpoint-notes.js";
 import { HistoryBuilder, type Session } from "./history.js";

@@ -18,7 +18,7 @@ import {
   summariseJournal,
   writeHistory,
 } from "../../src/audit/index.js";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { formatLine, segmentPath } from "../../src/streams/files/journal-segments.js";
 import { rotatedStreams } from "../../src/streams/layout/eviction.js";
 import { provision } from "../../src/streams/layout/provision.js";

@@ -1,7 +1,11 @@
 /** @module Rules that are newer than release 0.3.0 must not change what its histories mean, or weaken a guard. */
 import { expect } from "chai";
-import { formatStatement, parseStatement, statementId } from "../../src/ceremony/statement-text.js";
-import type { SignStatement } from "../../src/ceremony/statement.js";
+import {
+  formatStatement,
+  parseStatement,
+  statementId,
+} from "../../src/keys/ceremony/statement-text.js";
+import type { SignStatement } from "../../src/keys/ceremony/statement.js";
 import { sharingNodes, vetoOf } from "../../src/keys/guard-record.js";
 import { oneHistory } from "../../src/keys/histories.js";
 import type { KeyRecord, RedealRequest } from "../../src/keys/key-record.js";

@@ -1,14 +1,18 @@
 /** @module A history with a locked or guarded RSA key, in which nodes answer whatever a test asks. */
 import { hash } from "node:crypto";
-import { cdsDataOf, signedDataOf } from "../../src/ceremony/bundle.js";
-import { formatStatement, parseStatement, statementId } from "../../src/ceremony/statement-text.js";
+import { cdsDataOf, signedDataOf } from "../../src/keys/ceremony/bundle.js";
+import {
+  formatStatement,
+  parseStatement,
+  statementId,
+} from "../../src/keys/ceremony/statement-text.js";
 import {
   guardDefaults,
   type GuardStatement,
   type SignStatement,
   type StatementHead,
-} from "../../src/ceremony/statement.js";
-import { unlessRefused } from "../../src/errors.js";
+} from "../../src/keys/ceremony/statement.js";
+import { unlessRefused } from "../../src/base/errors.js";
 import { statementWith, vetoOf } from "../../src/keys/guard-record.js";
 import { vetoDigest } from "../../src/keys/guard-succession.js";
 import { holdersOf, kskOf, originOf } from "../../src/keys/guard-terms.js";

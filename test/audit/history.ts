@@ -5,7 +5,7 @@
 import { createHash } from "node:crypto";
 import { Cluster } from "../../src/identity/cluster.js";
 import { IdentityKey } from "../../src/identity/identity-key.js";
-import { toBase64url, toHex } from "../../src/util/encoding.js";
+import { toBase64url, toHex } from "../../src/base/util/encoding.js";
 import { isDealing } from "../../src/keys/dealing.js";
 import { testDigest } from "../../src/keys/policy.js";
 import {

@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { describeKeyEvent, isFailedStep } from "../../src/audit/questions/key-event-text.js";
-import { statementId } from "../../src/ceremony/statement-text.js";
+import { statementId } from "../../src/keys/ceremony/statement-text.js";
 import { isKeyEventType, keyEventTypes, type KeyEvent } from "../../src/streams/wire/keys.js";
 
 const types = Object.keys(keyEventTypes).filter(isKeyEventType);

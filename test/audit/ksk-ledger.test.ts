@@ -9,7 +9,7 @@ import type { Accounting } from "../../src/audit/accounting/ksk-settings.js";
 import { reportOf } from "../../src/audit/accounting/ksk-report.js";
 import { findingId } from "../../src/audit/index.js";
 import { linesOf } from "../../src/cli/auditing/ksk.js";
-import { kskMetrics } from "../../src/reports/metrics-file.js";
+import { kskMetrics } from "../../src/health/views/metrics-file.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { numberToBytes } from "../../src/scheme/math/bytes.js";
 import type { Entry } from "../../src/streams/access/read.js";

@@ -8,7 +8,7 @@ import { writeHistory } from "../../src/audit/history/export.js";
 import { exportedHistory } from "../../src/audit/history/ndjson.js";
 import { liveHistory } from "../../src/audit/history/sources.js";
 import { tailHistory } from "../../src/audit/questions/tail.js";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { assembleMessage } from "../../src/streams/wire/envelope.js";
 import { provision } from "../../src/streams/layout/provision.js";
 import { Publisher } from "../../src/streams/access/publish.js";

@@ -2,7 +2,7 @@ import { expect } from "chai";
 import * as fc from "fast-check";
 import { rrsigOf, zoneKeyOf, zoneRecords, type ZoneRecord } from "../../src/dns/master-file.js";
 import { parseQuestion, parseQuestions } from "../../src/audit/questions/question.js";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 
 async function parsed(text: string): Promise<ZoneRecord[]> {
   const records: ZoneRecord[] = [];

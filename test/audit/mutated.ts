@@ -3,7 +3,7 @@ import { inspect } from "node:util";
 import type { Finding, FindingCode } from "../../src/audit/checks/findings.js";
 import { KeyHistory } from "../../src/audit/checks/key-history.js";
 import type { Mark } from "../../src/audit/history/positions.js";
-import type { SigningAssessment } from "../../src/evidence/recombine.js";
+import type { SigningAssessment } from "../../src/keys/evidence/recombine.js";
 import type { Signing } from "../../src/audit/checks/signing-record.js";
 import { replayHistory, type VerifyOptions } from "../../src/audit/checks/verify.js";
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";

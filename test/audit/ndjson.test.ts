@@ -6,7 +6,7 @@ import { expect } from "chai";
 import { exportedHistory } from "../../src/audit/history/ndjson.js";
 import { formatEntry, parseEntry } from "../../src/streams/files/entry-line.js";
 import { checkedExport, readManifest, writeHistory } from "../../src/audit/history/export.js";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { failure } from "../support/errors.js";
 import { auditedSource, memoryHistory } from "./audited.js";
 import { honestHistory } from "./history.js";

@@ -2,7 +2,7 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import type { Note } from "../../src/checkpoint/note.js";
+import type { Note } from "../../src/streams/checkpoint/note.js";
 import {
   checkProof,
   proveConsistency,

@@ -5,7 +5,7 @@
 import { expect } from "chai";
 import * as fc from "fast-check";
 import type { VerifyOptions } from "../../src/audit/checks/verify.js";
-import { parseJson } from "../../src/validation/validate.js";
+import { parseJson } from "../../src/base/validation/validate.js";
 import { seed } from "../support/random.js";
 import type { Stored, Streams } from "./history.js";
 import { copy, other, outcome, renumbered, twoSessions, type Outcome } from "./mutated.js";

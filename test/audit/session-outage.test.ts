@@ -1,6 +1,6 @@
 /** @module Requests that NATS never stored, and such as were taken away: who tells them apart. */
 import { expect } from "chai";
-import { formatNote } from "../../src/checkpoint/note.js";
+import { formatNote } from "../../src/streams/checkpoint/note.js";
 import { audited } from "./audited.js";
 import { noteOf } from "./checkpoint-notes.js";
 import { HistoryBuilder, type Session } from "./history.js";

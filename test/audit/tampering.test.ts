@@ -3,7 +3,7 @@ import { expect } from "chai";
 import * as fc from "fast-check";
 import type { Mark } from "../../src/audit/history/positions.js";
 import { byStream } from "../../src/audit/history/sources.js";
-import { parseJson } from "../../src/validation/validate.js";
+import { parseJson } from "../../src/base/validation/validate.js";
 import { audited, auditedSource, memoryHistory, type Audited } from "./audited.js";
 import { honestHistory, type Stored, type Streams } from "./history.js";
 import { keptStreams, type KeptStream } from "../../src/streams/wire/subjects.js";

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { findUnexplained, type AuditScope, type UnexplainedReport } from "../../src/audit/index.js";
-import { packageFolder } from "../../src/package.js";
+import { packageFolder } from "../../src/base/package.js";
 import { failure } from "../support/errors.js";
 import { memoryHistory } from "./audited.js";
 import { HistoryBuilder, type Session } from "./history.js";

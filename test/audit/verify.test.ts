@@ -8,7 +8,7 @@ import {
   formatSummary,
 } from "../../src/audit/checks/report.js";
 import { type HistorySource } from "../../src/audit/history/sources.js";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { SignRequest } from "../../src/streams/wire/requests.js";
 import { audited, auditedSource, memoryHistory } from "./audited.js";
 import { HistoryBuilder, honestHistory } from "./history.js";

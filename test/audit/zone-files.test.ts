@@ -5,7 +5,7 @@ import { expect } from "chai";
 import { auditZone, type ZoneReport } from "../../src/audit/questions/zone.js";
 import { keyTagOf, rsaKeyData } from "../../src/dns/dnskey.js";
 import { keyRdataOf, rrsigHeadOf, zoneKeyOf, zoneRecords } from "../../src/dns/master-file.js";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { AuditCommand } from "../cli/audit-command.js";
 import { failure } from "../support/errors.js";
 import { mutations, savedVariants, withExtraLine } from "../support/saved-variants.js";

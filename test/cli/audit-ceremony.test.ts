@@ -7,25 +7,29 @@ import {
   transcriptWith,
   type Transcript,
 } from "../../src/audit/index.js";
-import { signedDataOf } from "../../src/ceremony/bundle.js";
+import { signedDataOf } from "../../src/keys/ceremony/bundle.js";
 import {
   formatKeyFile,
   parseKeyFile,
   selectRrset,
   type Block,
   type KeyFile,
-} from "../../src/ceremony/key-file.js";
-import { selectContent } from "../../src/ceremony/plan.js";
-import { formatStatement, parseStatement, statementId } from "../../src/ceremony/statement-text.js";
-import type { SignStatement } from "../../src/ceremony/statement.js";
-import { collectReport } from "../../src/reports/audit-report/collect.js";
-import { renderPage } from "../../src/reports/audit-report/page.js";
+} from "../../src/keys/ceremony/key-file.js";
+import { selectContent } from "../../src/keys/ceremony/plan.js";
+import {
+  formatStatement,
+  parseStatement,
+  statementId,
+} from "../../src/keys/ceremony/statement-text.js";
+import type { SignStatement } from "../../src/keys/ceremony/statement.js";
+import { collectReport } from "../../src/admin/auditing/views/collect.js";
+import { renderPage } from "../../src/admin/auditing/views/page.js";
 import { dataOf } from "../../src/dns/dnskey.js";
 import { publicNumbersOf } from "../../src/keys/group-key.js";
 import { dnskeyOf, publicKeyObject } from "../../src/keys/public-key.js";
 import { memoryHistory } from "../audit/audited.js";
 import { approvers, cdsInputOf, GuardedHistory, inputOf } from "../audit/guarded-history.js";
-import { exampleKey, examplePlan, role, start } from "../ceremony/examples.js";
+import { exampleKey, examplePlan, role, start } from "../keys/ceremony/examples.js";
 import { run } from "../support/run.js";
 import { sshSignerOf } from "../support/ssh-signer.js";
 import { thresholdKeyOf } from "../../src/keys/threshold-key.js";

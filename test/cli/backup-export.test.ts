@@ -4,11 +4,11 @@ import { copyFile, cp, mkdir, readdir, readFile, stat, writeFile } from "node:fs
 import { dirname, join } from "node:path";
 import { expect } from "chai";
 import { numberIn } from "../../src/client/import/private-key.js";
-import { encryptBackup } from "../../src/custodians/backup.js";
-import { readCustodian } from "../../src/custodians/key-file.js";
+import { encryptBackup } from "../../src/keys/custodians/backup.js";
+import { readCustodian } from "../../src/keys/custodians/key-file.js";
 import { dnskeyRecordOf, dsOf, keyTagOf } from "../../src/dns/dnskey.js";
 import { dnskeyOf } from "../../src/keys/public-key.js";
-import { findProgram } from "../../src/process/find-program.js";
+import { findProgram } from "../../src/base/process/find-program.js";
 import { privateKeyBytes } from "../../src/scheme/rsa/shoup-integers.js";
 import { answered, approve, asking, createCustodians, keyFlagsOf } from "../support/custodians.js";
 import { TestCluster } from "../support/dev-cluster.js";

@@ -3,7 +3,7 @@ import { request, type IncomingMessage } from "node:http";
 import { once } from "node:events";
 import { expect } from "chai";
 import { Monitor, staleMs, type Check } from "../../src/cli/dashboard/monitor.js";
-import { serveDashboard } from "../../src/reports/dashboard/server.js";
+import { serveDashboard } from "../../src/health/views/dashboard/server.js";
 
 describe("the monitor behind the dashboard and its metrics", () => {
   let nowMs: number, next: Check, monitor: Monitor;

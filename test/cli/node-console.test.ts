@@ -9,10 +9,10 @@ import { register } from "../../src/cli/register.js";
 import { groupByFingerprint } from "../../src/identity/approvals.js";
 import { failure } from "../support/errors.js";
 import { eventually } from "../support/eventually.js";
-import type { ShownRedeal } from "../../src/approvals/requests.js";
-import { Mailbox } from "../../src/approvals/mailbox.js";
-import { statementId, formatStatement } from "../../src/ceremony/statement-text.js";
-import { exampleGuard } from "../ceremony/examples.js";
+import type { ShownRedeal } from "../../src/identity/approvals/requests.js";
+import { Mailbox } from "../../src/identity/approvals/mailbox.js";
+import { statementId, formatStatement } from "../../src/keys/ceremony/statement-text.js";
+import { exampleGuard } from "../keys/ceremony/examples.js";
 import { sshSignerOf } from "../support/ssh-signer.js";
 
 const request = (name: string, key: string, reason = "yearly renewal"): ShownRedeal => ({

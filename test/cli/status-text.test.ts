@@ -1,9 +1,9 @@
 /** @module The layout of `thsm status`, on a terminal and for scripts. */
 import { expect } from "chai";
 import { formatStatus } from "../../src/cli/status/text.js";
-import type { ClusterStatus } from "../../src/diagnosis/index.js";
-import { judge } from "../../src/diagnosis/cluster/judge.js";
-import { viewOf } from "../diagnosis/view-fixture.js";
+import type { ClusterStatus } from "../../src/health/index.js";
+import { judge } from "../../src/health/cluster/judge.js";
+import { viewOf } from "../health/view-fixture.js";
 
 const alive = { alive: true, boot: "abcdefgh", software: "0.2.0", activeKeys: 2, lag: 0 };
 const nodes = [

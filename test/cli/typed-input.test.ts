@@ -4,12 +4,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { InvalidArgumentError } from "commander";
-import { parseKeyFile } from "../../src/ceremony/key-file.js";
+import { parseKeyFile } from "../../src/keys/ceremony/key-file.js";
 import { parseBytes } from "../../src/cli/bytes.js";
 import { scopeOf } from "../../src/cli/auditing/source.js";
-import { parseUntil, readForeignKsk } from "../../src/procedures/ceremony/roles.js";
+import { parseUntil, readForeignKsk } from "../../src/admin/ceremony/roles.js";
 import { dnskeysIn } from "../../src/dns/dnskey-file.js";
-import { readApprovers } from "../../src/procedures/ceremony/approvers-file.js";
+import { readApprovers } from "../../src/admin/ceremony/approvers-file.js";
 import {
   parseDuration,
   parseKeyId,
@@ -17,7 +17,7 @@ import {
   parseToken,
   parseZone,
 } from "../../src/cli/parse.js";
-import { timeOf } from "../../src/util/time.js";
+import { timeOf } from "../../src/base/util/time.js";
 import { bundleCode, parseBundle } from "../../src/deployment/bundle.js";
 import { dnskeyRecordOf, dsOf, rsaKeyData } from "../../src/dns/dnskey.js";
 import { failure } from "../support/errors.js";

@@ -1,9 +1,9 @@
 import { expect } from "chai";
 import type { Msg, NatsConnection } from "nats";
 import { BlameBook } from "../../src/client/blame/blame-book.js";
-import { ledgerSubjects } from "../../src/evidence/ledger.js";
+import { ledgerSubjects } from "../../src/keys/evidence/ledger.js";
 import type { Cluster } from "../../src/identity/cluster.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import type { StreamReader } from "../../src/streams/access/read.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 

@@ -4,12 +4,17 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { connect, type HsmClient, type KeyInfo } from "../../src/client/index.js";
-import { weigh } from "../../src/evidence/evidence.js";
-import { messagesOf } from "../../src/evidence/ledger.js";
+import { weigh } from "../../src/keys/evidence/evidence.js";
+import { messagesOf } from "../../src/keys/evidence/ledger.js";
 import { NodeHealth } from "../../src/client/signing/node-health.js";
-import { Ledger, ledgerSubjects, readLedger, type OpenBlame } from "../../src/evidence/ledger.js";
+import {
+  Ledger,
+  ledgerSubjects,
+  readLedger,
+  type OpenBlame,
+} from "../../src/keys/evidence/ledger.js";
 import { verifySignature } from "../../src/client/verify.js";
-import type { Logger } from "../../src/log.js";
+import type { Logger } from "../../src/base/log.js";
 import type { SigningResult } from "../../src/streams/wire/audit-events.js";
 import { signMessage, type SignedMessage } from "../../src/streams/wire/envelope.js";
 import { readAuditEvent } from "../../src/streams/wire/open.js";

@@ -8,21 +8,21 @@ import { inBatches, inLanes } from "../../src/client/changes/bulk.js";
 import { waitForEach } from "../../src/client/changes/waiting.js";
 import { Replacements } from "../../src/client/redeal/replacements.js";
 import { PublicKeys } from "../../src/client/restore/public-keys.js";
-import { keysLastMs } from "../../src/diagnosis/cluster/key-forecast.js";
-import { HsmError } from "../../src/errors.js";
+import { keysLastMs } from "../../src/health/cluster/key-forecast.js";
+import { HsmError } from "../../src/base/errors.js";
 import { proposedNumbers } from "../../src/keys/group-key.js";
 import { newRecord } from "../../src/keys/key-life.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { schemeOfNew } from "../../src/scheme/schemes.js";
 import { lastsMs } from "../../src/streams/layout/stream-usage.js";
-import { dayMs } from "../../src/util/durations.js";
+import { dayMs } from "../../src/base/util/durations.js";
 import { failure } from "../support/errors.js";
 import { replacements } from "../support/replace.js";
-import { reportWarnings } from "../../src/diagnosis/host/cluster-view.js";
-import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
-import { isFinished } from "../../src/procedures/key/redeal.js";
-import { judge as judgeView } from "../../src/diagnosis/cluster/judge.js";
-import { viewOf } from "../diagnosis/view-fixture.js";
+import { reportWarnings } from "../../src/health/host/cluster-view.js";
+import { DoctorRun } from "../../src/health/host/doctor-run.js";
+import { isFinished } from "../../src/admin/key/redeal.js";
+import { judge as judgeView } from "../../src/health/cluster/judge.js";
+import { viewOf } from "../health/view-fixture.js";
 
 /** Consecutive ids are in consecutive lanes. */
 const idsOf = (length: number): string[] =>

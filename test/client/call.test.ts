@@ -2,7 +2,7 @@
 import { getEventListeners } from "node:events";
 import { expect } from "chai";
 import { Call, CallMeasures } from "../../src/client/signing/call.js";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { failure } from "../support/errors.js";
 
 const signature = Uint8Array.of(1);

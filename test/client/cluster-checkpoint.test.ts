@@ -6,8 +6,8 @@ import {
   clusterNoteKey,
   isSignedBy,
   originOf,
-} from "../../src/checkpoint/checkpoint.js";
-import { formatNote, parseNote, signatureOf } from "../../src/checkpoint/note.js";
+} from "../../src/streams/checkpoint/checkpoint.js";
+import { formatNote, parseNote, signatureOf } from "../../src/streams/checkpoint/note.js";
 import { connect, signedByCluster, type HsmClient, type KeyInfo } from "../../src/client/index.js";
 import { publicKeyDer } from "../../src/keys/public-key.js";
 import { startCluster, type TestCluster } from "../support/cluster.js";

@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { whileAdvancing } from "../../src/client/deadline.js";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { failure } from "../support/errors.js";
 
 describe("a client's wait for a long task that reports progress", () => {

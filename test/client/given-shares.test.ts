@@ -2,7 +2,7 @@
 import { expect } from "chai";
 import { ReleasedShares } from "../../src/client/redeal/released-shares.js";
 import { Redealer } from "../../src/client/dealer/redealer.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { serializeKeyShare } from "../../src/scheme/index.js";
 import { ShoupKey } from "../../src/scheme/rsa/shoup.js";
 import type { EncryptedShare } from "../../src/streams/wire/deals.js";

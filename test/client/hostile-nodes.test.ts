@@ -1,6 +1,6 @@
 /** @module Signing while two of five nodes say whatever they like, whenever they like. */
 import { expect } from "chai";
-import { fromBase64url, toBase64url } from "../../src/util/encoding.js";
+import { fromBase64url, toBase64url } from "../../src/base/util/encoding.js";
 import { dealFrostKey } from "../../src/scheme/frost/frost.js";
 import { subsets, type Dealt } from "../../src/scheme/index.js";
 import { prss } from "../support/ecdsa.js";

@@ -7,7 +7,7 @@ import { expect } from "chai";
 import { readPassphrases } from "../../src/cli/login.js";
 import { parseElement, type Element } from "../../src/client/import/der.js";
 import { parseKeyFile } from "../../src/client/import/key-file.js";
-import { HsmError, unlessRefused } from "../../src/errors.js";
+import { HsmError, unlessRefused } from "../../src/base/errors.js";
 import { mutations, savedVariants, withExtraLine } from "../support/saved-variants.js";
 import { isSlow, runsAll } from "../support/slow.js";
 import { expectCode } from "../scheme/support.js";

@@ -16,11 +16,11 @@ import { IdentityLock } from "../../src/client/identity-lock.js";
 import { defaultMinimum } from "../../src/client/keygen/minimum.js";
 import { dealAndActivate, type KeygenContext } from "../../src/client/keygen/deal-new-key.js";
 import { Session } from "../../src/client/session.js";
-import { custodianOf } from "../../src/custodians/custodian-key.js";
-import { HsmError } from "../../src/errors.js";
+import { custodianOf } from "../../src/keys/custodians/custodian-key.js";
+import { HsmError } from "../../src/base/errors.js";
 import type { DealingRecord } from "../../src/keys/dealing.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import {
   privateKeyBytes,
   serializeKeyShare,

@@ -1,7 +1,7 @@
 /** @module Who tries in an outage, and who is told at once. */
 import { expect } from "chai";
 import { Outage } from "../../src/client/signing/outage.js";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { failure } from "../support/errors.js";
 
 describe("the client during an outage", () => {

@@ -6,7 +6,7 @@ import { Lane } from "../../src/client/signing/lane.js";
 import { Outage } from "../../src/client/signing/outage.js";
 import { nameQueue, SigningQueue, type Sender } from "../../src/client/signing/queue.js";
 import type { KeyUse, Outcome, Work } from "../../src/client/signing/work.js";
-import { codeOf, HsmError, QuorumError } from "../../src/errors.js";
+import { codeOf, HsmError, QuorumError } from "../../src/base/errors.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { replacements } from "../support/replace.js";
 import { VirtualClock } from "../support/virtual-clock.js";

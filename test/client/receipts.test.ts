@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import type { Bus } from "../../src/client/bus.js";
 import { awaitReceipts } from "../../src/client/changes/receipts.js";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { cluster, say } from "../keys/members.js";
 import { examples } from "../streams/examples.js";

@@ -10,7 +10,7 @@ import { cluster, say } from "../keys/members.js";
 import { examples } from "../streams/examples.js";
 import { failure } from "../support/errors.js";
 import { ordinaryPrimes } from "../support/keys.js";
-import { requireEffect } from "../../src/procedures/key/redeal.js";
+import { requireEffect } from "../../src/admin/key/redeal.js";
 
 const keyId = String(examples["proposed"]?.body["key"]);
 

@@ -5,10 +5,10 @@
 import { randomBytes } from "node:crypto";
 import { expect } from "chai";
 import type { NatsConnection } from "nats";
-import { fromBase64url, fromHex, toBase64url } from "../../src/util/encoding.js";
-import { silentLogger } from "../../src/log.js";
+import { fromBase64url, fromHex, toBase64url } from "../../src/base/util/encoding.js";
+import { silentLogger } from "../../src/base/log.js";
 import { receiveRequests } from "../../src/node/signing/request-sources.js";
-import { softwareVersion } from "../../src/package.js";
+import { softwareVersion } from "../../src/base/package.js";
 import {
   encodeMessage,
   type GroupKey,

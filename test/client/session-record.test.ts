@@ -8,7 +8,7 @@ import type { Bus } from "../../src/client/bus.js";
 import { ClientOutbox } from "../../src/client/outbox/outbox.js";
 import { SessionRecord } from "../../src/client/signing/session-record.js";
 import type { PublishedRequest } from "../../src/client/signing/work.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import type { SignedMessage } from "../../src/streams/wire/envelope.js";
 import { PublishError, type PublishLimits } from "../../src/streams/access/publish.js";
 import { audited } from "../audit/audited.js";

@@ -2,7 +2,7 @@
 import { expect } from "chai";
 import { signRequest, type SignContext } from "../../src/client/signing/sign.js";
 import type { Work } from "../../src/client/signing/work.js";
-import { QuorumError } from "../../src/errors.js";
+import { QuorumError } from "../../src/base/errors.js";
 import { dealFrostKey } from "../../src/scheme/frost/frost.js";
 import { openKey } from "../../src/scheme/index.js";
 

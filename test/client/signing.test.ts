@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { QuorumError } from "../../src/errors.js";
+import { QuorumError } from "../../src/base/errors.js";
 import {
   connect,
   verifySignature,
@@ -8,7 +8,7 @@ import {
 } from "../../src/client/index.js";
 import type { SignInput } from "../../src/client/api.js";
 import { NodeHealth } from "../../src/client/signing/node-health.js";
-import { fromBase64url, toBase64url } from "../../src/util/encoding.js";
+import { fromBase64url, toBase64url } from "../../src/base/util/encoding.js";
 import { readAuditEvent } from "../../src/streams/wire/open.js";
 import { StreamReader } from "../../src/streams/access/read.js";
 import type { SignRequest } from "../../src/streams/wire/requests.js";

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { BlameBook } from "../../src/client/blame/blame-book.js";
-import { Ledger, ledgerSubjects, readLedger } from "../../src/evidence/ledger.js";
-import { silentLogger } from "../../src/log.js";
+import { Ledger, ledgerSubjects, readLedger } from "../../src/keys/evidence/ledger.js";
+import { silentLogger } from "../../src/base/log.js";
 import { Publisher } from "../../src/streams/access/publish.js";
 import { StreamReader } from "../../src/streams/access/read.js";
 import { startCluster } from "../support/cluster.js";

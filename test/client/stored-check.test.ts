@@ -3,7 +3,7 @@ import type { Charge } from "../../src/client/blame/blame-book.js";
 import { StoredCheck } from "../../src/client/blame/stored-check.js";
 import type { Answer } from "../../src/client/signing/collector.js";
 import { Slots, type Slot } from "../../src/client/signing/slots.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import {
   assembleMessage,
   signMessage,

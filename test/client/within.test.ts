@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { within } from "../../src/client/deadline.js";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { failure } from "../support/errors.js";
 
 describe("a wait with a deadline", () => {

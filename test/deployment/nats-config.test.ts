@@ -1,7 +1,7 @@
 import { createUser } from "@nats-io/nkeys";
 import { expect } from "chai";
 import { renderNatsConfig, type NatsConfigInput } from "../../src/deployment/nats-config.js";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { exampleInput, keyPairs } from "../cli/example-cluster.js";
 
 describe("the generator of the NATS server configuration", () => {

@@ -17,7 +17,7 @@ import { eventually } from "../support/eventually.js";
 import { exampleInput, keyPairs, members, type Member } from "../cli/example-cluster.js";
 import { hears, hearsNot, may, mayNot } from "../cli/permission-table.js";
 import { needs, installed } from "../support/needs.js";
-import { findProgram } from "../../src/process/find-program.js";
+import { findProgram } from "../../src/base/process/find-program.js";
 
 const kept = { storage: "file", discard: "new", allow_direct: true, max_bytes: 1 << 26 } as const;
 const streams: (Partial<StreamConfig> & { name: string })[] = [

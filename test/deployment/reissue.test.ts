@@ -3,7 +3,7 @@ import { expect } from "chai";
 import forge from "node-forge";
 import { Authority, createTlsKey, type TlsSubject } from "../../src/deployment/tls.js";
 import { acceptReissue } from "../../src/identity/reissue.js";
-import { dayMs } from "../../src/util/durations.js";
+import { dayMs } from "../../src/base/util/durations.js";
 
 type Asn1 = forge.asn1.Asn1;
 

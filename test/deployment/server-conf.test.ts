@@ -9,9 +9,9 @@ import { agentConfigOf, readAgentConfig } from "../../src/deployment/agent-confi
 import { installAgent, type AgentSettings } from "../../src/deployment/agent-files.js";
 import { ofRole, readPlan } from "../../src/deployment/cluster-plan.js";
 import { serverConfOf } from "../../src/deployment/server-conf.js";
-import { packageFolder } from "../../src/package.js";
+import { packageFolder } from "../../src/base/package.js";
 import { limitsFor } from "../../src/streams/layout/settings.js";
-import { dayMs } from "../../src/util/durations.js";
+import { dayMs } from "../../src/base/util/durations.js";
 import { AgentCluster } from "../support/agents.js";
 import { failure } from "../support/errors.js";
 import { succeed } from "../support/run.js";

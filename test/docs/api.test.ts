@@ -17,14 +17,14 @@ const generated = /^(<!-- (declarations|signatures|other names):?(.*) -->)\n[^]*
 /** The purposes of the names that the page does not show in full, by source file. The first match counts. */
 const purposes: readonly (readonly [files: RegExp, purpose: string])[] = [
   [/^client\/status/, "Cluster status"],
-  [/^evidence\//, "Evidence of misbehaviour"],
-  [/^(checkpoint|audit\/checkpoints)\//, "Checkpoints and their proofs"],
+  [/^keys\/evidence\//, "Evidence of misbehaviour"],
+  [/^(streams\/checkpoint|audit\/checkpoints)\//, "Checkpoints and their proofs"],
   [/^audit\/checks\//, "Verifying the audit log"],
   [/^audit\/questions\//, "Querying the audit log"],
-  [/^(audit|streams)\//, "Reading, exporting and recovering the audit log"],
-  [/^(keys|scheme)\//, "Keys and digests"],
+  [/^(audit|streams)\/(?!members)/, "Reading, exporting and recovering the audit log"],
+  [/^(keys|scheme)\/(?!custodians|ceremony)/, "Keys and digests"],
   [/^(client|identity)\//, "Configuration and identity"],
-  [/^errors/, "Errors"],
+  [/^base\/errors/, "Errors"],
   [/^/, "Utilities"],
 ];
 
@@ -89,7 +89,7 @@ function rendered(text: string, all: ReadonlyMap<string, Declaration>): string {
 
 describe(page, () => {
   it("documents every export of the package", async () => {
-    const entries = ["index", "api/admin", "api/audit"];
+    const entries = ["index", "admin", "audit"];
     const all = new Map(entries.flatMap((entry) => [...exportsOf(`${sources}${entry}.d.ts`)]));
     expect([...all.keys()]).to.include.members(Object.keys(api));
     const before = readFileSync(page, "utf8");

@@ -2,7 +2,7 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import { packageFolder } from "../../src/package.js";
+import { packageFolder } from "../../src/base/package.js";
 
 const read = (path: string): string => readFileSync(join(packageFolder, path), "utf8");
 const page = read("docs/security/audit-scope.md");
@@ -39,7 +39,7 @@ describe("docs/security/audit-scope.md", () => {
       bundled.filter((file) => !inScope.includes(file) && !others.includes(file)),
     ).to.deep.equal([]);
     expect(
-      [...inFolder("src/node/vault"), ...inFolder("src/addon")].filter(
+      [...inFolder("src/node/vault"), ...inFolder("src/base/addon")].filter(
         (file) => !inScope.includes(file),
       ),
     ).to.deep.equal([]);

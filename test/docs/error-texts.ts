@@ -1,7 +1,7 @@
 /** @module The texts of docs/reference/errors.md that no program prints. */
 import type { Advice } from "../../src/audit/checks/advice.js";
 import type { ZoneFinding } from "../../src/audit/questions/zone.js";
-import type { HsmErrorCode } from "../../src/errors.js";
+import type { HsmErrorCode } from "../../src/base/errors.js";
 
 export const usualCauses: Readonly<Record<HsmErrorCode, string>> = {
   ERR_INVALID_ARGUMENT:

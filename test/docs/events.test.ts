@@ -9,13 +9,13 @@ const page = "docs/reference/log-events.md";
 /** The program that logs the events of each file or folder. */
 const speakers: Readonly<Record<string, string>> = {
   node: "node",
-  approvals: "node",
+  "identity/approvals": "node",
   "pkcs11-bridge": "daemon",
   client: "daemon",
   agent: "agent",
   knot: "knot-watch",
   streams: "both",
-  metrics: "both",
+  "base/metrics": "both",
 };
 
 interface Event {

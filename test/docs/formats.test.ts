@@ -19,7 +19,7 @@ import { RoundMessageBody } from "../../src/streams/wire/rounds.js";
 import { ShareMessage } from "../../src/streams/wire/shares.js";
 import * as tags from "../../src/streams/wire/tags-event.js";
 import * as tls from "../../src/streams/wire/tls-event.js";
-import { getMetadataStorage } from "../../src/validation/validators.js";
+import { getMetadataStorage } from "../../src/base/validation/validators.js";
 import { expectTables, tableOf } from "./tables.js";
 
 type Schema = new () => object;

@@ -1,6 +1,6 @@
 /** @module docs/reference/metrics.md has every metric. */
 import { expect } from "chai";
-import type { Metric } from "../../src/metrics/open-metrics.js";
+import type { Metric } from "../../src/base/metrics/open-metrics.js";
 import { nameOf, programs } from "../monitoring/metrics.js";
 import { expectTables, tableOf } from "./tables.js";
 

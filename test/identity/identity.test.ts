@@ -6,7 +6,7 @@ import { execFileSync } from "node:child_process";
 import { expect } from "chai";
 import { IdentityLock } from "../../src/client/identity-lock.js";
 import { readCluster } from "../../src/identity/cluster.js";
-import { fromBase64url, fromHex } from "../../src/util/encoding.js";
+import { fromBase64url, fromHex } from "../../src/base/util/encoding.js";
 import { createIdentityFile, readIdentityFile } from "../../src/identity/identity-file.js";
 import { IdentityKey, IdentityPublicKey } from "../../src/identity/identity-key.js";
 import { eraseFile, readSecretFile, writeSecretFile } from "../../src/identity/secret-file.js";

@@ -13,7 +13,7 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { readIdentityFile } from "../../src/identity/identity-file.js";
 import { withPassphraseFile, type SavePassphrase } from "../../src/identity/passphrase-file.js";
 import { programOf } from "../support/agents.js";

@@ -1,6 +1,6 @@
 /** @module Tries a PIN in a process of its own: `node pin-child.js FILE LIMIT PIN`. */
 import { IdentityLock } from "../../src/client/identity-lock.js";
-import { describeError } from "../../src/errors.js";
+import { describeError } from "../../src/base/errors.js";
 
 const [, , identityFile = "", limit = "", pin = ""] = process.argv;
 const lock = await IdentityLock.of({ identityFile, pinAttemptsMax: Number(limit) });

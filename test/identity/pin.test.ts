@@ -17,7 +17,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { IdentityLock } from "../../src/client/identity-lock.js";
-import { HsmError, WrongPinError } from "../../src/errors.js";
+import { HsmError, WrongPinError } from "../../src/base/errors.js";
 import { createIdentityFile, readIdentityFile } from "../../src/identity/identity-file.js";
 import { PinAttempts } from "../../src/identity/pin-attempts.js";
 import { newRecoveryCode, normalizedRecoveryCode } from "../../src/identity/recovery-code.js";

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { expect } from "chai";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { lockDirectory } from "../../src/identity/process-lock.js";
 import { rejection } from "../support/errors.js";
 import { eventually } from "../support/eventually.js";
@@ -105,14 +105,14 @@ describe("the lock of a data directory", () => {
   it("falls back to the flock program without the addon, and to nothing weaker", async () => {
     const copy = join(directory, "copy");
     for (const file of [
-      "errors.js",
-      "native/kernel.js",
-      "process/conceal.js",
-      "process/files.js",
-      "process/proc-stat.js",
-      "process/trust.js",
-      "process/users.js",
-      "util/small-file.js",
+      "base/errors.js",
+      "base/native/kernel.js",
+      "base/process/conceal.js",
+      "base/process/files.js",
+      "base/process/proc-stat.js",
+      "base/process/trust.js",
+      "base/process/users.js",
+      "base/util/small-file.js",
       "identity/process-lock.js",
       "identity/secret-file.js",
     ]) {

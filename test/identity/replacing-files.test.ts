@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import { packageFolder } from "../../src/package.js";
+import { packageFolder } from "../../src/base/package.js";
 
 /** A rename without a sync leaves an empty file after a power cut on XFS. */
 const mayRename = {
@@ -18,14 +18,14 @@ const mayRename = {
   "audit/archive/append.ts": "completes a directory that it has synced",
   "knot/report.ts": "a report does not count after a reboot",
   "knot/state.ts": "moves a damaged file aside",
-  "procedures/roster/change.ts": "moves a directory aside",
+  "admin/roster/change.ts": "moves a directory aside",
 };
 
 describe("the source code", () => {
   it("replaces files only with writeFileDurably", () => {
     const source = join(packageFolder, "src");
     const importsRename =
-      /import \{[^}]*\brename(Sync)?\b[^}]*\} from "(node:fs|[./]+process\/files)/;
+      /import \{[^}]*\brename(Sync)?\b[^}]*\} from "(node:fs|[./a-z]+process\/files)/;
     const renaming = readdirSync(source, { recursive: true, encoding: "utf8" }).filter(
       (file) =>
         file.endsWith(".ts") && importsRename.test(readFileSync(join(source, file), "utf8")),

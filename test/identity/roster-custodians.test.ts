@@ -12,8 +12,8 @@ import { otherCustodiansText } from "../../src/keys/other-custodians.js";
 import { refusalOf } from "../../src/node/keys/roster-review.js";
 import { failure } from "../support/errors.js";
 import { adding, advance, rosterCluster, stepOf, type Change } from "../support/rosters.js";
-import { backupRules } from "../../src/diagnosis/cluster/rules/backups.js";
-import { findInKeys } from "../diagnosis/view-fixture.js";
+import { backupRules } from "../../src/health/cluster/rules/backups.js";
+import { findInKeys } from "../health/view-fixture.js";
 
 const custodian = (name: string): Custodian => ({
   name,

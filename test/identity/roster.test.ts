@@ -9,7 +9,7 @@ import { approvalOf, type Roster } from "../../src/identity/roster.js";
 import { maxProposalLength, proposalFor, proposalHash } from "../../src/identity/roster-change.js";
 import { keepRosters, storeRosters } from "../../src/identity/roster-files.js";
 import { describeChange } from "../../src/identity/roster-text.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { failure } from "../support/errors.js";
 import {
   adding,

@@ -7,13 +7,13 @@ import { readNewPin, readPassphrases, readSecretText, withPin } from "../../src/
 import { readClientConfig } from "../../src/client/config.js";
 import { createMember } from "../../src/deployment/member-files.js";
 import { fingerprintOf, partLine, readPart, renderPart } from "../../src/deployment/public-part.js";
-import { DoctorRun } from "../../src/diagnosis/host/doctor-run.js";
-import { readPin } from "../../src/diagnosis/host/token/pin.js";
-import { WrongPinError } from "../../src/errors.js";
+import { DoctorRun } from "../../src/health/host/doctor-run.js";
+import { readPin } from "../../src/health/host/token/pin.js";
+import { WrongPinError } from "../../src/base/errors.js";
 import { readIdentityFile } from "../../src/identity/identity-file.js";
 import { readSecretFile } from "../../src/identity/secret-file.js";
 import { parseSecret } from "../../src/identity/secret-text.js";
-import { readSmallFile } from "../../src/util/small-file.js";
+import { readSmallFile } from "../../src/base/util/small-file.js";
 import { readLogin } from "../../src/streams/connection/login.js";
 
 const utf16 = (text: string): Buffer => Buffer.from(text, "utf16le");

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { connect } from "../../src/client/index.js";
-import { describeError } from "../../src/errors.js";
+import { describeError } from "../../src/base/errors.js";
 import { run } from "../support/run.js";
 import { writeConfigs } from "../../src/deployment/cluster-files.js";
 import { issueCertificates } from "../../src/deployment/cluster-certificates.js";

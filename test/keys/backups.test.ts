@@ -1,12 +1,12 @@
 /** @module Custodians beside the holders of a key, by the rules that nodes, clients and auditors apply. */
 import { expect } from "chai";
-import { custodianOf, type CustodianKey } from "../../src/custodians/custodian-key.js";
+import { custodianOf, type CustodianKey } from "../../src/keys/custodians/custodian-key.js";
 import { presentBackup, recordOfBackup } from "../../src/keys/backups.js";
 import { exposuresOf, rehearsedReason } from "../../src/keys/exposure.js";
 import { oneHistory } from "../../src/keys/histories.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
-import type { HsmErrorCode } from "../../src/errors.js";
+import type { HsmErrorCode } from "../../src/base/errors.js";
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";
 import { examples } from "../streams/examples.js";
 import { failure } from "../support/errors.js";

@@ -5,7 +5,7 @@ import { resultOf } from "../../src/client/keys/destroy.js";
 import { endSessionKey, makePermanent } from "../../src/client/keys/session-keys.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { signMessage, type StoredMessage } from "../../src/streams/wire/envelope.js";
 import { reasonAfter, settingsKey, type NodeSettings } from "../../src/streams/wire/erasures.js";
 import { neverEnds, type KeyProposed } from "../../src/streams/wire/key-attributes.js";

@@ -4,7 +4,7 @@
  */
 import { setTimeout as delay } from "node:timers/promises";
 import type { NatsConnection } from "nats";
-import { fromBase64url, fromHex, toBase64url } from "../../src/util/encoding.js";
+import { fromBase64url, fromHex, toBase64url } from "../../src/base/util/encoding.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { KeyStore } from "../../src/node/vault/key-store.js";
 import type { Signer, ThresholdKey } from "../../src/scheme/index.js";
@@ -22,7 +22,7 @@ import {
   streamNames,
   roundMessagesTo,
 } from "../../src/streams/wire/subjects.js";
-import { softwareVersion } from "../../src/package.js";
+import { softwareVersion } from "../../src/base/package.js";
 import { onRequestTo } from "../support/requests-to.js";
 import type { Harness } from "../node/harness.js";
 import { messageHeaders, signatureOf } from "../../src/streams/connection/headers.js";

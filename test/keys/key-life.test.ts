@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import * as fc from "fast-check";
-import { HsmError, type HsmErrorCode } from "../../src/errors.js";
+import { HsmError, type HsmErrorCode } from "../../src/base/errors.js";
 import { EncryptedShare } from "../../src/streams/wire/deals.js";
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";

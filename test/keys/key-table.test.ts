@@ -1,8 +1,8 @@
 import { hash } from "node:crypto";
 import { expect } from "chai";
 import { resultOf } from "../../src/client/keys/destroy.js";
-import { KeyNames } from "../../src/diagnosis/key-names.js";
-import { unlessRefused } from "../../src/errors.js";
+import { KeyNames } from "../../src/health/key-names.js";
+import { unlessRefused } from "../../src/base/errors.js";
 import type { Cluster } from "../../src/identity/cluster.js";
 import { exposuresOf } from "../../src/keys/exposure.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
@@ -13,9 +13,9 @@ import { summaryOf } from "./key-summary.js";
 import { cluster as members } from "./members.js";
 import { recordedStreams } from "./recorded-streams.js";
 import { event, keyId, refreshedKey } from "./refreshed-key.js";
-import { judge } from "../../src/diagnosis/cluster/judge.js";
-import { unpackKeys } from "../../src/diagnosis/cluster/key-state.js";
-import { View } from "../../src/diagnosis/cluster/view.js";
+import { judge } from "../../src/health/cluster/judge.js";
+import { unpackKeys } from "../../src/health/cluster/key-state.js";
+import { View } from "../../src/health/cluster/view.js";
 
 function reportOn(cluster: Cluster, records: readonly KeyRecord[]): unknown {
   const nodes = cluster.parties.map(({ name: node }) => ({ node, alive: node !== "n2" }));

@@ -2,7 +2,7 @@
 import { createHash } from "node:crypto";
 import type { Limits } from "../../src/keys/limits.js";
 import type { SignRequest } from "../../src/streams/wire/requests.js";
-import { toHex } from "../../src/util/encoding.js";
+import { toHex } from "../../src/base/util/encoding.js";
 import { signedData, type RecordSet } from "./record-sets.js";
 
 export const zone = "example.com.";

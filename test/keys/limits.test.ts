@@ -4,7 +4,7 @@ import type { GenerateKeyOptions } from "../../src/client/api.js";
 import { checkKeyOptions } from "../../src/client/keygen/key-proposal.js";
 import { policyMismatch } from "../../src/keys/guard-terms.js";
 import { limitsViolation } from "../../src/keys/limits.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { KeyDirectory } from "../../src/node/keys/key-directory.js";
 import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
 import { requireWithinLimits } from "../../src/node/signing/policy.js";

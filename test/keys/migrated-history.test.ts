@@ -4,7 +4,7 @@
  */
 import { readFileSync } from "node:fs";
 import { expect } from "chai";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { signMessage } from "../../src/streams/wire/envelope.js";
 import { clusterOf, identityOf } from "../simulator/members.js";

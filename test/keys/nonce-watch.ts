@@ -2,7 +2,7 @@
  * @module Reads along what nodes say with elliptic keys, as a broker can. A nonce that serves two messages gives the key
  * away, and so does an Ed25519 nonce that serves one message twice, with other nonces of others beside it.
  */
-import { fromBase64url, toHex } from "../../src/util/encoding.js";
+import { fromBase64url, toHex } from "../../src/base/util/encoding.js";
 import type { Packet } from "../support/proxy.js";
 
 interface Said {

@@ -10,7 +10,7 @@ import { p256 } from "../../src/scheme/ecdsa/curves.js";
 import { dealEcdsaKey } from "../../src/scheme/ecdsa/dealer.js";
 import { signMessage } from "../../src/streams/wire/envelope.js";
 import { requiringVersion } from "../../src/streams/wire/key-event.js";
-import { toBase64url } from "../../src/util/encoding.js";
+import { toBase64url } from "../../src/base/util/encoding.js";
 import { examples } from "../streams/examples.js";
 import { cluster, keyOf } from "./members.js";
 

@@ -1,7 +1,7 @@
 /** @module What `thsm cluster recover` appends to THSM_KEY, given honest and dishonest key logs. */
 import { expect } from "chai";
 import * as fc from "fast-check";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { oneHistory } from "../../src/keys/histories.js";
 import { planRecovery, type RecoveryPlan } from "../../src/keys/recovery.js";
 import { signMessage, type StoredMessage } from "../../src/streams/wire/envelope.js";

@@ -1,12 +1,12 @@
 /** @module A key whose holders refresh its shares, by the rules that nodes, clients and auditors apply. */
 import { expect } from "chai";
 import * as fc from "fast-check";
-import { HsmError, type HsmErrorCode } from "../../src/errors.js";
+import { HsmError, type HsmErrorCode } from "../../src/base/errors.js";
 import { nodesWithShare } from "../../src/keys/dealing.js";
 import { refreshesOf, type KeyRecord } from "../../src/keys/key-record.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
 import { refreshCount } from "../../src/keys/refresh.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
 import { KeyDirectory } from "../../src/node/keys/key-directory.js";
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";

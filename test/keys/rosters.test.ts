@@ -1,6 +1,6 @@
 import { deserialize, serialize } from "node:v8";
 import { expect } from "chai";
-import { unlessRefused } from "../../src/errors.js";
+import { unlessRefused } from "../../src/base/errors.js";
 import type { Cluster } from "../../src/identity/cluster.js";
 import { proposalFor, proposalHash } from "../../src/identity/roster-change.js";
 import type { KeyRecord, RedealRequest } from "../../src/keys/key-record.js";

@@ -7,7 +7,7 @@ import { IdentityLock } from "../../src/client/identity-lock.js";
 import { dealAndActivate, type KeygenContext } from "../../src/client/keygen/deal-new-key.js";
 import { Session } from "../../src/client/session.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import type { Dealt, Scheme } from "../../src/scheme/index.js";
 import { signMessage } from "../../src/streams/wire/envelope.js";
 import { Publisher } from "../../src/streams/access/publish.js";

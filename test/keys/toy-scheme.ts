@@ -4,7 +4,7 @@
  * with `--import`.
  */
 import { createHash, randomBytes } from "node:crypto";
-import { InvalidSignatureShareError, HsmError } from "../../src/errors.js";
+import { InvalidSignatureShareError, HsmError } from "../../src/base/errors.js";
 import {
   addScheme,
   type Attempt,

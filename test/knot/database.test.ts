@@ -14,7 +14,7 @@ import { KnotSettings } from "../../src/knot/settings.js";
 import type { Setup } from "../../src/knot/setup.js";
 import { startFaults } from "../../src/knot/supported.js";
 import { Transactions } from "../../src/knot/transactions.js";
-import { findProgram } from "../../src/process/find-program.js";
+import { findProgram } from "../../src/base/process/find-program.js";
 import { eventually } from "../support/eventually.js";
 import { need, needs } from "../support/needs.js";
 import { reservePort } from "../support/ports.js";

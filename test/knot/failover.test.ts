@@ -7,7 +7,7 @@ import { Failover } from "../../src/knot/failover.js";
 import type { Report } from "../../src/knot/report.js";
 import type { Survey } from "../../src/knot/signer.js";
 import { Takeover } from "../../src/knot/takeover.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { replacements } from "../support/replace.js";
 
 interface World {

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { inspect } from "node:util";
 import { expect } from "chai";
 import { dnskeyIn, dsDigestOf } from "../../src/dns/dnskey.js";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { KnotSettings } from "../../src/knot/settings.js";
 import { tagOf } from "../../src/knot/kasp.js";
 import {

@@ -10,7 +10,7 @@ import { Roles } from "../../src/knot/roles.js";
 import { keyZones } from "../../src/knot/setup.js";
 import type { Signer } from "../../src/knot/signer.js";
 import { Watch } from "../../src/knot/watch.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { replacements } from "../support/replace.js";
 
 describe("the rounds of thsm knot watch", () => {

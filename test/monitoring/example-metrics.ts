@@ -1,6 +1,6 @@
 /** @module One metric of each kind, with a label that needs escaping. */
-import { Counts, Histogram } from "../../src/metrics/measures.js";
-import { labelled, type Metric } from "../../src/metrics/open-metrics.js";
+import { Counts, Histogram } from "../../src/base/metrics/measures.js";
+import { labelled, type Metric } from "../../src/base/metrics/open-metrics.js";
 
 const histogram = new Histogram();
 for (const ms of [1, 3, 30, 45_000]) histogram.observe(ms);

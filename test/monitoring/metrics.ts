@@ -1,13 +1,13 @@
 /** @module Every metric that our programs have, with an example of each label. */
-import { auditMetrics, kskMetrics, statusMetrics } from "../../src/reports/metrics-file.js";
+import { auditMetrics, kskMetrics, statusMetrics } from "../../src/health/views/metrics-file.js";
 import type { KeyMargin } from "../../src/client/index.js";
-import { Histogram } from "../../src/metrics/measures.js";
+import { Histogram } from "../../src/base/metrics/measures.js";
 import { nodeMetrics } from "../../src/node/monitoring/metrics.js";
-import type { Metric } from "../../src/metrics/open-metrics.js";
+import type { Metric } from "../../src/base/metrics/open-metrics.js";
 import { daemonMetrics } from "../../src/pkcs11-bridge/metrics.js";
-import type { StreamStatus } from "../../src/diagnosis/index.js";
-import { judge } from "../../src/diagnosis/cluster/judge.js";
-import { viewOf } from "../diagnosis/view-fixture.js";
+import type { StreamStatus } from "../../src/health/index.js";
+import { judge } from "../../src/health/cluster/judge.js";
+import { viewOf } from "../health/view-fixture.js";
 
 const histogram = new Histogram();
 const ends = { own: 0, ca: 0 };

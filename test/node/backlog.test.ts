@@ -2,7 +2,7 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { silentLogger as log } from "../../src/log.js";
+import { silentLogger as log } from "../../src/base/log.js";
 import { readBacklog } from "../../src/node/storage/backlog.js";
 import { segmentPath } from "../../src/streams/files/journal-segments.js";
 import { Journal } from "../../src/node/storage/journal.js";

@@ -14,11 +14,11 @@ import {
   nodeNoteKey,
   originOf,
   parseCheckpoint,
-} from "../../src/checkpoint/checkpoint.js";
-import { RequestTree } from "../../src/checkpoint/request-tree.js";
-import { parseNote } from "../../src/checkpoint/note.js";
+} from "../../src/streams/checkpoint/checkpoint.js";
+import { RequestTree } from "../../src/streams/checkpoint/request-tree.js";
+import { parseNote } from "../../src/streams/checkpoint/note.js";
 import { IdentityKey } from "../../src/identity/identity-key.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { Checkpoints } from "../../src/node/storage/checkpoints.js";
 import { LeafFile, type Leaf } from "../../src/node/storage/leaf-file.js";
 import { RequestLog } from "../../src/node/storage/request-log.js";

@@ -2,7 +2,7 @@ import { mkdtemp, rm, utimes, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { silentLogger as log } from "../../src/log.js";
+import { silentLogger as log } from "../../src/base/log.js";
 import { Answers } from "../../src/node/signing/answers.js";
 import { continueChain } from "../../src/node/storage/continue-chain.js";
 import { segmentPath } from "../../src/streams/files/journal-segments.js";

@@ -1,8 +1,8 @@
 /** @module The real custody code of node n1 on a real directory, with a stream and a monotonic clock that the test controls. */
 import { join } from "node:path";
 import type { NatsConnection } from "nats";
-import { HsmError } from "../../src/errors.js";
-import { silentLogger } from "../../src/log.js";
+import { HsmError } from "../../src/base/errors.js";
+import { silentLogger } from "../../src/base/log.js";
 import { Custody } from "../../src/node/keys/custody.js";
 import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
 import { KeyDirectory } from "../../src/node/keys/key-directory.js";

@@ -1,7 +1,7 @@
 import { mkdir, readdir, readFile, rename, rm, rmdir, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
-import { toBase64url } from "../../src/util/encoding.js";
+import { toBase64url } from "../../src/base/util/encoding.js";
 import { groupKeyBytes } from "../../src/scheme/index.js";
 import type { KeyEvent } from "../../src/streams/wire/keys.js";
 import type { KeyProposed } from "../../src/streams/wire/key-attributes.js";

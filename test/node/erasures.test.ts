@@ -11,7 +11,7 @@ import { examples } from "../streams/examples.js";
 import { timeFromNow } from "../support/ids.js";
 import { numbersOf, testKey } from "../support/keys.js";
 import { AdminConsole } from "../support/console.js";
-import { shareName } from "../../src/approvals/verdict.js";
+import { shareName } from "../../src/identity/approvals/verdict.js";
 import { sharePath, startCustody, type CustodyRig, type RigOptions } from "./custody-rig.js";
 import { memoryCluster, storedMessage, type MemberName } from "./memory-cluster.js";
 

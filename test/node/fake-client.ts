@@ -4,7 +4,7 @@
 import { createHash, randomBytes } from "node:crypto";
 import type { NatsConnection } from "nats";
 import type { Cluster } from "../../src/identity/cluster.js";
-import { toHex } from "../../src/util/encoding.js";
+import { toHex } from "../../src/base/util/encoding.js";
 import type { IdentityKey } from "../../src/identity/identity-key.js";
 import { serializeKeyShare } from "../../src/scheme/index.js";
 import {

@@ -3,7 +3,7 @@
  * fails, or `openssl` for a build that refuses to exponentiate.
  */
 import { DiffieHellman } from "node:crypto";
-import { loadElliptic, Status } from "../../src/native/elliptic.js";
+import { loadElliptic, Status } from "../../src/base/native/elliptic.js";
 
 const fault = new URL(import.meta.url).searchParams.get("fault");
 const addon = loadElliptic()!;

@@ -2,15 +2,19 @@
 import { randomBytes } from "node:crypto";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { cdsDataOf, signedDataOf } from "../../src/ceremony/bundle.js";
-import { formatStatement, parseStatement, statementId } from "../../src/ceremony/statement-text.js";
+import { cdsDataOf, signedDataOf } from "../../src/keys/ceremony/bundle.js";
+import {
+  formatStatement,
+  parseStatement,
+  statementId,
+} from "../../src/keys/ceremony/statement-text.js";
 import {
   guardDefaults,
   type GuardStatement,
   type SignStatement,
   type StatementHead,
-} from "../../src/ceremony/statement.js";
-import { unlessRefused } from "../../src/errors.js";
+} from "../../src/keys/ceremony/statement.js";
+import { unlessRefused } from "../../src/base/errors.js";
 import { holdersOf, kskOf, originOf } from "../../src/keys/guard-terms.js";
 import type { SignRequest } from "../../src/streams/wire/requests.js";
 import { sshKeyTypes, sshSignerOf, type SshSigner } from "../support/ssh-signer.js";

@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import { rename, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { statementId } from "../../src/ceremony/statement-text.js";
+import { statementId } from "../../src/keys/ceremony/statement-text.js";
 import { validFor } from "../../src/client/keys/decisions.js";
 import { guardGaps } from "../../src/keys/guard-record.js";
 import { holdersOf } from "../../src/keys/guard-terms.js";
@@ -14,8 +14,8 @@ import { memoryCluster } from "./memory-cluster.js";
 import { progressOf } from "../../src/client/guard/progress.js";
 import { draftMove } from "../../src/client/guard/draft.js";
 import { deliverVeto, requireNotEnded } from "../../src/client/guard/deliver.js";
-import { guardRules } from "../../src/diagnosis/cluster/rules/guards.js";
-import { findInKeys } from "../diagnosis/view-fixture.js";
+import { guardRules } from "../../src/health/cluster/rules/guards.js";
+import { findInKeys } from "../health/view-fixture.js";
 
 const [a1, a2, a3] = approvers;
 const { cluster } = memoryCluster();

@@ -8,10 +8,10 @@ import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { asInstalled } from "../../src/procedures/dev/programs.js";
+import { asInstalled } from "../../src/admin/dev/programs.js";
 import { expect } from "chai";
 import type { Cluster } from "../../src/identity/cluster.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import type { JournalEntry } from "../../src/streams/files/journal-segments.js";
 import { Journal } from "../../src/node/storage/journal.js";
 import { verifyMessage, type StoredMessage } from "../../src/streams/wire/envelope.js";
@@ -23,7 +23,7 @@ import {
   streamNames,
   type StreamName,
 } from "../../src/streams/wire/subjects.js";
-import { parseJson } from "../../src/validation/validate.js";
+import { parseJson } from "../../src/base/validation/validate.js";
 import { auditorName, startCluster, type TestCluster } from "../support/cluster.js";
 import { FakeClient } from "./fake-client.js";
 

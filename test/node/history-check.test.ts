@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setImmediate as turn } from "node:timers/promises";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { acceptHistory, HistoryCheck } from "../../src/node/storage/history-check.js";
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";
 import type { Entry, StreamReader, StreamState } from "../../src/streams/access/read.js";

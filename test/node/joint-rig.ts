@@ -15,7 +15,7 @@ import { JointRound } from "../../src/keys/joint-round.js";
 import { recordedTerms } from "../../src/keys/joint.js";
 import { jointsOf, type JointRecord, type KeyRecord } from "../../src/keys/key-record.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
-import { silentLogger as log } from "../../src/log.js";
+import { silentLogger as log } from "../../src/base/log.js";
 import { Custody } from "../../src/node/keys/custody.js";
 import { KeyDirectory } from "../../src/node/keys/key-directory.js";
 import { KeyStore } from "../../src/node/vault/key-store.js";
@@ -27,7 +27,7 @@ import { randomId } from "../support/ids.js";
 import { adoption, keyOf, stepOf, type Change } from "../support/rosters.js";
 import { Vault } from "../../src/node/vault/index.js";
 import { memoryCluster, storedMessage, type MemberName } from "./memory-cluster.js";
-import { unlessRefused } from "../../src/errors.js";
+import { unlessRefused } from "../../src/base/errors.js";
 
 export const nodes = ["n1", "n2", "n3"] as const;
 export const keyId: string = "a".repeat(32);

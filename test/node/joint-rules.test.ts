@@ -15,7 +15,7 @@ import type { EncryptedShare } from "../../src/streams/wire/deals.js";
 import { reasonAfter } from "../../src/streams/wire/erasures.js";
 import type { SignRequest } from "../../src/streams/wire/requests.js";
 import { createRecipientKey } from "../../src/streams/wire/sealing.js";
-import { toBase64url } from "../../src/util/encoding.js";
+import { toBase64url } from "../../src/base/util/encoding.js";
 import { messageHeaders } from "../../src/streams/connection/headers.js";
 import { shareMessage } from "../../src/streams/wire/share-message.js";
 import { confirmationProof } from "../support/confirmation.js";

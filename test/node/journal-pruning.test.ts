@@ -5,13 +5,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { chainsIn } from "../../src/audit/archive/node-chains.js";
-import { silentLogger as log } from "../../src/log.js";
+import { silentLogger as log } from "../../src/base/log.js";
 import { pruneJournal, type PruningOptions } from "../../src/node/storage/journal-pruning.js";
 import { journalParts, listSegments } from "../../src/streams/files/journal-segments.js";
 import { Journal, verifyJournal } from "../../src/node/storage/journal.js";
 import { signMessage, type SignedMessage } from "../../src/streams/wire/envelope.js";
 import type { StoredReceipt } from "../../src/streams/topics/receipts.js";
-import { dayMs } from "../../src/util/durations.js";
+import { dayMs } from "../../src/base/util/durations.js";
 import { entryOf, keyOf, rosterCluster } from "../support/rosters.js";
 
 const cluster = rosterCluster({

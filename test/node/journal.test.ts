@@ -3,8 +3,8 @@ import { appendFile, cp, mkdir, readdir, readFile, rm, writeFile } from "node:fs
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import type { HsmError } from "../../src/errors.js";
-import { silentLogger } from "../../src/log.js";
+import type { HsmError } from "../../src/base/errors.js";
+import { silentLogger } from "../../src/base/log.js";
 import {
   allOf,
   Journal,

@@ -2,8 +2,8 @@ import { appendFile, mkdir, mkdtemp, readFile, rename, rm, writeFile } from "nod
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { HsmError } from "../../src/errors.js";
-import { silentLogger } from "../../src/log.js";
+import { HsmError } from "../../src/base/errors.js";
+import { silentLogger } from "../../src/base/log.js";
 import { Journal } from "../../src/node/storage/journal.js";
 import { KeyLog } from "../../src/node/keys/key-log.js";
 import { NodeOutbox } from "../../src/node/storage/outbox.js";

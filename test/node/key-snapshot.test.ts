@@ -11,11 +11,11 @@ import {
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { readKeys } from "../../src/diagnosis/cluster/key-state.js";
+import { readKeys } from "../../src/health/cluster/key-state.js";
 import type { Cluster } from "../../src/identity/cluster.js";
 import { ActiveShares } from "../../src/keys/active-shares.js";
 import type { TrackerState } from "../../src/keys/key-tracker.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { KeyDirectory } from "../../src/node/keys/key-directory.js";
 import { nodeProjection, type NodeKeyState } from "../../src/node/keys/key-follower.js";
 import { KeyLog } from "../../src/node/keys/key-log.js";

@@ -2,7 +2,7 @@ import { mkdir, readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
 import { readNodeConfig } from "../../src/node/config.js";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { rejection } from "../support/errors.js";
 import { spawnNode, startHarness, startServing, type Harness } from "./harness.js";
 

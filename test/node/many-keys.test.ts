@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import type { StoredKey } from "../../src/keys/key-table.js";
-import { silentLogger as log } from "../../src/log.js";
+import { silentLogger as log } from "../../src/base/log.js";
 import type { KeyDirectory } from "../../src/node/keys/key-directory.js";
 import { KeyLog } from "../../src/node/keys/key-log.js";
 import { KeyStore } from "../../src/node/vault/key-store.js";

@@ -2,7 +2,7 @@ import { expect } from "chai";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { Journal } from "../../src/node/storage/journal.js";
 import { NodeOutbox } from "../../src/node/storage/outbox.js";
 import { PublishError } from "../../src/streams/access/publish.js";

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { Journal } from "../../src/node/storage/journal.js";
 import { reconcile, type ReconcileOptions } from "../../src/node/storage/reconcile.js";
 import { signMessage, type SignedMessage } from "../../src/streams/wire/envelope.js";

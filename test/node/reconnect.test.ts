@@ -1,7 +1,7 @@
 import { expect } from "chai";
 import type { NatsConnection } from "nats";
-import { HsmError } from "../../src/errors.js";
-import { silentLogger } from "../../src/log.js";
+import { HsmError } from "../../src/base/errors.js";
+import { silentLogger } from "../../src/base/log.js";
 import { watchConnection } from "../../src/node/broker.js";
 import { VirtualClock } from "../support/virtual-clock.js";
 

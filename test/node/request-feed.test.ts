@@ -1,7 +1,7 @@
 /** @module Which requests reach a node, when its sources lose, repeat and reorder them. The stream and the clock are simulated. */
 import { expect } from "chai";
 import * as fc from "fast-check";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import type { Cluster } from "../../src/identity/cluster.js";
 import { RequestFeed } from "../../src/node/signing/request-feed.js";
 import { RequestPoll } from "../../src/node/signing/request-poll.js";

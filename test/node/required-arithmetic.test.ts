@@ -3,7 +3,7 @@ import { createPublicKey, verify } from "node:crypto";
 import { cp, readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
-import { packageFolder } from "../../src/package.js";
+import { packageFolder } from "../../src/base/package.js";
 import { answered, createCustodians, keyFlagsOf } from "../support/custodians.js";
 import { TestCluster } from "../support/dev-cluster.js";
 import { run, type Outcome, type RunOptions } from "../support/run.js";
@@ -69,8 +69,8 @@ describe("a machine that lacks a protection for key shares", function () {
     const urlOf = (path: string): string => JSON.stringify(new URL(path, import.meta.url));
     const script = `
       await import(${urlOf("faulty-arithmetic.js?fault=p256")});
-      const { requireServices } = await import(${urlOf("../../src/procedures/join/services.js")});
-      const { NodeUnit } = await import(${urlOf("../../src/procedures/seal/node-unit.js")});
+      const { requireServices } = await import(${urlOf("../../src/admin/join/services.js")});
+      const { NodeUnit } = await import(${urlOf("../../src/admin/seal/node-unit.js")});
       const report = (error) => console.log(error.message);
       await requireServices({ role: "node", dir: "none" }).catch(report);
       await new NodeUnit("thsm-test-none").whileStopped(async () => {}).catch(report);`;

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { erasureOf } from "../../src/node/keys/erasure-rule.js";
 import { KeyDirectory, type KeyEntry } from "../../src/node/keys/key-directory.js";
 import { ShareIntake } from "../../src/node/keys/share-intake.js";

@@ -15,11 +15,11 @@ import { expect } from "chai";
 import { lockDirectory } from "../../src/identity/process-lock.js";
 import { newRecoveryCode } from "../../src/identity/recovery-code.js";
 import { Conversion, fetchSealingKey } from "../../src/node/index.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { SealWatch } from "../../src/node/monitoring/seal-watch.js";
 import { KeyStore } from "../../src/node/vault/key-store.js";
 import { failure } from "../support/errors.js";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { leaksIn } from "../support/needles.js";
 
 const first = { key: "a".repeat(32), epoch: 0, party: 1, proposal: "1".repeat(64) };

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
 import { KeyDirectory, type KeyEntry } from "../../src/node/keys/key-directory.js";
 import { KeyQuota } from "../../src/node/keys/key-quota.js";

@@ -3,7 +3,7 @@ import { chmodSync, mkdtempSync, readFileSync, rmSync, truncateSync, writeFileSy
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { silentLogger, type Logger } from "../../src/log.js";
+import { silentLogger, type Logger } from "../../src/base/log.js";
 import { checkShares, checkStateFiles } from "../../src/node/check-files.js";
 import { IgnoredMessages } from "../../src/node/monitoring/ignored.js";
 import { KeyDirectory } from "../../src/node/keys/key-directory.js";

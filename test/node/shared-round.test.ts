@@ -1,11 +1,11 @@
 /** @module One round for the parts of a request. */
 import { setImmediate as turn } from "node:timers/promises";
 import { expect } from "chai";
-import { RoundError } from "../../src/errors.js";
+import { RoundError } from "../../src/base/errors.js";
 import type { RoundCall } from "../../src/node/signing/rounds.js";
 import { SharedRound } from "../../src/node/signing/shared-round.js";
 import type { SignedRoundMessage } from "../../src/streams/wire/rounds.js";
-import { toBase64url } from "../../src/util/encoding.js";
+import { toBase64url } from "../../src/base/util/encoding.js";
 
 const word = (text: string): string => toBase64url(Buffer.from(text));
 const none = "AA";

@@ -2,7 +2,7 @@ import { expect } from "chai";
 import { Signers, type KeyMaterial } from "../../src/node/vault/signers.js";
 import { serializeKeyShare, ShoupKey } from "../../src/scheme/index.js";
 import { testKey } from "../support/keys.js";
-import { holdSecret } from "../../src/native/secrets.js";
+import { holdSecret } from "../../src/base/native/secrets.js";
 
 describe("a signing thread", () => {
   it("caches a thousand keys that sign in turn, and bounds its cache", async () => {

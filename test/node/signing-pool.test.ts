@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import { expect } from "chai";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { SigningPool, type PoolKey, type ShareJob } from "../../src/node/vault/signing-pool.js";
 import { p256 } from "../../src/scheme/ecdsa/curves.js";
 import { prssOn } from "../../src/scheme/ecdsa/prss.js";

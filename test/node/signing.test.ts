@@ -2,7 +2,7 @@ import { createHash, createPublicKey, randomBytes, verify } from "node:crypto";
 import { expect } from "chai";
 import { jetstream } from "@nats-io/jetstream";
 import { headers as newHeaders, type NatsConnection } from "nats";
-import { fromBase64url, fromHex, toHex } from "../../src/util/encoding.js";
+import { fromBase64url, fromHex, toHex } from "../../src/base/util/encoding.js";
 import {
   combine,
   encodeMessage,
@@ -15,7 +15,7 @@ import {
   type SignedMessage,
   type StoredMessage,
 } from "../../src/streams/wire/envelope.js";
-import { unlessRefused } from "../../src/errors.js";
+import { unlessRefused } from "../../src/base/errors.js";
 import { Heartbeat } from "../../src/streams/wire/beats.js";
 import {
   readAuditEvent,

@@ -3,8 +3,8 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { Mailbox } from "../../src/approvals/mailbox.js";
-import { orderErasure } from "../../src/procedures/console/erasures.js";
+import { Mailbox } from "../../src/identity/approvals/mailbox.js";
+import { orderErasure } from "../../src/admin/console/erasures.js";
 import { keyId } from "../keys/refreshed-key.js";
 import { failure } from "../support/errors.js";
 

@@ -4,7 +4,7 @@ import { Reader, Writer } from "../../src/pkcs11-bridge/rpc/codec.js";
 import { frame, FrameReader, maxRequestBytes } from "../../src/pkcs11-bridge/rpc/framing.js";
 import { parseHello, parseRequest } from "../../src/pkcs11-bridge/rpc/messages.js";
 import { opNames, parsers } from "../../src/pkcs11-bridge/rpc/ops.js";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { helloPayload } from "./raw-module.js";
 
 describe("the codec of the protocol between the PKCS#11 module and the daemon", () => {

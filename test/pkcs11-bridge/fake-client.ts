@@ -41,7 +41,7 @@ import type {
 } from "../../src/client/api.js";
 import { defaultPolicyOf } from "../../src/client/index.js";
 import { unpad } from "../../src/client/padding.js";
-import { HsmError, WrongPinError, type HsmErrorCode } from "../../src/errors.js";
+import { HsmError, WrongPinError, type HsmErrorCode } from "../../src/base/errors.js";
 import { IdentityKey } from "../../src/identity/identity-key.js";
 
 interface StoredKey {

@@ -1,5 +1,5 @@
 /** @module A logger for tests that look at what is logged. */
-import { silentLogger, type Logger } from "../../src/log.js";
+import { silentLogger, type Logger } from "../../src/base/log.js";
 
 /** Keeps every line as text. */
 export class Lines {

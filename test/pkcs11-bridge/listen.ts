@@ -1,5 +1,5 @@
 /** @module Starts a daemon's server in the test's own process, for a program on the bench. */
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { Pkcs11Server } from "../../src/pkcs11-bridge/server.js";
 import type { Bench } from "./harness.js";
 

@@ -2,8 +2,8 @@
 import { expect } from "chai";
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";
-import { DaemonProbe } from "../../src/diagnosis/host/token/daemon-probe.js";
-import { silentLogger } from "../../src/log.js";
+import { DaemonProbe } from "../../src/health/host/token/daemon-probe.js";
+import { silentLogger } from "../../src/base/log.js";
 import { SavedObjects } from "../../src/pkcs11-bridge/saved-objects.js";
 import type { Pkcs11Server } from "../../src/pkcs11-bridge/server.js";
 import { eventually } from "../support/eventually.js";

@@ -1,7 +1,7 @@
 /** @module What a program does while something else happens to its token; the daemon runs in this process. */
 import { expect } from "chai";
 import { once } from "node:events";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import type { Pkcs11Server } from "../../src/pkcs11-bridge/server.js";
 import { eventually } from "../support/eventually.js";
 import { FakeClient } from "./fake-client.js";

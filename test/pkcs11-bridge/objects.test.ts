@@ -4,7 +4,7 @@ import { constants, createHash, generateKeyPairSync, randomBytes, sign } from "n
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { cka, ckm, cko, ckr } from "../../src/pkcs11-bridge/ckr.js";
 import { handlesOf, privateObject, storedObject } from "../../src/pkcs11-bridge/objects.js";
 import { Reader, Writer } from "../../src/pkcs11-bridge/rpc/codec.js";

@@ -1,7 +1,7 @@
 /** @module Who may connect, whatever the socket's permissions say. Needs root, as CI has. */
 import { chmodSync, cpSync, existsSync } from "node:fs";
 import { expect } from "chai";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { Pkcs11Server } from "../../src/pkcs11-bridge/server.js";
 import { Bench, buildModule, modulePath, pin } from "./harness.js";
 import { helloPayload, RawModule } from "./raw-module.js";

@@ -7,7 +7,7 @@ import type {
   RefreshOptions,
   RefreshResult,
 } from "../../src/client/index.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { RefreshTimer } from "../../src/pkcs11-bridge/refresh-timer.js";
 import { eventually } from "../support/eventually.js";
 

@@ -1,5 +1,5 @@
 import { expect } from "chai";
-import { HsmError, type HsmErrorCode } from "../../src/errors.js";
+import { HsmError, type HsmErrorCode } from "../../src/base/errors.js";
 import { ckr } from "../../src/pkcs11-bridge/ckr.js";
 import { ckrOf } from "../../src/pkcs11-bridge/errors-to-ckr.js";
 

@@ -1,7 +1,7 @@
 /** @module A daemon that starts without its cluster, and the list of objects that it saved before. */
 import { chmodSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { expect } from "chai";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { ckr } from "../../src/pkcs11-bridge/ckr.js";
 import { handlesOf } from "../../src/pkcs11-bridge/objects.js";
 import { Writer } from "../../src/pkcs11-bridge/rpc/codec.js";

@@ -1,7 +1,7 @@
 /** @module The releases, and what each of them stored. */
 import { mkdir, readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { packageFolder } from "../../src/package.js";
+import { packageFolder } from "../../src/base/package.js";
 import { reservePort } from "../support/ports.js";
 import { succeed } from "../support/run.js";
 

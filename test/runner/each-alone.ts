@@ -3,7 +3,7 @@
  * name. It exits with 1 if a test needs another test.
  */
 import { join } from "node:path";
-import { packageFolder } from "../../src/package.js";
+import { packageFolder } from "../../src/base/package.js";
 import { seed } from "../support/random.js";
 import { run, succeed } from "../support/run.js";
 

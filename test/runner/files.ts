@@ -23,7 +23,7 @@ function* withImports(files: readonly string[]): Generator<[file: string, text: 
   const all = new Set(files);
   for (const file of all) {
     // Everything imports this file, which reads only the version.
-    if (!existsSync(file) || file === "dist/src/package.js") continue;
+    if (!existsSync(file) || file === "dist/src/base/package.js") continue;
     const text = readFileSync(file, "utf8");
     yield [file, text];
     for (const [, path] of text.matchAll(/(?:from |import[ (])"(\.[^"]+)"/g))

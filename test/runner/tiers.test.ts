@@ -23,7 +23,6 @@ describe("the test tiers in tiers.toml", () => {
     const without = readdirSync("src", { withFileTypes: true })
       .flatMap((entry) => (entry.isDirectory() ? entry.name : []))
       .filter((folder) => !quick.some((file) => file.startsWith(`dist/test/${folder}/`)));
-    // native/ loads the addons, and every test with a cluster connects through members/.
-    expect(without).to.deep.equal(["addon", "members"]);
+    expect(without).to.deep.equal([]);
   });
 });

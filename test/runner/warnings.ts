@@ -1,7 +1,7 @@
 /** @module Selects the lines of a failed file's logs that the runner prints. */
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
-import { oneLine } from "../../src/util/one-line.js";
+import { oneLine } from "../../src/base/util/one-line.js";
 
 const logsShown = 25;
 const linesShown = 4;

@@ -6,7 +6,7 @@ import { createHash } from "node:crypto";
 import { ed25519_FROST as judge } from "@noble/curves/ed25519.js";
 import { expect } from "chai";
 import * as fc from "fast-check";
-import { RoundError } from "../../src/errors.js";
+import { RoundError } from "../../src/base/errors.js";
 import { dealFrostKey, frost, FrostKey } from "../../src/scheme/frost/frost.js";
 import { FrostSigner } from "../../src/scheme/frost/signer.js";
 import type { Attempt, Dealt, PublicRecord, Signer } from "../../src/scheme/index.js";

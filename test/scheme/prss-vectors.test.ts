@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { packageFolder } from "../../src/package.js";
+import { packageFolder } from "../../src/base/package.js";
 import { combineEcdsa } from "../../src/scheme/ecdsa/answers.js";
 import { ecdsaCurveOf, messageOfDigest } from "../../src/scheme/ecdsa/curves.js";
 import { EcdsaKey, prssOn } from "../../src/scheme/ecdsa/prss.js";

@@ -44,7 +44,7 @@ import {
   renewedShare,
 } from "../../src/scheme/rsa/refresh.js";
 import { referenceEdwards } from "./native/frost-reference.js";
-import { toHex } from "../../src/util/encoding.js";
+import { toHex } from "../../src/base/util/encoding.js";
 import { failure } from "../support/errors.js";
 import { fixedRandom, ordinaryPrimes, testKey } from "../support/keys.js";
 import { choices } from "./fixture.js";

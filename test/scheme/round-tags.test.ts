@@ -1,6 +1,6 @@
 /** @module Real signers under a hostile network, which may put any bytes in any party's name, and has the shares of t parties. */
 import { expect } from "chai";
-import { RoundError } from "../../src/errors.js";
+import { RoundError } from "../../src/base/errors.js";
 import { ecdsaCurves, messageOfDigest, type EcdsaCurve } from "../../src/scheme/ecdsa/curves.js";
 import { dealEcdsaKey } from "../../src/scheme/ecdsa/dealer.js";
 import { RoundTags, tagLength } from "../../src/scheme/ecdsa/round-tags.js";
@@ -8,8 +8,8 @@ import { parseEcdsaShare } from "../../src/scheme/ecdsa/share.js";
 import { EcdsaSigner } from "../../src/scheme/ecdsa/signer.js";
 import type { Attempt } from "../../src/scheme/scheme.js";
 import { readRoundMessage, signRoundMessage } from "../../src/streams/wire/rounds.js";
-import { toBase64url, toHex } from "../../src/util/encoding.js";
-import { ascending } from "../../src/util/threshold.js";
+import { toBase64url, toHex } from "../../src/base/util/encoding.js";
+import { ascending } from "../../src/base/util/threshold.js";
 import { memoryCluster } from "../node/memory-cluster.js";
 import { randomId } from "../support/ids.js";
 import { Chance, seed } from "../support/random.js";

@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import * as fc from "fast-check";
-import { HsmError, InvalidSignatureShareError } from "../../src/errors.js";
+import { HsmError, InvalidSignatureShareError } from "../../src/base/errors.js";
 import { numberToBytes } from "../../src/scheme/math/bytes.js";
 import {
   combine,

@@ -3,7 +3,7 @@ import { expect } from "chai";
 import { modInv } from "bigint-mod-arith";
 import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
-import { HsmError, type HsmErrorCode } from "../../src/errors.js";
+import { HsmError, type HsmErrorCode } from "../../src/base/errors.js";
 import {
   encodeMessage,
   type GroupKey,

@@ -5,7 +5,7 @@ import { expect } from "chai";
 import { neverHolders } from "../../src/keys/dealing.js";
 import { dealingsOf, dealingWith } from "../../src/keys/key-record.js";
 import { readRequestOptions } from "../../src/keys/redeal.js";
-import { packageFolder } from "../../src/package.js";
+import { packageFolder } from "../../src/base/package.js";
 import { gate, needs, slow, type Need } from "../support/needs.js";
 import { firstDealing } from "./client.js";
 import type { Scenario } from "./cluster.js";

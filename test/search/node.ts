@@ -2,7 +2,7 @@
 import type { DealingRecord } from "../../src/keys/dealing.js";
 import { findRetention } from "../../src/keys/destruction.js";
 import { dealingWith, type KeyRecord, type RedealRequest } from "../../src/keys/key-record.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { Dealings, type DealingsOptions } from "../../src/node/keys/dealings.js";
 import { Erasures, type ErasuresOptions } from "../../src/node/keys/erasures.js";
 import { KeyEntry } from "../../src/node/keys/key-entry.js";

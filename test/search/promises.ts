@@ -4,7 +4,7 @@
  */
 import { receiptsOf } from "../../src/client/changes/receipts.js";
 import { dealingWith } from "../../src/keys/key-record.js";
-import { describeReceipts } from "../../src/reports/key/changes.js";
+import { describeReceipts } from "../../src/admin/key/views/changes.js";
 import { firstHolders } from "./client.js";
 import type { Dealt, Erased, Scenario, State } from "./cluster.js";
 

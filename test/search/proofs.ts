@@ -4,7 +4,7 @@ import { confirmationContext } from "../../src/keys/settlement.js";
 import type { JointScheme } from "../../src/scheme/joint.js";
 import { addJointScheme, addPartyScheme } from "../../src/scheme/party-schemes.js";
 import type { PartyScheme } from "../../src/scheme/scheme.js";
-import { toBase64url } from "../../src/util/encoding.js";
+import { toBase64url } from "../../src/base/util/encoding.js";
 
 export const idealScheme = { algorithm: "search", scheme: "ideal" } as const;
 

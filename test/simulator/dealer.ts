@@ -1,7 +1,7 @@
 /** @module Scripted honest clients that generate, refresh, redeal and restore keys, with the events of the real commands. */
 import { randomBytes } from "node:crypto";
 import { maxJointAttempts } from "../../src/client/changes/joint.js";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { generationFault } from "../../src/identity/key-settings.js";
 import { custodianSetFields, presentBackup } from "../../src/keys/backups.js";
 import { dealingsOf, redealsOf, type KeyRecord } from "../../src/keys/key-record.js";

@@ -11,18 +11,18 @@ import {
   nodeNoteKey,
   originOf,
   signCheckpoint,
-} from "../../src/checkpoint/checkpoint.js";
-import { formatNote } from "../../src/checkpoint/note.js";
-import { RequestTree } from "../../src/checkpoint/request-tree.js";
+} from "../../src/streams/checkpoint/checkpoint.js";
+import { formatNote } from "../../src/streams/checkpoint/note.js";
+import { RequestTree } from "../../src/streams/checkpoint/request-tree.js";
 import type { Cluster } from "../../src/identity/cluster.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { CheckpointResume } from "../../src/node/storage/checkpoint-resume.js";
 import { Checkpoints } from "../../src/node/storage/checkpoints.js";
 import type { JournaledMessage } from "../../src/node/storage/outbox.js";
 import { chainStart, signMessage, type StoredMessage } from "../../src/streams/wire/envelope.js";
 import type { StreamReader } from "../../src/streams/access/read.js";
 import { signedIn, type SignedCheckpoint } from "../../src/streams/topics/witnesses.js";
-import { toHex } from "../../src/util/encoding.js";
+import { toHex } from "../../src/base/util/encoding.js";
 import { entryOf, keyOf, rosterCluster } from "../support/rosters.js";
 
 export const nodeNames: readonly string[] = ["n1", "n2", "n3"];

@@ -5,8 +5,12 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { CheckpointCheck } from "../../src/audit/checkpoints/checkpoints.js";
 import type { FindingFacts } from "../../src/audit/checks/findings.js";
-import { checkpointDigest, emptyLeaf, parseCheckpoint } from "../../src/checkpoint/checkpoint.js";
-import { RequestTree } from "../../src/checkpoint/request-tree.js";
+import {
+  checkpointDigest,
+  emptyLeaf,
+  parseCheckpoint,
+} from "../../src/streams/checkpoint/checkpoint.js";
+import { RequestTree } from "../../src/streams/checkpoint/request-tree.js";
 import type { NodeTree } from "../../src/streams/wire/audit-events.js";
 import { readAuditEvent } from "../../src/streams/wire/open.js";
 import { failure } from "../support/errors.js";

@@ -2,12 +2,12 @@
  * @module The invariant **exit**: after the faults, the steps in docs/keys/guards.md, “Failures”, end every warning of `thsm status`
  * about a key's guards, vetoes and moves. The retired and hostile nodes are gone for good, and in some runs an honest one is too.
  */
-import type { KeptShare, Listings } from "../../src/approvals/requests.js";
-import { parseStatement } from "../../src/ceremony/statement-text.js";
+import type { KeptShare, Listings } from "../../src/identity/approvals/requests.js";
+import { parseStatement } from "../../src/keys/ceremony/statement-text.js";
 import { draftMove } from "../../src/client/guard/draft.js";
 import { progressOf } from "../../src/client/guard/progress.js";
 import { planRedeal } from "../../src/client/redeal/plan.js";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import type { Cluster } from "../../src/identity/cluster.js";
 import { holderNames } from "../../src/keys/dealing.js";
 import { guardInForce, guardsOf } from "../../src/keys/guard-record.js";
@@ -18,8 +18,8 @@ import { approvers, type Ceremonies } from "./guard-actions.js";
 import type { SimulatedNode } from "./node.js";
 import { wait } from "./operations.js";
 import { seconds } from "./roster-actions.js";
-import { guardRules } from "../../src/diagnosis/cluster/rules/guards.js";
-import { findInKeys } from "../diagnosis/view-fixture.js";
+import { guardRules } from "../../src/health/cluster/rules/guards.js";
+import { findInKeys } from "../health/view-fixture.js";
 
 /** The honest administrators reject every pending guard. */
 export async function checkRejections(key: Ceremonies): Promise<void> {

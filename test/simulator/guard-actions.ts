@@ -1,11 +1,11 @@
 /** @module What approvers, node administrators and the attacker do with guards. */
-import { formatStatement, statementId } from "../../src/ceremony/statement-text.js";
+import { formatStatement, statementId } from "../../src/keys/ceremony/statement-text.js";
 import {
   guardDefaults,
   type GuardStatement,
   type Statement,
   type StatementHead,
-} from "../../src/ceremony/statement.js";
+} from "../../src/keys/ceremony/statement.js";
 import { holderNames } from "../../src/keys/dealing.js";
 import { guardInForce, statementWith } from "../../src/keys/guard-record.js";
 import { vetoDigest } from "../../src/keys/guard-succession.js";

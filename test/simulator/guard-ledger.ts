@@ -11,8 +11,8 @@
  * - Its receipts survive a power cut.
  */
 import { hash as digestOf } from "node:crypto";
-import { cdsDataOf, signedDataOf } from "../../src/ceremony/bundle.js";
-import type { Statement } from "../../src/ceremony/statement.js";
+import { cdsDataOf, signedDataOf } from "../../src/keys/ceremony/bundle.js";
+import type { Statement } from "../../src/keys/ceremony/statement.js";
 import type { SignRequest } from "../../src/streams/wire/requests.js";
 import type { Body } from "./members.js";
 import { memoized } from "./memo.js";

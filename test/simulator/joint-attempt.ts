@@ -1,6 +1,6 @@
 /** @module A client's events in one attempt at a joint dealing. Honest clients and the attacker both use these steps. */
 import { randomBytes } from "node:crypto";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { custodianSetFields } from "../../src/keys/backups.js";
 import { nextEpoch } from "../../src/keys/epochs.js";
 import { proposedNumbers } from "../../src/keys/group-key.js";

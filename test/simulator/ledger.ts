@@ -4,7 +4,7 @@
  */
 import { createDecipheriv, hkdfSync } from "node:crypto";
 import type { SignedMessage, StoredMessage } from "../../src/streams/wire/envelope.js";
-import type { KeptShare } from "../../src/approvals/requests.js";
+import type { KeptShare } from "../../src/identity/approvals/requests.js";
 import type { Disk } from "./disk.js";
 import { bodyOf, type Body } from "./members.js";
 import { numbersOf } from "./scheme.js";

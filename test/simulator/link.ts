@@ -1,6 +1,6 @@
 /** @module One process's connection to the simulated broker, in the shapes that the product's classes expect. */
 import type { Msg, MsgHdrs, NatsConnection } from "nats";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { isClusterEvent } from "../../src/streams/wire/cluster-events.js";
 import {
   assembleMessage,

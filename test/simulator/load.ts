@@ -13,7 +13,7 @@ import { mutated, type Edit } from "./mutations.js";
 const pathOf = (file: string): string => fileURLToPath(new URL(file, import.meta.url));
 const historyCheck = "node/storage/history-check.js";
 /** These find files relative to their own. */
-const located = ["package.js", "native/[^/]+"];
+const located = ["base/package.js", "base/native/[^/]+"];
 
 export async function loadSimulator(
   edits: readonly Edit[],

@@ -6,7 +6,7 @@ import type { CustodianSet } from "../../src/keys/key-record.js";
 import { signMessage, type SignedMessage } from "../../src/streams/wire/envelope.js";
 import { formatVersion } from "../../src/streams/wire/fields.js";
 import { formatSubject, streamNames } from "../../src/streams/wire/subjects.js";
-import { majorityOf } from "../../src/util/threshold.js";
+import { majorityOf } from "../../src/base/util/threshold.js";
 import { memoized } from "./memo.js";
 
 export const token = "zones";

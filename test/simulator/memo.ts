@@ -11,13 +11,13 @@ type Key = (...args: never[]) => unknown;
 
 /** Module → function → what its result depends on. Without a roster, all clusters of a run have the same identities. */
 export const pureFunctions: Readonly<Record<string, Readonly<Record<string, Key>>>> = {
-  "validation/validate.js": { parseJson: (bytes: Uint8Array) => bytes },
+  "base/validation/validate.js": { parseJson: (bytes: Uint8Array) => bytes },
   "identity/approvals.js": { identityFingerprint: (identity: string) => identity },
   "identity/names.js": { nkeyBytes: (nkey: string) => nkey },
-  "process/users.js": { readUsers: () => "" },
+  "base/process/users.js": { readUsers: () => "" },
   "node/keys/key-log.js": { nameMessage: ({ hash }: Hashed) => hash },
-  "ceremony/statement-text.js": { parseStatement: (text: string) => text },
-  "ceremony/ssh-signature.js": {
+  "keys/ceremony/statement-text.js": { parseStatement: (text: string) => text },
+  "keys/ceremony/ssh-signature.js": {
     sshSigner: (...texts: string[]) => texts.join("\0"),
     sshKeyMaterial: (key: string) => key,
   },

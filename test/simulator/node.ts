@@ -2,7 +2,7 @@
  * @module A node's machine. Its process is the product's custody code, as `src/node/key-service.ts` assembles it.
  * Only the journal and the outbox are simulated, and nothing is signed.
  */
-import { describeError, HsmError, unlessRefused } from "../../src/errors.js";
+import { describeError, HsmError, unlessRefused } from "../../src/base/errors.js";
 import type { Cluster } from "../../src/identity/cluster.js";
 import { retryWhileUnreachable } from "../../src/node/broker.js";
 import type { Jobs } from "../../src/node/clock.js";
@@ -30,7 +30,7 @@ import {
 import { streamNames } from "../../src/streams/wire/subjects.js";
 import type { ShareIndex } from "../../src/node/vault/index.js";
 import type { SignRequest } from "../../src/streams/wire/requests.js";
-import type { KeptShare } from "../../src/approvals/requests.js";
+import type { KeptShare } from "../../src/identity/approvals/requests.js";
 import { administrator, Disk, type Inode, type Interruption } from "./disk.js";
 import { dataDirOf } from "./file-system.js";
 import { Link } from "./link.js";

@@ -11,7 +11,7 @@ import { syncBuiltinESMExports } from "node:module";
 import timers from "node:timers/promises";
 import { CipherSuite } from "@hpke/core";
 import { IdentityKey, IdentityPublicKey } from "../../src/identity/identity-key.js";
-import type { HpkeKey } from "../../src/native/hpke.js";
+import type { HpkeKey } from "../../src/base/native/hpke.js";
 import { Clock, type Timer } from "./clock.js";
 import { Dice } from "./dice.js";
 import type { Disk } from "./disk.js";

@@ -4,11 +4,11 @@
  * The attacker may run any of these operations, and leave a restriction out of the new dealing.
  */
 import { isDeepStrictEqual } from "node:util";
-import { guardDefaults } from "../../src/ceremony/statement.js";
+import { guardDefaults } from "../../src/keys/ceremony/statement.js";
 import { presentBackup } from "../../src/keys/backups.js";
 import { holderNames } from "../../src/keys/dealing.js";
 import { dealingsOf, type KeyRecord } from "../../src/keys/key-record.js";
-import { plain } from "../../src/reports/key/attributes.js";
+import { plain } from "../../src/admin/key/views/attributes.js";
 import { pickKey, type Actions } from "./action.js";
 import type { SimulatedClient } from "./client.js";
 import { Dealer } from "./dealer.js";

@@ -14,14 +14,14 @@
  * - After the faults, all honest nodes have the newest roster, and a replay judges every key as a running client has.
  */
 import { isDeepStrictEqual } from "node:util";
-import { unlessRefused } from "../../src/errors.js";
+import { unlessRefused } from "../../src/base/errors.js";
 import type { Cluster } from "../../src/identity/cluster.js";
 import type { RosterStep } from "../../src/identity/roster.js";
 import { proposalHash, type RosterChange } from "../../src/identity/roster-change.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";
 import { isRejected } from "../../src/keys/roster-tracker.js";
-import { majorityOf } from "../../src/util/threshold.js";
+import { majorityOf } from "../../src/base/util/threshold.js";
 import type { Dealing } from "./ledger.js";
 import { bodyOf, clusterOf, custodians, type Body } from "./members.js";
 import type { World } from "./world.js";

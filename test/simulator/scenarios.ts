@@ -5,7 +5,7 @@
 import { publishDecision, type KeyDecision } from "../../src/client/keys/decisions.js";
 import { countEveryMs } from "../../src/node/keys/waits.js";
 import { reasonAfter } from "../../src/streams/wire/erasures.js";
-import type { StateReport } from "../../src/approvals/requests.js";
+import type { StateReport } from "../../src/identity/approvals/requests.js";
 import { AdminConsole } from "../support/console.js";
 import { order } from "./administrator.js";
 import { asNode, proofOf } from "./attacker.js";

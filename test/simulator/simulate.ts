@@ -1,6 +1,6 @@
 /** @module Runs one plan, and shrinks a plan that violates an invariant. */
 import { hash as digestOf } from "node:crypto";
-import { describeError } from "../../src/errors.js";
+import { describeError } from "../../src/base/errors.js";
 import { Dice } from "./dice.js";
 import { actions, type Plan } from "./plan.js";
 import { usePlatform } from "./platform.js";

@@ -1,6 +1,6 @@
 /** @module An operator follows docs/repair/recovery.md: `thsm cluster recover` with the nodes' key logs, then `--accept-history`. */
 import { join } from "node:path";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { oneHistory } from "../../src/keys/histories.js";
 import { planRecovery, type KeySource, type RecoveryPlan } from "../../src/keys/recovery.js";
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";

@@ -1,5 +1,5 @@
 /** @module What the simulated machines need of the world around them. */
-import type { Logger } from "../../src/log.js";
+import type { Logger } from "../../src/base/log.js";
 import type { SignedMessage, StoredMessage } from "../../src/streams/wire/envelope.js";
 import type { Broker } from "./broker.js";
 import type { Clock } from "./clock.js";

@@ -1,7 +1,7 @@
 /** @module One simulated cluster: its machines, its broker and its clock, and the scheduler that lets them run. */
-import { describeError, HsmError } from "../../src/errors.js";
+import { describeError, HsmError } from "../../src/base/errors.js";
 import type { Cluster } from "../../src/identity/cluster.js";
-import type { Logger } from "../../src/log.js";
+import type { Logger } from "../../src/base/log.js";
 import type { SignedMessage, StoredMessage } from "../../src/streams/wire/envelope.js";
 import { Broker } from "./broker.js";
 import { SimulatedClient } from "./client.js";

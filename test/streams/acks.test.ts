@@ -2,8 +2,8 @@
 import { join } from "node:path";
 import { expect } from "chai";
 import type { NatsConnection } from "nats";
-import type { HsmErrorCode } from "../../src/errors.js";
-import { silentLogger } from "../../src/log.js";
+import type { HsmErrorCode } from "../../src/base/errors.js";
+import { silentLogger } from "../../src/base/log.js";
 import { connectNats } from "../../src/streams/connection/connection.js";
 import {
   Publisher,

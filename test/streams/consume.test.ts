@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { jetstreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
 import { connect } from "nats";
-import { silentLogger as log } from "../../src/log.js";
+import { silentLogger as log } from "../../src/base/log.js";
 import { connectNats } from "../../src/streams/connection/connection.js";
 import { consume } from "../../src/streams/access/consume.js";
 import { nodeConsumer } from "../../src/streams/layout/settings.js";

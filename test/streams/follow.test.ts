@@ -1,7 +1,7 @@
 /** @module A follower whose replica receives entries later than their hints. */
 import { expect } from "chai";
 import type { Msg, NatsConnection } from "nats";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { StreamFollower } from "../../src/streams/access/follow.js";
 import type { StreamReader } from "../../src/streams/access/read.js";
 import { allKeys } from "../../src/streams/wire/subjects.js";

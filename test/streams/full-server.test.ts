@@ -7,7 +7,7 @@ import { connect as startTls } from "node:tls";
 import { createUser } from "@nats-io/nkeys";
 import { expect } from "chai";
 import { Authority } from "../../src/deployment/tls.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { connectNats } from "../../src/streams/connection/connection.js";
 import { limitErrorOf } from "../../src/streams/connection/greetings.js";
 import { startNatsServer } from "../support/nats-server.js";

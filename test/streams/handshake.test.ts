@@ -8,7 +8,7 @@ import { createUser } from "@nats-io/nkeys";
 import { expect } from "chai";
 import { getTransportFactory, type NatsConnection } from "nats";
 import { Authority, createTlsKey } from "../../src/deployment/tls.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import type { TlsFiles } from "../../src/streams/connection/certificates.js";
 import { connectNats } from "../../src/streams/connection/connection.js";
 import { startNatsServer, type NatsServer } from "../support/nats-server.js";

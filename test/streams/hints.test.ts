@@ -1,7 +1,7 @@
 /** @module Hints make readers prompt, and cost little. */
 import { expect } from "chai";
 import type { NatsConnection } from "nats";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { messageHeaders } from "../../src/streams/connection/headers.js";
 import { signMessage } from "../../src/streams/wire/envelope.js";
 import { StreamFollower } from "../../src/streams/access/follow.js";

@@ -8,7 +8,7 @@ import { headers, type Msg, type NatsConnection } from "nats";
 import { liveHistory } from "../../src/audit/history/sources.js";
 import { entryHash, isContinuedBy } from "../../src/streams/topics/receipts.js";
 import type { Archived } from "../../src/streams/wire/receipt-event.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";
 import { StreamFollower } from "../../src/streams/access/follow.js";
 import { Publisher } from "../../src/streams/access/publish.js";

@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { expect } from "chai";
 import type { NatsConnection } from "nats";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { connectNats, isConnected } from "../../src/streams/connection/connection.js";
 import { dialMs } from "../../src/streams/connection/link.js";
 import { Publisher } from "../../src/streams/access/publish.js";

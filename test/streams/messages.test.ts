@@ -2,9 +2,9 @@ import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { expect } from "chai";
 import * as fc from "fast-check";
 import { headers } from "nats";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 import { Cluster } from "../../src/identity/cluster.js";
-import { toBase64url } from "../../src/util/encoding.js";
+import { toBase64url } from "../../src/base/util/encoding.js";
 import { IdentityKey } from "../../src/identity/identity-key.js";
 import {
   assembleMessage,
@@ -29,7 +29,7 @@ import {
   parseSubject,
   type Subject,
 } from "../../src/streams/wire/subjects.js";
-import { parseJson } from "../../src/validation/validate.js";
+import { parseJson } from "../../src/base/validation/validate.js";
 import { failure } from "../support/errors.js";
 import { signatureOf } from "../../src/streams/connection/headers.js";
 import { readEncryptedShare } from "../../src/streams/wire/share-message.js";

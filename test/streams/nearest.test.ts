@@ -1,7 +1,7 @@
 /** @module A member uses the nearest NATS server. */
 import { join } from "node:path";
 import { expect } from "chai";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { connectNats, isConnected } from "../../src/streams/connection/connection.js";
 import { SearchSchedule } from "../../src/streams/connection/nearest.js";
 import { startCluster } from "../support/cluster.js";

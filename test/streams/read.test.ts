@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { headers, type NatsConnection } from "nats";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { StreamFollower } from "../../src/streams/access/follow.js";
 import { Publisher } from "../../src/streams/access/publish.js";
 import { StreamReader, type Entry } from "../../src/streams/access/read.js";

@@ -2,7 +2,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { expect } from "chai";
 import { connect } from "../../src/client/index.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { Publisher } from "../../src/streams/access/publish.js";
 import { StreamReader } from "../../src/streams/access/read.js";
 import { missingResponderCheck, whyUnavailable } from "../../src/streams/access/refusals.js";

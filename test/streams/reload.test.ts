@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { createLogin } from "../../src/deployment/member-files.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { connectNats, type NatsOptions } from "../../src/streams/connection/connection.js";
 import { failure } from "../support/errors.js";
 import { reservePort } from "../support/ports.js";

@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { jetstream, jetstreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
 import { connect, type NatsConnection } from "nats";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { connectNats } from "../../src/streams/connection/connection.js";
 import { Publisher } from "../../src/streams/access/publish.js";
 import { StreamReader } from "../../src/streams/access/read.js";

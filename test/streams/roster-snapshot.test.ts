@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
-import { silentLogger as log } from "../../src/log.js";
+import { silentLogger as log } from "../../src/base/log.js";
 import type { StreamReader } from "../../src/streams/access/read.js";
 import { SnapshotFile } from "../../src/streams/files/snapshot-file.js";
 import { Snapshots, type Snapshot } from "../../src/streams/files/snapshots.js";

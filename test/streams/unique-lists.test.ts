@@ -1,6 +1,6 @@
 import { expect } from "chai";
 import { SignRequest } from "../../src/streams/wire/requests.js";
-import { validated } from "../../src/validation/validate.js";
+import { validated } from "../../src/base/validation/validate.js";
 import { failure } from "../support/errors.js";
 import { examples } from "./examples.js";
 

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { jetstreamManager, type JetStreamManager } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
-import { asInstalled, findNatsServer } from "../../src/procedures/dev/programs.js";
+import { asInstalled, findNatsServer } from "../../src/admin/dev/programs.js";
 import { installAgent, type AgentSettings } from "../../src/deployment/agent-files.js";
 import { readAgentState, type AgentState } from "../../src/deployment/agent-state.js";
 import { createMember } from "../../src/deployment/member-files.js";
@@ -15,8 +15,8 @@ import { readCluster, type Cluster, type Role } from "../../src/identity/cluster
 import { readIdentityFile } from "../../src/identity/identity-file.js";
 import type { IdentityKey } from "../../src/identity/identity-key.js";
 import type { RosterStep } from "../../src/identity/roster.js";
-import { silentLogger } from "../../src/log.js";
-import { packageFolder } from "../../src/package.js";
+import { silentLogger } from "../../src/base/log.js";
+import { packageFolder } from "../../src/base/package.js";
 import {
   signClusterEvent,
   type ClusterEventFields,

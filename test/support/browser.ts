@@ -5,7 +5,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Readable, Writable } from "node:stream";
-import { findProgram } from "../../src/process/find-program.js";
+import { findProgram } from "../../src/base/process/find-program.js";
 import { eventually } from "./eventually.js";
 
 /** `bin/setup --with-browser` installs one. */

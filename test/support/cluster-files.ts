@@ -11,7 +11,7 @@ import { serversOf, writeNatsContexts } from "../../src/deployment/nats-files.js
 import type { PartRole, PublicPart } from "../../src/deployment/public-part.js";
 import { createAllMembers, type WholeClusterPlan } from "../../src/deployment/whole-cluster.js";
 import type { PinProtection } from "../../src/identity/identity-file.js";
-import { majorityOf } from "../../src/util/threshold.js";
+import { majorityOf } from "../../src/base/util/threshold.js";
 
 const settings = { mode: 0o644 };
 

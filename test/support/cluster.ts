@@ -15,7 +15,7 @@ import { provisioner } from "../../src/deployment/nats-permissions.js";
 import { parseCluster, readCluster, type Cluster } from "../../src/identity/cluster.js";
 import { createIdentityFile, readIdentityFile } from "../../src/identity/identity-file.js";
 import type { IdentityKey } from "../../src/identity/identity-key.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { connectNats } from "../../src/streams/connection/connection.js";
 import { provision } from "../../src/streams/layout/provision.js";
 import { sharedConsumerName, type StreamLimits } from "../../src/streams/layout/settings.js";
@@ -24,7 +24,7 @@ import { eventually } from "./eventually.js";
 import { planManagedServers } from "./managed-servers.js";
 import type { NatsServer } from "./nats-server.js";
 import { settled } from "./settled.js";
-import { majorityOf } from "../../src/util/threshold.js";
+import { majorityOf } from "../../src/base/util/threshold.js";
 
 const mebibyte = 1 << 20;
 export const testLimits: StreamLimits = {

@@ -3,7 +3,7 @@ import type { DealingRecord } from "../../src/keys/dealing.js";
 import { confirmationContext } from "../../src/keys/settlement.js";
 import { jointSchemeOf } from "../../src/scheme/party-schemes.js";
 import type { PartyKey } from "../../src/scheme/scheme.js";
-import { toBase64url } from "../../src/util/encoding.js";
+import { toBase64url } from "../../src/base/util/encoding.js";
 
 export async function confirmationProof(
   dealing: DealingRecord,

@@ -1,12 +1,12 @@
 /** @module Verdicts on a node's console, without the commands and without a look at the requests. */
-import { Mailbox, NodeDataConfig } from "../../src/approvals/mailbox.js";
+import { Mailbox, NodeDataConfig } from "../../src/identity/approvals/mailbox.js";
 import type {
   KeptShare,
   RedealListing,
   ShownGuard,
   StateReport,
-} from "../../src/approvals/requests.js";
-import { shareName, type Action } from "../../src/approvals/verdict.js";
+} from "../../src/identity/approvals/requests.js";
+import { shareName, type Action } from "../../src/identity/approvals/verdict.js";
 import { readConfig } from "../../src/identity/settings-file.js";
 
 export class AdminConsole {

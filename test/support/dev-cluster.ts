@@ -16,11 +16,11 @@ import {
   startOneNode,
   takeDown,
   type DevEnvironment,
-} from "../../src/procedures/dev/cluster.js";
-import { Processes } from "../../src/procedures/dev/processes.js";
+} from "../../src/admin/dev/cluster.js";
+import { Processes } from "../../src/admin/dev/processes.js";
 import { connect, type HsmClient, type KeyInfo } from "../../src/client/index.js";
 import { readIdentityFile } from "../../src/identity/identity-file.js";
-import type { Logger } from "../../src/log.js";
+import type { Logger } from "../../src/base/log.js";
 import type { StreamLimits } from "../../src/streams/layout/settings.js";
 import { withCheapPin } from "./cheap-pin.js";
 import { runThsm, succeedThsm } from "./commands.js";

@@ -1,6 +1,6 @@
 /** @module What a call must fail with. */
 import { expect } from "chai";
-import { HsmError, type HsmErrorCode } from "../../src/errors.js";
+import { HsmError, type HsmErrorCode } from "../../src/base/errors.js";
 
 /** Resolves to the error of `work`, which must be an HsmError of this code. */
 export async function failure(

@@ -5,7 +5,7 @@
 import { ChildProcess, type StdioOptions } from "node:child_process";
 import * as fs from "node:fs";
 import { basename, dirname, join } from "node:path";
-import type { Logger } from "../../src/log.js";
+import type { Logger } from "../../src/base/log.js";
 
 let directory: string | undefined;
 let processes = 0;

@@ -1,7 +1,7 @@
 /** @module Runs examples/check-export.py with Debian's Python, for which bin/setup installs the package `cryptography`. */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { packageFolder } from "../../src/package.js";
+import { packageFolder } from "../../src/base/package.js";
 import { need, type Need } from "./needs.js";
 import { run, type Outcome } from "./run.js";
 

@@ -8,7 +8,7 @@ import {
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { packageFolder as cwd } from "../../src/package.js";
+import { packageFolder as cwd } from "../../src/base/package.js";
 import { eventually } from "./eventually.js";
 import { onFailure, writeLog } from "./evidence.js";
 import { need, type Need } from "./needs.js";

@@ -1,8 +1,8 @@
 /** @module An attacker on real NATS with copies of some nodes' identity keys and logins, but without any share. */
 import { join } from "node:path";
-import { readKeys } from "../../src/diagnosis/cluster/key-state.js";
+import { readKeys } from "../../src/health/cluster/key-state.js";
 import { readIdentityFile } from "../../src/identity/identity-file.js";
-import { openMember } from "../../src/members/member.js";
+import { openMember } from "../../src/streams/members/member.js";
 import { messageHeaders } from "../../src/streams/connection/headers.js";
 import { signRoundMessage, type RoundMessageBody } from "../../src/streams/wire/rounds.js";
 import { formatSubject, roundMessagesTo } from "../../src/streams/wire/subjects.js";

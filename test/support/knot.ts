@@ -16,7 +16,7 @@ import type { KeyInfo } from "../../src/client/index.js";
 import { run, succeed, type Outcome } from "./run.js";
 import type { TestCluster } from "./dev-cluster.js";
 import { until } from "./until.js";
-import { findProgram } from "../../src/process/find-program.js";
+import { findProgram } from "../../src/base/process/find-program.js";
 
 export const zone = "threshold.example";
 const endMs = 20_000;

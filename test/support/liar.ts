@@ -6,10 +6,10 @@ import { join } from "node:path";
 import type { NatsConnection } from "nats";
 import type { KeyInfo } from "../../src/client/index.js";
 import { readCluster, type Cluster } from "../../src/identity/cluster.js";
-import { fromHex, toBase64url } from "../../src/util/encoding.js";
+import { fromHex, toBase64url } from "../../src/base/util/encoding.js";
 import { readIdentityFile } from "../../src/identity/identity-file.js";
 import type { IdentityKey } from "../../src/identity/identity-key.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { KeyStore } from "../../src/node/vault/key-store.js";
 import { HeartbeatSender } from "../../src/node/monitoring/heartbeats.js";
 import {

@@ -1,7 +1,7 @@
 /** @module Takes commands from the manual, so that a test runs what a page says instead of a copy. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { packageFolder } from "../../src/package.js";
+import { packageFolder } from "../../src/base/package.js";
 
 /** Each placeholder or example value, and its replacement. */
 export type Changes = Readonly<Record<string, string>>;

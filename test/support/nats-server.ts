@@ -5,7 +5,7 @@ import { closeSync, openSync } from "node:fs";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { findNatsServer } from "../../src/procedures/dev/programs.js";
+import { findNatsServer } from "../../src/admin/dev/programs.js";
 import { reservePort } from "./ports.js";
 
 export interface NatsServerOptions {

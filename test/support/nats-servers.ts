@@ -5,8 +5,8 @@
 import { execFileSync } from "node:child_process";
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
-import { findNatsServer } from "../../src/procedures/dev/programs.js";
-import { packageFolder } from "../../src/package.js";
+import { findNatsServer } from "../../src/admin/dev/programs.js";
+import { packageFolder } from "../../src/base/package.js";
 
 const folder = join(packageFolder, ".tools/nats-server");
 const named = process.env["THSM_TEST_NATS_SERVER"];

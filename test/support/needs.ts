@@ -5,9 +5,9 @@
 import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { join } from "node:path";
-import { packageFolder } from "../../src/package.js";
+import { packageFolder } from "../../src/base/package.js";
 import { runsAll, tier } from "./slow.js";
-import { findProgram } from "../../src/process/find-program.js";
+import { findProgram } from "../../src/base/process/find-program.js";
 
 /** What is missing, or false if nothing is. */
 export type Need = string | false;

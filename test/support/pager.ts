@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { json } from "node:stream/consumers";
 import { setTimeout as delay } from "node:timers/promises";
-import { packageFolder } from "../../src/package.js";
+import { packageFolder } from "../../src/base/package.js";
 import { thsmProgram } from "./commands.js";
 import { reservePort } from "./ports.js";
 import { until } from "./until.js";

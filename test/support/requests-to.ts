@@ -1,7 +1,7 @@
 /** @module The stored requests, for a test that plays a node. */
 import type { NatsConnection } from "nats";
 import type { Cluster } from "../../src/identity/cluster.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { consume, onPushedRequest } from "../../src/streams/access/consume.js";
 import { nodeConsumer } from "../../src/streams/layout/settings.js";
 import type { StoredMessage } from "../../src/streams/wire/envelope.js";

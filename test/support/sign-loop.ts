@@ -4,7 +4,7 @@ import { createPublicKey, publicDecrypt, type KeyObject } from "node:crypto";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import type { KeyInfo } from "../../src/client/index.js";
-import { toBase64url } from "../../src/util/encoding.js";
+import { toBase64url } from "../../src/base/util/encoding.js";
 import { compile } from "./compile.js";
 import type { TestCluster } from "./dev-cluster.js";
 import { until } from "./until.js";

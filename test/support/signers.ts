@@ -3,8 +3,8 @@ import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { mkdir, writeFile } from "node:fs/promises";
 import { delimiter, join } from "node:path";
-import { packageFolder } from "../../src/package.js";
-import { findProgram } from "../../src/process/find-program.js";
+import { packageFolder } from "../../src/base/package.js";
+import { findProgram } from "../../src/base/process/find-program.js";
 import type { TestCluster } from "./dev-cluster.js";
 import { run, succeed, type Outcome } from "./run.js";
 

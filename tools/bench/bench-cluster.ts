@@ -9,7 +9,7 @@ import { availableParallelism, cpus, tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { openLive } from "../../src/audit/index.js";
-import { findNatsServer } from "../../src/procedures/dev/programs.js";
+import { findNatsServer } from "../../src/admin/dev/programs.js";
 import type { Build } from "../faults/build.js";
 import { daemonName, FaultCluster } from "../faults/cluster.js";
 import { agentNames, auditorHost, clientHost, serverNames } from "../faults/hosts.js";

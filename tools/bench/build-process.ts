@@ -2,11 +2,12 @@
  * @module Runs one of the two compared builds, with its own cluster and client library. `compare.ts` starts it with
  * the build's directory, and requests each turn of signing.
  */
+import { existsSync } from "node:fs";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
-import type * as Dev from "../../src/procedures/dev/cluster.js";
+import type * as Dev from "../../src/admin/dev/cluster.js";
 import type * as Client from "../../src/client/index.js";
 import { load, quantile, warmUp } from "./measure.js";
 import { perSignature, usage } from "./usage.js";
@@ -39,7 +40,9 @@ const [, , build = ""] = process.argv;
 const root = await mkdtemp(join(tmpdir(), "thsm-bench-"));
 const dir = join(root, "c");
 const from = (file: string): string => pathToFileURL(join(build, "dist/src", file)).href;
-const { bringUp, takeDown } = (await import(from("procedures/dev/cluster.js"))) as typeof Dev;
+// The builds up to 0.6.0 have the second folder.
+const dev = existsSync(join(build, "dist/src/admin")) ? "admin" : "procedures";
+const { bringUp, takeDown } = (await import(from(`${dev}/dev/cluster.js`))) as typeof Dev;
 const { connect } = (await import(from("client/index.js"))) as typeof Client;
 
 let client: Client.HsmClient | undefined;

@@ -4,8 +4,8 @@
  */
 import { fork, type ChildProcess } from "node:child_process";
 import { fileURLToPath } from "node:url";
-import { findNatsServer } from "../../src/procedures/dev/programs.js";
-import { packageFolder } from "../../src/package.js";
+import { findNatsServer } from "../../src/admin/dev/programs.js";
+import { packageFolder } from "../../src/base/package.js";
 import type { TurnResult, Start, Turn } from "./build-process.js";
 import { checkoutOf } from "./builds.js";
 

@@ -6,9 +6,9 @@ import { randomBytes } from "node:crypto";
 import { join } from "node:path";
 import { headers, type NatsConnection } from "nats";
 import type { KeyInfo } from "../../src/client/index.js";
-import { toBase64url } from "../../src/util/encoding.js";
+import { toBase64url } from "../../src/base/util/encoding.js";
 import { readCluster } from "../../src/identity/cluster.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { connectNats } from "../../src/streams/connection/connection.js";
 import { formatSubject, type Subject } from "../../src/streams/wire/subjects.js";
 

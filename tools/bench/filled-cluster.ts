@@ -7,12 +7,12 @@ import { readdir, readFile, rm, stat, symlink, writeFile } from "node:fs/promise
 import { basename, dirname, join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { parse, stringify } from "smol-toml";
-import { bringUp, startNats } from "../../src/procedures/dev/cluster.js";
-import { currentMembers } from "../../src/procedures/dev/layout.js";
-import { asInstalled, findNatsServer } from "../../src/procedures/dev/programs.js";
-import { packageFolder } from "../../src/package.js";
+import { bringUp, startNats } from "../../src/admin/dev/cluster.js";
+import { currentMembers } from "../../src/admin/dev/layout.js";
+import { asInstalled, findNatsServer } from "../../src/admin/dev/programs.js";
+import { packageFolder } from "../../src/base/package.js";
 import { developmentLimits } from "../../src/streams/layout/settings.js";
-import { majorityOf } from "../../src/util/threshold.js";
+import { majorityOf } from "../../src/base/util/threshold.js";
 import { withCheapPin } from "../../test/support/cheap-pin.js";
 import { TestCluster, thsmProgram } from "../../test/support/dev-cluster.js";
 import { reservePort } from "../../test/support/ports.js";

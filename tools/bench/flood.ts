@@ -4,7 +4,7 @@
  */
 import { once } from "node:events";
 import { connect, type KeyInfo, type SigningSession } from "../../src/client/index.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { inputFor } from "./measure.js";
 
 export interface FloodOrder {

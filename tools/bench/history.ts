@@ -5,7 +5,7 @@
  */
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { startNats } from "../../src/procedures/dev/cluster.js";
+import { startNats } from "../../src/admin/dev/cluster.js";
 import type { HsmClient, KeyInfo } from "../../src/client/index.js";
 import { readCluster } from "../../src/identity/cluster.js";
 import { beatMs } from "../../src/node/monitoring/heartbeats.js";

@@ -3,7 +3,7 @@
  * turns, so that other load on the machine affects both.
  */
 import { setTimeout as sleep } from "node:timers/promises";
-import { packageFolder } from "../../src/package.js";
+import { packageFolder } from "../../src/base/package.js";
 import type { TestCluster } from "../../test/support/dev-cluster.js";
 import { note, readFlags, tableOf } from "./command-line.js";
 import { FilledCluster, type FillPlan } from "./filled-cluster.js";

@@ -10,9 +10,9 @@ import {
   nodeNoteKey,
   originOf,
   signCheckpoint,
-} from "../../src/checkpoint/checkpoint.js";
-import { GrowingTree } from "../../src/checkpoint/merkle.js";
-import { formatNote } from "../../src/checkpoint/note.js";
+} from "../../src/streams/checkpoint/checkpoint.js";
+import { GrowingTree } from "../../src/streams/checkpoint/merkle.js";
+import { formatNote } from "../../src/streams/checkpoint/note.js";
 import { byStream } from "../../src/audit/history/sources.js";
 import { formatEntry } from "../../src/streams/files/entry-line.js";
 import { assembleMessage } from "../../src/streams/wire/envelope.js";

@@ -8,7 +8,7 @@ import { succeed } from "../../test/support/run.js";
 import type { BenchCluster } from "./bench-cluster.js";
 import { note } from "./command-line.js";
 import type { Token } from "./sign-load.js";
-import { findProgram } from "../../src/process/find-program.js";
+import { findProgram } from "../../src/base/process/find-program.js";
 
 /** The longest time in which no further zone completes a step. A rollover begins with a new key for every zone. */
 const stallMs = 1_800_000;

@@ -5,7 +5,7 @@ import { readFile } from "node:fs/promises";
 import { availableParallelism } from "node:os";
 import { fileURLToPath } from "node:url";
 import type { HsmClient, KeyInfo, SignInput, SigningSession } from "../../src/client/index.js";
-import { ThreadPool } from "../../src/util/thread-pool.js";
+import { ThreadPool } from "../../src/base/util/thread-pool.js";
 
 /** Linux counts processor time in hundredths of a second. */
 const ticksPerSecond = 100;

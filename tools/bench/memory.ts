@@ -6,7 +6,7 @@ import { appendFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { openLive } from "../../src/audit/index.js";
-import { auditorConfigOf } from "../../src/procedures/dev/cluster.js";
+import { auditorConfigOf } from "../../src/admin/dev/cluster.js";
 import { TestCluster } from "../../test/support/dev-cluster.js";
 import { note, readFlags, tableOf } from "./command-line.js";
 import { Hsmspeed } from "./hsmspeed.js";

@@ -1,7 +1,7 @@
 /** @module Starts a development cluster with the programs and the module of a built checkout or a release. */
 import { resolve } from "node:path";
-import { findNatsServer } from "../../src/procedures/dev/programs.js";
-import { majorityOf } from "../../src/util/threshold.js";
+import { findNatsServer } from "../../src/admin/dev/programs.js";
+import { majorityOf } from "../../src/base/util/threshold.js";
 import { TestCluster } from "../../test/support/dev-cluster.js";
 import { succeed } from "../../test/support/run.js";
 

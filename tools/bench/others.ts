@@ -5,7 +5,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect, type KeyInfo, type SigningSession } from "../../src/client/index.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { inputFor } from "./measure.js";
 
 const pauseMs = 100;

@@ -11,7 +11,7 @@ import {
   type KeyInfo,
   type SigningSession,
 } from "../../src/client/index.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { TestCluster } from "../../test/support/dev-cluster.js";
 import { note, readFlags } from "./command-line.js";
 import { addClients } from "./crowd.js";

@@ -12,7 +12,7 @@ import { readIdentityFile } from "../../src/identity/identity-file.js";
 import type { IdentityKey } from "../../src/identity/identity-key.js";
 import type { DealingRecord } from "../../src/keys/dealing.js";
 import { hashOf } from "../../src/keys/protocol-hash.js";
-import { silentLogger as log } from "../../src/log.js";
+import { silentLogger as log } from "../../src/base/log.js";
 import { KeyStore } from "../../src/node/vault/key-store.js";
 import { Journal } from "../../src/node/storage/journal.js";
 import type { ThresholdKey } from "../../src/scheme/index.js";

@@ -2,8 +2,8 @@
 import { availableParallelism, cpus } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { findNatsServer } from "../../src/procedures/dev/programs.js";
-import { openMember } from "../../src/members/member.js";
+import { findNatsServer } from "../../src/admin/dev/programs.js";
+import { openMember } from "../../src/streams/members/member.js";
 import { StreamReader } from "../../src/streams/access/read.js";
 import { canChooseLeader } from "../../src/streams/connection/server-versions.js";
 import { streamNames } from "../../src/streams/wire/subjects.js";

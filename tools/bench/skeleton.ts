@@ -5,7 +5,7 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { Authority, createTlsKey } from "../../src/deployment/tls.js";
-import { findNatsServer } from "../../src/procedures/dev/programs.js";
+import { findNatsServer } from "../../src/admin/dev/programs.js";
 import { reservePorts } from "../../test/support/ports.js";
 import { ownBuild, serverCommandOf, type Build } from "../faults/build.js";
 import { serverEnv } from "../faults/cluster.js";

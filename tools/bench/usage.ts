@@ -1,5 +1,5 @@
 /** @module Processor time and memory of each process of a development cluster, and of this one: the client. */
-import { Processes } from "../../src/procedures/dev/processes.js";
+import { Processes } from "../../src/admin/dev/processes.js";
 import type { ProcessTime } from "./bottleneck.js";
 import { processorMs, residentMiB } from "./measure.js";
 

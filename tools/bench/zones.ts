@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "../../src/client/index.js";
-import { silentLogger } from "../../src/log.js";
+import { silentLogger } from "../../src/base/log.js";
 import { developmentLimits } from "../../src/streams/layout/settings.js";
 import { Knot } from "../../test/support/knot.js";
 import { BenchCluster } from "./bench-cluster.js";

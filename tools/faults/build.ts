@@ -2,8 +2,8 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
-import { packageFolder } from "../../src/package.js";
-import { asInstalled } from "../../src/procedures/dev/programs.js";
+import { packageFolder } from "../../src/base/package.js";
+import { asInstalled } from "../../src/admin/dev/programs.js";
 import type { install } from "./install.js";
 
 export interface Build {

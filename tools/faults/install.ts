@@ -1,7 +1,7 @@
 /** @module Follows docs/install/install.md for every host. A host has a folder in `cluster/` for /etc, and one in `data/` for /var/lib. */
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { createCluster } from "../../src/procedures/cluster/create.js";
+import { createCluster } from "../../src/admin/cluster/create.js";
 import { createIdentity } from "../../src/cli/enroll.js";
 import {
   agentConfigOf,

@@ -6,7 +6,7 @@ import { randomBytes } from "node:crypto";
 import { appendFileSync, readFileSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect } from "../../src/client/index.js";
-import { HsmError } from "../../src/errors.js";
+import { HsmError } from "../../src/base/errors.js";
 
 const [configFile = "", pinFile = "", label = "", loops, pauseMs, out = ""] = process.argv.slice(2);
 const client = await connect({ configFile });

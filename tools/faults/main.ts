@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { Command, Option } from "commander";
-import { findNatsServer } from "../../src/procedures/dev/programs.js";
+import { findNatsServer } from "../../src/admin/dev/programs.js";
 import { keyTypes } from "../bench/sign-load.js";
 import { runToTheEnd, whyNotIsolated } from "./isolation.js";
 import type { RunPlan, RunResult } from "./run.js";

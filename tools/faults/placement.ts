@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { placementCalls } from "../../src/deployment/agent-permissions.js";
-import { openMember } from "../../src/members/member.js";
+import { openMember } from "../../src/streams/members/member.js";
 import { canChooseLeader } from "../../src/streams/connection/server-versions.js";
 import { streamNames } from "../../src/streams/wire/subjects.js";
 import { daemonName, type FaultCluster } from "./cluster.js";

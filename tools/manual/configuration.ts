@@ -1,7 +1,7 @@
 /** @module Reads the configuration files' sections of docs/reference/configuration.md, which has only paragraphs, lists and tables. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { packageFolder } from "../../src/package.js";
+import { packageFolder } from "../../src/base/package.js";
 
 export interface Setting {
   readonly term: string;

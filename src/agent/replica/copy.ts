@@ -2,7 +2,7 @@
 import { readFile, stat } from "node:fs/promises";
 import { constants } from "node:os";
 import { crc32 } from "node:zlib";
-import { codeOf } from "../../errors.js";
+import { codeOf } from "../../base/errors.js";
 import { blockIndexes, blockPath, parseBlock } from "./blocks.js";
 
 /** Just under a minute, so that a resting agent does not wait for its next turn. */

@@ -3,7 +3,7 @@
  * Each peer reads its whole copy again, and signs the digest of those entries with its TLS key. It also signs its counters of the large streams.
  */
 import { createHash, randomBytes, type X509Certificate } from "node:crypto";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { AgentBeat } from "../../streams/channels/agent-beats.js";
 import { readCertificates, type TlsFiles } from "../../streams/connection/certificates.js";

@@ -1,6 +1,6 @@
 /** @module What the checks and the repair of a replica need from the agent's session. */
 import type { NatsConnection } from "nats";
-import type { Logger } from "../../log.js";
+import type { Logger } from "../../base/log.js";
 import type { AgentBeat } from "../../streams/channels/agent-beats.js";
 import type { LocalFiles } from "../local-files.js";
 

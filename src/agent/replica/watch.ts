@@ -5,7 +5,7 @@
 import { existsSync } from "node:fs";
 import { activeStore, raftFolder, streamFolder } from "../../deployment/server-store.js";
 import { readIfPresent, writeFileDurably } from "../../identity/secret-file.js";
-import { rm } from "../../process/files.js";
+import { rm } from "../../base/process/files.js";
 import { damagedStreamsOf, type AgentBeat } from "../../streams/channels/agent-beats.js";
 import { isConnected } from "../../streams/connection/connection.js";
 import { rotatedStreams } from "../../streams/layout/eviction.js";

@@ -5,7 +5,7 @@
 import { hash } from "node:crypto";
 import { rsaHashes } from "../../dns/dnskey.js";
 import { curveWith } from "../../dns/ecdsa-curves.js";
-import { unlessRefused } from "../../errors.js";
+import { unlessRefused } from "../../base/errors.js";
 import { parseDigestInfo } from "../../scheme/rsa/digest-info.js";
 import type { Entry } from "../../streams/access/read.js";
 import { readRequests } from "../../streams/wire/open.js";

@@ -6,8 +6,8 @@ import { labelsIn, typeNumber, wireOf } from "../../dns/names.js";
 import { Observer, readApex } from "../../dns/observer.js";
 import type { WireRecord } from "../../dns/query.js";
 import { keyRrsetTypes, signedData } from "../../dns/verify-rrsig.js";
-import { unlessRefused } from "../../errors.js";
-import { dayMs } from "../../util/durations.js";
+import { unlessRefused } from "../../base/errors.js";
+import { dayMs } from "../../base/util/durations.js";
 import { idOfSigned, inceptionOffsets, setPeriod } from "./inputs.js";
 import { publicIdOf, type KeySet, type SeenKey, type Use, type ZoneState } from "./ksk-state.js";
 

@@ -1,11 +1,11 @@
 /** @module Runs the rounds of the accounting for KSKs in the monitoring service, and saves their state. */
 import { existsSync } from "node:fs";
 import type { NatsConnection } from "nats";
-import { codeOf, describeError } from "../../errors.js";
+import { codeOf, describeError } from "../../base/errors.js";
 import { lockDirectory } from "../../identity/process-lock.js";
-import { silentLogger } from "../../log.js";
-import { connectMember, type MemberFile } from "../../members/member.js";
-import { mkdir } from "../../process/files.js";
+import { silentLogger } from "../../base/log.js";
+import { connectMember, type MemberFile } from "../../streams/members/member.js";
+import { mkdir } from "../../base/process/files.js";
 import { readAuditor } from "../auditor.js";
 import { findingId } from "../checks/acknowledged.js";
 import { formatFinding } from "../checks/report.js";
@@ -16,7 +16,7 @@ import { readAccounting, type Accounting } from "./ksk-settings.js";
 import { StateFile, type KskState } from "./ksk-state.js";
 
 interface AccountantOptions {
-  /** The sources of one round. They come from `diagnosis/`, which this folder may not import. */
+  /** The sources of one round. They come from `health/`, which this folder may not import. */
   readonly sourcesOf: (member: MemberFile, connection: NatsConnection) => RequestSources;
   /** Gets a line for each new key, finding and failure. */
   readonly log: (text: string) => void;

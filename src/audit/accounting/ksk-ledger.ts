@@ -3,9 +3,9 @@
  * record. So each request must sign a set that a server has served, and each key in those sets must be expected.
  */
 import { hash } from "node:crypto";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { groupKeys, listText } from "../../util/key-groups.js";
+import { groupKeys, listText } from "../../base/util/key-groups.js";
 import { findingId } from "../checks/acknowledged.js";
 import { toFinding, type Finding, type FindingCode } from "../checks/findings.js";
 import { declarationOf, declaredOrigin, describeKey, judgeKeys } from "./key-origins.js";

@@ -1,6 +1,6 @@
 /** @module The last result of the accounting for KSKs, for `thsm audit ksk` and the metrics. */
-import type { MemberFile } from "../../members/member.js";
-import { omitUndefined } from "../../util/defined-fields.js";
+import type { MemberFile } from "../../streams/members/member.js";
+import { omitUndefined } from "../../base/util/defined-fields.js";
 import { readAuditor } from "../auditor.js";
 import { findingId } from "../checks/acknowledged.js";
 import { toFinding, type Finding } from "../checks/findings.js";

@@ -1,5 +1,5 @@
 /** @module Follows THSM_REQ from the saved position, and keeps the uses of each key that is or may become a KSK. */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { dnskeyNameOf } from "../../keys/group-key.js";
 import { guardsOf, wasInForce } from "../../keys/guard-record.js";
 import type { KeyRecord } from "../../keys/key-record.js";

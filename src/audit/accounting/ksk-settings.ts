@@ -3,12 +3,12 @@ import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { absolute } from "../../dns/names.js";
 import { isServerAddress } from "../../dns/query.js";
-import { AreServers, AreZones, IsDuration, Satisfies } from "../../members/setting-forms.js";
-import { HsmError } from "../../errors.js";
+import { AreServers, AreZones, IsDuration, Satisfies } from "../../dns/setting-forms.js";
+import { HsmError } from "../../base/errors.js";
 import { readConfig } from "../../identity/settings-file.js";
-import { parseSeconds } from "../../util/durations.js";
-import { Setting } from "../../validation/setting.js";
-import { IsArray, IsOptional, Matches } from "../../validation/validators.js";
+import { parseSeconds } from "../../base/util/durations.js";
+import { Setting } from "../../base/validation/setting.js";
+import { IsArray, IsOptional, Matches } from "../../base/validation/validators.js";
 
 /** The three numbers with which dig begins a DNSKEY or DS record. */
 const head = /^(\d+ ){3}/;

@@ -4,10 +4,10 @@
  */
 import { absolute } from "../../dns/names.js";
 import { isServerAddress } from "../../dns/query.js";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { KeyTable } from "../../keys/key-table.js";
-import { zoneName } from "../../members/setting-forms.js";
+import { zoneName } from "../../dns/setting-forms.js";
 import { mostZones, type MachineReport } from "../../streams/channels/machine-report.js";
 import { absenceMs, publicIdIn } from "./key-sets.js";
 import { publicIdFor } from "./ksk-requests.js";

@@ -13,7 +13,7 @@ import {
 import { nameEnd, nameInWire, typeNumber, typeOf, wireOf } from "../../dns/names.js";
 import { rdataOf } from "../../dns/rdata.js";
 import { isSignatureOf, publicKeyIn, signedData } from "../../dns/verify-rrsig.js";
-import { HsmError, reasonOf } from "../../errors.js";
+import { HsmError, reasonOf } from "../../base/errors.js";
 import { isSameSoa, zoneSteps } from "./zone-versions.js";
 
 /** An RRset with a valid RRSIG. Times are inceptions, because a saved zone has no other clock. */

@@ -1,6 +1,6 @@
 /** @module Lists the requests in the audit log that the saved versions of zones do not explain. */
 import { nameEnd } from "../../dns/names.js";
-import { HsmError, unlessRefused } from "../../errors.js";
+import { HsmError, unlessRefused } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { readAuditEvent } from "../../streams/wire/open.js";
 import { open } from "../checks/admit.js";

@@ -1,12 +1,12 @@
 /** @module Audits an archive, daily in part and weekly as a whole, and remembers the outcome until the next audit. */
 import { stat, readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { readStateFile } from "../../identity/state-file.js";
 import { IsCount, IsTime, MayBeAbsent } from "../../streams/wire/fields.js";
-import { dayMs, hourMs } from "../../util/durations.js";
+import { dayMs, hourMs } from "../../base/util/durations.js";
 import { findingId } from "../checks/acknowledged.js";
 import { isAbsence, isReported, type Finding } from "../checks/findings.js";
 import { auditReport, type AuditReport } from "../checks/report.js";
@@ -15,7 +15,7 @@ import { readAcknowledgements } from "../history/acknowledgements.js";
 import { readBookmark, writeBookmark } from "../history/bookmark.js";
 import type { Mark } from "../history/positions.js";
 import { byStream, type HistorySource } from "../history/sources.js";
-import { appendFile, rm } from "../../process/files.js";
+import { appendFile, rm } from "../../base/process/files.js";
 import type { Archiver } from "./append.js";
 import { awaitMessages, awaitNothing, type Absences, type Repeat } from "./late-messages.js";
 

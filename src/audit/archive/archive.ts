@@ -4,7 +4,7 @@
  */
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { reasonOf } from "../../errors.js";
+import { reasonOf } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { isMissing } from "../../identity/secret-file.js";
 import { chainStart } from "../../streams/wire/envelope.js";

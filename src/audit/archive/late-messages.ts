@@ -4,14 +4,14 @@
  * finding arose. Nothing here is trusted: it can only start an audit, and only that audit clears a finding.
  */
 import { join } from "node:path";
-import { unlessRefused } from "../../errors.js";
+import { unlessRefused } from "../../base/errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { readStateFile } from "../../identity/state-file.js";
-import { rm } from "../../process/files.js";
+import { rm } from "../../base/process/files.js";
 import type { StoredMessage } from "../../streams/wire/envelope.js";
 import { IsCount, IsTime, MayBeAbsent } from "../../streams/wire/fields.js";
 import { keptStreams, keySubject, type KeptStream } from "../../streams/wire/subjects.js";
-import { parseJson } from "../../validation/validate.js";
+import { parseJson } from "../../base/validation/validate.js";
 import { recentMs } from "../checks/recent.js";
 import { byStream, liveHistory, type HistorySource } from "../history/sources.js";
 import type { Archiver } from "./append.js";

@@ -1,9 +1,9 @@
 /** @module Finds the unbroken runs of each node's hash chain in an archive, which a receipt confirms to the nodes. */
-import { unlessRefused } from "../../errors.js";
+import { unlessRefused } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { verifyMessage, type SignedMessage } from "../../streams/wire/envelope.js";
 import { chainRunsOf, type Archived, type ChainRun } from "../../streams/wire/receipt-event.js";
-import { parseJson } from "../../validation/validate.js";
+import { parseJson } from "../../base/validation/validate.js";
 import type { HistorySource } from "../history/sources.js";
 import type { Archive } from "./archive.js";
 

@@ -1,14 +1,14 @@
 /** @module Finds the checkpoint for a receipt, and the Merkle subtrees from which a node can continue it. */
-import { emptyLeaf, leafOfMessage } from "../../checkpoint/checkpoint.js";
-import { checkpointIn } from "../../checkpoint/checkpoint-note.js";
-import { parseNote } from "../../checkpoint/note.js";
-import { RequestTree } from "../../checkpoint/request-tree.js";
-import { hasCode } from "../../errors.js";
+import { emptyLeaf, leafOfMessage } from "../../streams/checkpoint/checkpoint.js";
+import { checkpointIn } from "../../streams/checkpoint/checkpoint-note.js";
+import { parseNote } from "../../streams/checkpoint/note.js";
+import { RequestTree } from "../../streams/checkpoint/request-tree.js";
+import { hasCode } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { Archived } from "../../streams/wire/receipt-event.js";
 import { witnessedTree } from "../../streams/topics/receipts.js";
-import { toHex } from "../../util/encoding.js";
-import { majorityOf } from "../../util/threshold.js";
+import { toHex } from "../../base/util/encoding.js";
+import { majorityOf } from "../../base/util/threshold.js";
 import { treeAfterGap, witnessedCheckpoint } from "../checkpoints/witnessed.js";
 import type { HistorySource } from "../history/sources.js";
 

@@ -4,19 +4,19 @@
  */
 import { dirname } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import { hasCode, HsmError, wrapError } from "../../errors.js";
+import { hasCode, HsmError, wrapError } from "../../base/errors.js";
 import { lockDirectory, type Release } from "../../identity/process-lock.js";
 import { syncDirectory } from "../../identity/secret-file.js";
-import { silentLogger } from "../../log.js";
-import { connectMember, keptBackupsOf } from "../../members/member.js";
+import { silentLogger } from "../../base/log.js";
+import { connectMember, keptBackupsOf } from "../../streams/members/member.js";
 import { StreamReader } from "../../streams/access/read.js";
 import { fractionOf, rangeOf, Receipts } from "../../streams/topics/receipts.js";
 import { rotatedStreams } from "../../streams/layout/eviction.js";
-import { dayMs, hourMs } from "../../util/durations.js";
+import { dayMs, hourMs } from "../../base/util/durations.js";
 import { openAuditorKey, readAuditor } from "../auditor.js";
 import { keepBackups, type BackupsKept } from "../backups/keep.js";
 import type { VerifyProgress } from "../checks/audit-items.js";
-import { mkdir } from "../../process/files.js";
+import { mkdir } from "../../base/process/files.js";
 import { appendSegment, hasDiverged, importExport, type Archiver } from "./append.js";
 import { Archive } from "./archive.js";
 import {

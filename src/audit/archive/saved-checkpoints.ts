@@ -4,10 +4,10 @@
  */
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { wrapError } from "../../errors.js";
+import { wrapError } from "../../base/errors.js";
 import { isMissing, syncDirectory, writeFileDurably } from "../../identity/secret-file.js";
-import { mkdir } from "../../process/files.js";
-import { normalizedText, readSmallFile } from "../../util/small-file.js";
+import { mkdir } from "../../base/process/files.js";
+import { normalizedText, readSmallFile } from "../../base/util/small-file.js";
 import type { SavedCheckpoint } from "../history/sources.js";
 import { segmentName, type Segment } from "./segment.js";
 

@@ -1,7 +1,7 @@
 /** @module One segment of an archive: an export, and the auditor's receipt, which has the hashes of its files. */
 import { hash } from "node:crypto";
 import { join } from "node:path";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { openClusterEvent } from "../../streams/wire/cluster-events.js";

@@ -1,8 +1,8 @@
 /** @module Asks the clients for backup files, and waits for their answers. */
 import { randomInt } from "node:crypto";
 import type { NatsConnection } from "nats";
-import { backupHash } from "../../custodians/backup.js";
-import { HsmError } from "../../errors.js";
+import { backupHash } from "../../keys/custodians/backup.js";
+import { HsmError } from "../../base/errors.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import { copySubject, mostWanted, publishWant } from "../../streams/channels/backup-relay.js";
 

@@ -4,7 +4,7 @@ import type { Cluster } from "../../identity/cluster.js";
 import { isFinished } from "../../keys/backups.js";
 import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
 import { KeyTracker, type TrackerState } from "../../keys/key-tracker.js";
-import { silentLogger } from "../../log.js";
+import { silentLogger } from "../../base/log.js";
 import type { StreamReader } from "../../streams/access/read.js";
 import { SnapshotFile } from "../../streams/files/snapshot-file.js";
 import { Snapshots } from "../../streams/files/snapshots.js";

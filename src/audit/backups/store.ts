@@ -1,10 +1,10 @@
 /** @module Adds files to an auditor's backup directory. It never replaces or deletes one. */
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
-import { readCopy, type BackupCopy } from "../../custodians/backup-directory.js";
-import { codeOf } from "../../errors.js";
+import { readCopy, type BackupCopy } from "../../keys/custodians/backup-directory.js";
+import { codeOf } from "../../base/errors.js";
 import { syncDirectory } from "../../identity/secret-file.js";
-import { link, rm, writeFile } from "../../process/files.js";
+import { link, rm, writeFile } from "../../base/process/files.js";
 import type { Recorded } from "./recorded.js";
 
 /** The files of one client may take this fraction of the space that is still free, so no client can fill the disk. */

@@ -1,5 +1,5 @@
 /** @module Audits one key, and returns the transcripts of its statements. */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { isReported, type Finding } from "../checks/findings.js";
 import { consumeAudit, replayHistory, type VerifyOptions } from "../checks/verify.js";

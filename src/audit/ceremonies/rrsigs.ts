@@ -1,16 +1,16 @@
 /** @module The RRSIGs that one signing has produced under a statement. */
 import { verify } from "node:crypto";
-import { findCoveringBundle } from "../../ceremony/bundle.js";
-import type { SignStatement } from "../../ceremony/statement.js";
+import { findCoveringBundle } from "../../keys/ceremony/bundle.js";
+import type { SignStatement } from "../../keys/ceremony/statement.js";
 import { typeOf } from "../../dns/names.js";
 import { rrsigHead } from "../../dns/signed-data.js";
-import { unlessRefused } from "../../errors.js";
-import type { SigningAssessment } from "../../evidence/recombine.js";
+import { unlessRefused } from "../../base/errors.js";
+import type { SigningAssessment } from "../../keys/evidence/recombine.js";
 import { publicNumbersOf } from "../../keys/group-key.js";
 import { findDnssecMechanism, decodePreimages } from "../../keys/limits.js";
 import { publicKeyObject } from "../../keys/public-key.js";
 import type { Proposal } from "../../streams/wire/key-event.js";
-import { asBuffer } from "../../util/encoding.js";
+import { asBuffer } from "../../base/util/encoding.js";
 import { timeNear } from "../checks/scope.js";
 import type { Signing } from "../checks/signing-record.js";
 import { thresholdKeyOf } from "../../keys/threshold-key.js";

@@ -1,10 +1,15 @@
 /** @module Compares an SKR with a statement and the signatures that the audit log has for it. Pure. */
-import { findCoveringBundle, signedDataOf } from "../../ceremony/bundle.js";
-import { selectRrset, type Block, type BlockRrsig, type KeyFile } from "../../ceremony/key-file.js";
-import { statementTime } from "../../ceremony/statement-text.js";
-import type { SignStatement } from "../../ceremony/statement.js";
+import { findCoveringBundle, signedDataOf } from "../../keys/ceremony/bundle.js";
+import {
+  selectRrset,
+  type Block,
+  type BlockRrsig,
+  type KeyFile,
+} from "../../keys/ceremony/key-file.js";
+import { statementTime } from "../../keys/ceremony/statement-text.js";
+import type { SignStatement } from "../../keys/ceremony/statement.js";
 import { typeOf } from "../../dns/names.js";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { CeremonyRrsig, Transcript } from "./transcript.js";
 
 export interface SkrComparison {

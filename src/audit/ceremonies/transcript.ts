@@ -1,5 +1,5 @@
 /** @module What the audit log shows about one statement. */
-import type { Approver, Statement } from "../../ceremony/statement.js";
+import type { Approver, Statement } from "../../keys/ceremony/statement.js";
 import type { StatementState } from "../../keys/statement-record.js";
 
 /** An entry of THSM_KEY, with its sender's time. */

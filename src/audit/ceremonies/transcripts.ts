@@ -1,7 +1,11 @@
 /** @module Collects the transcripts of all statements during an audit. Only events that count by the rules are included. */
-import { approvalNamespace, sshSigner, vetoNamespace } from "../../ceremony/ssh-signature.js";
-import { formatStatement, parseStatement, statementId } from "../../ceremony/statement-text.js";
-import type { Approver } from "../../ceremony/statement.js";
+import { approvalNamespace, sshSigner, vetoNamespace } from "../../keys/ceremony/ssh-signature.js";
+import {
+  formatStatement,
+  parseStatement,
+  statementId,
+} from "../../keys/ceremony/statement-text.js";
+import type { Approver } from "../../keys/ceremony/statement.js";
 import { guardsOf, signStatementsOf, statementWith, vetoOf } from "../../keys/guard-record.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { AuditedEvent, AuditItem } from "../checks/audit-items.js";

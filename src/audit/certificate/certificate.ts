@@ -1,18 +1,18 @@
 /** @module A certificate of generation: the signed events with which the nodes generated a key, from its proposal to their confirmations. */
-import { HsmError, unlessRefused } from "../../errors.js";
+import { HsmError, unlessRefused } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { readNamedJson } from "../../identity/state-file.js";
 import { isBlank } from "../../keys/dealing.js";
 import { jointsOf, type JointRecord, type KeyRecord } from "../../keys/key-record.js";
 import { KeyTracker } from "../../keys/key-tracker.js";
-import { openMember } from "../../members/member.js";
+import { openMember } from "../../streams/members/member.js";
 import { carry, IsCarriedList, type CarriedMessage } from "../../streams/wire/carried.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
 import type { KeyEventType } from "../../streams/wire/keys.js";
 import { StreamReader } from "../../streams/access/read.js";
 import { keySubject, streamNames } from "../../streams/wire/subjects.js";
-import { validated } from "../../validation/validate.js";
-import { Equals } from "../../validation/validators.js";
+import { validated } from "../../base/validation/validate.js";
+import { Equals } from "../../base/validation/validators.js";
 
 export class KeyCertificate {
   @Equals(1) readonly version: number = 1;

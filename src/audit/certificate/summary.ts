@@ -1,9 +1,9 @@
 /** @module Compares a verified certificate with a DNSKEY and a backup, and states what it certifies. */
 import { dnssecAlgorithmOf } from "../../dns/ecdsa-curves.js";
-import { backupHash } from "../../custodians/backup.js";
-import { envelopeMismatch, readBackupFile } from "../../custodians/joint-backup.js";
+import { backupHash } from "../../keys/custodians/backup.js";
+import { envelopeMismatch, readBackupFile } from "../../keys/custodians/joint-backup.js";
 import type { ZoneKey } from "../../dns/master-file.js";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { receiverNames } from "../../keys/dealing.js";
 import { dnskeyNameOf, toleratedCompromises } from "../../keys/group-key.js";
 import type { CustodianSet, KeyRecord } from "../../keys/key-record.js";

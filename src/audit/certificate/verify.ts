@@ -1,5 +1,5 @@
 /** @module Verifies a certificate of generation. It needs only a cluster.toml that was obtained independently. */
-import { HsmError, reasonOf } from "../../errors.js";
+import { HsmError, reasonOf } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { receiverNames } from "../../keys/dealing.js";
 import { toleratedCompromises } from "../../keys/group-key.js";

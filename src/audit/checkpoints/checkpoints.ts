@@ -5,20 +5,20 @@
  * Memory is 32 bytes per request. A node's checkpoint is compared and dropped as soon as its requests have
  * been read. After a gap, the tree continues from the next one that a majority of the nodes has published.
  */
-import { clusterNoteKey, isSignedBy, keysNamedIn } from "../../checkpoint/checkpoint.js";
-import { parseNote, type Note } from "../../checkpoint/note.js";
-import { RequestTree } from "../../checkpoint/request-tree.js";
-import { HsmError, reasonOf } from "../../errors.js";
+import { clusterNoteKey, isSignedBy, keysNamedIn } from "../../streams/checkpoint/checkpoint.js";
+import { parseNote, type Note } from "../../streams/checkpoint/note.js";
+import { RequestTree } from "../../streams/checkpoint/request-tree.js";
+import { HsmError, reasonOf } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { rsaPublicKeyOf } from "../../keys/group-key.js";
 import type { NodeCheckpoint, NodeTree } from "../../streams/wire/audit-events.js";
 import { Witnesses } from "../../streams/topics/witnesses.js";
 import { publicKeyDer } from "../../keys/public-key.js";
 import type { Read } from "../checks/admit.js";
-import { toHex } from "../../util/encoding.js";
-import { checkpointIn, signedBy } from "../../checkpoint/checkpoint-note.js";
-import { dropOldest } from "../../util/bounded-map.js";
-import { omitUndefined } from "../../util/defined-fields.js";
+import { toHex } from "../../base/util/encoding.js";
+import { checkpointIn, signedBy } from "../../streams/checkpoint/checkpoint-note.js";
+import { dropOldest } from "../../base/util/bounded-map.js";
+import { omitUndefined } from "../../base/util/defined-fields.js";
 import type { FindingCode, Reporter } from "../checks/findings.js";
 import type { KeyHistory } from "../checks/key-history.js";
 import type { SavedCheckpoint } from "../history/sources.js";

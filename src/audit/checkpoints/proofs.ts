@@ -2,27 +2,27 @@
  * @module Inclusion and consistency proofs, for a verifier who has a checkpoint but not the stream. A proof is
  * a self-contained file that can be verified with cluster.toml alone, or with standard tools (docs/security/verify.md).
  */
-import { leafOfMessage } from "../../checkpoint/checkpoint.js";
+import { leafOfMessage } from "../../streams/checkpoint/checkpoint.js";
 import {
   consistencyProof,
   inclusionProof,
   isConsistent,
   isIncluded,
   type LeafHashes,
-} from "../../checkpoint/merkle.js";
-import { formatNote, parseNote, type Note } from "../../checkpoint/note.js";
-import { RequestTree } from "../../checkpoint/request-tree.js";
-import { HsmError, unlessRefused } from "../../errors.js";
+} from "../../streams/checkpoint/merkle.js";
+import { formatNote, parseNote, type Note } from "../../streams/checkpoint/note.js";
+import { RequestTree } from "../../streams/checkpoint/request-tree.js";
+import { HsmError, unlessRefused } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { carry, IsCarriedList, unpack, type CarriedMessage } from "../../streams/wire/carried.js";
 import { verifyMessage, type SignedMessage } from "../../streams/wire/envelope.js";
 import { IsList } from "../../streams/wire/fields.js";
 import { readRequests } from "../../streams/wire/open.js";
-import { validated } from "../../validation/validate.js";
-import { checkpointIn, signedBy } from "../../checkpoint/checkpoint-note.js";
+import { validated } from "../../base/validation/validate.js";
+import { checkpointIn, signedBy } from "../../streams/checkpoint/checkpoint-note.js";
 import { readNamedJson } from "../../identity/state-file.js";
 import type { HistorySource } from "../history/sources.js";
-import { Equals, IsInt, IsString, MaxLength, Min } from "../../validation/validators.js";
+import { Equals, IsInt, IsString, MaxLength, Min } from "../../base/validation/validators.js";
 import { StreamLeaves } from "./stream-leaves.js";
 import { treeAfterGap } from "./witnessed.js";
 

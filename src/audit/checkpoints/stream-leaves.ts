@@ -2,8 +2,8 @@
  * @module Stores the Merkle leaves of THSM_REQ in 32 bytes per request. Missing entries take no memory,
  * because sequence numbers are untrusted and a gap may have any size.
  */
-import { leafOfMessage, emptyLeaf } from "../../checkpoint/checkpoint.js";
-import { hashLength, type GrowingTree } from "../../checkpoint/merkle.js";
+import { leafOfMessage, emptyLeaf } from "../../streams/checkpoint/checkpoint.js";
+import { hashLength, type GrowingTree } from "../../streams/checkpoint/merkle.js";
 import { Runs } from "../checks/runs.js";
 
 const leavesPerChunk = 4096;

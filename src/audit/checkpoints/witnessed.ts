@@ -2,12 +2,12 @@
  * @module Finds the newest checkpoint that enough nodes have signed, so that it can be saved outside the
  * cluster.
  */
-import { formatNote, type Note } from "../../checkpoint/note.js";
-import type { RequestTree } from "../../checkpoint/request-tree.js";
-import { HsmError } from "../../errors.js";
+import { formatNote, type Note } from "../../streams/checkpoint/note.js";
+import type { RequestTree } from "../../streams/checkpoint/request-tree.js";
+import { HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { signedIn, Witnesses } from "../../streams/topics/witnesses.js";
-import { dropOldest } from "../../util/bounded-map.js";
+import { dropOldest } from "../../base/util/bounded-map.js";
 import type { HistorySource } from "../history/sources.js";
 
 /** How many checkpoints may wait for more signatures. A node may lag by this many intervals. */

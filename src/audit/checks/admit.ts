@@ -3,7 +3,7 @@
  * sender may publish it. The signature is the expensive part, so the caller verifies it between `open` and
  * `admit`, possibly on another thread.
  */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Cluster, Member } from "../../identity/cluster.js";
 import type { AuditEvent } from "../../streams/wire/audit-events.js";
 import {
@@ -26,7 +26,7 @@ import type { Entry } from "../../streams/access/read.js";
 import type { SignRequest } from "../../streams/wire/requests.js";
 import type { ShareMessage } from "../../streams/wire/shares.js";
 import { parseSubject, type KeptStream } from "../../streams/wire/subjects.js";
-import { parseJson } from "../../validation/validate.js";
+import { parseJson } from "../../base/validation/validate.js";
 import { adoptIfNext } from "../../streams/topics/topic-reader.js";
 import type { FindingCode, Reporter } from "./findings.js";
 import {

@@ -1,8 +1,8 @@
 /** @module The audit's worker thread, which verifies message signatures and recombines shares. */
 import { openKey, type PublicRecord, type ThresholdKey } from "../../scheme/index.js";
 import { verifyClaims } from "./claims.js";
-import { judgeAll, type SigningAssessment } from "../../evidence/recombine.js";
-import type { SigningJob } from "../../evidence/signing-job.js";
+import { judgeAll, type SigningAssessment } from "../../keys/evidence/recombine.js";
+import type { SigningJob } from "../../keys/evidence/signing-job.js";
 
 export type ArithmeticTask =
   | {

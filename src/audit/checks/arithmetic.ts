@@ -6,12 +6,12 @@ import { fileURLToPath } from "node:url";
 import type { Cluster } from "../../identity/cluster.js";
 import type { Attempt, PublicRecord, ThresholdKey } from "../../scheme/index.js";
 import type { SignatureClaim } from "../../streams/wire/envelope.js";
-import { ThreadPool } from "../../util/thread-pool.js";
+import { ThreadPool } from "../../base/util/thread-pool.js";
 import type { ArithmeticTask } from "./arithmetic-worker.js";
 import { packClaims } from "./claims.js";
-import { judgeAll, type SigningAssessment } from "../../evidence/recombine.js";
-import type { SigningJob } from "../../evidence/signing-job.js";
-import { omitUndefined } from "../../util/defined-fields.js";
+import { judgeAll, type SigningAssessment } from "../../keys/evidence/recombine.js";
+import type { SigningJob } from "../../keys/evidence/signing-job.js";
+import { omitUndefined } from "../../base/util/defined-fields.js";
 
 export interface Arithmetic {
   /** How many message batches may be in flight before the oldest is awaited. */

@@ -7,7 +7,7 @@ import type { SignRequest } from "../../streams/wire/requests.js";
 import type { ShareMessage } from "../../streams/wire/shares.js";
 import type { ChainEnd } from "./chain.js";
 import type { Finding, FindingCode } from "./findings.js";
-import type { SigningAssessment } from "../../evidence/recombine.js";
+import type { SigningAssessment } from "../../keys/evidence/recombine.js";
 import type { Signing } from "./signing-record.js";
 import type { KeptStream } from "../../streams/wire/subjects.js";
 import type { ClusterEvent } from "../../streams/wire/cluster-events.js";

@@ -1,5 +1,5 @@
 /** @module The options of an audit. */
-import type { Note } from "../../checkpoint/note.js";
+import type { Note } from "../../streams/checkpoint/note.js";
 import type { Mark } from "../history/positions.js";
 import type { AuditScope } from "./scope.js";
 

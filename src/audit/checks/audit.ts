@@ -2,7 +2,7 @@
  * @module The state of one audit, which passes each entry to all checks. Cryptography runs elsewhere, and its
  * results return in the original order, so that the same log always gives the same report.
  */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { Acknowledged } from "./acknowledged.js";
 import { Blames } from "./blames.js";
@@ -23,8 +23,8 @@ import { Gaps } from "./gaps.js";
 import { hadNoEffect } from "./key-effect.js";
 import { KeyHistory } from "./key-history.js";
 import { Positions, type Mark } from "../history/positions.js";
-import type { SigningAssessment } from "../../evidence/recombine.js";
-import type { SigningJob } from "../../evidence/signing-job.js";
+import type { SigningAssessment } from "../../keys/evidence/recombine.js";
+import type { SigningJob } from "../../keys/evidence/signing-job.js";
 import { isSigningInScope } from "./scope.js";
 import { SequenceCheck } from "./sequence.js";
 import { describePurge } from "./purge-text.js";
@@ -37,7 +37,7 @@ import { byStream } from "../history/sources.js";
 import { AuditOutput, type Beginning } from "./audit-output.js";
 import { isSigned, jobOf, reportSigning } from "./signing-findings.js";
 import { keptStreams, type KeptStream } from "../../streams/wire/subjects.js";
-import { defined } from "../../util/lists.js";
+import { defined } from "../../base/util/lists.js";
 import { checkRosterEvent } from "./roster-history.js";
 
 const defaultHeldInputs = 4000;

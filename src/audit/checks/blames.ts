@@ -1,14 +1,14 @@
 /** @module Checks clients' misbehaviour reports against their evidence, and tracks operators' clearances. */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { Misbehaviour, NodeCleared } from "../../streams/wire/audit-events.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
 import { readShares, verifySender } from "../../streams/wire/open.js";
 import { streamNames } from "../../streams/wire/subjects.js";
 import type { Read } from "./admit.js";
-import { weigh } from "../../evidence/evidence.js";
-import { messagesOf } from "../../evidence/ledger.js";
-import { omitUndefined } from "../../util/defined-fields.js";
+import { weigh } from "../../keys/evidence/evidence.js";
+import { messagesOf } from "../../keys/evidence/ledger.js";
+import { omitUndefined } from "../../base/util/defined-fields.js";
 import type { FindingCode, Reporter } from "./findings.js";
 
 export class Blames {

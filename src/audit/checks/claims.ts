@@ -4,7 +4,7 @@
  */
 import type { Member } from "../../identity/cluster.js";
 import { IdentityPublicKey } from "../../identity/identity-key.js";
-import { fromBase64url } from "../../util/encoding.js";
+import { fromBase64url } from "../../base/util/encoding.js";
 import type { SignatureClaim } from "../../streams/wire/envelope.js";
 
 const headLength = 4;

@@ -2,9 +2,9 @@
  * @module Replays THSM_KEY with the life-cycle rules that nodes and clients use. It also reports unauthorised
  * events, invalid public records, and events that no honest node publishes.
  */
-import { HsmError, unlessRefused } from "../../errors.js";
+import { HsmError, unlessRefused } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { fromBase64url } from "../../util/encoding.js";
+import { fromBase64url } from "../../base/util/encoding.js";
 import { followsFrom, isKnownScheme } from "../../keys/group-key.js";
 import {
   isBlank,

@@ -1,5 +1,5 @@
 /** @module Formats the outcome of an audit as text, as JSON and as an exit code. */
-import { oneLine } from "../../util/one-line.js";
+import { oneLine } from "../../base/util/one-line.js";
 import type { Finding } from "./findings.js";
 import type { AuditSummary } from "./audit-items.js";
 import { keptStreams } from "../../streams/wire/subjects.js";

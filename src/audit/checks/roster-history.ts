@@ -1,5 +1,5 @@
 /** @module Reports each change of the roster, and each invalid attempt at one. */
-import { HsmError, unlessRefused } from "../../errors.js";
+import { HsmError, unlessRefused } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { listApprovers } from "../../identity/roster.js";
 import { describeChange } from "../../identity/roster-text.js";

@@ -5,12 +5,12 @@ import { rotatedStreams } from "../../streams/layout/eviction.js";
 import type { Blames } from "./blames.js";
 import { lackAt, type FindingCode, type FindingFacts, type Reporter } from "./findings.js";
 import type { AuditedKey } from "./key-history.js";
-import { limitOfProof } from "../../evidence/evidence.js";
-import type { SigningAssessment } from "../../evidence/recombine.js";
+import { limitOfProof } from "../../keys/evidence/evidence.js";
+import type { SigningAssessment } from "../../keys/evidence/recombine.js";
 import { timeNear } from "./scope.js";
-import { judgeRoundMessages, type RoundVerdict } from "../../evidence/round-messages.js";
-import type { SigningJob } from "../../evidence/signing-job.js";
-import { omitUndefined } from "../../util/defined-fields.js";
+import { judgeRoundMessages, type RoundVerdict } from "../../keys/evidence/round-messages.js";
+import type { SigningJob } from "../../keys/evidence/signing-job.js";
+import { omitUndefined } from "../../base/util/defined-fields.js";
 import type { Signing } from "./signing-record.js";
 
 type About = Pick<FindingFacts, "client" | "key" | "rid" | "session" | "time">;

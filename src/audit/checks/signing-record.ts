@@ -1,5 +1,5 @@
 /** @module One signing, joined from the streams: a request's attempts, the answers and the closing event. */
-import type { PartyShares } from "../../evidence/signing-job.js";
+import type { PartyShares } from "../../keys/evidence/signing-job.js";
 import type { SigningFailure, SigningResult } from "../../streams/wire/audit-events.js";
 import type { StoredMessage } from "../../streams/wire/envelope.js";
 import type { SignRequest } from "../../streams/wire/requests.js";

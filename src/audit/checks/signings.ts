@@ -11,8 +11,8 @@
 import type { SigningFailure, SigningResult } from "../../streams/wire/audit-events.js";
 import type { SignRequest } from "../../streams/wire/requests.js";
 import type { ShareMessage } from "../../streams/wire/shares.js";
-import { sameTerms } from "../../evidence/signing-job.js";
-import { omitUndefined } from "../../util/defined-fields.js";
+import { sameTerms } from "../../keys/evidence/signing-job.js";
+import { omitUndefined } from "../../base/util/defined-fields.js";
 import type { Read } from "./admit.js";
 import { lackAt, type Lack, type Reporter } from "./findings.js";
 import type { AuditedKey, KeyHistory } from "./key-history.js";

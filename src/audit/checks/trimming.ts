@@ -1,5 +1,5 @@
 /** @module Works out from the receipts on THSM_KEY how far each stream may have been trimmed. */
-import type { RequestTree } from "../../checkpoint/request-tree.js";
+import type { RequestTree } from "../../streams/checkpoint/request-tree.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { Roster } from "../../identity/roster.js";
 import type { ClusterEvent } from "../../streams/wire/cluster-events.js";

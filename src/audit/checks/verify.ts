@@ -5,7 +5,7 @@
  * An entry passes through sources → merge → admit.open → (signature) → Audit.see → … → (arithmetic) →
  * Audit.conclude. The steps in parentheses may run on workers, several batches at a time.
  */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { open, type Opened } from "./admit.js";
 import { openArithmetic, type Arithmetic } from "./arithmetic.js";
@@ -14,8 +14,8 @@ import type { AuditOptions } from "./audit-options.js";
 import type { AuditItem, AuditSummary, VerifyProgress } from "./audit-items.js";
 import type { Finding } from "./findings.js";
 import { merge, type StreamEntry } from "../history/merge.js";
-import type { SigningAssessment } from "../../evidence/recombine.js";
-import type { SigningJob } from "../../evidence/signing-job.js";
+import type { SigningAssessment } from "../../keys/evidence/recombine.js";
+import type { SigningJob } from "../../keys/evidence/signing-job.js";
 import type { Signing } from "./signing-record.js";
 import type { HistorySource } from "../history/sources.js";
 

@@ -7,7 +7,7 @@ import { dirname, join } from "node:path";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import { syncDirectory, writeFileDurably } from "../../identity/secret-file.js";
 import type { Acknowledgement } from "../checks/acknowledged.js";
-import { mkdir } from "../../process/files.js";
+import { mkdir } from "../../base/process/files.js";
 import { signedLine, signLine, type Bookkeeper } from "./signed-line.js";
 
 const domain = "thsm/v1 acknowledgement\0";

@@ -2,13 +2,13 @@
  * @module A bookmark is an auditor's signed record of what it has read. An attacker who can edit the file but
  * lacks the auditor's identity key cannot make a later audit skip anything.
  */
-import { codeOf, HsmError } from "../../errors.js";
+import { codeOf, HsmError } from "../../base/errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import { memberName } from "../../identity/names.js";
-import { parseJson, validated } from "../../validation/validate.js";
+import { parseJson, validated } from "../../base/validation/validate.js";
 import type { Mark, Position } from "./positions.js";
-import { readSmallFile } from "../../util/small-file.js";
+import { readSmallFile } from "../../base/util/small-file.js";
 import { signedLine, signLine, type Bookkeeper } from "./signed-line.js";
 import { byStream } from "./sources.js";
 import type { KeptStream } from "../../streams/wire/subjects.js";
@@ -21,7 +21,7 @@ import {
   IsObject,
   Matches,
   Min,
-} from "../../validation/validators.js";
+} from "../../base/validation/validators.js";
 
 const domain = "thsm/v1 bookmark\0";
 const maxAgain = 100_000;

@@ -1,6 +1,6 @@
 /** @module Records which entries the streams had evicted when a reader came to them. Only a reader can know that. */
 import { rotatedStreams, type RotatedStream } from "../../streams/layout/eviction.js";
-import { IsIn, IsInt, Min } from "../../validation/validators.js";
+import { IsIn, IsInt, Min } from "../../base/validation/validators.js";
 
 /** The entries in this range that the source lacks were evicted. It has all later ones that the stream had. */
 export class EvictedRange {

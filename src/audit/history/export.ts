@@ -9,13 +9,13 @@ import { join } from "node:path";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { createGzip } from "node:zlib";
-import { hasCode, HsmError, reasonOf } from "../../errors.js";
+import { hasCode, HsmError, reasonOf } from "../../base/errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
-import { parseJson, validated } from "../../validation/validate.js";
+import { parseJson, validated } from "../../base/validation/validate.js";
 import type { Entry } from "../../streams/access/read.js";
 import { formatEntry, parseEntry } from "../../streams/files/entry-line.js";
 import { longestLine } from "../../streams/files/lines.js";
-import { createWriteStream, mkdir, rename, rm, truncate } from "../../process/files.js";
+import { createWriteStream, mkdir, rename, rm, truncate } from "../../base/process/files.js";
 import {
   exportedHistory,
   fileOf,
@@ -28,7 +28,7 @@ import { evictionsAfter } from "./evictions.js";
 import { byStream, type Damage, type HistorySource } from "./sources.js";
 import type { VerifyProgress } from "../checks/audit-items.js";
 import { keptStreams, type KeptStream } from "../../streams/wire/subjects.js";
-import { Equals, IsInt, IsObject, Matches, Min } from "../../validation/validators.js";
+import { Equals, IsInt, IsObject, Matches, Min } from "../../base/validation/validators.js";
 
 /** The manifest's entry for one stream. */
 class StreamDigest {

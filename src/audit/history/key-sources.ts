@@ -1,6 +1,6 @@
 /** @module Reads the key logs or exports from which THSM_KEY is recovered. */
 import { realpath, stat } from "node:fs/promises";
-import { HsmError, unlessRefused } from "../../errors.js";
+import { HsmError, unlessRefused } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { OmissionFilter, type Omission, type OmittedKey } from "../../keys/omission.js";
 import type { KeySource } from "../../keys/recovery.js";

@@ -6,14 +6,14 @@ import { createReadStream, existsSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { pipeline, type Readable } from "node:stream";
 import { createGunzip } from "node:zlib";
-import { HsmError, wrapError } from "../../errors.js";
+import { HsmError, wrapError } from "../../base/errors.js";
 import { parseEntry } from "../../streams/files/entry-line.js";
 import type { Entry } from "../../streams/access/read.js";
 import type { KeptStream } from "../../streams/wire/subjects.js";
-import { parseJson, validated } from "../../validation/validate.js";
+import { parseJson, validated } from "../../base/validation/validate.js";
 import { linesOf } from "../../streams/files/lines.js";
-import { readSmallFile } from "../../util/small-file.js";
-import { IsArray, IsInt, IsObject, IsOptional, Min } from "../../validation/validators.js";
+import { readSmallFile } from "../../base/util/small-file.js";
+import { IsArray, IsInt, IsObject, IsOptional, Min } from "../../base/validation/validators.js";
 import { EvictedRange, type Eviction } from "./evictions.js";
 import { byStream, type HistoryBounds, type HistorySource } from "./sources.js";
 

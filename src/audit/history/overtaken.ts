@@ -1,5 +1,5 @@
 /** @module Tells a trim that overtakes a reader from a deletion, which leaves the same gap. */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { StreamReader } from "../../streams/access/read.js";
 import { lastEvicted } from "./evictions.js";
 import type { HistorySource } from "./sources.js";

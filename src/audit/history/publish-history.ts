@@ -9,7 +9,7 @@ import {
   type JetStreamManager,
 } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
-import { describeError, HsmError, wrapError } from "../../errors.js";
+import { describeError, HsmError, wrapError } from "../../base/errors.js";
 import type { Entry } from "../../streams/access/read.js";
 import type { VerifyProgress } from "../checks/audit-items.js";
 import { messageHeaders } from "../../streams/connection/headers.js";

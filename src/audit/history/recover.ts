@@ -3,12 +3,12 @@
  * stream holds, so it may be killed and repeated at any instant.
  */
 import { setTimeout as delay } from "node:timers/promises";
-import { HsmError, reasonOf } from "../../errors.js";
+import { HsmError, reasonOf } from "../../base/errors.js";
 import { previewRevival } from "../../keys/destruction.js";
 import { oneHistory } from "../../keys/histories.js";
 import type { Omission } from "../../keys/omission.js";
 import { describeState, planRecovery } from "../../keys/recovery.js";
-import { openMember, type OpenMember } from "../../members/member.js";
+import { openMember, type OpenMember } from "../../streams/members/member.js";
 import { readAck } from "../../streams/access/acks.js";
 import type { StoredMessage } from "../../streams/wire/envelope.js";
 import { signatureHeaders } from "../../streams/connection/headers.js";

@@ -1,7 +1,7 @@
 /** @module The format of an auditor's own files: one line of JSON, and one with a signature. */
 import type { Cluster } from "../../identity/cluster.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
-import { toBase64url } from "../../util/encoding.js";
+import { toBase64url } from "../../base/util/encoding.js";
 
 /** The owner of a bookmark or an acknowledgement. */
 export interface Bookkeeper {

@@ -6,13 +6,13 @@ import type { Cluster } from "../../identity/cluster.js";
 import type { AuditedEvent } from "../checks/audit-items.js";
 import type { Finding } from "../checks/findings.js";
 import { findTargets, type Target, type Unrecorded } from "./find.js";
-import { namedText } from "../../evidence/named.js";
+import { namedText } from "../../keys/evidence/named.js";
 import type { Question } from "./question.js";
 import type { HistorySource } from "../history/sources.js";
 import { replayHistory, type VerifyOptions } from "../checks/verify.js";
 import { NameIndex } from "./name-index.js";
 import type { KeptStream } from "../../streams/wire/subjects.js";
-import { omitUndefined } from "../../util/defined-fields.js";
+import { omitUndefined } from "../../base/util/defined-fields.js";
 import {
   viewSigning,
   type JudgedSigning,

@@ -2,7 +2,7 @@
  * @module Locates the signings that match a query. This first pass verifies nothing and skips malformed
  * messages. It selects what the second pass verifies.
  */
-import { unlessRefused } from "../../errors.js";
+import { unlessRefused } from "../../base/errors.js";
 import type { SigningResult } from "../../streams/wire/audit-events.js";
 import { readAuditEvent, readRequests } from "../../streams/wire/open.js";
 import type { SignRequest } from "../../streams/wire/requests.js";

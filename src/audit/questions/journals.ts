@@ -1,6 +1,6 @@
 /** @module Counts the answers in a copy of a node's journal. They show who signed while the audit log has a gap. */
 import { createReadStream } from "node:fs";
-import { HsmError, reasonOf, unlessRefused } from "../../errors.js";
+import { HsmError, reasonOf, unlessRefused } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { verifyMessage } from "../../streams/wire/envelope.js";
 import { listSegments, parseLine } from "../../streams/files/journal-segments.js";

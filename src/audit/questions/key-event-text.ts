@@ -1,5 +1,5 @@
 /** @module Describes an event of a key by its kind, its step and its fields. */
-import { statementId } from "../../ceremony/statement-text.js";
+import { statementId } from "../../keys/ceremony/statement-text.js";
 import { custodianSetText } from "../../identity/custodian.js";
 import { namedCustodianSet } from "../../keys/backups.js";
 import {

@@ -18,7 +18,7 @@ import {
 import { KeyTracker } from "../../keys/key-tracker.js";
 import type { KeyEvent } from "../../streams/wire/keys.js";
 import type { AuditedEvent } from "../checks/audit-items.js";
-import { unlessRefused } from "../../errors.js";
+import { unlessRefused } from "../../base/errors.js";
 
 export interface KeyOperation {
   readonly kind: "import" | "backup" | "redeal" | "restore" | "destruction" | "revival";

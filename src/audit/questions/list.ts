@@ -1,13 +1,13 @@
 /** @module Every signing of a history, each as one line. */
-import { oneLine } from "../../util/one-line.js";
+import { oneLine } from "../../base/util/one-line.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { Finding } from "../checks/findings.js";
-import { namedText } from "../../evidence/named.js";
+import { namedText } from "../../keys/evidence/named.js";
 import { isSigningInScope } from "../checks/scope.js";
 import type { HistorySource } from "../history/sources.js";
 import { replayHistory, type VerifyOptions } from "../checks/verify.js";
 import { NameIndex } from "./name-index.js";
-import { omitUndefined } from "../../util/defined-fields.js";
+import { omitUndefined } from "../../base/util/defined-fields.js";
 import { viewSigning, type SigningSummary, type SigningView } from "./signing-view.js";
 
 /** One signing. */

@@ -3,9 +3,9 @@
  * `dig`.
  */
 import { namedCurves } from "../../dns/ecdsa-curves.js";
-import { fromDer } from "../../util/ecdsa-der.js";
-import { HsmError } from "../../errors.js";
-import { toBase64url } from "../../util/encoding.js";
+import { fromDer } from "../../base/util/ecdsa-der.js";
+import { HsmError } from "../../base/errors.js";
+import { toBase64url } from "../../base/util/encoding.js";
 import { absolute, algorithmName, typeName } from "../../dns/names.js";
 import { isSupportedAlgorithm, rrsigOf, zoneRecords, type Rrsig } from "../../dns/master-file.js";
 import { readZone } from "./zone-file.js";

@@ -1,7 +1,7 @@
 /** @module A signing as `explain`, `list` and `zone` see it: with names instead of numbers, and a verdict on each signature. */
-import type { SigningAssessment } from "../../evidence/recombine.js";
+import type { SigningAssessment } from "../../keys/evidence/recombine.js";
 import type { SigningFailure, SigningResult } from "../../streams/wire/audit-events.js";
-import { omitUndefined } from "../../util/defined-fields.js";
+import { omitUndefined } from "../../base/util/defined-fields.js";
 import type { Signing } from "../checks/signing-record.js";
 import type { NameIndex } from "./name-index.js";
 

@@ -14,11 +14,11 @@ import { isStep, type KeyEvent } from "../../streams/wire/keys.js";
 import type { SignRequest } from "../../streams/wire/requests.js";
 import type { ShareMessage } from "../../streams/wire/shares.js";
 import type { AuditedEvent, AuditItem } from "../checks/audit-items.js";
-import type { SigningAssessment } from "../../evidence/recombine.js";
+import type { SigningAssessment } from "../../keys/evidence/recombine.js";
 import { isInScope, isSigningInScope, timeNear, type AuditScope } from "../checks/scope.js";
 import type { Signing } from "../checks/signing-record.js";
 import { byStream } from "../history/sources.js";
-import { hourMs } from "../../util/durations.js";
+import { hourMs } from "../../base/util/durations.js";
 import { DealingIndex } from "./dealing-index.js";
 import type {
   ApplicationStatistics,

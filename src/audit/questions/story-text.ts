@@ -1,5 +1,5 @@
 /** @module Formats the explanation of a signing for a terminal. */
-import { oneLine } from "../../util/one-line.js";
+import { oneLine } from "../../base/util/one-line.js";
 import { formatFinding } from "../checks/report.js";
 import type { NodePart, SigningStory } from "./explain.js";
 

@@ -1,5 +1,5 @@
 /** @module Reads the entries after a position, from the streams or else the archive, and tells which ones are lost. */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Entry, StreamReader, StreamState } from "../../streams/access/read.js";
 import { entryHash } from "../../streams/topics/receipts.js";
 import type { KeptStream } from "../../streams/wire/subjects.js";

@@ -1,13 +1,13 @@
 /** @module A stored message as one line: when, who, which key, what. */
-import { oneLine } from "../../util/one-line.js";
+import { oneLine } from "../../base/util/one-line.js";
 import type { Admitted } from "../checks/admit.js";
 import type { FindingFacts } from "../checks/findings.js";
 import { describePurge, describeReceipt } from "../checks/purge-text.js";
-import { namedText } from "../../evidence/named.js";
+import { namedText } from "../../keys/evidence/named.js";
 import type { KeptStream } from "../../streams/wire/subjects.js";
 import { readSender } from "../../streams/wire/cluster-events.js";
 import type { AuditEvent } from "../../streams/wire/audit-events.js";
-import { omitUndefined } from "../../util/defined-fields.js";
+import { omitUndefined } from "../../base/util/defined-fields.js";
 import { describeKeyEvent, isFailedStep } from "./key-event-text.js";
 
 /** One stored message. */

@@ -1,12 +1,12 @@
 /** @module How far `thsm audit tail` has come in each stream, and the file that keeps this across restarts. */
-import { HsmError, reasonOf, wrapError } from "../../errors.js";
+import { HsmError, reasonOf, wrapError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { isMissing, writeFileDurably } from "../../identity/secret-file.js";
 import { IsCount, MayBeAbsent } from "../../streams/wire/fields.js";
 import type { KeptStream } from "../../streams/wire/subjects.js";
-import { readSmallFile } from "../../util/small-file.js";
-import { parseJson, validated } from "../../validation/validate.js";
-import { Equals, IsObject, Matches } from "../../validation/validators.js";
+import { readSmallFile } from "../../base/util/small-file.js";
+import { parseJson, validated } from "../../base/validation/validate.js";
+import { Equals, IsObject, Matches } from "../../base/validation/validators.js";
 import { byStream } from "../history/sources.js";
 
 /** The last entry of each stream that is done. Its hash, if it is known, shows whether the stream is still the same. */

@@ -3,7 +3,7 @@
  * trigger a read.
  */
 import type { NatsConnection } from "nats";
-import { hasCode, type HsmError } from "../../errors.js";
+import { hasCode, type HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { isDealing } from "../../keys/dealing.js";
 import { KeyTracker } from "../../keys/key-tracker.js";

@@ -2,7 +2,7 @@
 import { createReadStream } from "node:fs";
 import { zoneRecords, type ZoneRecord } from "../../dns/master-file.js";
 import { TransferWatch } from "../../dns/zone-transfer.js";
-import { HsmError, wrapError } from "../../errors.js";
+import { HsmError, wrapError } from "../../base/errors.js";
 import { linesOf } from "../../streams/files/lines.js";
 
 /** `onComment` gets each line that is a comment, before the next record. @throws HsmError `ERR_INVALID_ARGUMENT` */

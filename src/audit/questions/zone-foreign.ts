@@ -18,7 +18,7 @@ import {
   keyRrsetTypes,
   publicKeyIn,
 } from "../../dns/verify-rrsig.js";
-import { HsmError, unlessRefused } from "../../errors.js";
+import { HsmError, unlessRefused } from "../../base/errors.js";
 import { readZone } from "./zone-file.js";
 
 interface ForeignKey extends ZoneKey {

@@ -3,9 +3,9 @@
  * signature. Recorded signatures that are not in the zone are normal, and are only counted.
  */
 import { hash } from "node:crypto";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { oneLine } from "../../util/one-line.js";
+import { oneLine } from "../../base/util/one-line.js";
 import type { AuditItem } from "../checks/audit-items.js";
 import { algorithmName } from "../../dns/names.js";
 import {
@@ -18,7 +18,7 @@ import {
   type ZoneRecord,
 } from "../../dns/master-file.js";
 import { keyRrsetTypes } from "../../dns/verify-rrsig.js";
-import { omitUndefined } from "../../util/defined-fields.js";
+import { omitUndefined } from "../../base/util/defined-fields.js";
 import type { HistorySource } from "../history/sources.js";
 import { replayHistory, type VerifyOptions } from "../checks/verify.js";
 import { NameIndex } from "./name-index.js";

@@ -7,8 +7,8 @@ import {
   verifyHistory,
   type Finding,
 } from "../../audit/index.js";
-import { HsmError } from "../../errors.js";
-import { auditorOf } from "../../procedures/auditing/history.js";
+import { HsmError } from "../../base/errors.js";
+import { auditorOf } from "../../admin/auditing/history.js";
 import { jobsOf, openLog, sourceFlags } from "./source.js";
 import { command, type Row } from "../row.js";
 

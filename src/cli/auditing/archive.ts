@@ -14,7 +14,7 @@ import {
   archiveOnce,
   hasFailed,
   repeatArchiving,
-} from "../../procedures/auditing/archive.js";
+} from "../../admin/auditing/archive.js";
 import { jobsOf, auditorFlag, jobsFlag } from "./source.js";
 import { command, type Result, type Row } from "../row.js";
 import { durationFlag } from "../flags.js";

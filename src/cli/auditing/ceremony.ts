@@ -8,13 +8,13 @@ import {
   auditStatements,
   type SkrComparison,
 } from "../../audit/index.js";
-import { HsmError } from "../../errors.js";
-import { oneLine } from "../../util/one-line.js";
-import { readStatementFile, writePublicFile } from "../../procedures/ceremony/directory.js";
-import { readKeyFile } from "../../procedures/ceremony/files.js";
-import { alignColumns } from "../../util/columns.js";
-import { counted } from "../../reports/format.js";
-import { evidenceOf, rrsigRows, rrsigTitles } from "../../reports/transcript-text.js";
+import { HsmError } from "../../base/errors.js";
+import { oneLine } from "../../base/util/one-line.js";
+import { readStatementFile, writePublicFile } from "../../admin/ceremony/directory.js";
+import { readKeyFile } from "../../admin/ceremony/files.js";
+import { alignColumns } from "../../base/util/columns.js";
+import { counted } from "../../base/util/format.js";
+import { evidenceOf, rrsigRows, rrsigTitles } from "../../admin/auditing/views/transcript-text.js";
 import { auditLines, summaryLines } from "./statements.js";
 import { command, type Row } from "../row.js";
 import { jobsFlag, openLog, sourceFlags, verifyOptions } from "./source.js";

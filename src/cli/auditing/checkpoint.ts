@@ -6,12 +6,12 @@
  */
 import { witnessedCheckpoint } from "../../audit/index.js";
 import { signedByCluster } from "../../client/index.js";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { majorityOf } from "../../util/threshold.js";
-import { writeFile } from "../../process/files.js";
-import { chooseKey } from "../../procedures/choose-key.js";
-import { withClient } from "../../procedures/member-config.js";
+import { majorityOf } from "../../base/util/threshold.js";
+import { writeFile } from "../../base/process/files.js";
+import { chooseKey } from "../../admin/key/choose-key.js";
+import { withClient } from "../../admin/member-config.js";
 import { command, type GlobalOptions, type Row } from "../row.js";
 import { login } from "../login.js";
 import { openLog, sourceFlags } from "./source.js";

@@ -13,7 +13,7 @@ import {
   questionsOfZone,
   type Question,
 } from "../../audit/index.js";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { command, type Row } from "../row.js";
 import { jobsFlag, openLog, sourceFlags, verifyOptions } from "./source.js";
 

@@ -5,7 +5,7 @@
  */
 import { resolve } from "node:path";
 import { importHistory, writeHistory } from "../../audit/index.js";
-import { replayExport } from "../../procedures/auditing/history.js";
+import { replayExport } from "../../admin/auditing/history.js";
 import { command, type Row } from "../row.js";
 import { openLog, sourceFlags } from "./source.js";
 

@@ -1,10 +1,10 @@
 /** @module `thsm audit journal`: shows who signed with which key, from copies of the nodes' journals. */
 import { summariseJournal, type JournalSummary } from "../../audit/index.js";
 import { journalParts } from "../../streams/files/journal-segments.js";
-import { oneLine } from "../../util/one-line.js";
-import { alignColumns } from "../../util/columns.js";
+import { oneLine } from "../../base/util/one-line.js";
+import { alignColumns } from "../../base/util/columns.js";
 import { parseKeyId } from "../parse.js";
-import { clusterOf } from "../../procedures/auditing/history.js";
+import { clusterOf } from "../../admin/auditing/history.js";
 import { requireMatch, scopeOf, clusterFileFlag, periodFlags } from "./source.js";
 import { command, type Row } from "../row.js";
 

@@ -7,14 +7,14 @@ import {
   auditStatements,
   type CertifiedKey,
 } from "../../audit/index.js";
-import { readSavedFile } from "../../custodians/saved-file.js";
+import { readSavedFile } from "../../keys/custodians/saved-file.js";
 import type { ZoneKey } from "../../dns/master-file.js";
-import { hasCode, wrapError } from "../../errors.js";
+import { hasCode, wrapError } from "../../base/errors.js";
 import { custodianSetText } from "../../identity/custodian.js";
-import { oneLine } from "../../util/one-line.js";
-import { decodeText, readSmallFile } from "../../util/small-file.js";
+import { oneLine } from "../../base/util/one-line.js";
+import { decodeText, readSmallFile } from "../../base/util/small-file.js";
 import { dnskeysIn } from "../../dns/dnskey-file.js";
-import { clusterOf } from "../../procedures/auditing/history.js";
+import { clusterOf } from "../../admin/auditing/history.js";
 import { UsageError, command, type Result, type Row } from "../row.js";
 import { clusterFileFlag, jobsFlag, openLog, sourceFlags, verifyOptions } from "./source.js";
 import { describeGuardHistory } from "./statements.js";

@@ -1,10 +1,10 @@
 /** @module `thsm audit ksk`: shows what the monitoring service has found about the use of the KSKs. */
 import { formatFinding, readKskReport, type KskReport } from "../../audit/index.js";
-import { HsmError } from "../../errors.js";
-import { auditorOf } from "../../procedures/auditing/history.js";
-import { actingFor } from "../../process/service-user.js";
-import { counted } from "../../reports/format.js";
-import { oneLine } from "../../util/one-line.js";
+import { HsmError } from "../../base/errors.js";
+import { auditorOf } from "../../admin/auditing/history.js";
+import { actingFor } from "../../base/process/service-user.js";
+import { counted } from "../../base/util/format.js";
+import { oneLine } from "../../base/util/one-line.js";
 import { shortId } from "./acknowledge.js";
 import { command, type Row } from "../row.js";
 import { auditorFlag } from "./source.js";

@@ -4,8 +4,8 @@
  * @module
  */
 import { formatFinding, formatSigningLine, listSignings } from "../../audit/index.js";
-import { printMessage } from "../../process/terminal.js";
-import { withKeyId } from "../../procedures/auditing/key-scope.js";
+import { printMessage } from "../../base/process/terminal.js";
+import { withKeyId } from "../../admin/auditing/key-scope.js";
 import {
   jobsOf,
   scopeOf,
@@ -17,7 +17,7 @@ import {
 } from "./source.js";
 import { command, type Row } from "../row.js";
 import { print } from "../run.js";
-import { omitUndefined } from "../../util/defined-fields.js";
+import { omitUndefined } from "../../base/util/defined-fields.js";
 
 export const auditList: Row = command({
   description: "list signing requests with their time, client, key, nodes and outcome",

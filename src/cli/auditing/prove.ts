@@ -12,9 +12,9 @@ import {
   readProof,
   type Proof,
 } from "../../audit/index.js";
-import { hasCode } from "../../errors.js";
-import { writeFile } from "../../process/files.js";
-import { clusterOf } from "../../procedures/auditing/history.js";
+import { hasCode } from "../../base/errors.js";
+import { writeFile } from "../../base/process/files.js";
+import { clusterOf } from "../../admin/auditing/history.js";
 import { witnessesOf, witnessesFlag } from "./checkpoint.js";
 import { command, type Group, type Result, type Row } from "../row.js";
 import { clusterFileFlag, openLog, sourceFlags } from "./source.js";

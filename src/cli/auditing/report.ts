@@ -4,10 +4,10 @@
  * @module
  */
 import { auditReport } from "../../audit/index.js";
-import { HsmError, wrapError } from "../../errors.js";
+import { HsmError, wrapError } from "../../base/errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
-import { auditorOf } from "../../procedures/auditing/history.js";
-import { withKeyId } from "../../procedures/auditing/key-scope.js";
+import { auditorOf } from "../../admin/auditing/history.js";
+import { withKeyId } from "../../admin/auditing/key-scope.js";
 import {
   requireMatch,
   scopeOf,
@@ -19,9 +19,9 @@ import {
   sourceFlags,
   verifyOptions,
 } from "./source.js";
-import { collectReport } from "../../reports/audit-report/collect.js";
-import { renderPage } from "../../reports/audit-report/page.js";
-import { KeyNames } from "../../diagnosis/key-names.js";
+import { collectReport } from "../../admin/auditing/views/collect.js";
+import { renderPage } from "../../admin/auditing/views/page.js";
+import { KeyNames } from "../../health/key-names.js";
 import { dirname } from "node:path";
 import { command, type Input, type Row } from "../row.js";
 

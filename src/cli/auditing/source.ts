@@ -4,14 +4,14 @@
  * @module
  */
 import type { AuditScope, VerifyProgress, OpenHistory } from "../../audit/index.js";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { printWarning } from "../../process/terminal.js";
-import { auditThreads, maxAuditThreads } from "../../process/cores.js";
-import { timeOf } from "../../util/time.js";
+import { printWarning } from "../../base/process/terminal.js";
+import { auditThreads, maxAuditThreads } from "../../base/process/cores.js";
+import { timeOf } from "../../base/util/time.js";
 import type { Context, Input, Parameter, Result } from "../row.js";
-import { withHistory, type SourceFlags } from "../../procedures/auditing/history.js";
-import { omitUndefined } from "../../util/defined-fields.js";
+import { withHistory, type SourceFlags } from "../../admin/auditing/history.js";
+import { omitUndefined } from "../../base/util/defined-fields.js";
 
 export const auditorFlag = {
   "--as <file>":

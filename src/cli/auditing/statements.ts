@@ -1,9 +1,9 @@
 /** @module Describes the audit of a key's statements, and the history of its guards. */
 import { formatFinding, type AuditedStatements, type Transcript } from "../../audit/index.js";
-import { oneLine } from "../../util/one-line.js";
-import { alignColumns } from "../../util/columns.js";
-import { counted } from "../../reports/format.js";
-import { factsOf, titleOf } from "../../reports/transcript-text.js";
+import { oneLine } from "../../base/util/one-line.js";
+import { alignColumns } from "../../base/util/columns.js";
+import { counted } from "../../base/util/format.js";
+import { factsOf, titleOf } from "../../admin/auditing/views/transcript-text.js";
 import type { Result } from "../row.js";
 
 export function summaryLines(transcript: Transcript): string[] {

@@ -11,12 +11,12 @@ import {
   writeCursor,
   type TailPosition,
 } from "../../audit/index.js";
-import { HsmError } from "../../errors.js";
-import { printMessage } from "../../process/terminal.js";
-import { actingFor } from "../../process/service-user.js";
+import { HsmError } from "../../base/errors.js";
+import { printMessage } from "../../base/process/terminal.js";
+import { actingFor } from "../../base/process/service-user.js";
 import { ConfirmedOutput } from "../confirmed-output.js";
 import { integerBetween, parseKeyId } from "../parse.js";
-import { auditorOf } from "../../procedures/auditing/history.js";
+import { auditorOf } from "../../admin/auditing/history.js";
 import { warnOfUnknownMembers, auditorFlag } from "./source.js";
 import { command, type Row } from "../row.js";
 import { formatResult } from "../run.js";

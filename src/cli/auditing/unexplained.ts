@@ -1,9 +1,9 @@
 /** @module `thsm audit unexplained`: lists the signatures that the saved versions of zones do not explain. */
 import { access, constants, stat } from "node:fs/promises";
 import { findUnexplained, type UnexplainedReport } from "../../audit/index.js";
-import { wrapError } from "../../errors.js";
-import { withKeyId } from "../../procedures/auditing/key-scope.js";
-import { oneLine } from "../../util/one-line.js";
+import { wrapError } from "../../base/errors.js";
+import { withKeyId } from "../../admin/auditing/key-scope.js";
+import { oneLine } from "../../base/util/one-line.js";
 
 import { requireMatch, scopeOf, openLog, scopeFlags, sourceFlags } from "./source.js";
 import { command, type Row } from "../row.js";

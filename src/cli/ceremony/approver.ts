@@ -1,18 +1,18 @@
 /** @module `thsm ceremony approve` and `veto`: show statements, and sign the decision. They need no cluster. */
 import { createInterface } from "node:readline";
-import { HsmError } from "../../errors.js";
-import { oneLine } from "../../util/one-line.js";
+import { HsmError } from "../../base/errors.js";
+import { oneLine } from "../../base/util/one-line.js";
 import { collect } from "../parse.js";
-import { counted } from "../../reports/format.js";
-import { printMessage } from "../../process/terminal.js";
-import { grouped, paragraph } from "../../reports/statement/format.js";
-import { summaryOf, warningsOf } from "../../reports/statement/summary.js";
+import { counted } from "../../base/util/format.js";
+import { printMessage } from "../../base/process/terminal.js";
+import { grouped, paragraph } from "../../admin/ceremony/views/format.js";
+import { summaryOf, warningsOf } from "../../admin/ceremony/views/summary.js";
 import {
   checkKeys,
   type Decision,
   openReview,
   signDecision,
-} from "../../procedures/ceremony/approver.js";
+} from "../../admin/ceremony/approver.js";
 import { command, type Input, type Result, type Row } from "../row.js";
 
 const args = { "<dir>": "your copy of the statement directory, or one statement file" };

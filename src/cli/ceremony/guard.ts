@@ -1,13 +1,13 @@
 /** @module `thsm ceremony guard`: writes the statement that sets or replaces a key's guard. */
 import { maxApprovers } from "../../streams/wire/guards.js";
-import { formatStatement } from "../../ceremony/statement-text.js";
-import { paragraph } from "../../reports/statement/format.js";
-import { summaryOf } from "../../reports/statement/summary.js";
-import { readApprovers } from "../../procedures/ceremony/approvers-file.js";
-import { nextSteps, saveDraft, consequencesOf } from "../../procedures/ceremony/guard-drafts.js";
+import { formatStatement } from "../../keys/ceremony/statement-text.js";
+import { paragraph } from "../../admin/ceremony/views/format.js";
+import { summaryOf } from "../../admin/ceremony/views/summary.js";
+import { readApprovers } from "../../admin/ceremony/approvers-file.js";
+import { nextSteps, saveDraft, consequencesOf } from "../../admin/ceremony/guard-drafts.js";
 import { integerBetween, parseDuration } from "../parse.js";
-import { printMessage } from "../../process/terminal.js";
-import { chooseKey } from "../../procedures/choose-key.js";
+import { printMessage } from "../../base/process/terminal.js";
+import { chooseKey } from "../../admin/key/choose-key.js";
 import { parseDnssecAlgorithm } from "../key/kinds.js";
 import { command, type Row } from "../row.js";
 import { keyArgument, tokenFlag, zoneFlag } from "../flags.js";

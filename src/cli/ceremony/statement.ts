@@ -1,18 +1,18 @@
 /** @module `thsm ceremony submit`, `list` and `fetch`: deliver approvals and vetoes, and show the submitted statements. */
 import type { StatementInfo, StatementProgress } from "../../client/index.js";
-import { HsmError, describeError } from "../../errors.js";
-import { oneLine } from "../../util/one-line.js";
+import { HsmError, describeError } from "../../base/errors.js";
+import { oneLine } from "../../base/util/one-line.js";
 import {
   writeStatement,
   requireNoDoubts,
   type SignedStatement,
-} from "../../procedures/ceremony/directory.js";
-import { alignColumns } from "../../util/columns.js";
+} from "../../admin/ceremony/directory.js";
+import { alignColumns } from "../../base/util/columns.js";
 import { normalizeFingerprint } from "../../identity/approvals.js";
-import { inTokens } from "../../procedures/key/select.js";
+import { inTokens } from "../../admin/key/select.js";
 import { printFingerprint } from "../key/redeal.js";
-import { printMessage } from "../../process/terminal.js";
-import { readDeliverable, deliverAll } from "../../procedures/ceremony/submit.js";
+import { printMessage } from "../../base/process/terminal.js";
+import { readDeliverable, deliverAll } from "../../admin/ceremony/submit.js";
 import { command, type Context, type Row } from "../row.js";
 import { durationFlag } from "../flags.js";
 import { openClient, openUnlockedClient } from "../login.js";

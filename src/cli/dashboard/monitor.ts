@@ -1,10 +1,10 @@
 /** @module Keeps the newest status for the dashboard's server, so that no request waits for a check. */
 import { setTimeout as delay } from "node:timers/promises";
 import type { KskReport } from "../../audit/index.js";
-import { metricsText } from "../../metrics/open-metrics.js";
-import { renderDashboard, withSample, type Snapshot } from "../../reports/dashboard/page.js";
-import type { Contents } from "../../reports/dashboard/server.js";
-import { auditMetrics, kskMetrics, statusMetrics } from "../../reports/metrics-file.js";
+import { metricsText } from "../../base/metrics/open-metrics.js";
+import { renderDashboard, withSample, type Snapshot } from "../../health/views/dashboard/page.js";
+import type { Contents } from "../../health/views/dashboard/server.js";
+import { auditMetrics, kskMetrics, statusMetrics } from "../../health/views/metrics-file.js";
 
 export interface Check extends Omit<Snapshot, "freshMs" | "samples"> {
   /** The last audit of this auditor's archive. */

@@ -5,12 +5,12 @@
  */
 import { InvalidArgumentError } from "commander";
 import type { BackupWish } from "../../client/index.js";
-import { readCustodian } from "../../custodians/key-file.js";
-import { HsmError } from "../../errors.js";
-import { majorityOf } from "../../util/threshold.js";
-import { printMessage } from "../../process/terminal.js";
+import { readCustodian } from "../../keys/custodians/key-file.js";
+import { HsmError } from "../../base/errors.js";
+import { majorityOf } from "../../base/util/threshold.js";
+import { printMessage } from "../../base/process/terminal.js";
 import type { Input, Parsed } from "../row.js";
-import { omitUndefined } from "../../util/defined-fields.js";
+import { omitUndefined } from "../../base/util/defined-fields.js";
 
 export const backupFlags: {
   "--custodians <files...>": string;

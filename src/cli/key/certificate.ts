@@ -1,9 +1,9 @@
 /** @module `thsm key certificate`: exports the proof that the nodes generated a key. */
 import { exportCertificate } from "../../audit/index.js";
-import { escapeJson } from "../../util/one-line.js";
-import { writeFile } from "../../process/files.js";
-import { chooseKey } from "../../procedures/choose-key.js";
-import { configFile, withClient } from "../../procedures/member-config.js";
+import { escapeJson } from "../../base/util/one-line.js";
+import { writeFile } from "../../base/process/files.js";
+import { chooseKey } from "../../admin/key/choose-key.js";
+import { configFile, withClient } from "../../admin/member-config.js";
 import { command, type Row } from "../row.js";
 import { tokenFlag } from "../flags.js";
 

@@ -1,9 +1,9 @@
 /** @module What the commands that wait for custodians share: their directory, and what they show of the request. */
 import type { RestoreOptions } from "../../client/index.js";
-import { readAnyRequest } from "../../custodians/restore-request.js";
-import { printMessage } from "../../process/terminal.js";
-import { describeRequest } from "../../reports/restore-request.js";
-import { oneLine } from "../../util/one-line.js";
+import { readAnyRequest } from "../../keys/custodians/restore-request.js";
+import { printMessage } from "../../base/process/terminal.js";
+import { describeRequest } from "../../admin/backup/views/restore-request.js";
+import { oneLine } from "../../base/util/one-line.js";
 
 /** The default wait in minutes. Requests and answers may travel by courier. */
 export const threeDays: number = 3 * 24 * 60;

@@ -1,15 +1,15 @@
 /** @module `thsm key destroy` and `thsm key keep`. */
 import type { DestroyResult, HsmClient, KeyInfo } from "../../client/index.js";
-import { HsmError } from "../../errors.js";
-import { printMessage } from "../../process/terminal.js";
-import { describeDestruction, warningsAfterDestruction } from "../../reports/key/changes.js";
-import { idToDestroy, chooseDestroyed } from "../../procedures/key/select.js";
-import { backupsOf, chooseKey, chooseToken } from "../../procedures/choose-key.js";
-import { readReports, requireUnused } from "../../procedures/key/in-use.js";
-import { namerOf } from "../../procedures/key/names.js";
-import { keysOfRemoved } from "../../procedures/key/removed-zones.js";
-import { keyLines } from "../../reports/key/list.js";
-import { configFile } from "../../procedures/member-config.js";
+import { HsmError } from "../../base/errors.js";
+import { printMessage } from "../../base/process/terminal.js";
+import { describeDestruction, warningsAfterDestruction } from "../../admin/key/views/changes.js";
+import { idToDestroy, chooseDestroyed } from "../../admin/key/select.js";
+import { backupsOf, chooseKey, chooseToken } from "../../admin/key/choose-key.js";
+import { readReports, requireUnused } from "../../admin/key/in-use.js";
+import { namerOf } from "../../admin/key/names.js";
+import { keysOfRemoved } from "../../admin/key/removed-zones.js";
+import { keyLines } from "../../admin/key/views/list.js";
+import { configFile } from "../../admin/member-config.js";
 import { UsageError, command, type Context, type Result, type Row } from "../row.js";
 import { answersYes, openUnlockedClient } from "../login.js";
 import { countOf, keyArgument, tokenFlag, zoneFlag } from "../flags.js";

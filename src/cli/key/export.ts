@@ -4,21 +4,21 @@
  * @module
  */
 import { resolve } from "node:path";
-import { readSavedKeys, type SavedKey } from "../../custodians/saved-keys.js";
+import { readSavedKeys, type SavedKey } from "../../keys/custodians/saved-keys.js";
 import { keyTagOf, roleByFlags } from "../../dns/dnskey.js";
-import { HsmError } from "../../errors.js";
-import { requireSavedFiles } from "../../procedures/key/backups.js";
-import { exportKeys, fileNameOf, type ExportedKey } from "../../procedures/key/export.js";
+import { HsmError } from "../../base/errors.js";
+import { requireSavedFiles } from "../../admin/backup/backups.js";
+import { exportKeys, fileNameOf, type ExportedKey } from "../../admin/backup/export.js";
 import {
   importCommands,
   inventoryOf,
   namedKey,
   publishedKeys,
   type Selection,
-} from "../../procedures/key/zone-keys.js";
-import { printMessage } from "../../process/terminal.js";
+} from "../../admin/key/zone-keys.js";
+import { printMessage } from "../../base/process/terminal.js";
 import { cutReason } from "../../streams/wire/fields.js";
-import { oneLine } from "../../util/one-line.js";
+import { oneLine } from "../../base/util/one-line.js";
 import { custodianScreen, threeDays, exchangeFlag } from "./custodian-screen.js";
 import { parseDnssecAlgorithm } from "./kinds.js";
 import { command, type Input, type Row } from "../row.js";

@@ -1,8 +1,8 @@
 /** @module A client can work only on the keys of its own tokens. This names the other keys that a task concerns. */
 import type { HsmClient, KeyInfo } from "../../client/index.js";
-import { printMessage } from "../../process/terminal.js";
-import { groupKeys, keysText, listText } from "../../util/key-groups.js";
-import { oneLine } from "../../util/one-line.js";
+import { printMessage } from "../../base/process/terminal.js";
+import { groupKeys, keysText, listText } from "../../base/util/key-groups.js";
+import { oneLine } from "../../base/util/one-line.js";
 import type { Context } from "../row.js";
 
 const maxTokens = 10;

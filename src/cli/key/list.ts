@@ -1,16 +1,16 @@
 /** @module `thsm key list`: the active or the destroyed keys. */
 import type { HsmClient } from "../../client/index.js";
-import { keyLines, keyTable } from "../../reports/key/list.js";
+import { keyLines, keyTable } from "../../admin/key/views/list.js";
 import { command, type Result, type Row } from "../row.js";
-import { activeKeys, destroyedKeys } from "../../procedures/key/select.js";
-import { alignColumns } from "../../util/columns.js";
-import { backupsOf } from "../../procedures/choose-key.js";
-import { configFile } from "../../procedures/member-config.js";
-import { describeDestruction } from "../../reports/key/changes.js";
-import { keysOfZone, namerOf } from "../../procedures/key/names.js";
-import { oneLine } from "../../util/one-line.js";
+import { activeKeys, destroyedKeys } from "../../admin/key/select.js";
+import { alignColumns } from "../../base/util/columns.js";
+import { backupsOf } from "../../admin/key/choose-key.js";
+import { configFile } from "../../admin/member-config.js";
+import { describeDestruction } from "../../admin/key/views/changes.js";
+import { keysOfZone, namerOf } from "../../admin/key/names.js";
+import { oneLine } from "../../base/util/one-line.js";
 import { openClient } from "../login.js";
-import { plain } from "../../reports/key/attributes.js";
+import { plain } from "../../admin/key/views/attributes.js";
 import { zoneFlag } from "../flags.js";
 
 export const keyList: Row = command({

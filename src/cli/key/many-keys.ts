@@ -1,14 +1,14 @@
 /** @module What the commands that change many keys share: their selection, progress and results. */
-import { Countdown } from "../../util/countdown.js";
-import { lengthOf } from "../../reports/statement/format.js";
-import { timeOf } from "../../util/time.js";
-import { printMessage } from "../../process/terminal.js";
-import { HsmError } from "../../errors.js";
-import { oneLine } from "../../util/one-line.js";
+import { Countdown } from "../../base/util/countdown.js";
+import { lengthOf } from "../../admin/ceremony/views/format.js";
+import { timeOf } from "../../base/util/time.js";
+import { printMessage } from "../../base/process/terminal.js";
+import { HsmError } from "../../base/errors.js";
+import { oneLine } from "../../base/util/one-line.js";
 import type { HsmClient, KeyInfo } from "../../client/index.js";
 import type { Parsed, Result } from "../row.js";
-import { chooseKey } from "../../procedures/choose-key.js";
-import { lastingKeys } from "../../procedures/key/select.js";
+import { chooseKey } from "../../admin/key/choose-key.js";
+import { lastingKeys } from "../../admin/key/select.js";
 
 /** With more keys, the steps of each would hide the overall progress. */
 const fewKeys = 10;

@@ -1,12 +1,12 @@
 /** @module `thsm key pregenerate`: deals RSA keys in advance, and prints the script that gives them to Knot. */
 import type { HsmClient } from "../../client/index.js";
-import { HsmError, reasonOf } from "../../errors.js";
+import { HsmError, reasonOf } from "../../base/errors.js";
 import { readCluster } from "../../identity/cluster.js";
-import { chooseToken } from "../../procedures/choose-key.js";
-import { knotScript, type Schedule } from "../../procedures/key/knot-script.js";
-import { dealBatch, type Batch } from "../../procedures/key/pregenerate.js";
-import { clusterFileOf } from "../../procedures/member-config.js";
-import { printMessage, printWarning } from "../../process/terminal.js";
+import { chooseToken } from "../../admin/key/choose-key.js";
+import { knotScript, type Schedule } from "../../admin/key/knot-script.js";
+import { dealBatch, type Batch } from "../../admin/key/pregenerate.js";
+import { clusterFileOf } from "../../admin/member-config.js";
+import { printMessage, printWarning } from "../../base/process/terminal.js";
 import { integerBetween, parseDuration, parseName, parseZone, repeatable } from "../parse.js";
 import { backupIn, backupFlags } from "./backup-flags.js";
 import { dealWithProgress } from "./command.js";

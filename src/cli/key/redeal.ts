@@ -12,19 +12,14 @@ import type {
   RedealResult,
   RedealWish,
 } from "../../client/index.js";
-import { hasCode } from "../../errors.js";
+import { hasCode } from "../../base/errors.js";
 import { readCluster } from "../../identity/cluster.js";
-import { printMessage } from "../../process/terminal.js";
-import { oneLine } from "../../util/one-line.js";
-import { describeRedealStep, describeRedeal } from "../../reports/key/changes.js";
-import {
-  isFinished,
-  type OnPlanned,
-  redealKeys,
-  replacementsOf,
-} from "../../procedures/key/redeal.js";
-import { lastingKeys } from "../../procedures/key/select.js";
-import { clusterFileOf, configFile } from "../../procedures/member-config.js";
+import { printMessage } from "../../base/process/terminal.js";
+import { oneLine } from "../../base/util/one-line.js";
+import { describeRedealStep, describeRedeal } from "../../admin/key/views/changes.js";
+import { isFinished, type OnPlanned, redealKeys, replacementsOf } from "../../admin/key/redeal.js";
+import { lastingKeys } from "../../admin/key/select.js";
+import { clusterFileOf, configFile } from "../../admin/member-config.js";
 import { backupIn, backupFlags } from "./backup-flags.js";
 import {
   announceResume,
@@ -37,12 +32,12 @@ import {
 } from "./many-keys.js";
 import { commandOf, reportLeftOut, type ClusterTask } from "./left-out.js";
 import { integerBetween, parseNames } from "../parse.js";
-import { labelsOf } from "../../procedures/key/names.js";
+import { labelsOf } from "../../admin/key/names.js";
 import { command, type Context, type Input, type Parsed, type Row } from "../row.js";
 import { durationFlag, listFlag } from "../flags.js";
 import { openUnlockedClient } from "../login.js";
 import { untilInterrupted } from "../run.js";
-import { omitUndefined } from "../../util/defined-fields.js";
+import { omitUndefined } from "../../base/util/defined-fields.js";
 
 const procedureHelp = `
 The administrators of k nodes that currently hold a key must approve, each by

@@ -1,13 +1,13 @@
 /** @module `thsm key show`: a key's attributes, public key, DS record or DNSKEY record. */
 import { publicKeyObject } from "../../client/index.js";
 import { dnskeyRecordOf } from "../../dns/dnskey.js";
-import { HsmError } from "../../errors.js";
-import { attributeLines, plain } from "../../reports/key/attributes.js";
-import { scriptDefault, dsRecord, kskOf } from "../../procedures/key/ksk.js";
-import { chooseKey } from "../../procedures/choose-key.js";
-import { keysOfZone, namerOf } from "../../procedures/key/names.js";
-import { activeKeys } from "../../procedures/key/select.js";
-import { configFile } from "../../procedures/member-config.js";
+import { HsmError } from "../../base/errors.js";
+import { attributeLines, plain } from "../../admin/key/views/attributes.js";
+import { scriptDefault, dsRecord, kskOf } from "../../admin/key/ksk.js";
+import { chooseKey } from "../../admin/key/choose-key.js";
+import { keysOfZone, namerOf } from "../../admin/key/names.js";
+import { activeKeys } from "../../admin/key/select.js";
+import { configFile } from "../../admin/member-config.js";
 import { parseDnssecAlgorithm } from "./kinds.js";
 import { UsageError, command, type Row } from "../row.js";
 import { openClient } from "../login.js";

@@ -1,14 +1,14 @@
 /** @module The output of `thsm status`. Its tables and warnings are those of the dashboard. */
-import type { ClusterStatus } from "../../diagnosis/index.js";
-import { firstLine } from "../../diagnosis/cluster/next-step.js";
-import { placeOf, problemsOf, type ProblemGroup } from "../../diagnosis/cluster/problems.js";
-import { keyTable } from "../../reports/status/keys.js";
-import { machineTable, nodeTable, streamTable } from "../../reports/status/machines.js";
-import type { Cell, Table } from "../../reports/status/table.js";
-import { zoneTable } from "../../reports/status/zones.js";
-import { alignColumns } from "../../util/columns.js";
-import { groupKeys, keysText, listText, titleOf } from "../../util/key-groups.js";
-import { oneLine } from "../../util/one-line.js";
+import type { ClusterStatus } from "../../health/index.js";
+import { firstLine } from "../../health/cluster/next-step.js";
+import { placeOf, problemsOf, type ProblemGroup } from "../../health/cluster/problems.js";
+import { keyTable } from "../../health/views/status/keys.js";
+import { machineTable, nodeTable, streamTable } from "../../health/views/status/machines.js";
+import type { Cell, Table } from "../../health/views/status/table.js";
+import { zoneTable } from "../../health/views/status/zones.js";
+import { alignColumns } from "../../base/util/columns.js";
+import { groupKeys, keysText, listText, titleOf } from "../../base/util/key-groups.js";
+import { oneLine } from "../../base/util/one-line.js";
 
 export function formatStatus(status: ClusterStatus, isTerminal: boolean): string {
   const { standing, findings, blames, server, seenBy, role, time, notes, cluster } = status;

@@ -4,9 +4,9 @@
  * operator clears them.
  */
 import type { NatsConnection, Subscription } from "nats";
-import { describeError, HsmError } from "../../errors.js";
+import { describeError, HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import type { Logger } from "../../log.js";
+import type { Logger } from "../../base/log.js";
 import {
   maxEvidence,
   type BlameVerdict,
@@ -25,9 +25,9 @@ import {
   storedSubject,
   streamNames,
 } from "../../streams/wire/subjects.js";
-import type { Named } from "../../evidence/named.js";
+import type { Named } from "../../keys/evidence/named.js";
 import type { IdentityLock } from "../identity-lock.js";
-import { Ledger, ledgerSubjects, readLedger } from "../../evidence/ledger.js";
+import { Ledger, ledgerSubjects, readLedger } from "../../keys/evidence/ledger.js";
 import type { Written, Fields } from "../../streams/wire/written.js";
 
 /** A client's accusation of a node. */

@@ -3,9 +3,9 @@
  * or adjacent numbers prove that their node misbehaved.
  */
 import type { SignedMessage } from "../../streams/wire/envelope.js";
-import { chainVerdict } from "../../evidence/evidence.js";
-import { dropOldest } from "../../util/bounded-map.js";
-import { defined } from "../../util/lists.js";
+import { chainVerdict } from "../../keys/evidence/evidence.js";
+import { dropOldest } from "../../base/util/bounded-map.js";
+import { defined } from "../../base/util/lists.js";
 import type { Answer } from "../signing/collector.js";
 import type { Charge } from "./blame-book.js";
 

@@ -4,18 +4,18 @@
  */
 import { randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
-import { toBase64url } from "../../util/encoding.js";
+import { toBase64url } from "../../base/util/encoding.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
 import { toleratedCompromises } from "../../keys/group-key.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { Answer, Collector } from "../signing/collector.js";
 import type { KeyRecords } from "../keys/key-records.js";
-import { weigh } from "../../evidence/evidence.js";
-import { judge } from "../../evidence/recombine.js";
-import { judgeRoundMessages } from "../../evidence/round-messages.js";
+import { weigh } from "../../keys/evidence/evidence.js";
+import { judge } from "../../keys/evidence/recombine.js";
+import { judgeRoundMessages } from "../../keys/evidence/round-messages.js";
 import { readRequest } from "../../streams/wire/open.js";
-import { ascending } from "../../util/threshold.js";
+import { ascending } from "../../base/util/threshold.js";
 import type { BlameBook } from "./blame-book.js";
 import type { RequestFields, RequestTerms } from "../signing/work.js";
 

@@ -2,15 +2,15 @@
  * @module Checks in the background that the shares used in signatures reach THSM_SHARE. A node could send a
  * valid share to the client alone, and so hide it from the audit. Under load, a random sample is checked.
  */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import type { Logger } from "../../log.js";
+import type { Logger } from "../../base/log.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
 import { readShares, verifySender } from "../../streams/wire/open.js";
 import type { StreamReader } from "../../streams/access/read.js";
 import { streamNames } from "../../streams/wire/subjects.js";
-import { dropOldest } from "../../util/bounded-map.js";
-import { waitAtMost } from "../../util/waiting.js";
+import { dropOldest } from "../../base/util/bounded-map.js";
+import { waitAtMost } from "../../base/util/waiting.js";
 import type { Answer } from "../signing/collector.js";
 import type { Slot } from "../signing/slots.js";
 import type { BlameBook, Charge } from "./blame-book.js";

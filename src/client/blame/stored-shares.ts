@@ -3,7 +3,7 @@
  * measure, because followers answer reads even without a leader, and the node may be disconnected. Only seconds
  * in which newer shares were stored count.
  */
-import { dropOldest } from "../../util/bounded-map.js";
+import { dropOldest } from "../../base/util/bounded-map.js";
 
 /** A share that the client used. */
 export interface UsedShare {

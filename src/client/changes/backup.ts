@@ -4,17 +4,17 @@
  */
 import { access, constants, readFile } from "node:fs/promises";
 import { basename, join, resolve } from "node:path";
-import { backupHash } from "../../custodians/backup.js";
-import { describeError, HsmError, wrapError } from "../../errors.js";
+import { backupHash } from "../../keys/custodians/backup.js";
+import { describeError, HsmError, wrapError } from "../../base/errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { custodianSetFault, custodianSetFields } from "../../keys/backups.js";
 import type { CustodianSet, KeyRecord } from "../../keys/key-record.js";
-import { majorityOf } from "../../util/threshold.js";
+import { majorityOf } from "../../base/util/threshold.js";
 import type { BackupWish } from "../api.js";
 import type { Bus } from "../bus.js";
 import { requireShape } from "../keys/key-updates.js";
 import { publishDecision, type KeyDecision } from "../keys/decisions.js";
-import { mkdir, removePublicFile } from "../../process/files.js";
+import { mkdir, removePublicFile } from "../../base/process/files.js";
 
 /** A backup to make, and the source of its file. */
 export interface BackupOrder extends BackupWish {

@@ -1,5 +1,5 @@
 /** @module Runs an operation on many keys: a few at once, and in batches that the nodes can keep open. */
-import { describeError } from "../../errors.js";
+import { describeError } from "../../base/errors.js";
 
 export const bulkLimits: { lanes: number; keysPerBatch: number } = {
   /** More would slow signing down, because the changes share the nodes' processors and the login's budget with it. */

@@ -7,7 +7,7 @@ import {
   readEnvelope,
   type Envelope,
   type JointHead,
-} from "../../custodians/joint-backup.js";
+} from "../../keys/custodians/joint-backup.js";
 import { receiverNames, type DealingRecord } from "../../keys/dealing.js";
 import type { CustodianSet, KeyRecord } from "../../keys/key-record.js";
 import { listenForEnvelopes } from "../../streams/channels/share-channel.js";

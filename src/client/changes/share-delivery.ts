@@ -1,8 +1,8 @@
 /** @module Shares that come from a dealer process: each node's `ready` is answered with its encrypted share. */
-import { describeSubject } from "../../custodians/backup.js";
-import { hasCode, HsmError } from "../../errors.js";
+import { describeSubject } from "../../keys/custodians/backup.js";
+import { hasCode, HsmError } from "../../base/errors.js";
 import type { KeyRecord } from "../../keys/key-record.js";
-import { oneLine } from "../../util/one-line.js";
+import { oneLine } from "../../base/util/one-line.js";
 import { clusterDigest } from "../../streams/wire/cluster-digest.js";
 import { reportsOf } from "../../streams/channels/heartbeats.js";
 import { streamNames } from "../../streams/wire/subjects.js";

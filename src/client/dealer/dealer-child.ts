@@ -3,10 +3,10 @@
  * party's one-time key, and any backup to the custodians. For an export, it writes the key to files. It exits when the dealing ends or its parent dies. It
  * keeps its parent's priority, because on a busy host a lower one would prolong the life of the whole key.
  */
-import { concealProcess } from "../../process/conceal.js";
-import { publicKeyText, encryptBackup } from "../../custodians/backup.js";
-import { readBackupFile } from "../../custodians/joint-backup.js";
-import { asHsmError, describeError, HsmError } from "../../errors.js";
+import { concealProcess } from "../../base/process/conceal.js";
+import { publicKeyText, encryptBackup } from "../../keys/custodians/backup.js";
+import { readBackupFile } from "../../keys/custodians/joint-backup.js";
+import { asHsmError, describeError, HsmError } from "../../base/errors.js";
 import { openKey, schemeOf, type Dealt } from "../../scheme/index.js";
 import { encryptShare } from "../../streams/wire/sealing.js";
 import { readAll, readKey, type ForeignKey, type KeyFileOptions } from "../import/read-key.js";

@@ -2,15 +2,15 @@
 import { fork, type ChildProcess } from "node:child_process";
 import { join } from "node:path";
 import { Writable } from "node:stream";
-import type { BackupSubject } from "../../custodians/backup.js";
-import { HsmError } from "../../errors.js";
+import type { BackupSubject } from "../../keys/custodians/backup.js";
+import { HsmError } from "../../base/errors.js";
 import type { CustodianSet } from "../../keys/key-record.js";
-import { packageFolder } from "../../package.js";
+import { packageFolder } from "../../base/package.js";
 import type { PublicRecord } from "../../scheme/index.js";
 import type { EncryptedShare } from "../../streams/wire/deals.js";
 import type { Addressee } from "../../streams/wire/sealing.js";
 import type { FromDealer, ToDealer } from "./protocol.js";
-import { isImpersonating } from "../../process/users.js";
+import { isImpersonating } from "../../base/process/users.js";
 
 /** The library also uses the bundled program, which starts ten times as fast as the separate modules. */
 const childFile = join(packageFolder, "dist/programs/dealer-child.js");

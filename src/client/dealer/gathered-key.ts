@@ -2,10 +2,10 @@
  * @module Reconstructs a key from its holders' shares, or from custodians' parts of a backup. Runs only in the
  * dealer process. Everything here is secret except the public one-time key.
  */
-import { answerInfo, type ReleasedPart } from "../../custodians/restore-request.js";
-import type { BackupFile } from "../../custodians/joint-backup.js";
-import { canOpenFile, openFile, requireFilePart } from "../../custodians/parts.js";
-import { HsmError } from "../../errors.js";
+import { answerInfo, type ReleasedPart } from "../../keys/custodians/restore-request.js";
+import type { BackupFile } from "../../keys/custodians/joint-backup.js";
+import { canOpenFile, openFile, requireFilePart } from "../../keys/custodians/parts.js";
+import { HsmError } from "../../base/errors.js";
 import { openKey, schemeOf, type PublicRecord, type Scheme } from "../../scheme/index.js";
 import type { EncryptedShare } from "../../streams/wire/deals.js";
 import { createRecipientKey, encryptShare, type RecipientKey } from "../../streams/wire/sealing.js";

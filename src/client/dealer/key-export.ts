@@ -1,8 +1,8 @@
 /** @module Writes a reconstructed key as BIND's K*.private file, format v1.3. Runs only in the dealer process. */
-import { readPublicKey } from "../../custodians/backup.js";
+import { readPublicKey } from "../../keys/custodians/backup.js";
 import { curveWith } from "../../dns/ecdsa-curves.js";
 import { algorithmName } from "../../dns/names.js";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { writeSecretFile } from "../../identity/secret-file.js";
 import { bitLength, numberToBytes } from "../../scheme/math/bytes.js";
 import { inverse } from "../../scheme/math/inverse.js";

@@ -2,9 +2,9 @@
  * @module The IPC messages between the dealer process and its parent. The whole private key exists only in the
  * child. The only unencrypted secret in these messages is the passphrase of a key file.
  */
-import type { BackupSubject } from "../../custodians/backup.js";
-import type { ReleasedPart } from "../../custodians/restore-request.js";
-import type { HsmErrorCode } from "../../errors.js";
+import type { BackupSubject } from "../../keys/custodians/backup.js";
+import type { ReleasedPart } from "../../keys/custodians/restore-request.js";
+import type { HsmErrorCode } from "../../base/errors.js";
 import type { CustodianSet } from "../../keys/key-record.js";
 import type { PublicRecord, SchemeName } from "../../scheme/index.js";
 import type { EncryptedShare } from "../../streams/wire/deals.js";

@@ -2,10 +2,10 @@
  * @module Controls a dealer process that reconstructs and redeals keys. While approvals are pending, such
  * processes hold only the one-time keys of the requests.
  */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { PublicRecord } from "../../scheme/index.js";
 import type { EncryptedShare } from "../../streams/wire/deals.js";
-import type { ReleasedPart } from "../../custodians/restore-request.js";
+import type { ReleasedPart } from "../../keys/custodians/restore-request.js";
 import { laneOf } from "../changes/bulk.js";
 import type { PrivateFile, ToDealer } from "./protocol.js";
 import { DealingProcess } from "./dealing-process.js";

@@ -1,9 +1,9 @@
 /** @module Writes the text of a key's next guard, for its approvers to sign. */
 import { randomBytes } from "node:crypto";
-import { formatStatement } from "../../ceremony/statement-text.js";
-import { guardDefaults, type GuardStatement } from "../../ceremony/statement.js";
+import { formatStatement } from "../../keys/ceremony/statement-text.js";
+import { guardDefaults, type GuardStatement } from "../../keys/ceremony/statement.js";
 import { absolute } from "../../dns/names.js";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { guardInForce, guardsOf } from "../../keys/guard-record.js";
 import { guardMismatch, holdersOf, kskOf, originOf } from "../../keys/guard-terms.js";

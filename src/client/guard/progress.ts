@@ -1,6 +1,6 @@
 /** @module What a statement still needs, according to the key's record. Pure. */
-import { formatBackup, formatStatement } from "../../ceremony/statement-text.js";
-import type { GuardStatement } from "../../ceremony/statement.js";
+import { formatBackup, formatStatement } from "../../keys/ceremony/statement-text.js";
+import type { GuardStatement } from "../../keys/ceremony/statement.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { holderNames } from "../../keys/dealing.js";
 import {

@@ -1,5 +1,5 @@
 /** @module Takes a statement or a veto to completion. Each step follows from the key's record, so a later call continues. */
-import { statementId } from "../../ceremony/statement-text.js";
+import { statementId } from "../../keys/ceremony/statement-text.js";
 import { guardInForce, statementWith, vetoOf } from "../../keys/guard-record.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import type {

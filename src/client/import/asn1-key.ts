@@ -6,7 +6,7 @@ import {
   type KeyObject,
   type PrivateKeyInput,
 } from "node:crypto";
-import { codeOf, hasCode } from "../../errors.js";
+import { codeOf, hasCode } from "../../base/errors.js";
 import { childAt, hexOf, parseElement, tags, type Element } from "./der.js";
 import { damaged, legacyCipher, onlyPublic, unsupported, wrongPassphrase } from "./key-refusals.js";
 import { isPkcs12, pkcs8In } from "./pkcs12.js";

@@ -2,7 +2,7 @@
 import { constants } from "node:fs";
 import { readdir, realpath } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { open } from "../../process/files.js";
+import { open } from "../../base/process/files.js";
 import { parseKeyFile, type KeyInFile } from "./key-file.js";
 
 const maxBytes = 65_536;

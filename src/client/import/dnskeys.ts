@@ -7,9 +7,9 @@ import { dnssecAlgorithmOf } from "../../dns/ecdsa-curves.js";
 import { algorithmName } from "../../dns/names.js";
 import { keyTagOf, roleByFlags } from "../../dns/dnskey.js";
 import { rsaAlgorithms, zoneKeyOf, zoneRecords, type ZoneKey } from "../../dns/master-file.js";
-import { HsmError, reasonOf } from "../../errors.js";
+import { HsmError, reasonOf } from "../../base/errors.js";
 import { isMissing } from "../../identity/secret-file.js";
-import { decodeText, readSmallFile } from "../../util/small-file.js";
+import { decodeText, readSmallFile } from "../../base/util/small-file.js";
 import type { DnskeyInfo } from "../api.js";
 import type { ForeignKey } from "./read-key.js";
 

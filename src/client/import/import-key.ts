@@ -5,7 +5,7 @@
 import { resolve } from "node:path";
 import { rsaHashes } from "../../dns/dnskey.js";
 import { absolute, algorithmName } from "../../dns/names.js";
-import { hasCode, HsmError } from "../../errors.js";
+import { hasCode, HsmError } from "../../base/errors.js";
 import { dnskeyNameOf } from "../../keys/group-key.js";
 import { expiryOf } from "../../keys/change.js";
 import { minModulusBits, type KeyAlgorithm } from "../../scheme/index.js";
@@ -13,8 +13,8 @@ import type { DnskeyInfo, ImportedKey, ImportKeyOptions, KeyInfo } from "../api.
 import type { Bus } from "../bus.js";
 import { defaultPolicyOf } from "../keygen/key-proposal.js";
 import { limitsOf } from "../keygen/policy-limits.js";
-import { open } from "../../process/files.js";
-import { omitUndefined } from "../../util/defined-fields.js";
+import { open } from "../../base/process/files.js";
+import { omitUndefined } from "../../base/util/defined-fields.js";
 import { dnskeysOf } from "./dnskeys.js";
 import { ImportDealer } from "./foreign-dealer.js";
 import type { ForeignKey, KeyFileOptions } from "./read-key.js";

@@ -2,7 +2,7 @@
  * @module Recognises the format of a private key file, and passes the file to that format's reader. Runs only in the
  * dealer process: strings cannot be erased, and end with that process.
  */
-import { decodeText } from "../../util/small-file.js";
+import { decodeText } from "../../base/util/small-file.js";
 import { asn1Key } from "./asn1-key.js";
 import { bindKey, isBindKey } from "./bind-key.js";
 import { parseElement, tags } from "./der.js";

@@ -1,5 +1,5 @@
 /** @module Why a key file is refused. No message quotes key material, and no error has a cause, which might quote it. */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 
 export function refusal(text: string): HsmError {
   return new HsmError("ERR_INVALID_ARGUMENT", text);

@@ -3,7 +3,7 @@ import type { KeyObject } from "node:crypto";
 import type { RsaPrivateKey } from "../../scheme/index.js";
 import { ellipticKeyOf, ellipticKindOf, type EllipticKey } from "./elliptic-key.js";
 import { damaged, unsupported } from "./key-refusals.js";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 
 /** Secret. */
 export type KeyInFile = (({ readonly kind: "rsa" } & RsaPrivateKey) | EllipticKey) & {

@@ -1,8 +1,8 @@
 /** @module Loads a key file in the dealer process, and extracts the public part of the key. */
 import { createReadStream } from "node:fs";
 import { rsaKeyData } from "../../dns/dnskey.js";
-import { HsmError } from "../../errors.js";
-import { toBase64url } from "../../util/encoding.js";
+import { HsmError } from "../../base/errors.js";
+import { toBase64url } from "../../base/util/encoding.js";
 import {
   privateKeyBytes,
   requireDealable,
@@ -13,7 +13,7 @@ import {
   type KeyAlgorithm,
   type Scheme,
 } from "../../scheme/index.js";
-import { omitUndefined } from "../../util/defined-fields.js";
+import { omitUndefined } from "../../base/util/defined-fields.js";
 import { copiesOf } from "./copies.js";
 import { wholeOf } from "./elliptic-key.js";
 import { parseKeyFile, type KeyInFile } from "./key-file.js";

@@ -1,10 +1,10 @@
 /** @module Converts between the library's `KeyPolicy` and the signing limits of a proposal. */
 import { dnssecAlgorithmOf } from "../../dns/ecdsa-curves.js";
 import { typeNumber, typeOf } from "../../dns/names.js";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Limits } from "../../keys/limits.js";
-import { omitUndefined } from "../../util/defined-fields.js";
-import { ascending } from "../../util/threshold.js";
+import { omitUndefined } from "../../base/util/defined-fields.js";
+import { ascending } from "../../base/util/threshold.js";
 import type { KeyAlgorithm, KeyPolicy } from "../api.js";
 
 /**

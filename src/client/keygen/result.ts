@@ -1,5 +1,5 @@
 /** @module Checks a new key before the caller gets it. It may come from this call, or from an earlier one with the same operation ID. */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { dealingsOf, type KeyRecord } from "../../keys/key-record.js";
 import { unconfirmedNodes } from "../../keys/settlement.js";
 import type { KeyInfo } from "../api.js";

@@ -2,12 +2,12 @@
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Msg, NatsConnection, Subscription } from "nats";
-import { listBackups, readCopy } from "../../custodians/backup-directory.js";
-import { backupHash } from "../../custodians/backup.js";
-import { readBackupFile } from "../../custodians/joint-backup.js";
-import { describeError, unlessRefused } from "../../errors.js";
+import { listBackups, readCopy } from "../../keys/custodians/backup-directory.js";
+import { backupHash } from "../../keys/custodians/backup.js";
+import { readBackupFile } from "../../keys/custodians/joint-backup.js";
+import { describeError, unlessRefused } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import type { Logger } from "../../log.js";
+import type { Logger } from "../../base/log.js";
 import {
   copySubject,
   keeperOf,
@@ -16,7 +16,7 @@ import {
   wantedIn,
   wantSubject,
 } from "../../streams/channels/backup-relay.js";
-import { pauseInBackground } from "../../util/waiting.js";
+import { pauseInBackground } from "../../base/util/waiting.js";
 
 /** With at most one file every 5 ms, answers take under a quarter of a member's budget, and leave the link to signing. */
 const bytesPerMs = 1024;

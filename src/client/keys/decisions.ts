@@ -1,5 +1,5 @@
 /** @module Publishes a client's decisions about a key as signed events on THSM_KEY. */
-import { describeError } from "../../errors.js";
+import { describeError } from "../../base/errors.js";
 import { signAs, type SignedMessage } from "../../streams/wire/envelope.js";
 import { reasonAfter } from "../../streams/wire/erasures.js";
 import { cutReason, formatVersion } from "../../streams/wire/fields.js";

@@ -2,7 +2,7 @@
  * @module Destroys keys. A `destroyed` event takes effect when it is stored. Each node then erases its share,
  * or reports how long it keeps it.
  */
-import { describeError, HsmError } from "../../errors.js";
+import { describeError, HsmError } from "../../base/errors.js";
 import { findRetention, previewRevival } from "../../keys/destruction.js";
 import { toleratedCompromises } from "../../keys/group-key.js";
 import { holderNames, type DealingRecord } from "../../keys/dealing.js";

@@ -2,7 +2,7 @@
  * @module Destroys session keys whose lease has expired, and keys whose scheduled deletion is due. Every client
  * of the token does this. A daemon instead cancels the deletion of a key that its applications still use.
  */
-import { describeError } from "../../errors.js";
+import { describeError } from "../../base/errors.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { StoredKey } from "../../keys/key-table.js";
 import type { Bus } from "../bus.js";

@@ -2,11 +2,11 @@
  * @module Builds and publishes changes to a key's metadata: the names of its two objects, the removal of the
  * public object, and its lifetime. None of them changes what the nodes may sign.
  */
-import { toHex } from "../../util/encoding.js";
+import { toHex } from "../../base/util/encoding.js";
 import { formatVersion } from "../../streams/wire/fields.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { keyEventClass } from "../../streams/wire/keys.js";
-import { validated } from "../../validation/validate.js";
+import { validated } from "../../base/validation/validate.js";
 import type { CallOptions, KeyBond, KeyHalf, Names } from "../api.js";
 import type { Bus } from "../bus.js";
 import { publishDecision, type DecidedKey, type KeyDecision } from "./decisions.js";

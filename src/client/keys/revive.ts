@@ -1,5 +1,5 @@
 /** @module Cancels the destruction of a key whose nodes still hold their shares, and waits until each has recorded that. */
-import { hasCode, HsmError } from "../../errors.js";
+import { hasCode, HsmError } from "../../base/errors.js";
 import { findRetention, previewRevival } from "../../keys/destruction.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { holderNames } from "../../keys/dealing.js";

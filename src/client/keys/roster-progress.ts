@@ -2,8 +2,8 @@
 import { holderNames } from "../../keys/dealing.js";
 import { needsRecord } from "../../keys/key-summary.js";
 import { successionOf, whyNotAutomatic } from "../../keys/replacement.js";
-import { silentLogger } from "../../log.js";
-import type { OpenMember } from "../../members/member.js";
+import { silentLogger } from "../../base/log.js";
+import type { OpenMember } from "../../streams/members/member.js";
 import { listenForHeartbeats, reportsOf } from "../../streams/channels/heartbeats.js";
 import { StreamReader } from "../../streams/access/read.js";
 import { clientSnapshotFile } from "../../streams/files/snapshot-file.js";

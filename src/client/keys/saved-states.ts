@@ -5,11 +5,11 @@
 import { existsSync } from "node:fs";
 import { readdir } from "node:fs/promises";
 import { join, resolve } from "node:path";
-import { saveKeyState } from "../../custodians/key-state.js";
-import { describeError } from "../../errors.js";
+import { saveKeyState } from "../../keys/custodians/key-state.js";
+import { describeError } from "../../base/errors.js";
 import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
-import { mkdir } from "../../process/files.js";
-import { pauseInBackground } from "../../util/waiting.js";
+import { mkdir } from "../../base/process/files.js";
+import { pauseInBackground } from "../../base/util/waiting.js";
 import type { Bus } from "../bus.js";
 import { backupName } from "../changes/backup.js";
 

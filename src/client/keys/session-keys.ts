@@ -1,5 +1,5 @@
 /** @module The two ways in which a key stops being a session key. If they race, the order of THSM_KEY decides. */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { neverEnds } from "../../streams/wire/key-attributes.js";
 import type { CallOptions, Names } from "../api.js";

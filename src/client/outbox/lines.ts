@@ -1,5 +1,5 @@
 /** @module The line format of the outbox file. It contains no secrets, only data that is meant for a stream. */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { carry, unpack } from "../../streams/wire/carried.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
 import type { SigningResult } from "../../streams/wire/audit-events.js";

@@ -2,16 +2,16 @@
  * @module Recovers the outbox files of this client's dead processes. It republishes their pending messages
  * unchanged, and closes their open sessions once the identity is unlocked.
  */
-import { describeError, hasCode, HsmError } from "../../errors.js";
+import { describeError, hasCode, HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { ProcessFile } from "../../identity/process-file.js";
-import type { Logger } from "../../log.js";
+import type { Logger } from "../../base/log.js";
 import type { AuditEvent } from "../../streams/wire/audit-events.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
 import { readAuditEvent, readRequests, verifySender } from "../../streams/wire/open.js";
 import type { StreamReader } from "../../streams/access/read.js";
 import { formatSubject, parseSubject, streamNames } from "../../streams/wire/subjects.js";
-import { pauseInBackground } from "../../util/waiting.js";
+import { pauseInBackground } from "../../base/util/waiting.js";
 import type { IdentityLock } from "../identity-lock.js";
 import { SessionChain, type SessionEventFields } from "../signing/session-chain.js";
 import { parseLine, type Line, type SessionHead, type PendingResult } from "./lines.js";

@@ -3,8 +3,8 @@
  * fails, they are kept only in memory, and the write is retried.
  */
 import { ProcessFile } from "../../identity/process-file.js";
-import { describeError } from "../../errors.js";
-import type { Logger } from "../../log.js";
+import { describeError } from "../../base/errors.js";
+import type { Logger } from "../../base/log.js";
 
 /** The file is compacted when it exceeds both this size and four times the size of the needed lines. */
 const minCompactBytes = 256 << 10;

@@ -2,8 +2,8 @@
  * @module Publishes a client's messages reliably: retries through outages, and leaves the rest to the next
  * process. Duplicates are harmless, because every reader treats identical bytes as one message.
  */
-import { describeError, HsmError } from "../../errors.js";
-import type { Logger } from "../../log.js";
+import { describeError, HsmError } from "../../base/errors.js";
+import type { Logger } from "../../base/log.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
 import {
   PublishError,
@@ -12,7 +12,7 @@ import {
   type Stored,
 } from "../../streams/access/publish.js";
 import type { StreamName } from "../../streams/wire/subjects.js";
-import { pauseInBackground, waitAtMost } from "../../util/waiting.js";
+import { pauseInBackground, waitAtMost } from "../../base/util/waiting.js";
 import { atMost } from "../deadline.js";
 import { forgottenLine, headLine, messageLine, type SessionHead } from "./lines.js";
 import { OutboxFile } from "./outbox-file.js";

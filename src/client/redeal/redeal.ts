@@ -1,5 +1,5 @@
 /** @module Redeals keys: the holders' administrators approve, and the holders reshare or release their shares to a dealer. */
-import { HsmError, reasonOf } from "../../errors.js";
+import { HsmError, reasonOf } from "../../base/errors.js";
 import { groupByFingerprint } from "../../identity/approvals.js";
 import { presentBackup } from "../../keys/backups.js";
 import { requireDealer } from "../../keys/dealers.js";

@@ -3,8 +3,8 @@
  * short-lived process, because approvals for other keys may take long. The long-lived relay process re-encrypts
  * the shares, and so briefly holds each in plaintext.
  */
-import { describeError, HsmError } from "../../errors.js";
-import type { Logger } from "../../log.js";
+import { describeError, HsmError } from "../../base/errors.js";
+import type { Logger } from "../../base/log.js";
 import type { PublicRecord } from "../../scheme/index.js";
 import type { EncryptedShare } from "../../streams/wire/deals.js";
 import { Redealer } from "../dealer/redealer.js";

@@ -1,11 +1,11 @@
 /** @module A logged-in daemon reshares the keys of a replaced node, and those whose generation one node has missed. */
-import { describeError, unlessRefused } from "../../errors.js";
+import { describeError, unlessRefused } from "../../base/errors.js";
 import { redealsOf, type KeyRecord } from "../../keys/key-record.js";
 import { countKeys, type KeyGroup } from "../../keys/key-table.js";
 import { isExpired } from "../../keys/redeal.js";
 import { nodesAfterMove, whyNotAutomatic } from "../../keys/replacement.js";
-import { dayMs } from "../../util/durations.js";
-import { Countdown } from "../../util/countdown.js";
+import { dayMs } from "../../base/util/durations.js";
+import { Countdown } from "../../base/util/countdown.js";
 import type { HsmClient, RedealWish } from "../api.js";
 import type { Bus } from "../bus.js";
 import { roomRefusal } from "../changes/key-reserve.js";

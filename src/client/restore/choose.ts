@@ -6,11 +6,15 @@ import {
   findHistory,
   preferNamed,
   type Choice,
-} from "../../custodians/current-backup.js";
-import type { SavedKeyState } from "../../custodians/key-state.js";
-import { readSavedKeys, type OnRemark, type OpenedBackup } from "../../custodians/saved-keys.js";
-import { envelopeMismatch } from "../../custodians/joint-backup.js";
-import { HsmError, reasonOf } from "../../errors.js";
+} from "../../keys/custodians/current-backup.js";
+import type { SavedKeyState } from "../../keys/custodians/key-state.js";
+import {
+  readSavedKeys,
+  type OnRemark,
+  type OpenedBackup,
+} from "../../keys/custodians/saved-keys.js";
+import { envelopeMismatch } from "../../keys/custodians/joint-backup.js";
+import { HsmError, reasonOf } from "../../base/errors.js";
 import { isFinished, recordOfBackup } from "../../keys/backups.js";
 import type { DealingRecord } from "../../keys/dealing.js";
 import { dealingWith, type KeyRecord } from "../../keys/key-record.js";

@@ -4,25 +4,25 @@
  */
 import { readdir, stat } from "node:fs/promises";
 import { join, resolve } from "node:path";
-import type { OpenedBackup } from "../../custodians/saved-keys.js";
-import { listCustodians } from "../../custodians/backup.js";
+import type { OpenedBackup } from "../../keys/custodians/saved-keys.js";
+import { listCustodians } from "../../keys/custodians/backup.js";
 import {
   readAnswer,
   type ReleasedPart,
   type RestoreAnswer,
-} from "../../custodians/restore-request.js";
-import { isSavedFile, readSavedFile } from "../../custodians/saved-file.js";
-import { describeError, hasCode, HsmError, wrapError } from "../../errors.js";
+} from "../../keys/custodians/restore-request.js";
+import { isSavedFile, readSavedFile } from "../../keys/custodians/saved-file.js";
+import { describeError, hasCode, HsmError, wrapError } from "../../base/errors.js";
 import { requestFingerprint } from "../../identity/approvals.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { custodianSetText } from "../../identity/custodian.js";
-import { groupKeys, listText } from "../../util/key-groups.js";
+import { groupKeys, listText } from "../../base/util/key-groups.js";
 import type { RedealProgress, RestoreOptions } from "../api.js";
 import type { Bus } from "../bus.js";
 import { inLanes } from "../changes/bulk.js";
 import { sleepOrThrow } from "../changes/waiting.js";
 import type { Redealers } from "../dealer/redealer.js";
-import { mkdir, removePublicFile } from "../../process/files.js";
+import { mkdir, removePublicFile } from "../../base/process/files.js";
 
 /** The request for one key. */
 interface CustodianRequest {

@@ -1,7 +1,7 @@
 /** @module Restores active keys. This is a redeal that the custodians approve, from their parts of a backup. */
-import type { OpenedBackup } from "../../custodians/saved-keys.js";
-import { requestText } from "../../custodians/restore-request.js";
-import { describeError } from "../../errors.js";
+import type { OpenedBackup } from "../../keys/custodians/saved-keys.js";
+import { requestText } from "../../keys/custodians/restore-request.js";
+import { describeError } from "../../base/errors.js";
 import type { RedealResult, RestoreOptions } from "../api.js";
 import { activeRecord, type ChangeContext } from "../changes/driver.js";
 import { requireRoom } from "../changes/key-reserve.js";

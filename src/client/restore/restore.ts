@@ -1,13 +1,13 @@
 /** @module Decides which keys to restore, and whether in place or as new keys. */
-import { isDestroyed } from "../../custodians/current-backup.js";
-import type { OpenedBackup } from "../../custodians/saved-keys.js";
-import { withLockNotice } from "../../custodians/lock-notice.js";
-import { HsmError } from "../../errors.js";
+import { isDestroyed } from "../../keys/custodians/current-backup.js";
+import type { OpenedBackup } from "../../keys/custodians/saved-keys.js";
+import { withLockNotice } from "../../keys/custodians/lock-notice.js";
+import { HsmError } from "../../base/errors.js";
 import { requireDealer } from "../../keys/dealers.js";
 import { wasActivated } from "../../keys/dealing.js";
 import { needsGuard } from "../../keys/guard-record.js";
 import type { KeyRecord } from "../../keys/key-record.js";
-import { listText } from "../../util/key-groups.js";
+import { listText } from "../../base/util/key-groups.js";
 import type { RedealResult, RestoreOptions } from "../api.js";
 import { chooseBackups, type ChosenBackup } from "./choose.js";
 import type { IndexedContext, RestoreContext } from "./context.js";

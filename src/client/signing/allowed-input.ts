@@ -1,11 +1,11 @@
 /** @module Checks an input before it joins a batch. Nodes refuse a request as a whole, so it would fail the other calls too. */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import { limitsViolation } from "../../keys/limits.js";
 import { needsPreimage, zoneFault } from "../../keys/policy.js";
 import type { SigningInput } from "../../scheme/index.js";
 import { maxInputBytes } from "../../streams/wire/fields.js";
-import { toHex } from "../../util/encoding.js";
+import { toHex } from "../../base/util/encoding.js";
 
 /** The operation that a call needs from the nodes. */
 export interface Task {

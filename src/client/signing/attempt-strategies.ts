@@ -3,7 +3,7 @@
  * so a run adds parties until it has enough. Ed25519 and ECDSA shares combine only within one request, so each
  * attempt asks a whole quorum.
  */
-import { ascending } from "../../util/threshold.js";
+import { ascending } from "../../base/util/threshold.js";
 import type { Attempts } from "./attempts.js";
 import { anotherQuorum, selectNodes } from "./node-selection.js";
 

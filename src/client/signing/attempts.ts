@@ -4,8 +4,8 @@
  */
 import { toleratedCompromises } from "../../keys/group-key.js";
 import { QuorumTracker, type Accusation } from "../../scheme/index.js";
-import { waitLimitMs } from "../../util/adaptive-timeout.js";
-import { flattened } from "../../util/lists.js";
+import { waitLimitMs } from "../../base/util/adaptive-timeout.js";
+import { flattened } from "../../base/util/lists.js";
 import type { Bus } from "../bus.js";
 import { maxClockOffsetMs } from "../clocks.js";
 import type { Answer } from "./collector.js";

@@ -3,8 +3,8 @@
  * tens of thousands wait and garbage collection slows signing. So a call is one object with one promise, where
  * `within` and `await` would allocate dozens.
  */
-import { HsmError, type HsmErrorCode } from "../../errors.js";
-import { Counts, Histogram } from "../../metrics/measures.js";
+import { HsmError, type HsmErrorCode } from "../../base/errors.js";
+import { Counts, Histogram } from "../../base/metrics/measures.js";
 import { cancelledError, timerMs } from "../deadline.js";
 
 /**

@@ -3,7 +3,7 @@
  * the others fail at once with the same error. A program with thousands of inputs is then not blocked for
  * hours.
  */
-import { HsmError, type HsmErrorCode } from "../../errors.js";
+import { HsmError, type HsmErrorCode } from "../../base/errors.js";
 
 /** The breaker opens this long after the start of the first failed call. */
 const openAfterMs = 120_000;

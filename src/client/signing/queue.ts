@@ -2,7 +2,7 @@
  * @module The queue in which a client's calls wait for one set of nodes. Lanes (`lane.ts`) take turns, and each turn sends
  * one request: the lane's next batch, and if that is small, the small batches of the session's other keys.
  */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { needsGuard } from "../../keys/guard-record.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { ThresholdKey } from "../../scheme/index.js";

@@ -1,5 +1,5 @@
 /** @module Builds the error for a run without a quorum, which names the nodes that are the cause. */
-import { codeOf, HsmError, QuorumError } from "../../errors.js";
+import { codeOf, HsmError, QuorumError } from "../../base/errors.js";
 
 /** A request that is sent less than this before the deadline may stay unacknowledged although NATS works. */
 export const acknowledgementMs = 1000;

@@ -1,9 +1,9 @@
 /** @module Has the nodes sign, and records the outcome. `signRequest` is the client's part of a signature, from top to bottom. */
-import { codeOf, describeError, HsmError, reasonOf } from "../../errors.js";
+import { codeOf, describeError, HsmError, reasonOf } from "../../base/errors.js";
 import type { SigningResult } from "../../streams/wire/audit-events.js";
 import { cutReason } from "../../streams/wire/fields.js";
 import { mapParts, type NonEmpty } from "../../streams/wire/parts.js";
-import { toBase64url } from "../../util/encoding.js";
+import { toBase64url } from "../../base/util/encoding.js";
 import { inquire, type Incident } from "../blame/inquiry.js";
 import type { Bus } from "../bus.js";
 import { chooseParties } from "./attempt-strategies.js";

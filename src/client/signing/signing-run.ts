@@ -4,12 +4,12 @@
  */
 import { randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
-import { codeOf, HsmError } from "../../errors.js";
+import { codeOf, HsmError } from "../../base/errors.js";
 import { requestedDealing } from "../../keys/dealing.js";
 import type { Combined, PartyAnswer } from "../../scheme/index.js";
-import { maxAdaptiveTimeoutMs } from "../../util/adaptive-timeout.js";
-import { fromBase64url, toBase64url, toHex } from "../../util/encoding.js";
-import { defined, flattened } from "../../util/lists.js";
+import { maxAdaptiveTimeoutMs } from "../../base/util/adaptive-timeout.js";
+import { fromBase64url, toBase64url, toHex } from "../../base/util/encoding.js";
+import { defined, flattened } from "../../base/util/lists.js";
 import type { Incident } from "../blame/inquiry.js";
 import type { Bus } from "../bus.js";
 import { maxClockOffsetMs } from "../clocks.js";

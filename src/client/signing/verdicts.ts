@@ -2,10 +2,10 @@
  * @module Judges the nodes of a signing run by what it cannot prove: refusals, silence, and answers that do not fit. A
  * node's unproven accusation becomes a dispute, which counts equally against both sides.
  */
-import { judgeRoundMessages } from "../../evidence/round-messages.js";
+import { judgeRoundMessages } from "../../keys/evidence/round-messages.js";
 import { toleratedCompromises } from "../../keys/group-key.js";
 import type { ShareMessage } from "../../streams/wire/shares.js";
-import { defined } from "../../util/lists.js";
+import { defined } from "../../base/util/lists.js";
 import type { Charge } from "../blame/blame-book.js";
 import { compareClocks } from "../clocks.js";
 import type { Attempt, Attempts } from "./attempts.js";

@@ -6,7 +6,7 @@
 import { hash as digestOf } from "node:crypto";
 import { open, readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { syncDirectory } from "../../identity/secret-file.js";
 import { neverHolders, type DealingRecord } from "../../keys/dealing.js";
 import type { KeyRecord } from "../../keys/key-record.js";

@@ -1,11 +1,11 @@
 /** @module Shows the kept shares to the node's administrator, and passes on the orders to erase or keep them. It erases nothing. */
 import { hash } from "node:crypto";
-import { Mailbox } from "../../approvals/mailbox.js";
-import type { KeptShare } from "../../approvals/requests.js";
-import { hasExpired, parseCoveredShares, type Verdict } from "../../approvals/verdict.js";
+import { Mailbox } from "../../identity/approvals/mailbox.js";
+import type { KeptShare } from "../../identity/approvals/requests.js";
+import { hasExpired, parseCoveredShares, type Verdict } from "../../identity/approvals/verdict.js";
 import { publicNumbersOf } from "../../keys/group-key.js";
 import { publicKeyDer } from "../../keys/public-key.js";
-import type { Logger } from "../../log.js";
+import type { Logger } from "../../base/log.js";
 import type { DelayClock } from "./delay-clock.js";
 import type { PendingErasure } from "./erasure-rule.js";
 import type { ErasureState } from "./erasure-state.js";

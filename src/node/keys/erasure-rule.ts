@@ -5,7 +5,7 @@
 import { wasActivated, type DealingRecord } from "../../keys/dealing.js";
 import { dealingsOf, type KeyRecord } from "../../keys/key-record.js";
 import { unmetRequirement } from "../../streams/wire/capabilities.js";
-import type { ErasureCause } from "../../approvals/requests.js";
+import type { ErasureCause } from "../../identity/approvals/requests.js";
 
 interface ShareFacts {
   /** What THSM_KEY shows. */

@@ -7,9 +7,9 @@ import {
   syncDirectory,
   writeSecretFile,
 } from "../../identity/secret-file.js";
-import { validated } from "../../validation/validate.js";
-import { IsBoolean, Matches } from "../../validation/validators.js";
-import { locateMailbox } from "../../approvals/mailbox.js";
+import { validated } from "../../base/validation/validate.js";
+import { IsBoolean, Matches } from "../../base/validation/validators.js";
+import { locateMailbox } from "../../identity/approvals/mailbox.js";
 import { KeyFiles } from "./key-files.js";
 
 class KeyErasureState {

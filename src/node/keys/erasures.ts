@@ -2,7 +2,7 @@
  * @module Erases shares, when `erasureOf` says that it is due or the node's administrator orders it. No other code removes a
  * share.
  */
-import { describeError } from "../../errors.js";
+import { describeError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { requiresRoundTags, type DealingRecord } from "../../keys/dealing.js";
 import { cancelledDestructions } from "../../keys/destruction.js";
@@ -12,9 +12,9 @@ import {
   hasBindingBase,
   unprovenNodes,
 } from "../../keys/settlement.js";
-import type { Logger } from "../../log.js";
+import type { Logger } from "../../base/log.js";
 import type { Vault, ShareIndex, StoredShare } from "../vault/index.js";
-import type { KeptShare } from "../../approvals/requests.js";
+import type { KeptShare } from "../../identity/approvals/requests.js";
 import {
   firstDealingOf,
   recordAbsences,

@@ -1,6 +1,6 @@
 /** @module Publishes this node's key events on THSM_KEY, as part of its hash chain. */
-import { describeError, HsmError, PieceError } from "../../errors.js";
-import type { Logger } from "../../log.js";
+import { describeError, HsmError, PieceError } from "../../base/errors.js";
+import type { Logger } from "../../base/log.js";
 import { cutReason, formatVersion } from "../../streams/wire/fields.js";
 import type { ErasureClosed, ErasureScheduled } from "../../streams/wire/erasures.js";
 import type { RefreshedRejected } from "../../streams/wire/refreshes.js";

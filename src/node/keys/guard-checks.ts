@@ -1,6 +1,6 @@
 /** @module Applies a node's stored guard to requests for signatures, to changes of shares, and to new shares. */
-import { formatStatement } from "../../ceremony/statement-text.js";
-import { HsmError } from "../../errors.js";
+import { formatStatement } from "../../keys/ceremony/statement-text.js";
+import { HsmError } from "../../base/errors.js";
 import { guardViolation, lockedReason } from "../../keys/guard-policy.js";
 import {
   guardInForce,
@@ -19,7 +19,7 @@ import {
 import { isExpired } from "../../keys/redeal.js";
 import type { SignRequest } from "../../streams/wire/requests.js";
 import type { ShareIndex } from "../vault/index.js";
-import { confirmCommand } from "../../approvals/requests.js";
+import { confirmCommand } from "../../identity/approvals/requests.js";
 import type { GuardState } from "./guard-state.js";
 import type { Inventory } from "./inventory.js";
 import type { KeyEntry } from "./key-directory.js";

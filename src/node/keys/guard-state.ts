@@ -4,11 +4,11 @@
  */
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
-import { parseStatement, statementId } from "../../ceremony/statement-text.js";
-import type { GuardStatement } from "../../ceremony/statement.js";
-import { validated } from "../../validation/validate.js";
-import { IsArray, IsBoolean, IsString, Matches } from "../../validation/validators.js";
-import { locateMailbox } from "../../approvals/mailbox.js";
+import { parseStatement, statementId } from "../../keys/ceremony/statement-text.js";
+import type { GuardStatement } from "../../keys/ceremony/statement.js";
+import { validated } from "../../base/validation/validate.js";
+import { IsArray, IsBoolean, IsString, Matches } from "../../base/validation/validators.js";
+import { locateMailbox } from "../../identity/approvals/mailbox.js";
 import { KeyFiles } from "./key-files.js";
 
 const hex64 = /^[0-9a-f]{64}$/;

@@ -2,7 +2,7 @@
  * @module Decides when this node accepts a new guard, stores vetoes, and publishes the receipts for both. What other nodes
  * say replaces neither this node's wait nor its administrator's approval.
  */
-import { formatStatement } from "../../ceremony/statement-text.js";
+import { formatStatement } from "../../keys/ceremony/statement-text.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { eraseDrafts, syncDirectory } from "../../identity/secret-file.js";
 import { guardInForce, guardsOf } from "../../keys/guard-record.js";
@@ -14,9 +14,9 @@ import type { GuardRecord } from "../../keys/statement-record.js";
 import { whyNotRetired } from "../../keys/survivors.js";
 import type { StepEvent } from "../../streams/wire/keys.js";
 import type { ShareIndex } from "../vault/index.js";
-import type { ShownGuard } from "../../approvals/requests.js";
-import { locateMailbox, Mailbox } from "../../approvals/mailbox.js";
-import { hasExpired, type Verdict } from "../../approvals/verdict.js";
+import type { ShownGuard } from "../../identity/approvals/requests.js";
+import { locateMailbox, Mailbox } from "../../identity/approvals/mailbox.js";
+import { hasExpired, type Verdict } from "../../identity/approvals/verdict.js";
 import { requestLifetimeMs } from "../../identity/approvals.js";
 import { KeyEventPublisher, type KeyEventPublisherOptions } from "./event-publisher.js";
 import type { GuardState } from "./guard-state.js";

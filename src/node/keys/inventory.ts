@@ -5,9 +5,9 @@
  */
 import { join } from "node:path";
 import { readIfPresent, writeSecretFile } from "../../identity/secret-file.js";
-import { parseIfValid } from "../../validation/validate.js";
-import { IsArray, IsString, Matches } from "../../validation/validators.js";
-import { confirmCommand } from "../../approvals/requests.js";
+import { parseIfValid } from "../../base/validation/validate.js";
+import { IsArray, IsString, Matches } from "../../base/validation/validators.js";
+import { confirmCommand } from "../../identity/approvals/requests.js";
 
 class InventoryFile {
   /** `name count`. The names are `roster`, `active`, `guards/KEY` and `erasures/KEY`. */

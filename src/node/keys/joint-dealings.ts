@@ -2,7 +2,7 @@
  * @module Schedules this node's part in joint dealings, up to the point at which `dealings.ts` stores the new share. A
  * node that restarts before then ends the attempt. Call the asynchronous methods only within the key's queue.
  */
-import { describeError, HsmError, reasonOf } from "../../errors.js";
+import { describeError, HsmError, reasonOf } from "../../base/errors.js";
 import { expiryOf } from "../../keys/change.js";
 import { JointRound } from "../../keys/joint-round.js";
 import { openJoints, listParticipants, hashView } from "../../keys/joint.js";
@@ -23,7 +23,7 @@ import type { Redeals } from "./redeals.js";
 import type { NatsConnection } from "nats";
 import type { Cluster } from "../../identity/cluster.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
-import type { Logger } from "../../log.js";
+import type { Logger } from "../../base/log.js";
 import type { HistoryCheck } from "../storage/history-check.js";
 import type { IgnoredMessages } from "../monitoring/ignored.js";
 import type { ShareIndex } from "../vault/index.js";

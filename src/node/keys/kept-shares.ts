@@ -1,5 +1,5 @@
 /** @module The shares on this disk that do not sign, and that the node has not erased yet. The list is only in memory. */
-import type { KeptShare } from "../../approvals/requests.js";
+import type { KeptShare } from "../../identity/approvals/requests.js";
 import type { StoredShare } from "../vault/index.js";
 import type { PendingErasure } from "./erasure-rule.js";
 import type { KeyEntry } from "./key-directory.js";

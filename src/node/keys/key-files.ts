@@ -1,9 +1,9 @@
 /** @module A folder with one small state file for each key that needs it. */
 import { readFile, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { unlessRefused } from "../../errors.js";
+import { unlessRefused } from "../../base/errors.js";
 import { listIfPresent, syncDirectory, writeSecretFile } from "../../identity/secret-file.js";
-import { parseJson } from "../../validation/validate.js";
+import { parseJson } from "../../base/validation/validate.js";
 
 const stateFile = /^([0-9a-f]{32})\.state$/;
 

@@ -6,10 +6,10 @@
  */
 import { open, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { describeError, HsmError, reasonOf } from "../../errors.js";
+import { describeError, HsmError, reasonOf } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { isMissing, syncDirectory } from "../../identity/secret-file.js";
-import type { Logger } from "../../log.js";
+import type { Logger } from "../../base/log.js";
 import { formatEntry } from "../../streams/files/entry-line.js";
 import {
   claimedSender,
@@ -18,7 +18,7 @@ import {
   type StoredMessage,
 } from "../../streams/wire/envelope.js";
 import { keyLogName, offsetBefore, readKeyLog } from "../../streams/files/key-log.js";
-import { parseJson } from "../../validation/validate.js";
+import { parseJson } from "../../base/validation/validate.js";
 
 /** A node that was away for long has more lines to write than a string can hold. */
 const linesPerWrite = 4096;

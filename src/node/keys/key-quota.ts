@@ -1,5 +1,5 @@
 /** @module Limits the new keys of each token, so that no client can fill a node's disk or memory. */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { ShareIndex } from "../vault/index.js";
 import type { KeyDirectory } from "./key-directory.js";
 

@@ -4,20 +4,20 @@
  * no journal, and restores what NATS has lost.
  */
 import type { NatsConnection } from "nats";
-import { describeError } from "../../errors.js";
+import { describeError } from "../../base/errors.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import { approvalOf, listApprovers, type Roster, type RosterStep } from "../../identity/roster.js";
 import { describeChange, rosterFingerprint } from "../../identity/roster-text.js";
 import type { KeyRecord, RedealRequest } from "../../keys/key-record.js";
 import { isAutomaticMove, successionOf } from "../../keys/replacement.js";
 import { hasExpired, isRejected, type OpenProposal } from "../../keys/roster-tracker.js";
-import type { Logger } from "../../log.js";
+import type { Logger } from "../../base/log.js";
 import { signClusterEvent, type ClusterEventFields } from "../../streams/wire/cluster-events.js";
 import { storedSubject } from "../../streams/wire/subjects.js";
 import type { HistoryCheck } from "../storage/history-check.js";
 import { messageHeaders } from "../../streams/connection/headers.js";
-import type { ShownProposal } from "../../approvals/requests.js";
-import { Mailbox } from "../../approvals/mailbox.js";
+import type { ShownProposal } from "../../identity/approvals/requests.js";
+import { Mailbox } from "../../identity/approvals/mailbox.js";
 import type { ShareIndex } from "../vault/index.js";
 import { confirmsAbsence, type ActiveDealings } from "./active-dealings.js";
 import type { KeyDirectory } from "./key-directory.js";

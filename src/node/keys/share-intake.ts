@@ -2,7 +2,7 @@
  * @module Decides whether this node takes a share of a dealing, and keeps its one-time keys for a client's
  * dealer.
  */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { EncryptedShare } from "../../streams/wire/deals.js";
 import { expiryOf } from "../../keys/change.js";

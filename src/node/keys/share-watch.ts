@@ -3,8 +3,8 @@
  * Each pass does a bounded amount of work, and continues where the last one ended. It only reads and reports: no finding changes what the node signs or erases.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { describeError } from "../../errors.js";
-import type { Logger } from "../../log.js";
+import { describeError } from "../../base/errors.js";
+import type { Logger } from "../../base/log.js";
 import type { Vault, ShareIndex } from "../vault/index.js";
 import type { KeyDirectory, KeyEntry } from "./key-directory.js";
 

@@ -2,15 +2,15 @@
  * @module What a node does when it has lost state that protects its shares. It keeps the inventory, and records each loss
  * there. Once its administrator has entered another node's state code, it rebuilds the lost state from THSM_KEY.
  */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { KeyRecord } from "../../keys/key-record.js";
-import type { Logger } from "../../log.js";
+import type { Logger } from "../../base/log.js";
 import { publishRecovery } from "../monitoring/recovery-event.js";
 import type { NodeOutbox } from "../storage/outbox.js";
 import type { ShareIndex } from "../vault/index.js";
-import { Mailbox } from "../../approvals/mailbox.js";
-import type { StateReport } from "../../approvals/requests.js";
-import type { Verdict } from "../../approvals/verdict.js";
+import { Mailbox } from "../../identity/approvals/mailbox.js";
+import type { StateReport } from "../../identity/approvals/requests.js";
+import type { Verdict } from "../../identity/approvals/verdict.js";
 import { firstDealingOf, type ActiveDealings } from "./active-dealings.js";
 import type { ErasureState } from "./erasure-state.js";
 import type { GuardChecks } from "./guard-checks.js";

@@ -1,5 +1,5 @@
 /** @module When time counts towards a deletion delay or a guard's delay: only while an objection could reach this node. */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { HistoryCheck } from "../storage/history-check.js";
 
 export const countEveryMs = 5000;

@@ -3,11 +3,11 @@
  * sign.
  */
 import { randomBytes } from "node:crypto";
-import { describeError } from "../../errors.js";
-import { toBase64url } from "../../util/encoding.js";
+import { describeError } from "../../base/errors.js";
+import { toBase64url } from "../../base/util/encoding.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
-import { softwareVersion } from "../../package.js";
-import { pause } from "../../util/waiting.js";
+import { softwareVersion } from "../../base/package.js";
+import { pause } from "../../base/util/waiting.js";
 import { connectUnlessStopped, type BrokerOptions } from "../broker.js";
 import { beatMs, HeartbeatSender } from "./heartbeats.js";
 

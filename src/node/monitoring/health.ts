@@ -1,6 +1,6 @@
 /** @module This node's report on itself: the shares that it can use, its faults, and a digest of its cluster.toml. */
 import type { Cluster } from "../../identity/cluster.js";
-import type { Logger } from "../../log.js";
+import type { Logger } from "../../base/log.js";
 import { mostGrants, type NodeHealthReport, type ShareCause } from "../../streams/wire/beats.js";
 import { clusterDigest, hashGrants } from "../../streams/wire/cluster-digest.js";
 import { overdueCertificate } from "../../streams/connection/renewals.js";
@@ -13,9 +13,9 @@ import type { LaneFailure, NodeOutbox } from "../storage/outbox.js";
 import { ShareGapFinder, type ShareGapParts } from "../keys/share-gaps.js";
 import type { ShareWatch } from "../keys/share-watch.js";
 import type { RosterKeeper } from "../../identity/roster-files.js";
-import { reasonOf } from "../../errors.js";
-import { keysText } from "../../util/key-groups.js";
-import { confirmCommand } from "../../approvals/requests.js";
+import { reasonOf } from "../../base/errors.js";
+import { keysText } from "../../base/util/key-groups.js";
+import { confirmCommand } from "../../identity/approvals/requests.js";
 import type { Denials } from "./denials.js";
 import type { PathWatch } from "./path-watch.js";
 import type { SealWatch } from "./seal-watch.js";

@@ -2,9 +2,9 @@
  * @module Counts the messages that get no answer: malformed, forged or late ones. The counts are reported by
  * error code at most once a minute, so that a flood is visible without being amplified.
  */
-import type { HsmErrorCode } from "../../errors.js";
-import type { Logger } from "../../log.js";
-import { Counts } from "../../metrics/measures.js";
+import type { HsmErrorCode } from "../../base/errors.js";
+import type { Logger } from "../../base/log.js";
+import { Counts } from "../../base/metrics/measures.js";
 
 export class IgnoredMessages {
   /** Counts since the start, including those already reported. */

@@ -7,7 +7,7 @@ import {
   histogram,
   labelled,
   type Metric,
-} from "../../metrics/open-metrics.js";
+} from "../../base/metrics/open-metrics.js";
 import { isConnected } from "../../streams/connection/connection.js";
 import { lastsMs, streamMetrics } from "../../streams/layout/stream-usage.js";
 import { shareCauses } from "../../streams/wire/beats.js";

@@ -2,10 +2,10 @@
  * @module Whether a sealed node could unseal its secret again. Only the node can test its command, because that depends on
  * the unit's sandbox. systemd decrypts a TPM's credential only once, so thsm-seal-check@.service tests the TPM.
  */
-import { describeError } from "../../errors.js";
-import type { Logger } from "../../log.js";
+import { describeError } from "../../base/errors.js";
+import type { Logger } from "../../base/log.js";
 import type { Fault } from "../../streams/wire/finding.js";
-import { hourMs } from "../../util/durations.js";
+import { hourMs } from "../../base/util/durations.js";
 import type { Vault } from "../vault/index.js";
 
 const retryMs = 5 * 60_000;

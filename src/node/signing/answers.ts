@@ -2,7 +2,7 @@
  * @module Ensures one answer per request. Each answer is remembered until its request has certainly expired, so
  * a redelivered request gets the same bytes again.
  */
-import { parseJson } from "../../validation/validate.js";
+import { parseJson } from "../../base/validation/validate.js";
 import { parseSubject, streamNames } from "../../streams/wire/subjects.js";
 import { hasParts } from "../../streams/wire/parts.js";
 import type { SignRequest } from "../../streams/wire/requests.js";

@@ -2,12 +2,12 @@
  * @module Decides on a request for one key, or on one part of a request: it computes the shares, or says why it refuses.
  * `signPart` is the node's part of a signature, from top to bottom.
  */
-import { catchRefusal, describeError, hasCode, HsmError, RoundError } from "../../errors.js";
+import { catchRefusal, describeError, hasCode, HsmError, RoundError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { fromBase64url, toBase64url } from "../../util/encoding.js";
-import { defined } from "../../util/lists.js";
+import { fromBase64url, toBase64url } from "../../base/util/encoding.js";
+import { defined } from "../../base/util/lists.js";
 import { encodedInputs } from "../../keys/inputs.js";
-import type { Logger } from "../../log.js";
+import type { Logger } from "../../base/log.js";
 import type { PartyKey } from "../../scheme/index.js";
 import type { StoredMessage } from "../../streams/wire/envelope.js";
 import { cutReason } from "../../streams/wire/fields.js";

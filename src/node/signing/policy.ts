@@ -2,7 +2,7 @@
  * @module The checks that decide whether this node signs a request. They are pure functions of the request, the
  * key's record, the cluster and the clock, and throw the reason for a refusal.
  */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { limitsViolation, type LimitClock } from "../../keys/limits.js";
 import { policyViolation, zoneViolation } from "../../keys/policy.js";

@@ -4,11 +4,11 @@
  */
 import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
-import { hasCode, HsmError } from "../../errors.js";
+import { hasCode, HsmError } from "../../base/errors.js";
 import { eraseDrafts, eraseFile, writeSecretFile } from "../../identity/secret-file.js";
 import { readStateFile } from "../../identity/state-file.js";
 import { IsTime } from "../../streams/wire/fields.js";
-import { IsNumber, Min } from "../../validation/validators.js";
+import { IsNumber, Min } from "../../base/validation/validators.js";
 import type { KeyEntry } from "../keys/key-directory.js";
 
 /**

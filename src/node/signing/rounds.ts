@@ -4,12 +4,16 @@
  * others. All state is in memory, and bounded.
  */
 import type { Msg, NatsConnection } from "nats";
-import { describeError, HsmError, RoundError } from "../../errors.js";
+import { describeError, HsmError, RoundError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { toBase64url } from "../../util/encoding.js";
-import { defined } from "../../util/lists.js";
+import { toBase64url } from "../../base/util/encoding.js";
+import { defined } from "../../base/util/lists.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
-import { maxAdaptiveTimeoutMs, AdaptiveTimeout, waitLimitMs } from "../../util/adaptive-timeout.js";
+import {
+  maxAdaptiveTimeoutMs,
+  AdaptiveTimeout,
+  waitLimitMs,
+} from "../../base/util/adaptive-timeout.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
 import { verifySender } from "../../streams/wire/open.js";
 import {
@@ -19,7 +23,7 @@ import {
 } from "../../streams/wire/rounds.js";
 import { formatSubject, parseSubject, roundMessagesTo } from "../../streams/wire/subjects.js";
 import { messageHeaders, signatureOf } from "../../streams/connection/headers.js";
-import { FairQuota } from "../../util/fair-quota.js";
+import { FairQuota } from "../../base/util/fair-quota.js";
 import type { IgnoredMessages } from "../monitoring/ignored.js";
 import { mayLogIn } from "../../identity/membership.js";
 

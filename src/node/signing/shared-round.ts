@@ -3,9 +3,9 @@
  * layout does not depend on what a node knows or refuses. Ed25519 parts have rounds of their own, because an answer
  * proves the round messages of one key.
  */
-import { RoundError } from "../../errors.js";
-import { toBase64url } from "../../util/encoding.js";
-import { flattened } from "../../util/lists.js";
+import { RoundError } from "../../base/errors.js";
+import { toBase64url } from "../../base/util/encoding.js";
+import { flattened } from "../../base/util/lists.js";
 import type { RoundCall, RoundMessages, Rounds } from "./rounds.js";
 
 /** The value for an input that the node does not sign in this round. */

@@ -1,6 +1,6 @@
 /** @module Finds the journal entries that the node's last run may not have published. */
 import { readFile, rm } from "node:fs/promises";
-import type { Logger } from "../../log.js";
+import type { Logger } from "../../base/log.js";
 import type { WrittenEntry } from "../../streams/files/journal-segments.js";
 import { allOf, type Journal } from "./journal.js";
 

@@ -4,12 +4,12 @@
  */
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
-import { RequestTree } from "../../checkpoint/request-tree.js";
-import { reasonOf } from "../../errors.js";
+import { RequestTree } from "../../streams/checkpoint/request-tree.js";
+import { reasonOf } from "../../base/errors.js";
 import { readIfPresent, writeFileDurably } from "../../identity/secret-file.js";
 import { IsCount, MayBeAbsent } from "../../streams/wire/fields.js";
-import { parseJson, validated } from "../../validation/validate.js";
-import { Equals, IsArray, IsString, Matches, MaxLength } from "../../validation/validators.js";
+import { parseJson, validated } from "../../base/validation/validate.js";
+import { Equals, IsArray, IsString, Matches, MaxLength } from "../../base/validation/validators.js";
 
 /** A tree that was signed. */
 export interface SignedHead {

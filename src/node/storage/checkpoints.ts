@@ -10,13 +10,13 @@ import {
   nodeNoteKey,
   originOf,
   signCheckpoint,
-} from "../../checkpoint/checkpoint.js";
-import { formatNote, type NoteKey } from "../../checkpoint/note.js";
-import { RequestTree } from "../../checkpoint/request-tree.js";
-import { hasCode, HsmError, reasonOf } from "../../errors.js";
+} from "../../streams/checkpoint/checkpoint.js";
+import { formatNote, type NoteKey } from "../../streams/checkpoint/note.js";
+import { RequestTree } from "../../streams/checkpoint/request-tree.js";
+import { hasCode, HsmError, reasonOf } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
-import type { Logger } from "../../log.js";
+import type { Logger } from "../../base/log.js";
 import type {
   NodeCheckpoint,
   NodeInconsistent,
@@ -25,7 +25,7 @@ import type {
 import { formatVersion } from "../../streams/wire/fields.js";
 import type { Entry } from "../../streams/access/read.js";
 import { formatSubject, streamNames } from "../../streams/wire/subjects.js";
-import { toHex } from "../../util/encoding.js";
+import { toHex } from "../../base/util/encoding.js";
 import {
   checkpointFiles,
   hexOf,

@@ -4,9 +4,9 @@
  */
 import { open, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { describeError } from "../../errors.js";
-import type { Logger } from "../../log.js";
-import { pause } from "../../util/waiting.js";
+import { describeError } from "../../base/errors.js";
+import type { Logger } from "../../base/log.js";
+import { pause } from "../../base/util/waiting.js";
 
 interface FullDiskOptions {
   /** The directory that needs free space. */

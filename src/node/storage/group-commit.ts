@@ -3,8 +3,8 @@
  * permanent, because the file's contents are then unknown, and a retried sync may succeed without writing
  * anything. Only a restart, which reads the file, can recover.
  */
-import { HsmError } from "../../errors.js";
-import { pause } from "../../util/waiting.js";
+import { HsmError } from "../../base/errors.js";
+import { pause } from "../../base/util/waiting.js";
 
 interface GroupCommitOptions<T, R> {
   /** Names the file in errors: "the journal". */

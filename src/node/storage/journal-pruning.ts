@@ -6,10 +6,10 @@ import { rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import type { Cluster } from "../../identity/cluster.js";
 import { syncDirectory } from "../../identity/secret-file.js";
-import type { Logger } from "../../log.js";
+import type { Logger } from "../../base/log.js";
 import { chainRunsOf, type ChainRun } from "../../streams/wire/receipt-event.js";
 import type { Receipts } from "../../streams/topics/receipts.js";
-import { dayMs } from "../../util/durations.js";
+import { dayMs } from "../../base/util/durations.js";
 import {
   listSegments,
   unconfirmedPrefix,

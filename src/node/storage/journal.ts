@@ -5,11 +5,11 @@
  */
 import { mkdir, rename } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import { syncDirectory } from "../../identity/secret-file.js";
-import type { Logger } from "../../log.js";
+import type { Logger } from "../../base/log.js";
 import { chainStart, signMessage, verifyMessage } from "../../streams/wire/envelope.js";
 import { streamNames, type StreamName } from "../../streams/wire/subjects.js";
 import { GroupCommit } from "./group-commit.js";

@@ -5,9 +5,9 @@
 import { constants } from "node:fs";
 import { open, type FileHandle } from "node:fs/promises";
 import { dirname } from "node:path";
-import type { HsmError } from "../../errors.js";
+import type { HsmError } from "../../base/errors.js";
 import { syncDirectory } from "../../identity/secret-file.js";
-import { sha256 } from "../../util/sha256.js";
+import { sha256 } from "../../base/util/sha256.js";
 import { GroupCommit } from "./group-commit.js";
 import { writeAll } from "./write-all.js";
 

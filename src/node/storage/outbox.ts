@@ -11,18 +11,18 @@ import {
   HsmError,
   reasonOf,
   type ErrorDetail,
-} from "../../errors.js";
+} from "../../base/errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
-import { every } from "../../util/every.js";
-import type { Logger } from "../../log.js";
-import { Histogram } from "../../metrics/measures.js";
+import { every } from "../../base/util/every.js";
+import type { Logger } from "../../base/log.js";
+import { Histogram } from "../../base/metrics/measures.js";
 import type { Publisher } from "../../streams/access/publish.js";
 import type { StreamName } from "../../streams/wire/subjects.js";
 import type { Journal } from "./journal.js";
 import type { JournalEntry, WrittenEntry } from "../../streams/files/journal-segments.js";
 import type { Unchained } from "../../streams/wire/written.js";
 import type { AuditEvent } from "../../streams/wire/audit-events.js";
-import { pause } from "../../util/waiting.js";
+import { pause } from "../../base/util/waiting.js";
 
 const tryMs = 10_000;
 const firstRetryMs = 250;

@@ -2,9 +2,9 @@
  * @module The Merkle tree over THSM_REQ as this node has seen it. Requests may arrive twice or out of order, and
  * `missing` names the first one that must be read again. A different message at a known position means that the stream was altered.
  */
-import { leafOfMessage, emptyLeaf } from "../../checkpoint/checkpoint.js";
-import type { RequestTree } from "../../checkpoint/request-tree.js";
-import { HsmError } from "../../errors.js";
+import { leafOfMessage, emptyLeaf } from "../../streams/checkpoint/checkpoint.js";
+import type { RequestTree } from "../../streams/checkpoint/request-tree.js";
+import { HsmError } from "../../base/errors.js";
 import { LeafFile, type Leaf, type LeafFileOptions } from "./leaf-file.js";
 
 /** How many entries after a gap are kept. A node that is further behind reads the later ones again (`CheckpointResume`). */

@@ -11,7 +11,7 @@ import {
   syncDirectory,
   writeSecretFile,
 } from "../../identity/secret-file.js";
-import { rename } from "../../process/files.js";
+import { rename } from "../../base/process/files.js";
 import {
   newSecret,
   nextSuffix,

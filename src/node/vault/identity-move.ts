@@ -1,6 +1,6 @@
 /** @module Moves a stopped node's private keys into its vault. The node can start after each step, and a repetition completes the move. */
 import { dirname } from "node:path";
-import { detailOf, HsmError } from "../../errors.js";
+import { detailOf, HsmError } from "../../base/errors.js";
 import { eraseFile, syncDirectory } from "../../identity/secret-file.js";
 import { isBlank, NodeIdentity, readOrEmpty, type IdentityPlace } from "./node-identity.js";
 

@@ -3,7 +3,7 @@
  * first verifies what the other participants have published.
  */
 import { isDeepStrictEqual } from "node:util";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import { followsFrom } from "../../keys/group-key.js";
 import type { Announcement, JointRound } from "../../keys/joint-round.js";
@@ -14,9 +14,9 @@ import type { EncryptedShare } from "../../streams/wire/deals.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
 import type { JointDealt, JointReady } from "../../streams/wire/joint.js";
 import { createRecipientKey, type RecipientKey } from "../../streams/wire/sealing.js";
-import { toBase64url } from "../../util/encoding.js";
+import { toBase64url } from "../../base/util/encoding.js";
 import { readEncryptedShare, shareMessage } from "../../streams/wire/share-message.js";
-import { joinSecrets } from "../../native/secrets.js";
+import { joinSecrets } from "../../base/native/secrets.js";
 import { lend, requireShareOf, type Admit, type Holding, type NewShare } from "./share.js";
 
 /** Other participants have sent something invalid, or nothing. */

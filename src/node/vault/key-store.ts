@@ -4,7 +4,7 @@
  */
 import { stat } from "node:fs/promises";
 import { join } from "node:path";
-import { HsmError, reasonOf } from "../../errors.js";
+import { HsmError, reasonOf } from "../../base/errors.js";
 import {
   eraseFile,
   isMissing,
@@ -16,8 +16,8 @@ import {
   syncDirectory,
   writeSecretFile,
 } from "../../identity/secret-file.js";
-import { mkdir, rename } from "../../process/files.js";
-import { stampOf } from "../../util/file-stamp.js";
+import { mkdir, rename } from "../../base/process/files.js";
+import { stampOf } from "../../base/util/file-stamp.js";
 import { settleConversion } from "./conversion.js";
 import { hashOf, newSecret, SecretFile, secretLost, secretName } from "./node-secret.js";
 import { canFetch } from "./sealing-key.js";

@@ -4,7 +4,7 @@
  * The login and the TLS key also exist as plain files, because a node that cannot unseal must be able to report that.
  */
 import { dirname, join } from "node:path";
-import { detailOf, HsmError, withDetail } from "../../errors.js";
+import { detailOf, HsmError, withDetail } from "../../base/errors.js";
 import { parseIdentityFile } from "../../identity/identity-file.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import {
@@ -13,8 +13,8 @@ import {
   syncDirectory,
   writeSecretFile,
 } from "../../identity/secret-file.js";
-import { joinSecrets } from "../../native/secrets.js";
-import { mkdir } from "../../process/files.js";
+import { joinSecrets } from "../../base/native/secrets.js";
+import { mkdir } from "../../base/process/files.js";
 import { identityName } from "./conversion.js";
 import { nextSuffix, SecretFile, secretName } from "./node-secret.js";
 import { canFetch } from "./sealing-key.js";

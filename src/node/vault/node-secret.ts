@@ -4,13 +4,13 @@
  */
 import { createHash, hkdfSync, randomBytes } from "node:crypto";
 import { join } from "node:path";
-import { HsmError, reasonOf, withDetail } from "../../errors.js";
+import { HsmError, reasonOf, withDetail } from "../../base/errors.js";
 import { normalizedRecoveryCode } from "../../identity/recovery-code.js";
 import { isMissingSecret, readSecretFile } from "../../identity/secret-file.js";
-import { joinSecrets } from "../../native/secrets.js";
-import { decrypt, encrypt, type GcmParameters } from "../../native/symmetric.js";
-import { parseIfValid } from "../../validation/validate.js";
-import { Equals, IsOptional, IsString, Matches } from "../../validation/validators.js";
+import { joinSecrets } from "../../base/native/secrets.js";
+import { decrypt, encrypt, type GcmParameters } from "../../base/native/symmetric.js";
+import { parseIfValid } from "../../base/validation/validate.js";
+import { Equals, IsOptional, IsString, Matches } from "../../base/validation/validators.js";
 import { fetchSealingKey, type Seal, type Fetch } from "./sealing-key.js";
 
 const secretLength = 32;

@@ -1,6 +1,6 @@
 /** @module A node needs constant-time elliptic arithmetic and exponentiation, and does not start on a machine that lacks them. */
-import { HsmError, withDetail } from "../../errors.js";
-import { ellipticFile, loadElliptic } from "../../native/elliptic.js";
+import { HsmError, withDetail } from "../../base/errors.js";
+import { ellipticFile, loadElliptic } from "../../base/native/elliptic.js";
 import { ecdsaCurves } from "../../scheme/ecdsa/curves.js";
 import { nativeEcdsa } from "../../scheme/ecdsa/native.js";
 import { nativeEdwards } from "../../scheme/frost/native.js";

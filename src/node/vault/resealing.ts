@@ -1,8 +1,8 @@
 /** @module What `thsm node seal` and `thsm node move-identity` need of the vault. The node's own program has none of it. */
 import { join } from "node:path";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { lockDirectory } from "../../identity/process-lock.js";
-import { mkdir } from "../../process/files.js";
+import { mkdir } from "../../base/process/files.js";
 import { identityLost, NodeIdentity, renewCopy, type IdentityPlace } from "./node-identity.js";
 import { SecretFile, secretName, type SealProtection } from "./node-secret.js";
 import type { Fetch, Seal } from "./sealing-key.js";

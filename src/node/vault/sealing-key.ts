@@ -3,10 +3,10 @@ import { spawn, type SpawnOptions } from "node:child_process";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { existsSync } from "node:fs";
-import { HsmError, reasonOf } from "../../errors.js";
-import { joinSecrets } from "../../native/secrets.js";
-import { oneLine } from "../../util/one-line.js";
-import { harmlessEnvironment, isImpersonating, type Owner } from "../../process/users.js";
+import { HsmError, reasonOf } from "../../base/errors.js";
+import { joinSecrets } from "../../base/native/secrets.js";
+import { oneLine } from "../../base/util/one-line.js";
+import { harmlessEnvironment, isImpersonating, type Owner } from "../../base/process/users.js";
 
 export const credentialName = "thsm-seal";
 /** HKDF does not slow down guessing, so a passphrase must not pass for a key. */

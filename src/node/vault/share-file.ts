@@ -4,8 +4,8 @@
  * outlives the shares.
  */
 import { hkdfSync, randomBytes } from "node:crypto";
-import { joinSecrets } from "../../native/secrets.js";
-import { decrypt, encrypt, tagLength } from "../../native/symmetric.js";
+import { joinSecrets } from "../../base/native/secrets.js";
+import { decrypt, encrypt, tagLength } from "../../base/native/symmetric.js";
 
 /** What a stored share belongs to. All of it is authenticated. */
 export interface ShareBinding {

@@ -1,5 +1,5 @@
 /** @module What the vault needs to know of a share's dealing, and a new share that is not stored yet. */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { PartyKey } from "../../scheme/scheme.js";
 import type { ShareBinding } from "./share-file.js";

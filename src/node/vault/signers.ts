@@ -2,8 +2,8 @@
  * @module Computes signature shares on one thread. It caches a signer for each recently used key, because
  * creating one costs as much as a signature. The key shares are in memory that all threads share.
  */
-import { HsmError, RoundError, type HsmErrorCode } from "../../errors.js";
-import { revealSecret, type Secret } from "../../native/secrets.js";
+import { HsmError, RoundError, type HsmErrorCode } from "../../base/errors.js";
+import { revealSecret, type Secret } from "../../base/native/secrets.js";
 import type {
   Attempt,
   ProofContext,

@@ -1,9 +1,9 @@
 /** @module The key shares in memory. Each is loaded from disk on first use, and removed when it is erased. */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { KeyStore } from "./key-store.js";
 import type { PoolKey, SigningPool } from "./signing-pool.js";
-import type { Logger } from "../../log.js";
-import { loadElliptic } from "../../native/elliptic.js";
+import type { Logger } from "../../base/log.js";
+import { loadElliptic } from "../../base/native/elliptic.js";
 import type { Holding } from "./share.js";
 import { ecdsaCurveOf } from "../../scheme/ecdsa/curves.js";
 import { requiresRoundTags } from "../../keys/dealing.js";

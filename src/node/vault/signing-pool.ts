@@ -5,13 +5,13 @@
  * and every job that costs less than a handover.
  */
 import { fileURLToPath } from "node:url";
-import { HsmError, RoundError } from "../../errors.js";
-import { Histogram } from "../../metrics/measures.js";
-import { eraseSecret, holdSecret } from "../../native/secrets.js";
+import { HsmError, RoundError } from "../../base/errors.js";
+import { Histogram } from "../../base/metrics/measures.js";
+import { eraseSecret, holdSecret } from "../../base/native/secrets.js";
 import type { Attempt, ProofContext, Round, PartyKey } from "../../scheme/index.js";
-import { defined, flattened } from "../../util/lists.js";
-import { ThreadPool } from "../../util/thread-pool.js";
-import { FairQuota } from "../../util/fair-quota.js";
+import { defined, flattened } from "../../base/util/lists.js";
+import { ThreadPool } from "../../base/util/thread-pool.js";
+import { FairQuota } from "../../base/util/fair-quota.js";
 import {
   Signers,
   type KeyMaterial,

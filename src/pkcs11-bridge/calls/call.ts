@@ -1,12 +1,12 @@
 /** @module The types of a parsed call, and the checks of token access and login. */
 import type { CallOptions, HsmClient } from "../../client/index.js";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Application } from "../application.js";
 import { ckr } from "../ckr.js";
 import { CkrError } from "../ckr-error.js";
 import { Reader } from "../rpc/codec.js";
 import type { OpName } from "../rpc/ops.js";
-import { strictUtf8 } from "../../util/encoding.js";
+import { strictUtf8 } from "../../base/util/encoding.js";
 
 /** The caller, and the resources available to its call. */
 export interface CallContext {

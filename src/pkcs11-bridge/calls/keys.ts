@@ -1,6 +1,6 @@
 /** @module The calls that list objects, generate and import keys, and destroy session keys. */
 import type { GenerateKeyOptions, KeyInfo } from "../../client/index.js";
-import { describeError } from "../../errors.js";
+import { describeError } from "../../base/errors.js";
 import { ckr } from "../ckr.js";
 import { CkrError } from "../ckr-error.js";
 import { policyFor } from "../key-policy.js";
@@ -10,7 +10,7 @@ import { importRefusal, keyFileOf } from "../private-key.js";
 import { Writer } from "../rpc/codec.js";
 import { parsers, type OpName, type Requests } from "../rpc/ops.js";
 import { leaseOf, endSessionKeys } from "../session-keys.js";
-import { toHex } from "../../util/encoding.js";
+import { toHex } from "../../base/util/encoding.js";
 import {
   assertLoggedIn,
   assertToken,

@@ -1,7 +1,7 @@
 /** @module The login and PIN calls. The daemon tracks each application's login, and the client checks the PIN. */
 import { isUtf8 } from "node:buffer";
 import type { HsmClient } from "../../client/index.js";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Application, Applications } from "../application.js";
 import { ckr } from "../ckr.js";
 import { CkrError } from "../ckr-error.js";

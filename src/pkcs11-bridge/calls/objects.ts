@@ -8,7 +8,7 @@ import type {
   ObjectFields,
   StoreObjectOptions,
 } from "../../client/index.js";
-import { omitUndefined } from "../../util/defined-fields.js";
+import { omitUndefined } from "../../base/util/defined-fields.js";
 import { cka, cko, ckr } from "../ckr.js";
 import { CkrError } from "../ckr-error.js";
 import type { ObjectDirectory, ListedObject } from "../object-directory.js";
@@ -23,8 +23,8 @@ import {
   publicKeyMarker,
   storedPublicKey,
 } from "../stored-public-key.js";
-import { dayMs } from "../../util/durations.js";
-import { toHex } from "../../util/encoding.js";
+import { dayMs } from "../../base/util/durations.js";
+import { toHex } from "../../base/util/encoding.js";
 import {
   assertLoggedIn,
   assertToken,

@@ -1,6 +1,6 @@
 /** @module The protocol's primitive values: big-endian numbers, and strings with two bytes of length. */
-import { HsmError } from "../../errors.js";
-import { asBuffer, strictUtf8 } from "../../util/encoding.js";
+import { HsmError } from "../../base/errors.js";
+import { asBuffer, strictUtf8 } from "../../base/util/encoding.js";
 
 /** Reads values from a payload. Reading past the end throws `ERR_INVALID_MESSAGE`. */
 export class Reader {

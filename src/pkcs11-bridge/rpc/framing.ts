@@ -2,7 +2,7 @@
  * @module Frames of the module's protocol: four bytes of length, big-endian, then the payload
  * (docs/reference/pkcs11-protocol.md).
  */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 
 /** Fits the longest Ed25519 message, and bounds the memory that an untrusted peer can claim. */
 export const maxRequestBytes: number = 65 * 1024;

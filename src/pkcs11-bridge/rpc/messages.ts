@@ -1,5 +1,5 @@
 /** @module The envelope of the protocol: hello, welcome, request and reply. */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { Reader, Writer } from "./codec.js";
 
 export const protocolVersion = 2;

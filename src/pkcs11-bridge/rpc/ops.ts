@@ -1,5 +1,5 @@
 /** @module The protocol's calls: their numbers, and the bodies of their requests. */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { KeyAlgorithm } from "../../client/index.js";
 import {
   readAlgorithm,

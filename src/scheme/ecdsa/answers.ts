@@ -9,10 +9,10 @@
  * If 3t+1 parties have answered, 2t+1 are honest, so every honest party is in some quorum that yields the
  * signature. A party in no such quorum is then a culprit. With fewer answers it is only a suspect.
  */
-import { InvalidSignatureShareError } from "../../errors.js";
-import { asBuffer, toHex } from "../../util/encoding.js";
+import { InvalidSignatureShareError } from "../../base/errors.js";
+import { asBuffer, toHex } from "../../base/util/encoding.js";
 import { concatBytes, modulo, splitBytes } from "../math/bytes.js";
-import { ascending } from "../../util/threshold.js";
+import { ascending } from "../../base/util/threshold.js";
 import { subsets } from "../math/subsets.js";
 import type { SignedBatch } from "./arithmetic.js";
 import { requireMessage } from "./curves.js";

@@ -2,7 +2,7 @@
  * @module The arithmetic of threshold ECDSA, on whole batches. Lists of scalars and of points are concatenated. Every
  * build must give the same bytes, because two different answers with one nonce reveal the key.
  */
-import type { Secret } from "../../native/secrets.js";
+import type { Secret } from "../../base/native/secrets.js";
 import type { SecretArithmetic } from "../elliptic/group.js";
 
 /** Everything from which a party derives its random shares of a batch. */

@@ -3,8 +3,8 @@
  * polynomial of degree t, at least t+1 are honest and determine it, so corrupt parties cannot influence the
  * result.
  */
-import { HsmError } from "../../errors.js";
-import { defined } from "../../util/lists.js";
+import { HsmError } from "../../base/errors.js";
+import { defined } from "../../base/util/lists.js";
 import { subsets } from "../math/subsets.js";
 import type { EcdsaCurve } from "./curves.js";
 import { arithmeticOf } from "./native.js";

@@ -1,5 +1,5 @@
 /** @module The curves of threshold ECDSA (SP 800-186, section 3.2.1): y² = x³ − 3x + b modulo p. */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { bytesToNumber, numberToBytes } from "../math/bytes.js";
 
 export interface EcdsaCurve {

@@ -1,5 +1,5 @@
 /** @module Encoding and range checks of an ECDSA key's public record. */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { framedHash, splitBytes } from "../math/bytes.js";
 import { isCommonPoint } from "./common-points.js";
 import type { EcdsaCurve } from "./curves.js";

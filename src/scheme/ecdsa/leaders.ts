@@ -2,8 +2,8 @@
  * @module Subset keys without a dealer. Each is drawn by its leader: the first receiver that may hold it. The one key
  * that t compromised parties lack therefore comes from an honest party.
  */
-import { joinSecrets } from "../../native/secrets.js";
-import { hedgedRandom } from "../../native/hedged-random.js";
+import { joinSecrets } from "../../base/native/secrets.js";
+import { hedgedRandom } from "../../base/native/hedged-random.js";
 import type { JointSubsetKeys } from "../elliptic/joint.js";
 import type { JointPlan } from "../joint.js";
 import { erasedContribution, requireReceiver } from "../joint-plan.js";

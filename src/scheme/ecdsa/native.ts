@@ -1,9 +1,9 @@
 /** @module The arithmetic of threshold ECDSA in the addon, and its self-test. */
 import { hash } from "node:crypto";
-import { loadElliptic, Status, type EllipticAddon } from "../../native/elliptic.js";
-import type { Secret } from "../../native/secrets.js";
+import { loadElliptic, Status, type EllipticAddon } from "../../base/native/elliptic.js";
+import type { Secret } from "../../base/native/secrets.js";
 import { computeWith, integerBytes, nativeSecrets, requireDone } from "../elliptic/native.js";
-import { flattened } from "../../util/lists.js";
+import { flattened } from "../../base/util/lists.js";
 import { modulo, numberToBytes, splitBytes } from "../math/bytes.js";
 import type { Derivation, EcdsaArithmetic, SigningArithmetic } from "./arithmetic.js";
 import type { EcdsaCurve } from "./curves.js";

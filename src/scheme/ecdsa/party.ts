@@ -1,5 +1,5 @@
 /** @module What a party needs of threshold ECDSA: checking its share, and signing. */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { concatBytes } from "../math/bytes.js";
 import { hashLengths } from "../rsa/digest-info.js";
 import type {

@@ -2,7 +2,7 @@
  * @module The arithmetic of threshold ECDSA with `bigint`, for clients, auditors and custodians on a machine without the
  * addon. It verifies and deals, but computes no signature shares.
  */
-import { withSecret } from "../../native/secrets.js";
+import { withSecret } from "../../base/native/secrets.js";
 import { portableSecrets } from "../elliptic/portable.js";
 import { bytesToNumber, concatBytes, numberToBytes, splitBytes } from "../math/bytes.js";
 import { inverses } from "../math/inverse.js";

@@ -2,8 +2,8 @@
  * @module Threshold ECDSA behind the `Scheme` interface. It tolerates t compromised parties but
  * needs 2t+1 signers, because multiplying two shared values doubles the degree of the polynomial.
  */
-import { HsmError } from "../../errors.js";
-import { revealSecret } from "../../native/secrets.js";
+import { HsmError } from "../../base/errors.js";
+import { revealSecret } from "../../base/native/secrets.js";
 import { bytesToNumber } from "../math/bytes.js";
 import { recoverScalar } from "../elliptic/recover.js";
 import type { EcdsaCurve } from "./curves.js";

@@ -1,12 +1,12 @@
 /** @module A party's share of an ECDSA key: `magic ‖ party (1 byte) ‖ x_i ‖ its subset keys in order`. */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import {
   eraseSecret,
   eraseWhenCollected,
   holdSecret,
   joinSecrets,
   type Secret,
-} from "../../native/secrets.js";
+} from "../../base/native/secrets.js";
 import { isLogarithm, isZero } from "../elliptic/group.js";
 import { concatBytes } from "../math/bytes.js";
 import type { EcdsaCurve } from "./curves.js";

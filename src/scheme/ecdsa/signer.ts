@@ -7,8 +7,8 @@
  * output depends only on its secrets and on the values hashed into the input's name.
  */
 import { hash } from "node:crypto";
-import { hasCode, HsmError, RoundError } from "../../errors.js";
-import { defined, flattened } from "../../util/lists.js";
+import { hasCode, HsmError, RoundError } from "../../base/errors.js";
+import { defined, flattened } from "../../base/util/lists.js";
 import { requireAddon } from "../elliptic/native.js";
 import { concatBytes, framedHash, splitBytes } from "../math/bytes.js";
 import type { Attempt, Round, RoundOpening, Signer, SignerOptions } from "../scheme.js";

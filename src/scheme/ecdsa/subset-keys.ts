@@ -1,7 +1,7 @@
 /**
  * @module Non-interactive pseudorandom secret sharing (Cramer, Damgård and Ishai, TCC 2005). For every set of
  * t parties, all other parties share a key. An adversary who controls t parties lacks one key, and so learns
- * nothing about the shared values. `addon/elliptic/prss.c` derives a party's shares from the keys.
+ * nothing about the shared values. `base/addon/elliptic/prss.c` derives a party's shares from the keys.
  */
 import { createHmac } from "node:crypto";
 import type { EcdsaCurve } from "./curves.js";

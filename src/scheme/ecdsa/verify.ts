@@ -1,5 +1,5 @@
 /** @module Standard ECDSA verification from a digest. Node.js can only verify from the whole message. */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { type EcdsaCurve, ecdsaCurves, messageOfDigest, requireMessage } from "./curves.js";
 import { arithmeticOf } from "./native.js";
 import { parsePoint } from "./points.js";

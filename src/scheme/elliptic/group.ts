@@ -1,5 +1,5 @@
 /** @module What joint dealings need of an elliptic curve. Points and scalars are in the curve's own encoding. */
-import { withSecret, type Secret } from "../../native/secrets.js";
+import { withSecret, type Secret } from "../../base/native/secrets.js";
 import type { RandomSource } from "../types.js";
 import { modulo } from "../math/bytes.js";
 import { inverse } from "../math/inverse.js";

@@ -1,7 +1,7 @@
 /** @module Joint dealings on an elliptic curve: each dealer shares its constant with Feldman's commitments. */
-import { HsmError } from "../../errors.js";
-import { joinSecrets } from "../../native/secrets.js";
-import { hedgedRandom } from "../../native/hedged-random.js";
+import { HsmError } from "../../base/errors.js";
+import { joinSecrets } from "../../base/native/secrets.js";
+import { hedgedRandom } from "../../base/native/hedged-random.js";
 import type {
   JointContribution,
   JointPlan,

@@ -1,7 +1,7 @@
 /** @module Calls of the addon for one curve, and its constant-time arithmetic on single scalars. */
-import { HsmError } from "../../errors.js";
-import { Status, type EllipticAddon } from "../../native/elliptic.js";
-import { secretBytes, type Secret } from "../../native/secrets.js";
+import { HsmError } from "../../base/errors.js";
+import { Status, type EllipticAddon } from "../../base/native/elliptic.js";
+import { secretBytes, type Secret } from "../../base/native/secrets.js";
 import type { SecretArithmetic } from "./group.js";
 
 /** The output of an operation whose status is its only result. */

@@ -2,7 +2,7 @@
  * @module Scalar arithmetic with `bigint`, for dealers and custodians on a machine without the addon. It is not constant-time,
  * and leaves copies of secrets in memory. A node never uses it.
  */
-import { withSecret } from "../../native/secrets.js";
+import { withSecret } from "../../base/native/secrets.js";
 import type { EllipticGroup, SecretArithmetic } from "./group.js";
 
 type Scalars = Pick<EllipticGroup, "order" | "scalarLength" | "scalarOf" | "numberOf">;

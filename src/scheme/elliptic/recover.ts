@@ -1,5 +1,5 @@
 /** @module Reconstructs an elliptic private key from the scalars of key shares or of a backup. Run it only in a dealer process. */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { isLogarithm, weightAtZero, weightedSum, type EllipticGroup } from "./group.js";
 
 /** The caller erases the result. @throws HsmError `ERR_INVALID_KEY_SHARE` */

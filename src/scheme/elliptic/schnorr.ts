@@ -1,5 +1,5 @@
 /** @module Schnorr's proof of knowledge of x with X = x·G. A proof is c ‖ z, with z = r + c·x. */
-import { hedgedRandom } from "../../native/hedged-random.js";
+import { hedgedRandom } from "../../base/native/hedged-random.js";
 import { bytesToNumber, concatBytes, framedHash } from "../math/bytes.js";
 import { type EllipticGroup, randomScalar, type SecretArithmetic } from "./group.js";
 

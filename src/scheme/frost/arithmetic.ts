@@ -1,7 +1,7 @@
 /** @module Chooses the arithmetic of Ed25519: the addon for secrets, libsodium for public points, and `bigint` where one is missing. */
-import { HsmError } from "../../errors.js";
-import { sodiumFunction } from "../../native/libsodium.js";
-import { secretBytes } from "../../native/secrets.js";
+import { HsmError } from "../../base/errors.js";
+import { sodiumFunction } from "../../base/native/libsodium.js";
+import { secretBytes } from "../../base/native/secrets.js";
 import type { EllipticGroup, SecretArithmetic } from "../elliptic/group.js";
 import { portableSecrets } from "../elliptic/portable.js";
 import { bytesToNumber, modulo } from "../math/bytes.js";

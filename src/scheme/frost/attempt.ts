@@ -3,7 +3,7 @@
  * party's round message is its hiding and binding nonce commitments, D_i ‖ E_i.
  */
 import { createHash } from "node:crypto";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { bytesToNumber, modulo, numberToBytes } from "../math/bytes.js";
 import type { PartyShare } from "../scheme.js";
 import { elementLength, groupOrder } from "./edwards.js";

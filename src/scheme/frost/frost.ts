@@ -4,9 +4,9 @@
  * share proofs.
  */
 import { createPublicKey, randomBytes, verify, type KeyObject } from "node:crypto";
-import { InvalidSignatureShareError } from "../../errors.js";
-import { joinSecrets } from "../../native/secrets.js";
-import { isValidThreshold } from "../../util/threshold.js";
+import { InvalidSignatureShareError } from "../../base/errors.js";
+import { joinSecrets } from "../../base/native/secrets.js";
+import { isValidThreshold } from "../../base/util/threshold.js";
 import { bytesToNumber, concatBytes, randomBelow } from "../math/bytes.js";
 import { recoverScalar } from "../elliptic/recover.js";
 import { elementLength, groupOrder } from "./edwards.js";

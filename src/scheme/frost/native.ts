@@ -1,13 +1,13 @@
 /** @module Ed25519 in the addon: arithmetic on secrets, both rounds of FROST, and batch verification. */
 import { randomBytes } from "node:crypto";
-import { HsmError, RoundError } from "../../errors.js";
+import { HsmError, RoundError } from "../../base/errors.js";
 import {
   loadElliptic,
   Status,
   type EllipticAddon,
   type NativeCall,
-} from "../../native/elliptic.js";
-import type { Secret } from "../../native/secrets.js";
+} from "../../base/native/elliptic.js";
+import type { Secret } from "../../base/native/secrets.js";
 import type { SecretArithmetic } from "../elliptic/group.js";
 import {
   computeWith,

@@ -3,15 +3,15 @@
  * once. A nonce is a hash of a random seed and the key share, so only the seeds are kept between the rounds. Three shares
  * from one nonce pair would reveal the key share, so the seeds are zeroed before signing starts.
  */
-import { HsmError, RoundError } from "../../errors.js";
+import { HsmError, RoundError } from "../../base/errors.js";
 import {
   eraseSecret,
   eraseWhenCollected,
   joinSecrets,
   secretBytes,
   type Secret,
-} from "../../native/secrets.js";
-import { hedgedRandom } from "../../native/hedged-random.js";
+} from "../../base/native/secrets.js";
+import { hedgedRandom } from "../../base/native/hedged-random.js";
 import { isZero } from "../elliptic/group.js";
 import { concatBytes, splitBytes } from "../math/bytes.js";
 import type { Attempt, Round, RoundOpening, Signer } from "../scheme.js";

@@ -2,8 +2,8 @@
  * @module Numbers and bytes: I2OSP and OS2IP (RFC 8017 section 4), length-framed hashing, and
  * random numbers below a limit.
  */
-import { flattened } from "../../util/lists.js";
-import { sha256 } from "../../util/sha256.js";
+import { flattened } from "../../base/util/lists.js";
+import { sha256 } from "../../base/util/sha256.js";
 import type { RandomSource } from "../types.js";
 
 /** OS2IP: the number in big-endian `bytes`; 0 for none. */

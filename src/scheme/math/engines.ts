@@ -6,7 +6,7 @@
  */
 import { modPow } from "bigint-mod-arith";
 import { createDiffieHellman } from "node:crypto";
-import { loadIfma } from "../../native/ifma.js";
+import { loadIfma } from "../../base/native/ifma.js";
 import { bytesToNumber, numberToBytes } from "./bytes.js";
 
 export type Arithmetic = "ifma" | "openssl" | "bigint";

@@ -4,7 +4,7 @@
  * result m·r is uniform, and only the client knows r. No branch or memory access depends on m, to prevent
  * padding oracles.
  */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { bytesToNumber, numberToBytes, randomBelow } from "../math/bytes.js";
 import { inverse, isCoprime } from "../math/inverse.js";
 import { publicPower } from "../math/modexp.js";

@@ -6,7 +6,7 @@
  * We choose the largest odd negative a, which makes b odd and positive. That needs only one inversion, and
  * OpenSSL's RSA public operation accepts both exponents.
  */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { bytesToNumber, numberToBytes } from "../math/bytes.js";
 import { isParty } from "./group-key.js";
 import { inverse, inverses } from "../math/inverse.js";

@@ -4,7 +4,7 @@
  * `bigint` and neither constant in time nor erasable.
  */
 import { randomBytes } from "node:crypto";
-import { isValidThreshold } from "../../util/threshold.js";
+import { isValidThreshold } from "../../base/util/threshold.js";
 import { bitLength, numberToBytes, randomBelow } from "../math/bytes.js";
 import { isModulusSize } from "./group-key.js";
 import { inverse, isCoprime } from "../math/inverse.js";

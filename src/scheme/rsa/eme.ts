@@ -3,7 +3,7 @@
  * that no branch, index or early exit depends on the block until the overall result is known.
  */
 import { createHash, createHmac } from "node:crypto";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { concatBytes } from "../math/bytes.js";
 import { hashInfos } from "./digest-info.js";
 import { mgf1 } from "./mgf1.js";

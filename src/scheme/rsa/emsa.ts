@@ -3,7 +3,7 @@
  * type 1 padding (CKM_RSA_PKCS), and raw blocks for signing or decryption.
  */
 import { createHash } from "node:crypto";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { concatBytes } from "../math/bytes.js";
 import { digestInfo, hashInfos } from "./digest-info.js";
 import { mgf1 } from "./mgf1.js";

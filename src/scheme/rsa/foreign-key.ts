@@ -3,7 +3,7 @@
  * parties.
  */
 import { checkPrimeSync } from "node:crypto";
-import { HsmError, type HsmErrorCode } from "../../errors.js";
+import { HsmError, type HsmErrorCode } from "../../base/errors.js";
 import { bitLength } from "../math/bytes.js";
 import { isExponent, isModulusSize } from "./group-key.js";
 import { isCoprime } from "../math/inverse.js";

@@ -2,9 +2,9 @@
  * @module Encoding and range checks of an RSA key's public record: the public key (N, e) and the verification
  * keys VK, VK_i of Shoup 2000, section 3.
  */
-import { HsmError } from "../../errors.js";
-import { omitUndefined } from "../../util/defined-fields.js";
-import { isValidThreshold } from "../../util/threshold.js";
+import { HsmError } from "../../base/errors.js";
+import { omitUndefined } from "../../base/util/defined-fields.js";
+import { isValidThreshold } from "../../base/util/threshold.js";
 import { bitLength, bytesToNumber, numberToBytes } from "../math/bytes.js";
 import { areNonDegenerate, isCoprime } from "../math/inverse.js";
 import { factorial } from "../math/polynomial.js";

@@ -1,6 +1,6 @@
 /** @module Joint refresh and resharing for both RSA schemes. Nodes cannot generate an RSA key. */
-import { hasCode, HsmError } from "../../errors.js";
-import { hedgedRandom } from "../../native/hedged-random.js";
+import { hasCode, HsmError } from "../../base/errors.js";
+import { hedgedRandom } from "../../base/native/hedged-random.js";
 import type { JointPlan, JointScheme } from "../joint.js";
 import {
   contributionBinding,

@@ -2,7 +2,7 @@
  * @module A party's secret s_i: a wrapper that cannot be printed, its encoding, and its check against the
  * public record (Shoup 2000, section 3: v_i = v^{s_i}).
  */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { bytesToNumber, concatBytes, numberToBytes } from "../math/bytes.js";
 import { isParty, verificationKey } from "./group-key.js";
 import { Exponentiator } from "../math/modexp.js";

@@ -11,7 +11,7 @@
  * That group's modulus M has 2048 bits, which limits soundness to about 112 bits for keys of any size. M is not known to
  * have safe primes, so g need not be a power of h. Someone who factors M may then learn s modulo a small number from P.
  */
-import { hedgedRandom } from "../../native/hedged-random.js";
+import { hedgedRandom } from "../../base/native/hedged-random.js";
 import { bytesToNumber, concatBytes, framedHash, numberToBytes } from "../math/bytes.js";
 import { inverse } from "../math/inverse.js";
 import { Exponentiator, publicPower } from "../math/modexp.js";

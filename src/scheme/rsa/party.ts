@@ -1,5 +1,5 @@
 /** @module What a party needs of Shoup's RSA signatures, for generated and for imported keys. */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type {
   PublicRecord,
   Refresh,

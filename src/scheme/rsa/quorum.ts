@@ -13,7 +13,7 @@
  * suspects and a share proof decides. That is always so for imported keys, whose primes may be known.
  */
 import { createHash } from "node:crypto";
-import { ascending } from "../../util/threshold.js";
+import { ascending } from "../../base/util/threshold.js";
 import { subsets } from "../math/subsets.js";
 import { tryCombine } from "./combine.js";
 import { productOfPowers } from "../math/modexp.js";

@@ -1,5 +1,5 @@
 /** @module Recovers a key's two primes from k shares. Like the dealer, it runs in a short-lived process. */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { factorsBy } from "./factors.js";
 import type { KeyShare } from "./key-share.js";
 import { interpolation } from "../math/polynomial.js";

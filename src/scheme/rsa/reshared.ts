@@ -1,5 +1,5 @@
 /** @module The numbers K, L and θ of a reshared RSA key: how they grow, and their encoding. */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { bitLength, bytesToNumber, concatBytes, numberToBytes } from "../math/bytes.js";
 import { lengthOf } from "../math/engines.js";
 import { isCoprime } from "../math/inverse.js";

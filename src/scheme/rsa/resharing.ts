@@ -2,7 +2,7 @@
  * @module Resharing of RSA shares over the integers, and refresh of reshared keys. Commitments are powers of v and are
  * squared before use, as in `refresh.ts`, so the next verification base is v².
  */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { JointPlan } from "../joint.js";
 import { allParties } from "../joint-plan.js";
 import { bytesToNumber, numberToBytes } from "../math/bytes.js";

@@ -8,7 +8,7 @@
  * is refused. A share is a function of key, party and message, and nothing is lost: -1 is no square modulo N when p and
  * q are 3 modulo 4, and with other primes x_i² is what counts.
  */
-import { HsmError, InvalidSignatureShareError } from "../../errors.js";
+import { HsmError, InvalidSignatureShareError } from "../../base/errors.js";
 import { bytesToNumber } from "../math/bytes.js";
 import { isParty } from "./group-key.js";
 import { areNonDegenerate } from "../math/inverse.js";

@@ -2,7 +2,7 @@
  * @module Shoup's RSA signatures for imported keys with arbitrary primes. Only the dealing differs from
  * `shoup.ts`; see `sharing.ts`.
  */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { bitLength, bytesToNumber, concatBytes, numberToBytes } from "../math/bytes.js";
 import { smooth } from "./integer-base.js";
 import { dealOverIntegers } from "./integer-dealer.js";

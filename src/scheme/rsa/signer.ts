@@ -2,8 +2,8 @@
  * @module Computes signature shares and their proofs from one RSA key share. Keeps the secret exponent in
  * erasable memory.
  */
-import { HsmError } from "../../errors.js";
-import { hedgedRandom } from "../../native/hedged-random.js";
+import { HsmError } from "../../base/errors.js";
+import { hedgedRandom } from "../../base/native/hedged-random.js";
 import { numberToBytes } from "../math/bytes.js";
 import { isParty } from "./group-key.js";
 import type { KeyShare } from "./key-share.js";

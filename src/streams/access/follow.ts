@@ -3,9 +3,9 @@
  * messages. A poll finds those whose hint was lost or never sent.
  */
 import type { NatsConnection, Subscription } from "nats";
-import { describeError, HsmError } from "../../errors.js";
-import type { Logger } from "../../log.js";
-import { every } from "../../util/every.js";
+import { describeError, HsmError } from "../../base/errors.js";
+import type { Logger } from "../../base/log.js";
+import { every } from "../../base/util/every.js";
 import type { StoredMessage } from "../wire/envelope.js";
 import { linkOf } from "../connection/link.js";
 import { hintedSeq } from "./hints.js";

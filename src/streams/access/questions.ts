@@ -1,7 +1,7 @@
 /** @module Requests to JetStream, with hedging, retries and a deadline. */
 import { setTimeout as delay } from "node:timers/promises";
 import { createInbox, type Msg, type NatsConnection } from "nats";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { inboxPrefixOf, onPublishDenied } from "../connection/connection.js";
 import { linkOf, type LeaderRequests } from "../connection/link.js";
 import { missingResponderCheck, noteRefusal, whyUnavailable } from "./refusals.js";

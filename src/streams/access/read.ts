@@ -4,7 +4,7 @@
  */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Msg, NatsConnection } from "nats";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { StoredMessage } from "../wire/envelope.js";
 import { linkOf, type LeaderRequests } from "../connection/link.js";
 import { JetStreamRequests } from "./questions.js";

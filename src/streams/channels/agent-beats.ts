@@ -1,10 +1,10 @@
 /** @module The agents' heartbeats. An agent has no identity key, so they are unsigned, and any NATS server can forge them. */
 import type { NatsConnection, Subscription } from "nats";
-import { unlessRefused } from "../../errors.js";
+import { unlessRefused } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { memberName } from "../../identity/names.js";
-import { parseJson, validatedKnown } from "../../validation/validate.js";
-import { IsIn, IsInt, IsString, Matches, MaxLength } from "../../validation/validators.js";
+import { parseJson, validatedKnown } from "../../base/validation/validate.js";
+import { IsIn, IsInt, IsString, Matches, MaxLength } from "../../base/validation/validators.js";
 import { softwareForm } from "../wire/beats.js";
 import { retentionForm, whenFullModes, type WhenFull } from "../layout/eviction.js";
 import {

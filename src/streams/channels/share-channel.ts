@@ -5,8 +5,8 @@
 import type { NatsConnection, Subscription } from "nats";
 import type { Cluster } from "../../identity/cluster.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
-import { parseJson, validated } from "../../validation/validate.js";
-import { IsString, MaxLength } from "../../validation/validators.js";
+import { parseJson, validated } from "../../base/validation/validate.js";
+import { IsString, MaxLength } from "../../base/validation/validators.js";
 import type { EncryptedShare } from "../wire/deals.js";
 import { assembleMessage, signAs, type SignedMessage } from "../wire/envelope.js";
 import { formatVersion, IsMessageHash, IsName, IsVersion } from "../wire/fields.js";

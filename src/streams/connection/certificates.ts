@@ -7,9 +7,9 @@ import { once } from "node:events";
 import { readFile } from "node:fs/promises";
 import { connect as connectSocket } from "node:net";
 import { connect as connectTls, type TLSSocket } from "node:tls";
-import { HsmError } from "../../errors.js";
-import { readSmallFile } from "../../util/small-file.js";
-import { dayMs } from "../../util/durations.js";
+import { HsmError } from "../../base/errors.js";
+import { readSmallFile } from "../../base/util/small-file.js";
+import { dayMs } from "../../base/util/durations.js";
 import { endpointOf } from "./greetings.js";
 
 /** A member's TLS files, which nats.js reads for each connection. */

@@ -1,5 +1,5 @@
 /** @module Why a connection to NATS failed, and what to do about it, from the errors of Node.js, OpenSSL and nats.js. */
-import { codeOf, reasonOf } from "../../errors.js";
+import { codeOf, reasonOf } from "../../base/errors.js";
 
 export type FailureKind =
   | "lookup"

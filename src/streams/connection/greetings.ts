@@ -3,7 +3,7 @@
  * name and version, even while the servers do not form a cluster.
  */
 import { connect, type Socket } from "node:net";
-import { omitUndefined } from "../../util/defined-fields.js";
+import { omitUndefined } from "../../base/util/defined-fields.js";
 import { explainFailure, type FailureKind } from "./connect-failure.js";
 
 export interface Greeting {

@@ -3,7 +3,7 @@
  * throws on some blocks and takes quadratic time on others, so this one replaces it.
  */
 import { MsgHdrsImpl, type MsgHdrs } from "nats";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { signatureHeader, type SignedMessage } from "../wire/envelope.js";
 
 const utf8 = new TextDecoder();

@@ -3,8 +3,8 @@
  * ends the library's read loop, and the connection then receives nothing until it is replaced.
  */
 import { MsgImpl, NatsConnectionImpl, type NatsConnection } from "nats";
-import { describeError } from "../../errors.js";
-import type { Logger } from "../../log.js";
+import { describeError } from "../../base/errors.js";
+import type { Logger } from "../../base/log.js";
 import { decodeHeaders } from "./headers.js";
 
 /** A sender must not be able to flood the log. */

@@ -5,8 +5,8 @@
  */
 import { Socket } from "node:net";
 import type { NatsConnection, NatsConnectionImpl } from "nats";
-import type { Logger } from "../../log.js";
-import { every } from "../../util/every.js";
+import type { Logger } from "../../base/log.js";
+import { every } from "../../base/util/every.js";
 import { describeFailure, explainFailure } from "./connect-failure.js";
 import { greetings } from "./greetings.js";
 import { nearerServer, SearchSchedule } from "./nearest.js";

@@ -3,11 +3,11 @@
  * tenth of a second and does not run in constant time. This one uses OpenSSL's arithmetic.
  */
 import { fromSeed } from "@nats-io/nkeys";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { IdentityKey } from "../../identity/identity-key.js";
 import { encodeNkey } from "../../identity/names.js";
 import { readSecretFile } from "../../identity/secret-file.js";
-import { decodeText, encodingFault } from "../../util/small-file.js";
+import { decodeText, encodingFault } from "../../base/util/small-file.js";
 
 /** @throws as `readLoginKey` */
 export async function readLogin(

@@ -1,12 +1,12 @@
 /** @module Installs the renewed TLS certificates that THSM_KEY has for a member or NATS server. */
 import { setTimeout as delay } from "node:timers/promises";
 import type { NatsConnection } from "nats";
-import { describeError, hasCode, HsmError, reasonOf } from "../../errors.js";
+import { describeError, hasCode, HsmError, reasonOf } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { acceptReissue } from "../../identity/reissue.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
-import type { Logger } from "../../log.js";
-import { hourMs } from "../../util/durations.js";
+import type { Logger } from "../../base/log.js";
+import { hourMs } from "../../base/util/durations.js";
 import { isLasting, isOverdue, readCertificates, type TlsFiles } from "./certificates.js";
 import { StreamReader } from "../access/read.js";
 import { keySubject, storedSubject } from "../wire/subjects.js";

@@ -1,8 +1,8 @@
 /** @module One entry of a stream as a line of JSON. Exports and the nodes' key logs share this format. */
-import { HsmError, type HsmErrorCode } from "../../errors.js";
-import { fromBase64url, strictUtf8, toBase64url } from "../../util/encoding.js";
-import { validated } from "../../validation/validate.js";
-import { IsIn, IsInt, IsOptional, IsString, Min } from "../../validation/validators.js";
+import { HsmError, type HsmErrorCode } from "../../base/errors.js";
+import { fromBase64url, strictUtf8, toBase64url } from "../../base/util/encoding.js";
+import { validated } from "../../base/validation/validate.js";
+import { IsIn, IsInt, IsOptional, IsString, Min } from "../../base/validation/validators.js";
 import { assembleMessage } from "../wire/envelope.js";
 import type { Entry } from "../access/replies.js";
 import { parseSubject, type KeptStream } from "../wire/subjects.js";

@@ -3,9 +3,9 @@
  * and the previous message's hash, which covers that message's payload, subject and signature.
  */
 import { join } from "node:path";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { listIfPresent } from "../../identity/secret-file.js";
-import { open } from "../../process/files.js";
+import { open } from "../../base/process/files.js";
 import { assembleMessage, chainStart, type SignedMessage } from "../wire/envelope.js";
 import { streamNames, type StreamName } from "../wire/subjects.js";
 

@@ -2,7 +2,7 @@
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import { text } from "node:stream/consumers";
-import { HsmError, unlessRefused } from "../../errors.js";
+import { HsmError, unlessRefused } from "../../base/errors.js";
 import { parseEntry } from "./entry-line.js";
 import type { StoredMessage } from "../wire/envelope.js";
 import { linesOf } from "./lines.js";

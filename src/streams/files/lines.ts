@@ -2,7 +2,7 @@
  * @module Splits an untrusted file into lines of bounded length. With `node:readline`, an endless line would
  * exhaust memory, and a megabyte of compressed input can expand to a gigabyte.
  */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 
 /** A message has at most 512 KiB (`settings.ts`), and JSON escaping expands it at most sixfold. */
 export const longestLine: number = 4 << 20;

@@ -1,6 +1,6 @@
 /** @module Reads a node's history of THSM_KEY from its files, without NATS. It changes nothing, so the node may be running. */
 import { join } from "node:path";
-import { wrapError } from "../../errors.js";
+import { wrapError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { isMissing } from "../../identity/secret-file.js";
 import { keyLogName, lastBefore, readKeyLog } from "./key-log.js";

@@ -5,7 +5,7 @@ import { userInfo } from "node:os";
 import { basename, dirname, isAbsolute, join } from "node:path";
 import type { Cluster } from "../../identity/cluster.js";
 import { eraseDrafts, readSecretFile, writeSecretFile } from "../../identity/secret-file.js";
-import { mkdir, rm } from "../../process/files.js";
+import { mkdir, rm } from "../../base/process/files.js";
 import { capabilities } from "../wire/capabilities.js";
 import { clusterDigest } from "../wire/cluster-digest.js";
 import { keyEventTypes } from "../wire/keys.js";

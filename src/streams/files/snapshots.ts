@@ -4,9 +4,9 @@
  * dishonest server once hid, and must be compared with the stream. Each comparison reads a few blocks of it, in turn.
  */
 import { hash } from "node:crypto";
-import { describeError, HsmError, unlessRefused } from "../../errors.js";
-import type { Logger } from "../../log.js";
-import { dayMs } from "../../util/durations.js";
+import { describeError, HsmError, unlessRefused } from "../../base/errors.js";
+import type { Logger } from "../../base/log.js";
+import { dayMs } from "../../base/util/durations.js";
 import type { StoredMessage } from "../wire/envelope.js";
 import type { StreamReader } from "../access/read.js";
 import type { SnapshotFile } from "./snapshot-file.js";

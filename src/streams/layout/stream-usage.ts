@@ -1,7 +1,7 @@
 /** @module A stream's usage and the estimated time until it is full, for `thsm status` and the metrics. */
 import type { StreamInfo } from "@nats-io/jetstream";
-import { gauge, labelled, type Metric } from "../../metrics/open-metrics.js";
-import { dayMs } from "../../util/durations.js";
+import { gauge, labelled, type Metric } from "../../base/metrics/open-metrics.js";
+import { dayMs } from "../../base/util/durations.js";
 import { streamNames } from "../wire/subjects.js";
 
 /** Zones that were added together roll their keys together, once in this time. */

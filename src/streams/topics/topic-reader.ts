@@ -1,5 +1,5 @@
 /** @module Reads one topic of the cluster's events from THSM_KEY. */
-import { unlessRefused } from "../../errors.js";
+import { unlessRefused } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { StoredMessage } from "../wire/envelope.js";
 import type { Entry, StreamReader } from "../access/read.js";

@@ -1,9 +1,9 @@
 /** @module Collects the nodes' checkpoints from THSM_AUDIT, and finds the trees that a majority has signed. */
-import { checkpointIn } from "../../checkpoint/checkpoint-note.js";
-import { isSignedBy, nodeNoteKey } from "../../checkpoint/checkpoint.js";
-import { formatNote, parseNote, type Note } from "../../checkpoint/note.js";
-import type { RequestTree } from "../../checkpoint/request-tree.js";
-import { unlessRefused } from "../../errors.js";
+import { checkpointIn } from "../checkpoint/checkpoint-note.js";
+import { isSignedBy, nodeNoteKey } from "../checkpoint/checkpoint.js";
+import { formatNote, parseNote, type Note } from "../checkpoint/note.js";
+import type { RequestTree } from "../checkpoint/request-tree.js";
+import { unlessRefused } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { isCheckpoint } from "../wire/audit-events.js";
 import type { SignedMessage } from "../wire/envelope.js";

@@ -3,7 +3,7 @@
  * `client.<client>.<session>`, `node.<node>`, `node.<node>.checkpoint` and `operator.<operator>`. Reports about
  * a node use `blame.<client>.<node>` and `operator.<operator>.<node>`.
  */
-import { Equals, IsIn, Matches } from "../../validation/validators.js";
+import { Equals, IsIn, Matches } from "../../base/validation/validators.js";
 import { IsCarriedList, type CarriedMessage } from "./carried.js";
 import {
   formatVersion,

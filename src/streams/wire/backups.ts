@@ -4,7 +4,7 @@
  */
 import { custodianKey, maxCustodians } from "../../identity/custodian.js";
 import { memberName } from "../../identity/names.js";
-import { Equals, IsInt, Max, Min } from "../../validation/validators.js";
+import { Equals, IsInt, Max, Min } from "../../base/validation/validators.js";
 import { IsList, IsMessageHash, IsUnique } from "./fields.js";
 import { ClientEvent } from "./key-event.js";
 

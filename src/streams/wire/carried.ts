@@ -2,9 +2,14 @@
  * @module A signed message embedded in another message or in a file. It keeps the exact signed bytes, so that a
  * recipient can verify it without the stream.
  */
-import { HsmError } from "../../errors.js";
-import { ArrayMaxSize, ArrayMinSize, IsArray, ValidateBy } from "../../validation/validators.js";
-import { strictUtf8 } from "../../util/encoding.js";
+import { HsmError } from "../../base/errors.js";
+import {
+  ArrayMaxSize,
+  ArrayMinSize,
+  IsArray,
+  ValidateBy,
+} from "../../base/validation/validators.js";
+import { strictUtf8 } from "../../base/util/encoding.js";
 import { assembleMessage, type SignedMessage } from "./envelope.js";
 import { parseSubject, streamNames, type StreamName } from "./subjects.js";
 

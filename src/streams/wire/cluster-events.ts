@@ -3,10 +3,10 @@
  * subject, so the released permissions allow them, and a reader can fetch one topic without replaying the stream.
  * They are part of no hash chain.
  */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Cluster, Member } from "../../identity/cluster.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
-import { parseJson, validated } from "../../validation/validate.js";
+import { parseJson, validated } from "../../base/validation/validate.js";
 import { signAs, type SignedMessage, type verifyMessage } from "./envelope.js";
 import { formatVersion } from "./fields.js";
 import { isKnown, requireRecoverable, readType, verifySender } from "./open.js";

@@ -2,7 +2,7 @@
  * @module THSM_DEAL carries encrypted shares from the dealer to one node, on `thsm.v1.deal.<node>.<keyid>`. It is
  * a work queue, so a share is removed once the node has acknowledged it.
  */
-import { Matches, MaxLength } from "../../validation/validators.js";
+import { Matches, MaxLength } from "../../base/validation/validators.js";
 import {
   canonical,
   formatVersion,

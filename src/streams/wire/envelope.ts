@@ -4,9 +4,9 @@
  * subject.
  */
 import { hash as digestOf } from "node:crypto";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Cluster, Member } from "../../identity/cluster.js";
-import { fromBase64url, toBase64url } from "../../util/encoding.js";
+import { fromBase64url, toBase64url } from "../../base/util/encoding.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import type { StreamName } from "./subjects.js";
 import type { Written } from "./written.js";

@@ -1,5 +1,5 @@
 /** @module THSM_KEY: the events of the deletion delay, and the settings that each node announces. */
-import { Equals, IsInt, Max, Min } from "../../validation/validators.js";
+import { Equals, IsInt, Max, Min } from "../../base/validation/validators.js";
 import { IsList, IsMessageHash, MayBeAbsent } from "./fields.js";
 import { ClientEvent, NodeEvent } from "./key-event.js";
 

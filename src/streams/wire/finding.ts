@@ -1,6 +1,6 @@
 /** @module The one form in which nodes, agents and hosts report what they have found in themselves. */
-import { omitUndefined } from "../../util/defined-fields.js";
-import { Matches } from "../../validation/validators.js";
+import { omitUndefined } from "../../base/util/defined-fields.js";
+import { Matches } from "../../base/validation/validators.js";
 import { IsText, MayBeAbsent } from "./fields.js";
 
 export const mostFindings = 32;

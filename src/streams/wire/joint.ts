@@ -1,6 +1,6 @@
 /** @module The formats of the THSM_KEY events that only joint dealings have. */
-import { maxParties } from "../../util/threshold.js";
-import { Equals, IsIn } from "../../validation/validators.js";
+import { maxParties } from "../../base/util/threshold.js";
+import { Equals, IsIn } from "../../base/validation/validators.js";
 import { IsCustodianKeys, IsCustodianNames, IsCustodianThreshold } from "./backups.js";
 import {
   canonical,

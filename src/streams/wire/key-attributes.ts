@@ -1,5 +1,5 @@
 /** @module The formats of the THSM_KEY events that create a key, change its attributes, or destroy it. */
-import { Equals, Matches } from "../../validation/validators.js";
+import { Equals, Matches } from "../../base/validation/validators.js";
 import { IsPartyList, IsReason, IsText, IsTime, MayBeAbsent } from "./fields.js";
 import { Activation, ClientEvent, Proposal } from "./key-event.js";
 

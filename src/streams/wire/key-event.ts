@@ -8,7 +8,7 @@ import {
   MaxLength,
   Min,
   ValidateIf,
-} from "../../validation/validators.js";
+} from "../../base/validation/validators.js";
 import {
   canonical,
   formatVersion,

@@ -2,7 +2,7 @@
  * @module The event types of THSM_KEY (`thsm.v1.key.<keyid>`). One step has a different wire name for each kind of
  * change, so that releases which do not know the kind skip its events. docs/reference/formats.md describes each type.
  */
-import { Equals } from "../../validation/validators.js";
+import { Equals } from "../../base/validation/validators.js";
 import * as backups from "./backups.js";
 import * as erasures from "./erasures.js";
 import * as guards from "./guards.js";

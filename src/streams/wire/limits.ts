@@ -1,5 +1,5 @@
 /** @module The formats of a key's signing limits, and of the preimages that requests carry for them. */
-import { ValidateBy } from "../../validation/validators.js";
+import { ValidateBy } from "../../base/validation/validators.js";
 import { maxInputBytes, maxInputs } from "./fields.js";
 
 export interface Limits {

@@ -2,7 +2,15 @@
  * @module Certificates and data objects that applications keep on a token, as THSM_KEY events on
  * `thsm.v1.key.object.<client>.<token>.<object>`. They are public, and nodes ignore them.
  */
-import { Equals, IsIn, IsInt, Matches, Max, MaxLength, Min } from "../../validation/validators.js";
+import {
+  Equals,
+  IsIn,
+  IsInt,
+  Matches,
+  Max,
+  MaxLength,
+  Min,
+} from "../../base/validation/validators.js";
 import {
   formatVersion,
   IsBytes,

@@ -2,8 +2,8 @@
  * @module A node's report in the form of release 0.6.0. During a rolling upgrade, both releases must read each other's:
  * suspensions, restores and the restart of the next node all depend on which shares a node can use.
  */
-import { validatedKnown } from "../../validation/validate.js";
-import { Matches } from "../../validation/validators.js";
+import { validatedKnown } from "../../base/validation/validate.js";
+import { Matches } from "../../base/validation/validators.js";
 import { maxListedKeys, NodeReport, type NodeHealthReport } from "./beats.js";
 import { capabilities } from "./capabilities.js";
 import { IsList, MayBeAbsent } from "./fields.js";

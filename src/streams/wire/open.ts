@@ -1,9 +1,9 @@
 /**
  * @module Validates received messages: first the format, then that payload and subject agree, then the sender.
  */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Cluster, Member, Role } from "../../identity/cluster.js";
-import { parseJson, validated, validatedKnown } from "../../validation/validate.js";
+import { parseJson, validated, validatedKnown } from "../../base/validation/validate.js";
 import { auditEvents, isCheckpoint, type AuditEvent } from "./audit-events.js";
 import { Heartbeat, NodeReport } from "./beats.js";
 import { fromOlderReport } from "./older-report.js";

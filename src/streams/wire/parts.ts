@@ -3,7 +3,7 @@
  * parts have in common, and `parts` with the other fields. Each part reads as an ordinary request or answer.
  */
 import { hash as digestOf } from "node:crypto";
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { SignedMessage } from "./envelope.js";
 import { formatVersion } from "./fields.js";
 

@@ -1,5 +1,5 @@
 /** @module THSM_KEY: an auditor's receipt for one segment of its archive. */
-import { Equals, IsBoolean } from "../../validation/validators.js";
+import { Equals, IsBoolean } from "../../base/validation/validators.js";
 import {
   formatVersion,
   IsCount,

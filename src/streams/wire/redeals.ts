@@ -12,8 +12,8 @@ import {
   IsX25519Key,
   MayBeAbsent,
 } from "./fields.js";
-import { maxParties } from "../../util/threshold.js";
-import { Equals, Matches } from "../../validation/validators.js";
+import { maxParties } from "../../base/util/threshold.js";
+import { Equals, Matches } from "../../base/validation/validators.js";
 import { ClientEvent, Proposal } from "./key-event.js";
 
 /**

@@ -1,6 +1,6 @@
 /** @module The formats of the THSM_KEY events that only refreshes have. */
-import { maxParties } from "../../util/threshold.js";
-import { Equals } from "../../validation/validators.js";
+import { maxParties } from "../../base/util/threshold.js";
+import { Equals } from "../../base/validation/validators.js";
 import {
   canonical,
   IsList,

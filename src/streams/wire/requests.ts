@@ -1,5 +1,5 @@
 /** @module THSM_REQ: `thsm.v1.req.<client>.<session>.<slot>`, client → nodes. `RequestAddress` describes the slot. */
-import { IsIn } from "../../validation/validators.js";
+import { IsIn } from "../../base/validation/validators.js";
 import {
   formatVersion,
   IsCount,

@@ -1,6 +1,6 @@
 /** @module THSM_KEY: the events by which a roster is proposed, approved and put in force. */
 import { approvalForm, RosterStep } from "../../identity/roster.js";
-import { Equals, IsOptional, IsString, Matches } from "../../validation/validators.js";
+import { Equals, IsOptional, IsString, Matches } from "../../base/validation/validators.js";
 import { formatVersion, IsMessageHash, IsName, IsTime, IsVersion } from "./fields.js";
 
 export class RosterProposed {

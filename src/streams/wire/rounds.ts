@@ -3,10 +3,10 @@
  * are not stored. A node signs each once, for `thsm.v1.round.<node>`, so that others can relay it and prove its
  * author.
  */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
-import { parseJson, validated } from "../../validation/validate.js";
+import { parseJson, validated } from "../../base/validation/validate.js";
 import { assembleMessage, signAs, type SignedMessage } from "./envelope.js";
 import {
   canonical,

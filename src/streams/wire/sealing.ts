@@ -3,9 +3,9 @@
  * key serves one dealing and exists only in memory, so ciphertexts left in the work queue or its backups cannot
  * be opened later. A custodian's part of a backup is encrypted the same way, but to a long-term key.
  */
-import { HsmError } from "../../errors.js";
-import { fromBase64url, toBase64url } from "../../util/encoding.js";
-import { HpkeKey, hpkeEncrypt } from "../../native/hpke.js";
+import { HsmError } from "../../base/errors.js";
+import { fromBase64url, toBase64url } from "../../base/util/encoding.js";
+import { HpkeKey, hpkeEncrypt } from "../../base/native/hpke.js";
 import { shareInfo, type EncryptedShare } from "./deals.js";
 import { formatVersion } from "./fields.js";
 

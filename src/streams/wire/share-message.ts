@@ -3,7 +3,7 @@
  */
 import type { Cluster } from "../../identity/cluster.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
-import { parseJson, validated } from "../../validation/validate.js";
+import { parseJson, validated } from "../../base/validation/validate.js";
 import { EncryptedShare } from "./deals.js";
 import { signAs, type SignedMessage } from "./envelope.js";
 import { requireAgreement, requireSubject, verifySender } from "./open.js";

@@ -16,8 +16,8 @@ import {
   maxInputs,
   MayBeAbsent,
 } from "./fields.js";
-import { maxParties } from "../../util/threshold.js";
-import { IsIn, Matches } from "../../validation/validators.js";
+import { maxParties } from "../../base/util/threshold.js";
+import { IsIn, Matches } from "../../base/validation/validators.js";
 
 const answerKinds = ["shares", "refusal", "explanation"] as const;
 export type AnswerKind = (typeof answerKinds)[number];

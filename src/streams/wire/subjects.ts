@@ -2,7 +2,7 @@
  * @module Builds and parses NATS subjects. A subject only routes and filters: the signature alone proves the
  * sender.
  */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import { memberName } from "../../identity/names.js";
 
 const root = "thsm.v1";

@@ -1,5 +1,5 @@
 /** @module THSM_KEY: a client turns round tags on for all later ECDSA dealings of the cluster. Nothing turns them off. */
-import { Equals } from "../../validation/validators.js";
+import { Equals } from "../../base/validation/validators.js";
 import { formatVersion, IsName, IsTime, IsVersion } from "./fields.js";
 
 export class TagsRequired {

@@ -1,5 +1,5 @@
 /** @module THSM_KEY: a renewed TLS certificate. The CA's signature authorises it; the operator's only names the sender. */
-import { Equals, IsString, MaxLength } from "../../validation/validators.js";
+import { Equals, IsString, MaxLength } from "../../base/validation/validators.js";
 import { formatVersion, IsName, IsTime, IsVersion } from "./fields.js";
 
 export class TlsRenewed {

@@ -1,5 +1,5 @@
 /** @module Derives the objects on each token from their events, by the same rules for clients and auditors. */
-import { HsmError } from "../../errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { ObjectStored, type ObjectDescribed, type TokenObjectEvent } from "./objects.js";
 

@@ -1,5 +1,5 @@
 /*
- * src/addon/lanes.h in plain C, for processors without AVX-512 IFMA, as valgrind's is one. Given with `-include`, it takes that
+ * src/base/addon/lanes.h in plain C, for processors without AVX-512 IFMA, as valgrind's is one. Given with `-include`, it takes that
  * file's place by its guard. Nothing here branches on a lane.
  */
 #ifndef THSM_ADDON_LANES_H

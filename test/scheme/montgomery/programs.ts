@@ -8,8 +8,8 @@ import { inputOf, type Task } from "./vectors.js";
 
 const root = fileURLToPath(new URL("../../../../", import.meta.url));
 export const helpers: string = join(root, "test/scheme/montgomery");
-export const addonSources: string = join(root, "src/addon");
-export const builtAddon: string = join(root, "dist/src/native/kernel.node");
+export const addonSources: string = join(root, "src/base/addon");
+export const builtAddon: string = join(root, "dist/src/base/native/kernel.node");
 
 /** By the kernel's word: were the addon asked, it could excuse itself from its tests. */
 export const hasIfma: boolean = ["avx512f", "avx512ifma", "bmi2"].every((flag) =>

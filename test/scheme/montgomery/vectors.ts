@@ -1,4 +1,4 @@
-/** @module Powers for `addon/montgomery.c` to compute, the same in every run, and what `bigint` says they are. */
+/** @module Powers for `base/addon/montgomery.c` to compute, the same in every run, and what `bigint` says they are. */
 import { modPow } from "bigint-mod-arith";
 import { bytesToNumber, numberToBytes } from "../../../src/scheme/math/bytes.js";
 import { fixedRandom } from "../../support/keys.js";

@@ -1,6 +1,6 @@
-/** @module An ECDSA signer's arithmetic with `bigint`: the reference for `addon/elliptic/prss.c`. It is not constant-time. */
+/** @module An ECDSA signer's arithmetic with `bigint`: the reference for `base/addon/elliptic/prss.c`. It is not constant-time. */
 import { createCipheriv } from "node:crypto";
-import { withSecret } from "../../../src/native/secrets.js";
+import { withSecret } from "../../../src/base/native/secrets.js";
 import type {
   AnswerInputs,
   Derivation,

@@ -1,8 +1,8 @@
 /**
  * @module A FROST signer's arithmetic in both rounds (RFC 9591, sections 5.1 and 5.2), with libsodium's points and `bigint`
- * scalars: the reference for `addon/elliptic/frost.c`.
+ * scalars: the reference for `base/addon/elliptic/frost.c`.
  */
-import { withSecret, type Secret } from "../../../src/native/secrets.js";
+import { withSecret, type Secret } from "../../../src/base/native/secrets.js";
 import { isLogarithm, type SecretArithmetic } from "../../../src/scheme/elliptic/group.js";
 import { availablePoints, portableEdwards } from "../../../src/scheme/frost/arithmetic.js";
 import {

@@ -2,12 +2,12 @@
  * @module A process in which an Ed25519 signer answers once. Its key share is 1. It prints its seeds and commitments, and
  * waits for its standard input to end.
  */
-import { holdSecret } from "../../../src/native/secrets.js";
+import { holdSecret } from "../../../src/base/native/secrets.js";
 import { scalarOf } from "../../../src/scheme/frost/attempt.js";
 import { basePoint } from "../../../src/scheme/frost/edwards.js";
 import { FrostSigner } from "../../../src/scheme/frost/signer.js";
 import { nativeEdwards } from "../../../src/scheme/frost/native.js";
-import { hedgedRandom } from "../../../src/native/hedged-random.js";
+import { hedgedRandom } from "../../../src/base/native/hedged-random.js";
 
 const group = { publicKey: basePoint, verificationKeys: [basePoint], threshold: 2, parties: 3 };
 const signer = new FrostSigner(nativeEdwards()!, group, 1, holdSecret(scalarOf(1n)));

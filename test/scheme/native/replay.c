@@ -1,5 +1,5 @@
 /*
- * Replays calls of addon/elliptic/operations.h from standard input. A call is the operation, the curve, the output, a byte for
+ * Replays calls of base/addon/elliptic/operations.h from standard input. A call is the operation, the curve, the output, a byte for
  * each input that is 1 if it is secret, and the inputs. Each follows its length in four bytes. The program prints each status and
  * output. Valgrind treats the secret inputs as undefined, and so reports every branch and address that depends on them.
  * With an argument, the program leaks each output on purpose, to show that the tracking reaches it.

@@ -5,7 +5,7 @@ import type { JetStreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
 import { CopyReader } from "../../../src/agent/replica/copy.js";
 import { streamFolder } from "../../../src/deployment/server-store.js";
-import { clusterStatus } from "../../../src/diagnosis/index.js";
+import { clusterStatus } from "../../../src/health/index.js";
 import { AgentCluster } from "../../support/agents.js";
 import { needs, slow } from "../../support/needs.js";
 import { runsAll } from "../../support/slow.js";

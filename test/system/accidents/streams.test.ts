@@ -8,7 +8,7 @@ import { headers, type NatsConnection } from "nats";
 import { monitoringPage } from "../../../src/agent/monitoring-page.js";
 import { installAgent } from "../../../src/deployment/agent-files.js";
 import { streamFolder } from "../../../src/deployment/server-store.js";
-import { clusterStatus } from "../../../src/diagnosis/index.js";
+import { clusterStatus } from "../../../src/health/index.js";
 import { onAgentBeat, type AgentBeat } from "../../../src/streams/channels/agent-beats.js";
 import { rotatedStreams } from "../../../src/streams/layout/eviction.js";
 import { keptStreams, type KeptStream } from "../../../src/streams/wire/subjects.js";

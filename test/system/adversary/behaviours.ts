@@ -1,13 +1,13 @@
 /** @module What one lying node of five does, and what everybody learns of it then. */
 import { writeFile } from "node:fs/promises";
 import { expect } from "chai";
-import { toBase64url } from "../../../src/util/encoding.js";
+import { toBase64url } from "../../../src/base/util/encoding.js";
 import type { SigningResult } from "../../../src/streams/wire/audit-events.js";
 import type { TestCluster } from "../../support/dev-cluster.js";
 import { bodyOf, readHistory } from "../../support/history.js";
 import type { Lie } from "../../support/liar.js";
 import { until } from "../../support/until.js";
-import type { BlameStatus, ClusterStatus } from "../../../src/diagnosis/index.js";
+import type { BlameStatus, ClusterStatus } from "../../../src/health/index.js";
 
 const wrong = toBase64url(Buffer.alloc(128, 5));
 

@@ -6,7 +6,7 @@
 import { createHash, verify } from "node:crypto";
 import { expect } from "chai";
 import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
-import { HsmError } from "../../../src/errors.js";
+import { HsmError } from "../../../src/base/errors.js";
 import { streamNames } from "../../../src/streams/wire/subjects.js";
 import type { Link, Packet } from "../../support/proxy.js";
 import { auditOf, bodyOf, readHistory, withoutReceipts } from "../../support/history.js";

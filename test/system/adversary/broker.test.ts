@@ -5,8 +5,8 @@
  */
 import { expect } from "chai";
 import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
-import { HsmError } from "../../../src/errors.js";
-import { toHex } from "../../../src/util/encoding.js";
+import { HsmError } from "../../../src/base/errors.js";
+import { toHex } from "../../../src/base/util/encoding.js";
 import type { Lie } from "../../support/proxy.js";
 import { NonceWatch } from "../../keys/nonce-watch.js";
 import { bodyOf, readHistory } from "../../support/history.js";

@@ -1,9 +1,9 @@
 /** @module A client process that deals, destroys and signs on demand, to be killed in the midst of it. */
 import { existsSync } from "node:fs";
 import { connect } from "../../../src/client/index.js";
-import { describeError } from "../../../src/errors.js";
-import { fromBase64url, toBase64url } from "../../../src/util/encoding.js";
-import { silentLogger } from "../../../src/log.js";
+import { describeError } from "../../../src/base/errors.js";
+import { fromBase64url, toBase64url } from "../../../src/base/util/encoding.js";
+import { silentLogger } from "../../../src/base/log.js";
 
 export type ToDealer =
   | { readonly op: "deal" }

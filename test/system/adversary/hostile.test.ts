@@ -3,19 +3,19 @@ import { expect } from "chai";
 import { createHash, randomBytes, verify } from "node:crypto";
 import { join } from "node:path";
 import { headers as newHeaders, type NatsConnection } from "nats";
-import { waitForNode } from "../../../src/procedures/dev/cluster.js";
+import { waitForNode } from "../../../src/admin/dev/cluster.js";
 import {
   clearNode,
   type HsmClient,
   type KeyInfo,
   type SigningSession,
 } from "../../../src/client/index.js";
-import { HsmError } from "../../../src/errors.js";
+import { HsmError } from "../../../src/base/errors.js";
 import { readCluster } from "../../../src/identity/cluster.js";
-import { toBase64url } from "../../../src/util/encoding.js";
+import { toBase64url } from "../../../src/base/util/encoding.js";
 import { readIdentityFile } from "../../../src/identity/identity-file.js";
 import type { IdentityKey } from "../../../src/identity/identity-key.js";
-import { silentLogger, type Logger } from "../../../src/log.js";
+import { silentLogger, type Logger } from "../../../src/base/log.js";
 import { connectNats } from "../../../src/streams/connection/connection.js";
 import { chainStart, signMessage, type StoredMessage } from "../../../src/streams/wire/envelope.js";
 import { Publisher } from "../../../src/streams/access/publish.js";

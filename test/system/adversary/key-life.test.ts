@@ -6,7 +6,7 @@ import { createHash, createPublicKey } from "node:crypto";
 import { writeFile } from "node:fs/promises";
 import { jetstreamManager } from "@nats-io/jetstream";
 import { expect } from "chai";
-import { fromBase64url, toBase64url } from "../../../src/util/encoding.js";
+import { fromBase64url, toBase64url } from "../../../src/base/util/encoding.js";
 import type { KeyRecord } from "../../../src/keys/key-record.js";
 import { streamNames } from "../../../src/streams/wire/subjects.js";
 import { Chance, seed } from "../../support/random.js";

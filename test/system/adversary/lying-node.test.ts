@@ -8,7 +8,7 @@ import {
   type KeyInfo,
   type SigningSession,
 } from "../../../src/client/index.js";
-import { clusterStatus } from "../../../src/diagnosis/index.js";
+import { clusterStatus } from "../../../src/health/index.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { Knot, zone } from "../../support/knot.js";
 import { Liar, type Lie } from "../../support/liar.js";

@@ -12,7 +12,7 @@ import { natsServers, outlastsFullDisk, versionOf } from "../../support/nats-ser
 import { fillDisk, serverOnSmallDisk } from "../../support/small-disk.js";
 import { request } from "../../streams/messages.js";
 import { describeReplay } from "../../streams/replay-suite.js";
-import { findNatsServer } from "../../../src/procedures/dev/programs.js";
+import { findNatsServer } from "../../../src/admin/dev/programs.js";
 import { needs, need } from "../../support/needs.js";
 
 // The fast tier covers the first one.

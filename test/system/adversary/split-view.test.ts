@@ -1,9 +1,9 @@
 /** @module A NATS server hides the activation of new shares from most nodes. It then shows one node no requests, and requests in another order, which that node's checkpoints reveal. */
 import { createHash } from "node:crypto";
 import { expect } from "chai";
-import { parseCheckpoint } from "../../../src/checkpoint/checkpoint.js";
-import { parseNote } from "../../../src/checkpoint/note.js";
-import { witnessedCheckpoint } from "../../../src/api/audit.js";
+import { parseCheckpoint } from "../../../src/streams/checkpoint/checkpoint.js";
+import { parseNote } from "../../../src/streams/checkpoint/note.js";
+import { witnessedCheckpoint } from "../../../src/audit.js";
 import { HsmError, type HsmClient, type KeyInfo, type SigningSession } from "../../../src/index.js";
 import { streamNames } from "../../../src/streams/wire/subjects.js";
 import type { Link, Packet } from "../../support/proxy.js";

@@ -11,7 +11,7 @@ import { jetstreamManager } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
 import type { HsmClient } from "../../../src/client/index.js";
 import { readCluster, type Cluster } from "../../../src/identity/cluster.js";
-import { silentLogger } from "../../../src/log.js";
+import { silentLogger } from "../../../src/base/log.js";
 import { connectNats } from "../../../src/streams/connection/connection.js";
 import type { KeyRecord } from "../../../src/keys/key-record.js";
 import { KeyTracker } from "../../../src/keys/key-tracker.js";

@@ -10,13 +10,10 @@ import { cp, readFile, readdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { createUser } from "@nats-io/nkeys";
 import { connect, nkeyAuthenticator, type NatsConnection } from "nats";
-import {
-  provisionCluster,
-  provisionerConfigOf,
-} from "../../../src/procedures/cluster/provision.js";
-import { startNats } from "../../../src/procedures/dev/cluster.js";
+import { provisionCluster, provisionerConfigOf } from "../../../src/admin/cluster/provision.js";
+import { startNats } from "../../../src/admin/dev/cluster.js";
 import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
-import { HsmError } from "../../../src/errors.js";
+import { HsmError } from "../../../src/base/errors.js";
 import { readCluster } from "../../../src/identity/cluster.js";
 import { sharedConsumer } from "../../../src/streams/layout/settings.js";
 import { succeed } from "../../support/run.js";

@@ -10,7 +10,7 @@ import {
 } from "../../../src/deployment/agent-config.js";
 import { serverConfOf } from "../../../src/deployment/server-conf.js";
 import { writeFileDurably } from "../../../src/identity/secret-file.js";
-import { silentLogger } from "../../../src/log.js";
+import { silentLogger } from "../../../src/base/log.js";
 import { AgentCluster } from "../../support/agents.js";
 import { failure } from "../../support/errors.js";
 import { needs, slow } from "../../support/needs.js";

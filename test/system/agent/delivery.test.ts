@@ -18,7 +18,7 @@ import {
   readAgentConfig,
   writeAgentConfig,
 } from "../../../src/deployment/agent-config.js";
-import { silentLogger } from "../../../src/log.js";
+import { silentLogger } from "../../../src/base/log.js";
 import { infoOf } from "../../../src/streams/layout/shrink.js";
 import { evidenceLogger } from "../../support/evidence.js";
 import { AgentCluster } from "../../support/agents.js";

@@ -1,22 +1,22 @@
 /** Renewals, crashes and supervision, with nodes that sign. */
 import { X509Certificate } from "node:crypto";
 import { readFile, rm, writeFile } from "node:fs/promises";
-import { processesOf } from "../../../src/diagnosis/host/services/processes.js";
-import { silentLogger } from "../../../src/log.js";
+import { processesOf } from "../../../src/health/host/services/processes.js";
+import { silentLogger } from "../../../src/base/log.js";
 import { Renewals } from "../../../src/streams/connection/renewals.js";
 import { expect } from "chai";
-import { renewCertificates } from "../../../src/procedures/cluster/renew.js";
+import { renewCertificates } from "../../../src/admin/cluster/renew.js";
 import { connect } from "../../../src/client/index.js";
 import { Authority } from "../../../src/deployment/tls.js";
 import { serverExpiries } from "../../../src/streams/connection/certificates.js";
 import { limitsFor } from "../../../src/streams/layout/settings.js";
-import { dayMs } from "../../../src/util/durations.js";
+import { dayMs } from "../../../src/base/util/durations.js";
 import { AgentCluster } from "../../support/agents.js";
 import { natsServers } from "../../support/nats-servers.js";
 import { isSlow } from "../../support/slow.js";
 import { procedure } from "../../support/steps.js";
-import { clusterStatus } from "../../../src/diagnosis/index.js";
-import { provisionCluster } from "../../../src/procedures/cluster/provision.js";
+import { clusterStatus } from "../../../src/health/index.js";
+import { provisionCluster } from "../../../src/admin/cluster/provision.js";
 
 const binary = natsServers.at(-1)!;
 

@@ -11,10 +11,10 @@ import {
   onAgentBeat,
   type AgentBeat,
 } from "../../../src/streams/channels/agent-beats.js";
-import { readMachine } from "../../../src/diagnosis/cluster/viewer.js";
-import { HostFacts } from "../../../src/diagnosis/host/facts.js";
-import { clusterStatus } from "../../../src/diagnosis/index.js";
-import { currentUser } from "../../../src/process/users.js";
+import { readMachine } from "../../../src/health/cluster/viewer.js";
+import { HostFacts } from "../../../src/health/host/facts.js";
+import { clusterStatus } from "../../../src/health/index.js";
+import { currentUser } from "../../../src/base/process/users.js";
 import { signReport } from "../../../src/streams/channels/signed-report.js";
 import { publishReport, reportSubjects } from "../../../src/streams/channels/report-relay.js";
 import { AgentCluster } from "../../support/agents.js";

@@ -1,7 +1,7 @@
 /** Three servers with agents, on the newest nats-server. In test:all, on each release from 2.10 on. */
 import { randomBytes } from "node:crypto";
 import { expect } from "chai";
-import { renewCertificates } from "../../../src/procedures/cluster/renew.js";
+import { renewCertificates } from "../../../src/admin/cluster/renew.js";
 import { connect } from "../../../src/client/index.js";
 import { isConnected } from "../../../src/streams/connection/connection.js";
 import { greetings } from "../../../src/streams/connection/greetings.js";
@@ -14,10 +14,10 @@ import { needs, slow } from "../../support/needs.js";
 import { reportOnN1 } from "../../support/reports.js";
 import { isSlow } from "../../support/slow.js";
 import { procedure } from "../../support/steps.js";
-import { checkAgents, observeAgents } from "../../../src/diagnosis/cluster/agents.js";
-import type { ClusterStatus } from "../../../src/diagnosis/index.js";
+import { checkAgents, observeAgents } from "../../../src/health/cluster/agents.js";
+import type { ClusterStatus } from "../../../src/health/index.js";
 import { messageHeaders } from "../../../src/streams/connection/headers.js";
-import { View } from "../../../src/diagnosis/cluster/view.js";
+import { View } from "../../../src/health/cluster/view.js";
 
 const nodes = ["n1", "n2", "n3"];
 const storage = 32 << 20;

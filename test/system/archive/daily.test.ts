@@ -20,9 +20,9 @@ import {
   writeBookmark,
   type ArchiveRun,
 } from "../../../src/audit/index.js";
-import { HsmError } from "../../../src/errors.js";
+import { HsmError } from "../../../src/base/errors.js";
 import { rangeOf, Receipts } from "../../../src/streams/topics/receipts.js";
-import { dayMs } from "../../../src/util/durations.js";
+import { dayMs } from "../../../src/base/util/durations.js";
 import { failure } from "../../support/errors.js";
 import { eventually } from "../../support/eventually.js";
 import { succeed } from "../../support/run.js";

@@ -5,7 +5,7 @@ import { expect } from "chai";
 import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { run } from "../../support/run.js";
 import { procedure } from "../../support/steps.js";
-import { clusterStatus } from "../../../src/diagnosis/index.js";
+import { clusterStatus } from "../../../src/health/index.js";
 
 describe("a roster change that retires the only archiving auditor", function () {
   this.timeout(120_000);

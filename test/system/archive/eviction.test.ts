@@ -16,11 +16,11 @@ import {
   type JournalSummary,
 } from "../../../src/audit/index.js";
 import { readNodeConfig } from "../../../src/node/config.js";
-import { packageFolder } from "../../../src/package.js";
+import { packageFolder } from "../../../src/base/package.js";
 import { rotatedStreams, type RotatedStream } from "../../../src/streams/layout/eviction.js";
 import type { Archived } from "../../../src/streams/wire/receipt-event.js";
 import { fractionOf, rangeOf, Receipts } from "../../../src/streams/topics/receipts.js";
-import { dayMs } from "../../../src/util/durations.js";
+import { dayMs } from "../../../src/base/util/durations.js";
 import { critical } from "../../../src/agent/trim-plan.js";
 import { programOf } from "../../support/agents.js";
 import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";

@@ -23,7 +23,7 @@ import type { Archived } from "../../../src/streams/wire/receipt-event.js";
 import { Receipts } from "../../../src/streams/topics/receipts.js";
 import { rotatedStreams } from "../../../src/streams/layout/eviction.js";
 import { infoOf, isShrunk, shrink } from "../../../src/streams/layout/shrink.js";
-import { dayMs } from "../../../src/util/durations.js";
+import { dayMs } from "../../../src/base/util/durations.js";
 import { thsmProgram } from "../../support/dev-cluster.js";
 import { failure } from "../../support/errors.js";
 import { eventually } from "../../support/eventually.js";
@@ -34,9 +34,9 @@ import { messageHeaders } from "../../../src/streams/connection/headers.js";
 import { startRig, type Rig } from "./rig.js";
 import { waitForSlowNodes } from "../../support/patient-clients.js";
 import { replacements } from "../../support/replace.js";
-import { readArchives } from "../../../src/diagnosis/cluster/observe.js";
-import { archiveRules } from "../../../src/diagnosis/cluster/rules/archives.js";
-import { findInKeys } from "../../diagnosis/view-fixture.js";
+import { readArchives } from "../../../src/health/cluster/observe.js";
+import { archiveRules } from "../../../src/health/cluster/rules/archives.js";
+import { findInKeys } from "../../health/view-fixture.js";
 
 const textOf = (report: AuditReport | undefined): string =>
   (report?.findings ?? []).map(({ code, text }) => `${code} ${text}`).join("\n");

@@ -9,7 +9,7 @@ import { setAside } from "../../../src/node/storage/journal.js";
 import { listSegments, segmentPath } from "../../../src/streams/files/journal-segments.js";
 import { chainRunsOf, type Archived } from "../../../src/streams/wire/receipt-event.js";
 import { Receipts } from "../../../src/streams/topics/receipts.js";
-import { dayMs } from "../../../src/util/durations.js";
+import { dayMs } from "../../../src/base/util/durations.js";
 import { segmentNumber } from "../../../src/audit/archive/segment.js";
 import { connect } from "../../../src/index.js";
 import { succeedThsm } from "../../support/commands.js";

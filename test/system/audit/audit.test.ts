@@ -4,12 +4,12 @@ import { createHash } from "node:crypto";
 import { cpSync, readFileSync, writeFileSync } from "node:fs";
 import type { StoredMessage } from "../../../src/streams/wire/envelope.js";
 import { TestCluster } from "../../support/dev-cluster.js";
-import type { AuditReport } from "../../../src/api/audit.js";
+import type { AuditReport } from "../../../src/audit.js";
 import type { Audited } from "../../audit/audited.js";
 import { auditOf, bodyOf, readHistory, republish, withoutReceipts } from "../../support/history.js";
 import { runsAll } from "../../support/slow.js";
 import { fixture } from "../../support/steps.js";
-import { startNats } from "../../../src/procedures/dev/cluster.js";
+import { startNats } from "../../../src/admin/dev/cluster.js";
 import { readCluster } from "../../../src/identity/cluster.js";
 
 describe("thsm audit", function () {

@@ -7,8 +7,8 @@ import {
   checkpointDigest,
   checkpointText,
   parseCheckpoint,
-} from "../../../src/checkpoint/checkpoint.js";
-import { parseNote } from "../../../src/checkpoint/note.js";
+} from "../../../src/streams/checkpoint/checkpoint.js";
+import { parseNote } from "../../../src/streams/checkpoint/note.js";
 import type { HsmClient, KeyInfo, SigningSession } from "../../../src/client/index.js";
 import { failure } from "../../support/errors.js";
 import { run, type Outcome } from "../../support/run.js";

@@ -1,6 +1,6 @@
 /** @module Runs one test with each installed name server, side by side. */
-import type { Block } from "../../../src/ceremony/key-file.js";
-import { readKeyFile } from "../../../src/procedures/ceremony/files.js";
+import type { Block } from "../../../src/keys/ceremony/key-file.js";
+import { readKeyFile } from "../../../src/admin/ceremony/files.js";
 import { runsAll } from "../../support/slow.js";
 import {
   isInstalled,

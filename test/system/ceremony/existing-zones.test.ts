@@ -4,8 +4,8 @@
  */
 import { readFile, writeFile } from "node:fs/promises";
 import { expect } from "chai";
-import { day } from "../../../src/reports/statement/format.js";
-import type { DoctorFinding } from "../../../src/diagnosis/host/doctor-run.js";
+import { day } from "../../../src/admin/ceremony/views/format.js";
+import type { DoctorFinding } from "../../../src/health/host/doctor-run.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { rejection } from "../../support/errors.js";
 import { needs, slow } from "../../support/needs.js";

@@ -3,7 +3,7 @@ import { existsSync } from "node:fs";
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { readStatements } from "../../../src/procedures/ceremony/directory.js";
+import { readStatements } from "../../../src/admin/ceremony/directory.js";
 import { thsmProgram, type TestCluster } from "../../support/dev-cluster.js";
 import { compile } from "../../support/compile.js";
 import { reservePort } from "../../support/ports.js";

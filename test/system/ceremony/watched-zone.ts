@@ -1,7 +1,7 @@
 /** @module A zone that Knot signs, a parent that follows its CDS records at once, and a resolver that checks both while time passes. */
 import { readFile } from "node:fs/promises";
 import { expect } from "chai";
-import { day } from "../../../src/reports/statement/format.js";
+import { day } from "../../../src/admin/ceremony/views/format.js";
 import { until } from "../../support/until.js";
 import { dig, type Resolver } from "./resolver.js";
 import type { Changes, Section, Zone } from "./site.js";

@@ -2,10 +2,10 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import { bundleTypes } from "../../../src/ceremony/bundle.js";
-import { expiryOf, type Block } from "../../../src/ceremony/key-file.js";
-import { readStatements } from "../../../src/procedures/ceremony/directory.js";
-import { day } from "../../../src/reports/statement/format.js";
+import { bundleTypes } from "../../../src/keys/ceremony/bundle.js";
+import { expiryOf, type Block } from "../../../src/keys/ceremony/key-file.js";
+import { readStatements } from "../../../src/admin/ceremony/directory.js";
+import { day } from "../../../src/admin/ceremony/views/format.js";
 import { createIdentity } from "../../../src/cli/enroll.js";
 import { secondsOf } from "../../../src/dns/master-file.js";
 import { TestCluster } from "../../support/dev-cluster.js";
@@ -18,7 +18,7 @@ import { decideGuard } from "../guards/guarded-key.js";
 import { bundlesOf, firstPlan, nextPlan, programs, withEachProgram } from "./each-program.js";
 import { dig, startResolver } from "./resolver.js";
 import { Site, type Section, type Zone } from "./site.js";
-import type { ClusterStatus } from "../../../src/diagnosis/index.js";
+import type { ClusterStatus } from "../../../src/health/index.js";
 
 const hour = 3600;
 /** The fourth ZSK rollover begins on day 360, and BIND takes up to ten days to replace the signatures. */

@@ -6,8 +6,8 @@ import {
   readStatementFiles,
   writeStatement,
   type StatementFile,
-} from "../../../src/procedures/ceremony/directory.js";
-import { grouped } from "../../../src/reports/statement/format.js";
+} from "../../../src/admin/ceremony/directory.js";
+import { grouped } from "../../../src/admin/ceremony/views/format.js";
 import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { rrset } from "../../keys/limited-requests.js";

@@ -1,13 +1,13 @@
 /** @module Guards a key on a development cluster, and has it sign approved RRsets. */
 import { hash as digestOf, randomBytes, verify } from "node:crypto";
 import { expect } from "chai";
-import { bundleTypes, signedDataOf } from "../../../src/ceremony/bundle.js";
-import { formatStatement, statementId } from "../../../src/ceremony/statement-text.js";
+import { bundleTypes, signedDataOf } from "../../../src/keys/ceremony/bundle.js";
+import { formatStatement, statementId } from "../../../src/keys/ceremony/statement-text.js";
 import {
   statementKeyOf,
   type Bundle,
   type SignStatement,
-} from "../../../src/ceremony/statement.js";
+} from "../../../src/keys/ceremony/statement.js";
 import {
   dnskeyOf,
   publicKeyObject,
@@ -23,9 +23,9 @@ import { eventually } from "../../support/eventually.js";
 import type { Machines } from "../../support/joined-cluster.js";
 import { sshSignerOf, type SshSigner } from "../../support/ssh-signer.js";
 import { configOf } from "../../support/new-nodes.js";
-import type { ShownGuard } from "../../../src/approvals/requests.js";
+import type { ShownGuard } from "../../../src/identity/approvals/requests.js";
 import { AdminConsole } from "../../support/console.js";
-import type { Action } from "../../../src/approvals/verdict.js";
+import type { Action } from "../../../src/identity/approvals/verdict.js";
 
 export const ann: SshSigner = sshSignerOf("ann");
 export const ben: SshSigner = sshSignerOf("ben", "ecdsa-sha2-nistp256");

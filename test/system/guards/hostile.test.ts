@@ -5,8 +5,8 @@
  */
 import { randomBytes } from "node:crypto";
 import { expect } from "chai";
-import { bundleTypes, deletionData, signedDataOf } from "../../../src/ceremony/bundle.js";
-import { statementId } from "../../../src/ceremony/statement-text.js";
+import { bundleTypes, deletionData, signedDataOf } from "../../../src/keys/ceremony/bundle.js";
+import { statementId } from "../../../src/keys/ceremony/statement-text.js";
 import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import { requestBody } from "../../../src/client/redeal/plan.js";
 import { statementWith } from "../../../src/keys/guard-record.js";

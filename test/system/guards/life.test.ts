@@ -2,7 +2,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import { formatStatement } from "../../../src/ceremony/statement-text.js";
+import { formatStatement } from "../../../src/keys/ceremony/statement-text.js";
 import { openBus } from "../../../src/client/bus.js";
 import { Disputes } from "../../../src/client/changes/disputes.js";
 import { dealJointly } from "../../../src/client/changes/joint.js";
@@ -16,7 +16,7 @@ import {
 } from "../../../src/client/index.js";
 import { readCluster } from "../../../src/identity/cluster.js";
 import { whyNotAutomatic } from "../../../src/keys/replacement.js";
-import { silentLogger } from "../../../src/log.js";
+import { silentLogger } from "../../../src/base/log.js";
 import { createIdentity } from "../../../src/cli/enroll.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { requestFor } from "../../keys/limited-requests.js";

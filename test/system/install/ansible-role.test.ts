@@ -3,8 +3,8 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync 
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { packageFolder } from "../../../src/package.js";
-import { findProgram } from "../../../src/process/find-program.js";
+import { packageFolder } from "../../../src/base/package.js";
+import { findProgram } from "../../../src/base/process/find-program.js";
 import { installed, needs } from "../../support/needs.js";
 import { run, type Outcome } from "../../support/run.js";
 

@@ -2,8 +2,8 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import { packageFolder } from "../../../src/package.js";
-import { findProgram } from "../../../src/process/find-program.js";
+import { packageFolder } from "../../../src/base/package.js";
+import { findProgram } from "../../../src/base/process/find-program.js";
 import type { TestCluster } from "../../support/dev-cluster.js";
 import { installed, needs } from "../../support/needs.js";
 import { procedure } from "../../support/steps.js";

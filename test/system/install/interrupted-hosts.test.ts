@@ -1,6 +1,6 @@
 /** @module Simulated hosts must not outlive a test that is interrupted. */
 import { expect } from "chai";
-import { packageFolder as cwd } from "../../../src/package.js";
+import { packageFolder as cwd } from "../../../src/base/package.js";
 import { bootableHosts } from "../../support/hosts.js";
 import { needs, slow } from "../../support/needs.js";
 import { run, succeed } from "../../support/run.js";

@@ -6,9 +6,9 @@ import { chmod, mkdir, mkdtemp, readdir, readFile, rename, rm, writeFile } from 
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { expect } from "chai";
-import { createCluster } from "../../../src/procedures/cluster/create.js";
+import { createCluster } from "../../../src/admin/cluster/create.js";
 import { createIdentity } from "../../../src/cli/enroll.js";
-import { packageFolder } from "../../../src/package.js";
+import { packageFolder } from "../../../src/base/package.js";
 import { programOf } from "../../support/agents.js";
 import { eventually } from "../../support/eventually.js";
 import { reservePort } from "../../support/ports.js";

@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
-import { softwareVersion } from "../../../src/package.js";
+import { softwareVersion } from "../../../src/base/package.js";
 import { installed as has, needs, slow } from "../../support/needs.js";
 import { run, succeed } from "../../support/run.js";
 

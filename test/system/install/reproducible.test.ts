@@ -3,7 +3,7 @@ import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { packageFolder } from "../../../src/package.js";
+import { packageFolder } from "../../../src/base/package.js";
 import { installed, need, needs, slow } from "../../support/needs.js";
 import { run, succeed } from "../../support/run.js";
 

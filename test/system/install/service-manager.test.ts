@@ -6,7 +6,7 @@ import { copyFileSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSyn
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { DaemonProbe } from "../../../src/diagnosis/host/token/daemon-probe.js";
+import { DaemonProbe } from "../../../src/health/host/token/daemon-probe.js";
 import { inheritedSocket } from "../../../src/pkcs11-bridge/service-manager.js";
 import { run } from "../../support/run.js";
 import { RawModule } from "../../pkcs11-bridge/raw-module.js";

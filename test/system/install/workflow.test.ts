@@ -1,9 +1,9 @@
 import { join } from "node:path";
 import { expect } from "chai";
-import { packageFolder } from "../../../src/package.js";
+import { packageFolder } from "../../../src/base/package.js";
 import { installed, needs } from "../../support/needs.js";
 import { run } from "../../support/run.js";
-import { findProgram } from "../../../src/process/find-program.js";
+import { findProgram } from "../../../src/base/process/find-program.js";
 
 needs(installed("actionlint")).describe("the GitHub Actions workflow", () => {
   it("passes actionlint", async () => {

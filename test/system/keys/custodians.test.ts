@@ -12,8 +12,8 @@ import {
 import { join } from "node:path";
 import { expect } from "chai";
 import type { KeyOperation } from "../../../src/audit/index.js";
-import { startNats } from "../../../src/procedures/dev/cluster.js";
-import { readRequest } from "../../../src/custodians/restore-request.js";
+import { startNats } from "../../../src/admin/dev/cluster.js";
+import { readRequest } from "../../../src/keys/custodians/restore-request.js";
 import { readCluster } from "../../../src/identity/cluster.js";
 import { succeed, type Outcome } from "../../support/run.js";
 import { TestCluster } from "../../support/dev-cluster.js";

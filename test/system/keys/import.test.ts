@@ -9,15 +9,15 @@ import { copyFileSync, mkdirSync, readdirSync, readFileSync, writeFileSync } fro
 import { setTimeout as sleep } from "node:timers/promises";
 import { reservePort } from "../../support/ports.js";
 import type { ImportKeyOptions } from "../../../src/client/index.js";
-import type { HsmError } from "../../../src/errors.js";
+import type { HsmError } from "../../../src/base/errors.js";
 import { succeed, type Outcome } from "../../support/run.js";
 import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { until } from "../../support/until.js";
 import { auditAndClose } from "../../support/final-audit.js";
 import { writeSmallZone } from "../../support/small-zone.js";
 import { fixture } from "../../support/steps.js";
-import { findProgram } from "../../../src/process/find-program.js";
-import { dsRecord } from "../../../src/procedures/key/ksk.js";
+import { findProgram } from "../../../src/base/process/find-program.js";
+import { dsRecord } from "../../../src/admin/key/ksk.js";
 
 const zone = "threshold.example";
 

@@ -16,15 +16,15 @@ import { EnvelopeCollector } from "../../../src/client/changes/envelopes.js";
 import { KeyRecords } from "../../../src/client/keys/key-records.js";
 import { PublicKeys } from "../../../src/client/restore/public-keys.js";
 import type { KeyRecord } from "../../../src/keys/key-record.js";
-import type { CustodianKey } from "../../../src/custodians/custodian-key.js";
+import type { CustodianKey } from "../../../src/keys/custodians/custodian-key.js";
 import {
   jointBackupBytes,
   encryptEnvelope,
   readBackupFile,
   type JointBackup,
-} from "../../../src/custodians/joint-backup.js";
-import { createCustodian, openCustodian } from "../../../src/custodians/key-file.js";
-import { answerText, readRequest } from "../../../src/custodians/restore-request.js";
+} from "../../../src/keys/custodians/joint-backup.js";
+import { createCustodian, openCustodian } from "../../../src/keys/custodians/key-file.js";
+import { answerText, readRequest } from "../../../src/keys/custodians/restore-request.js";
 import { envelopeMessage, type SentEnvelope } from "../../../src/streams/channels/share-channel.js";
 import { failure } from "../../support/errors.js";
 import { NatsProxy, type Packet } from "../../support/proxy.js";
@@ -33,7 +33,7 @@ import { nodeNames, startCluster, type TestCluster } from "../../support/cluster
 import { startServing, type NodeProcess } from "../../node/harness.js";
 import { sayAt } from "../../support/new-nodes.js";
 import { needs, slow } from "../../support/needs.js";
-import { clusterStatus } from "../../../src/diagnosis/index.js";
+import { clusterStatus } from "../../../src/health/index.js";
 import { AdminConsole } from "../../support/console.js";
 import { runThsm } from "../../support/commands.js";
 

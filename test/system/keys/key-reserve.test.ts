@@ -4,8 +4,8 @@ import { mkdirSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
 import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
-import { readRequest } from "../../../src/custodians/restore-request.js";
-import { openMember } from "../../../src/members/member.js";
+import { readRequest } from "../../../src/keys/custodians/restore-request.js";
+import { openMember } from "../../../src/streams/members/member.js";
 import { StreamReader } from "../../../src/streams/access/read.js";
 import { developmentLimits } from "../../../src/streams/layout/settings.js";
 import { TestCluster } from "../../support/dev-cluster.js";
@@ -13,7 +13,7 @@ import { failure } from "../../support/errors.js";
 import { configOf, sayAt } from "../../support/new-nodes.js";
 import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
-import { clusterStatus } from "../../../src/diagnosis/index.js";
+import { clusterStatus } from "../../../src/health/index.js";
 
 const capacity = 2 << 20;
 

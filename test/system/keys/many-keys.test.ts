@@ -5,9 +5,9 @@ import { expect } from "chai";
 import { createIdentity } from "../../../src/cli/enroll.js";
 import { bulkLimits } from "../../../src/client/changes/bulk.js";
 import type { HsmClient } from "../../../src/client/index.js";
-import type { CustodianKey } from "../../../src/custodians/custodian-key.js";
-import { createCustodian, openCustodian } from "../../../src/custodians/key-file.js";
-import { answerText, readRequest } from "../../../src/custodians/restore-request.js";
+import type { CustodianKey } from "../../../src/keys/custodians/custodian-key.js";
+import { createCustodian, openCustodian } from "../../../src/keys/custodians/key-file.js";
+import { answerText, readRequest } from "../../../src/keys/custodians/restore-request.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { failure } from "../../support/errors.js";
 import { needs, slow } from "../../support/needs.js";
@@ -15,7 +15,7 @@ import { admit, approveAll, destroyNode } from "../../support/new-nodes.js";
 import { replacements } from "../../support/replace.js";
 import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
-import { clusterStatus } from "../../../src/diagnosis/index.js";
+import { clusterStatus } from "../../../src/health/index.js";
 
 async function replaceLostNode(
   cluster: TestCluster,

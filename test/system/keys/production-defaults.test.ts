@@ -4,7 +4,7 @@ import { appendFile } from "node:fs/promises";
 import { expect } from "chai";
 import { connect, type KeyInfo } from "../../../src/client/index.js";
 import { ClientOutbox } from "../../../src/client/outbox/outbox.js";
-import type { ClusterStatus } from "../../../src/diagnosis/index.js";
+import type { ClusterStatus } from "../../../src/health/index.js";
 import { failure } from "../../support/errors.js";
 import { eventually } from "../../support/eventually.js";
 import { Machines } from "../../support/joined-cluster.js";

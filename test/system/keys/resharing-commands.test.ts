@@ -3,19 +3,19 @@ import { readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
 import type { KeyInfo } from "../../../src/client/index.js";
-import { readKeys } from "../../../src/diagnosis/cluster/key-state.js";
+import { readKeys } from "../../../src/health/cluster/key-state.js";
 import { exposuresOf } from "../../../src/keys/exposure.js";
 import type { KeyRecord } from "../../../src/keys/key-record.js";
-import { openMember } from "../../../src/members/member.js";
+import { openMember } from "../../../src/streams/members/member.js";
 import { StreamReader } from "../../../src/streams/access/read.js";
 import { approvalFingerprint } from "../../../src/identity/approvals.js";
 import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { run } from "../../support/run.js";
 import { until } from "../../support/until.js";
 import { configOf, shownAt, startServing } from "../../support/new-nodes.js";
-import { clusterStatus } from "../../../src/diagnosis/index.js";
-import { keyRules } from "../../../src/diagnosis/cluster/rules/keys.js";
-import { clusterOf, findInKeys } from "../../diagnosis/view-fixture.js";
+import { clusterStatus } from "../../../src/health/index.js";
+import { keyRules } from "../../../src/health/cluster/rules/keys.js";
+import { clusterOf, findInKeys } from "../../health/view-fixture.js";
 
 describe("the thsm commands for keys that the nodes generate and reshare", function () {
   this.timeout(300_000);

@@ -13,7 +13,7 @@ import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { eventually } from "../../support/eventually.js";
 import { Machines } from "../../support/joined-cluster.js";
 import { procedure } from "../../support/steps.js";
-import type { ClusterStatus } from "../../../src/diagnosis/index.js";
+import type { ClusterStatus } from "../../../src/health/index.js";
 import { createCustodians } from "../../support/custodians.js";
 
 async function statusOf(

@@ -2,7 +2,7 @@ import { existsSync } from "node:fs";
 import { readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
-import { silentLogger } from "../../../src/log.js";
+import { silentLogger } from "../../../src/base/log.js";
 import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { run } from "../../support/run.js";
 import { until } from "../../support/until.js";

@@ -2,7 +2,7 @@
 import { rename } from "node:fs/promises";
 import { jetstreamManager } from "@nats-io/jetstream";
 import { readCluster } from "../../../src/identity/cluster.js";
-import { silentLogger } from "../../../src/log.js";
+import { silentLogger } from "../../../src/base/log.js";
 import { connectNats } from "../../../src/streams/connection/connection.js";
 import { createCustodians } from "../../support/custodians.js";
 import { eventually } from "../../support/eventually.js";

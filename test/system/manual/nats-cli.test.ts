@@ -10,7 +10,7 @@ import { run, type Outcome } from "../../support/run.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { until } from "../../support/until.js";
 import { needs, installed } from "../../support/needs.js";
-import { findProgram } from "../../../src/process/find-program.js";
+import { findProgram } from "../../../src/base/process/find-program.js";
 
 const nats = findProgram("nats") ?? "nats";
 const docs = (file: string): string =>

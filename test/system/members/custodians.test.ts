@@ -2,8 +2,8 @@
 import { generateKeyPairSync } from "node:crypto";
 import { appendFile, mkdir, readFile, writeFile } from "node:fs/promises";
 import { expect } from "chai";
-import type { ClusterStatus } from "../../../src/diagnosis/index.js";
-import { readCustodian } from "../../../src/custodians/key-file.js";
+import type { ClusterStatus } from "../../../src/health/index.js";
+import { readCustodian } from "../../../src/keys/custodians/key-file.js";
 import { areFormerCustodians } from "../../../src/keys/other-custodians.js";
 import { readCluster } from "../../../src/identity/cluster.js";
 import { custodianFingerprint } from "../../../src/identity/custodian.js";

@@ -15,7 +15,7 @@ import {
   type WrittenRequest,
 } from "../../../src/client/index.js";
 import { readCluster } from "../../../src/identity/cluster.js";
-import { silentLogger } from "../../../src/log.js";
+import { silentLogger } from "../../../src/base/log.js";
 import { AdminConsole } from "../../support/console.js";
 import { createCustodians } from "../../support/custodians.js";
 import { dealersOf } from "../../support/dealing-processes.js";

@@ -1,9 +1,9 @@
 /** @module A 2-of-3 cluster without backups loses a share, and then a machine, and is repaired as docs/operate/members.md describes. */
 import { readdir, rm, truncate } from "node:fs/promises";
 import { expect } from "chai";
-import type { ClusterStatus } from "../../../src/diagnosis/index.js";
+import type { ClusterStatus } from "../../../src/health/index.js";
 import type { KeyInfo } from "../../../src/client/index.js";
-import { packageFolder } from "../../../src/package.js";
+import { packageFolder } from "../../../src/base/package.js";
 import { previous, previousBuild } from "../../released/releases.js";
 import { eventually } from "../../support/eventually.js";
 import { Machines } from "../../support/joined-cluster.js";

@@ -4,12 +4,12 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "no
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { expect } from "chai";
-import { faults, warningCodes } from "../../../src/diagnosis/faults.js";
-import { statusMetrics } from "../../../src/reports/metrics-file.js";
-import { judge } from "../../../src/diagnosis/cluster/judge.js";
-import { metricsText } from "../../../src/metrics/open-metrics.js";
+import { faults, warningCodes } from "../../../src/health/faults.js";
+import { statusMetrics } from "../../../src/health/views/metrics-file.js";
+import { judge } from "../../../src/health/cluster/judge.js";
+import { metricsText } from "../../../src/base/metrics/open-metrics.js";
 import { queried } from "../../monitoring/metrics.js";
-import { viewOf } from "../../diagnosis/view-fixture.js";
+import { viewOf } from "../../health/view-fixture.js";
 import { metrics } from "../../monitoring/example-metrics.js";
 import { run } from "../../support/run.js";
 

@@ -19,13 +19,13 @@ import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { expect } from "chai";
 import { createUser } from "@nats-io/nkeys";
-import { examine, type DoctorOptions } from "../../../src/diagnosis/host/examine.js";
-import { installedModule } from "../../../src/diagnosis/host/services/programs.js";
+import { examine, type DoctorOptions } from "../../../src/health/host/examine.js";
+import { installedModule } from "../../../src/health/host/services/programs.js";
 import { readCluster } from "../../../src/identity/cluster.js";
 import { readConfig } from "../../../src/identity/settings-file.js";
 import type { StreamLimits } from "../../../src/streams/layout/settings.js";
-import type { Processes } from "../../../src/procedures/dev/processes.js";
-import type { DoctorFinding } from "../../../src/diagnosis/host/doctor-run.js";
+import type { Processes } from "../../../src/admin/dev/processes.js";
+import type { DoctorFinding } from "../../../src/health/host/doctor-run.js";
 import {
   agentConfigOf,
   readAgentConfig,
@@ -33,7 +33,7 @@ import {
 } from "../../../src/deployment/agent-config.js";
 import { serverConfOf } from "../../../src/deployment/server-conf.js";
 import { Authority, createTlsKey } from "../../../src/deployment/tls.js";
-import { silentLogger } from "../../../src/log.js";
+import { silentLogger } from "../../../src/base/log.js";
 import { connectNats } from "../../../src/streams/connection/connection.js";
 import { greetings } from "../../../src/streams/connection/greetings.js";
 import { canSync, knownVulnerabilities } from "../../../src/streams/connection/server-versions.js";
@@ -47,13 +47,13 @@ import { nodeProgram, TestCluster, thsmProgram } from "../../support/dev-cluster
 import { until } from "../../support/until.js";
 import { createWholeCluster } from "../../support/cluster-files.js";
 import { need, readableCheckout, skipWithout } from "../../support/needs.js";
-import { clusterStatus } from "../../../src/diagnosis/index.js";
+import { clusterStatus } from "../../../src/health/index.js";
 import {
   login,
   ProvisionerConfig,
   provisionCluster,
   provisionerConfigOf,
-} from "../../../src/procedures/cluster/provision.js";
+} from "../../../src/admin/cluster/provision.js";
 import { runThsm, succeedThsm } from "../../support/commands.js";
 
 const isRoot = process.geteuid?.() === 0;

@@ -2,7 +2,7 @@
 import { appendFile, writeFile } from "node:fs/promises";
 import { setTimeout as delay } from "node:timers/promises";
 import { expect } from "chai";
-import { clusterStatus } from "../../../src/diagnosis/index.js";
+import { clusterStatus } from "../../../src/health/index.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { installed, needs } from "../../support/needs.js";
 import { Pager, type Target } from "../../support/pager.js";

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { inspect } from "node:util";
 import { expect } from "chai";
 import { connect } from "../../../src/client/index.js";
-import { clusterStatus, type ClusterStatus } from "../../../src/diagnosis/index.js";
+import { clusterStatus, type ClusterStatus } from "../../../src/health/index.js";
 import { startServing, type NodeProcess } from "../../node/harness.js";
 import { nodeNames, startCluster, type TestCluster } from "../../support/cluster.js";
 import { outlastsFullDisk, oldestAndNewest } from "../../support/nats-servers.js";

@@ -7,13 +7,13 @@ import { join } from "node:path";
 import { jetstreamManager, type JetStreamManager } from "@nats-io/jetstream";
 import { setTimeout as delay } from "node:timers/promises";
 import { expect } from "chai";
-import { writeMetrics } from "../../../src/reports/metrics-file.js";
+import { writeMetrics } from "../../../src/health/views/metrics-file.js";
 import type { KeyInfo } from "../../../src/client/index.js";
-import { silentLogger } from "../../../src/log.js";
+import { silentLogger } from "../../../src/base/log.js";
 import { connectNats } from "../../../src/streams/connection/connection.js";
 import { dealConsumer } from "../../../src/streams/layout/settings.js";
 import { run } from "../../support/run.js";
-import { softwareVersion } from "../../../src/package.js";
+import { softwareVersion } from "../../../src/base/package.js";
 import { reservePort } from "../../support/ports.js";
 import { nodeProgram, TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { reloadNats, startServing } from "../../support/new-nodes.js";
@@ -22,7 +22,7 @@ import {
   clusterStatus,
   type ClusterStatus,
   type UnseenStatusError,
-} from "../../../src/diagnosis/index.js";
+} from "../../../src/health/index.js";
 
 /** Undoes a change whether or not `work` succeeds. */
 async function andThen<T>(work: Promise<T>, undo: () => Promise<unknown>): Promise<T> {

@@ -1,7 +1,7 @@
 /** @module Zones that come and go on a real signer with ten of them, with a secondary and a parent. */
 import { rm } from "node:fs/promises";
 import { expect } from "chai";
-import type { ZoneSettings } from "../../../src/diagnosis/host/zones/watched-zones.js";
+import type { ZoneSettings } from "../../../src/health/host/zones/watched-zones.js";
 import { reservePort } from "../../support/ports.js";
 import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";

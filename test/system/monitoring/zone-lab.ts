@@ -5,12 +5,12 @@ import { mkdtempSync } from "node:fs";
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { examineKnot } from "../../../src/diagnosis/host/signers.js";
-import { DoctorRun } from "../../../src/diagnosis/host/doctor-run.js";
-import type { ZoneSettings } from "../../../src/diagnosis/host/zones/watched-zones.js";
-import type { WatchedZone } from "../../../src/diagnosis/host/zones/zone-types.js";
-import { watchZones } from "../../../src/diagnosis/host/zones/zone-watch.js";
-import { findProgram } from "../../../src/process/find-program.js";
+import { examineKnot } from "../../../src/health/host/signers.js";
+import { DoctorRun } from "../../../src/health/host/doctor-run.js";
+import type { ZoneSettings } from "../../../src/health/host/zones/watched-zones.js";
+import type { WatchedZone } from "../../../src/health/host/zones/zone-types.js";
+import { watchZones } from "../../../src/health/host/zones/zone-watch.js";
+import { findProgram } from "../../../src/base/process/find-program.js";
 import { succeed } from "../../support/run.js";
 import { until } from "../../support/until.js";
 

@@ -1,6 +1,6 @@
 /** @module The checks of many zones with two secondaries and a parent. THSM_TEST_ZONES sets their number. */
 import { expect } from "chai";
-import { zoneFieldsOf } from "../../../src/diagnosis/host/zones/zone-lines.js";
+import { zoneFieldsOf } from "../../../src/health/host/zones/zone-lines.js";
 import { reservePort } from "../../support/ports.js";
 import { ZoneLab, zoneFile } from "./zone-lab.js";
 

@@ -1,6 +1,6 @@
 /** @module The check of a zone on its way from a file through a real signer and a secondary, with its parent. */
 import { expect } from "chai";
-import type { ZoneSettings } from "../../../src/diagnosis/host/zones/watched-zones.js";
+import type { ZoneSettings } from "../../../src/health/host/zones/watched-zones.js";
 import { reservePort } from "../../support/ports.js";
 import { procedure } from "../../support/steps.js";
 import { ZoneLab, zoneFile } from "./zone-lab.js";

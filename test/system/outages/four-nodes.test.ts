@@ -2,8 +2,8 @@
 import { rm } from "node:fs/promises";
 import { expect } from "chai";
 import { connect, type KeyInfo } from "../../../src/client/index.js";
-import { clusterStatus } from "../../../src/diagnosis/index.js";
-import { silentLogger } from "../../../src/log.js";
+import { clusterStatus } from "../../../src/health/index.js";
+import { silentLogger } from "../../../src/base/log.js";
 import { createCustodians } from "../../support/custodians.js";
 import { Machines } from "../../support/joined-cluster.js";
 import { zone, type Knot } from "../../support/knot.js";

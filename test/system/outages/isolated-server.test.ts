@@ -4,14 +4,14 @@ import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
 import { connect, type HsmClient } from "../../../src/client/index.js";
-import { openMember } from "../../../src/members/member.js";
+import { openMember } from "../../../src/streams/members/member.js";
 import { startServing, type NodeProcess } from "../../node/harness.js";
 import { programOf } from "../../support/agents.js";
 import { auditorName, startCluster, type TestCluster } from "../../support/cluster.js";
 import { reservePorts } from "../../support/ports.js";
 import { succeed } from "../../support/run.js";
 import { until } from "../../support/until.js";
-import { clusterStatus } from "../../../src/diagnosis/index.js";
+import { clusterStatus } from "../../../src/health/index.js";
 
 describe("when one NATS server has lost its routes to the other two", function () {
   this.timeout(240_000);

@@ -7,7 +7,7 @@ import { watch } from "node:fs";
 import { expect } from "chai";
 import type { SignRequest } from "../../../src/streams/wire/requests.js";
 import { streamNames } from "../../../src/streams/wire/subjects.js";
-import { clusterStatus } from "../../../src/diagnosis/index.js";
+import { clusterStatus } from "../../../src/health/index.js";
 import { testKey } from "../../support/keys.js";
 import { eventually } from "../../support/eventually.js";
 import type { FakeClient, ProposedKey } from "../../node/fake-client.js";

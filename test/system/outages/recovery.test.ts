@@ -9,7 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import type { RecoveredKeys } from "../../../src/audit/index.js";
 import type { HsmClient, KeyInfo, SigningSession } from "../../../src/client/index.js";
-import { describeError } from "../../../src/errors.js";
+import { describeError } from "../../../src/base/errors.js";
 import { acceptHistory } from "../../../src/node/storage/history-check.js";
 import { segmentPath } from "../../../src/streams/files/journal-segments.js";
 import { TestCluster } from "../../support/dev-cluster.js";

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import { connect, type HsmClient } from "../../../src/client/index.js";
-import { clusterStatus } from "../../../src/diagnosis/index.js";
+import { clusterStatus } from "../../../src/health/index.js";
 import { AgentCluster } from "../../support/agents.js";
 import { Chance, seed } from "../../support/random.js";
 import { isSlow } from "../../support/slow.js";

@@ -4,8 +4,8 @@ import { appendFile, readdir, readFile, writeFile, mkdir } from "node:fs/promise
 import { join } from "node:path";
 import { expect } from "chai";
 import type { HsmClient } from "../../../src/client/index.js";
-import { clusterStatus } from "../../../src/diagnosis/index.js";
-import { readRequest } from "../../../src/custodians/restore-request.js";
+import { clusterStatus } from "../../../src/health/index.js";
+import { readRequest } from "../../../src/keys/custodians/restore-request.js";
 import { spawnNodeWith } from "../../node/harness.js";
 import { createCustodians } from "../../support/custodians.js";
 import { TestCluster } from "../../support/dev-cluster.js";

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { jetstreamManager, type ClusterInfo } from "@nats-io/jetstream";
 import { expect } from "chai";
 import { connect, type HsmClient } from "../../../src/client/index.js";
-import { silentLogger } from "../../../src/log.js";
+import { silentLogger } from "../../../src/base/log.js";
 import { connectNats } from "../../../src/streams/connection/connection.js";
 import { nodeConsumer, sharedConsumerName } from "../../../src/streams/layout/settings.js";
 import { streamNames } from "../../../src/streams/wire/subjects.js";

@@ -2,8 +2,8 @@
 import { cpSync, existsSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import { packageFolder as cwd } from "../../../src/package.js";
-import { findProgram } from "../../../src/process/find-program.js";
+import { packageFolder as cwd } from "../../../src/base/package.js";
+import { findProgram } from "../../../src/base/process/find-program.js";
 import { Bench, buildModule } from "../../pkcs11-bridge/harness.js";
 import { installed, need, needs, slow } from "../../support/needs.js";
 import { run, succeed } from "../../support/run.js";
@@ -36,7 +36,7 @@ needs(slow, ...tools).describe("the C code on arm64", function () {
       timeoutMs,
     };
     const programs = [...Object.keys(scenarios), "refusal-paths"].map((name) => build.path(name));
-    for (const folder of ["src/pkcs11-bridge/module", "src/addon"])
+    for (const folder of ["src/pkcs11-bridge/module", "src/base/addon"])
       await succeed("make", ["-s", "-C", folder], options);
     await succeed("make", ["-s", "-C", "test/pkcs11-bridge", ...programs], options);
     // This machine's pkcs11-tool generates the keys.
@@ -75,7 +75,7 @@ needs(slow, ...tools).describe("the C code on arm64", function () {
       cpSync(join(cwd, name), bench.path(name), { recursive: true });
     for (const name of ["node_modules", "test"]) symlinkSync(join(cwd, name), bench.path(name));
     for (const name of ["kernel.node", "elliptic.node"])
-      cpSync(build.path(name), bench.path(`dist/src/native/${name}`));
+      cpSync(build.path(name), bench.path(`dist/src/base/native/${name}`));
     // The kernel cannot start an arm64 program, so child processes need the emulator too.
     const launcher = bench.path("node");
     const script = `#!/bin/sh\nexec ${findProgram("qemu-aarch64")} ${libraries.join(" ")} "${node}" "$@"`;

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { packageFolder } from "../../../src/package.js";
+import { packageFolder } from "../../../src/base/package.js";
 import { installed, needs, root } from "../../support/needs.js";
 import { run, succeed, type Outcome } from "../../support/run.js";
 

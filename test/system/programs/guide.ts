@@ -7,7 +7,7 @@ import { once } from "node:events";
 import { existsSync, mkdirSync, readFileSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
-import { defaultPinFile } from "../../../src/procedures/identity.js";
+import { defaultPinFile } from "../../../src/admin/join/identity.js";
 import type { Outcome } from "../../support/run.js";
 import type { TestCluster } from "../../support/dev-cluster.js";
 import type { Machine } from "./machine.js";

@@ -14,7 +14,7 @@ import { until } from "../../support/until.js";
 import { startInstallation, type Installation } from "./installation.js";
 import { packaged, row, rowsOf, version } from "./table.js";
 import { installed, need, needs, skipWithout, slow } from "../../support/needs.js";
-import { findProgram } from "../../../src/process/find-program.js";
+import { findProgram } from "../../../src/base/process/find-program.js";
 
 describe("Debian's programs, set up with the cluster as the guides describe:", function () {
   this.timeout(300_000);

@@ -1,7 +1,7 @@
 /** @module A PKCS#11 daemon for the client that `addSecondClient` has added. */
 import { mkdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { startDaemon } from "../../../src/procedures/dev/cluster.js";
+import { startDaemon } from "../../../src/admin/dev/cluster.js";
 import type { TestCluster } from "../../support/dev-cluster.js";
 
 /** Returns the path of the module's configuration. */

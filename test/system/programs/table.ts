@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { run } from "../../support/run.js";
 import type { Step } from "../../support/steps.js";
-import { findProgram } from "../../../src/process/find-program.js";
+import { findProgram } from "../../../src/base/process/find-program.js";
 
 const file = fileURLToPath(new URL("../../../../docs/reference/platforms.md", import.meta.url));
 

@@ -1,13 +1,13 @@
-/** @module `addon/elliptic/` shows no secret in its branches, its addresses or its time, and stays within its buffers. */
+/** @module `base/addon/elliptic/` shows no secret in its branches, its addresses or its time, and stays within its buffers. */
 import { spawnSync } from "node:child_process";
 import { randomFillSync } from "node:crypto";
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { decrypt, encrypt } from "../../../src/native/symmetric.js";
-import { loadElliptic, type NativeCall } from "../../../src/native/elliptic.js";
-import { revealSecret } from "../../../src/native/secrets.js";
+import { decrypt, encrypt } from "../../../src/base/native/symmetric.js";
+import { loadElliptic, type NativeCall } from "../../../src/base/native/elliptic.js";
+import { revealSecret } from "../../../src/base/native/secrets.js";
 import { ecdsaCurves, p256 } from "../../../src/scheme/ecdsa/curves.js";
 import { arithmeticOf, nativeEcdsa } from "../../../src/scheme/ecdsa/native.js";
 import { referenceArithmetic } from "../../scheme/native/ecdsa-reference.js";

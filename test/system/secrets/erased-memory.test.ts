@@ -12,7 +12,7 @@ import { StreamReader } from "../../../src/streams/access/read.js";
 import { startServing, type NodeProcess } from "../../node/harness.js";
 import { startCluster, type TestCluster } from "../../support/cluster.js";
 import { findInMemory } from "../../support/process-memory.js";
-import { custodianOf } from "../../../src/custodians/custodian-key.js";
+import { custodianOf } from "../../../src/keys/custodians/custodian-key.js";
 import { needs, root } from "../../support/needs.js";
 
 const names = ["n1", "n2", "n3"];

@@ -1,5 +1,5 @@
 /**
- * @module `addon/montgomery.c`: that it is right and shows no secret. On every processor with its lanes in plain C; where
+ * @module `base/addon/montgomery.c`: that it is right and shows no secret. On every processor with its lanes in plain C; where
  * there is AVX-512 IFMA, also the addon as it was built.
  */
 import { expect } from "chai";
@@ -9,7 +9,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Worker } from "node:worker_threads";
-import { loadAddon } from "../../../src/native/kernel.js";
+import { loadAddon } from "../../../src/base/native/kernel.js";
 import { bytesToNumber } from "../../../src/scheme/math/bytes.js";
 import {
   addonSources,

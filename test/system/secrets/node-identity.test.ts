@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { expect } from "chai";
 import { fromSeed } from "@nats-io/nkeys";
 import { openHistory } from "../../../src/audit/index.js";
-import { unlessRefused } from "../../../src/errors.js";
+import { unlessRefused } from "../../../src/base/errors.js";
 import { readCluster, type Cluster } from "../../../src/identity/cluster.js";
 import { isMissing } from "../../../src/identity/secret-file.js";
 import { readIdentityFile } from "../../../src/identity/identity-file.js";

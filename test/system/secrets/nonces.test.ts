@@ -7,7 +7,7 @@ import { createHash } from "node:crypto";
 import { cp, readFile, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
-import { fromBase64url, toHex } from "../../../src/util/encoding.js";
+import { fromBase64url, toHex } from "../../../src/base/util/encoding.js";
 import { encodedInputs } from "../../../src/keys/inputs.js";
 import type { KeyRecord } from "../../../src/keys/key-record.js";
 import { frost } from "../../../src/scheme/frost/frost.js";

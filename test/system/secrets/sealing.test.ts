@@ -11,14 +11,11 @@ import {
 import { join } from "node:path";
 import { expect } from "chai";
 import type { HsmClient } from "../../../src/client/index.js";
-import { clusterStatus } from "../../../src/diagnosis/index.js";
+import { clusterStatus } from "../../../src/health/index.js";
 import { sealCredential } from "../../../src/deployment/layouts.js";
-import { packageFolder } from "../../../src/package.js";
-import { waitForNode } from "../../../src/procedures/dev/cluster.js";
-import {
-  decryptCredential,
-  provideCredential,
-} from "../../../src/procedures/seal/tpm-credential.js";
+import { packageFolder } from "../../../src/base/package.js";
+import { waitForNode } from "../../../src/admin/dev/cluster.js";
+import { decryptCredential, provideCredential } from "../../../src/admin/seal/tpm-credential.js";
 import { Conversion } from "../../../src/node/index.js";
 import { nodeProgram, TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { installed, needs } from "../../support/needs.js";

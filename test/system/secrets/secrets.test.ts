@@ -9,7 +9,7 @@ import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
 import { mkdir, readFile, readdir, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
-import { fromBase64url } from "../../../src/util/encoding.js";
+import { fromBase64url } from "../../../src/base/util/encoding.js";
 import { readIdentityFile } from "../../../src/identity/identity-file.js";
 import { KeyStore } from "../../../src/node/vault/key-store.js";
 import { thresholdKeyOf } from "../../../src/keys/threshold-key.js";

@@ -1,7 +1,7 @@
 /** @module Two signers on the standard layout of five nodes and three NATS servers, with other keys, flags and failures than the zone's life has. */
 import { readFile, writeFile } from "node:fs/promises";
 import { expect } from "chai";
-import type { WatchedZone } from "../../../src/diagnosis/host/zones/zone-types.js";
+import type { WatchedZone } from "../../../src/health/host/zones/zone-types.js";
 import type { TestCluster } from "../../support/dev-cluster.js";
 import { needs } from "../../support/needs.js";
 import { reservePort } from "../../support/ports.js";

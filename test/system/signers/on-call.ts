@@ -1,17 +1,17 @@
 /** @module Reports the zones of the reference setup to the real monitoring service, Prometheus and Alertmanager. */
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
-import { readMachine } from "../../../src/diagnosis/cluster/viewer.js";
-import { HostFacts } from "../../../src/diagnosis/host/facts.js";
-import type { ZoneStatus } from "../../../src/diagnosis/index.js";
-import { publishOwnReport } from "../../../src/diagnosis/jobs/publish.js";
-import { currentUser } from "../../../src/process/users.js";
+import { readMachine } from "../../../src/health/cluster/viewer.js";
+import { HostFacts } from "../../../src/health/host/facts.js";
+import type { ZoneStatus } from "../../../src/health/index.js";
+import { publishOwnReport } from "../../../src/health/jobs/publish.js";
+import { currentUser } from "../../../src/base/process/users.js";
 import type { MachineReport } from "../../../src/streams/channels/machine-report.js";
 import type { TestCluster } from "../../support/dev-cluster.js";
 import { Pager } from "../../support/pager.js";
 import type { Reference } from "./reference.js";
-import { View } from "../../../src/diagnosis/cluster/view.js";
-import { listZones } from "../../../src/diagnosis/cluster/zones.js";
+import { View } from "../../../src/health/cluster/view.js";
+import { listZones } from "../../../src/health/cluster/zones.js";
 
 const program = fileURLToPath(new URL("zone-check.js", import.meta.url));
 

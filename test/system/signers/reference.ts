@@ -4,7 +4,7 @@ import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
 import { hasProblem, type Report } from "../../../src/knot/report.js";
-import { findProgram } from "../../../src/process/find-program.js";
+import { findProgram } from "../../../src/base/process/find-program.js";
 import { compile } from "../../support/compile.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { need, type Need } from "../../support/needs.js";

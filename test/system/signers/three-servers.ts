@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { parse, stringify } from "smol-toml";
 import { readAgentConfig } from "../../../src/deployment/agent-config.js";
 import { installAgent } from "../../../src/deployment/agent-files.js";
-import { findNatsServer } from "../../../src/procedures/dev/programs.js";
+import { findNatsServer } from "../../../src/admin/dev/programs.js";
 import { programOf } from "../../support/agents.js";
 import type { TestCluster } from "../../support/dev-cluster.js";
 import { reservePort } from "../../support/ports.js";

@@ -14,7 +14,7 @@ import { until } from "../../support/until.js";
 import { auditAndClose } from "../../support/final-audit.js";
 import { smallZone } from "../../support/small-zone.js";
 import { fixture } from "../../support/steps.js";
-import { findProgram } from "../../../src/process/find-program.js";
+import { findProgram } from "../../../src/base/process/find-program.js";
 import { needs, slow } from "../../support/needs.js";
 
 interface Listed {

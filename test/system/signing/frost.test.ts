@@ -7,7 +7,7 @@ import { carry } from "../../../src/streams/wire/carried.js";
 import { readRequest, readShare } from "../../../src/streams/wire/open.js";
 import { StreamReader } from "../../../src/streams/access/read.js";
 import { allRequests, answerSubject, streamNames } from "../../../src/streams/wire/subjects.js";
-import { toHex } from "../../../src/util/encoding.js";
+import { toHex } from "../../../src/base/util/encoding.js";
 import type { KeyRecord } from "../../../src/keys/key-record.js";
 import { frost } from "../../../src/scheme/frost/frost.js";
 import type { SignRequest } from "../../../src/streams/wire/requests.js";

@@ -5,7 +5,7 @@ import { constants, createHash, createPublicKey, randomBytes, verify } from "nod
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { readdir, rename } from "node:fs/promises";
 import type { Hash } from "../../../src/client/index.js";
-import { HsmError } from "../../../src/errors.js";
+import { HsmError } from "../../../src/base/errors.js";
 import { rejection } from "../../support/errors.js";
 import { run, succeed, type Outcome } from "../../support/run.js";
 import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";

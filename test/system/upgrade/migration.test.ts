@@ -2,8 +2,8 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { expect } from "chai";
-import type { ClusterStatus } from "../../../src/diagnosis/index.js";
-import { packageFolder } from "../../../src/package.js";
+import type { ClusterStatus } from "../../../src/health/index.js";
+import { packageFolder } from "../../../src/base/package.js";
 import { previous, previousBuild } from "../../released/releases.js";
 import { eventually } from "../../support/eventually.js";
 import { Machines } from "../../support/joined-cluster.js";

@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { readFile, rename, writeFile } from "node:fs/promises";
 import { expect } from "chai";
-import { packageFolder } from "../../../src/package.js";
+import { packageFolder } from "../../../src/base/package.js";
 import {
   previous,
   previousBuild,

@@ -3,7 +3,7 @@ import * as all from "../../support/joined-cluster.js";
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
-import { packageFolder } from "../../../src/package.js";
+import { packageFolder } from "../../../src/base/package.js";
 import { previous, previousBuild } from "../../released/releases.js";
 import { eventually } from "../../support/eventually.js";
 import { needs, releasedBuild, slow } from "../../support/needs.js";

@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { mkdtemp, readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
-import { findNatsServer } from "../../../src/procedures/dev/programs.js";
+import { findNatsServer } from "../../../src/admin/dev/programs.js";
 import { unpack } from "../../released/releases.js";
 import { succeedThsm } from "../../support/commands.js";
 import { eventually } from "../../support/eventually.js";

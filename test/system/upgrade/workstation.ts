@@ -1,7 +1,7 @@
 /** @module Looks at a cluster's streams with the workstation's login. */
 import { jetstreamManager, type StreamConfig } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
-import { openMember } from "../../../src/members/member.js";
+import { openMember } from "../../../src/streams/members/member.js";
 import { eventually } from "../../support/eventually.js";
 import type { Machines } from "../../support/joined-cluster.js";
 

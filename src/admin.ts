@@ -1,0 +1,37 @@
+/** @module The entry point `threshold-hsm/admin`: status, the PIN, and maintenance of the streams. */
+export { importHistory, publishHistory, type PublishOptions } from "./audit/index.js";
+export {
+  type Cleared,
+  clearNode,
+  type ClientConfig,
+  IdentityLock,
+  type KeyMargin,
+  type LackCause,
+  type Operator,
+  readClientConfig,
+  signedByCluster,
+  withOperator,
+} from "./client/index.js";
+export {
+  clusterStatus,
+  UnseenStatusError,
+  type StatusOptions,
+  type BlameStatus,
+  type ClusterStatus,
+  type Deadline,
+  type MachineStatus,
+  type RecentEvent,
+  type NodeStatus,
+  type OlderShares,
+  type StreamStatus,
+  warningCodes,
+  type StatusFinding,
+  type WarningCode,
+  type ZoneApproval,
+  type GuardedKeyStatus,
+  type KeyGuard,
+  type NodeReserve,
+  type Reserve,
+  type ServerReserve,
+  type Standing,
+} from "./health/index.js";

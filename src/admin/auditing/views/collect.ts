@@ -1,0 +1,98 @@
+/**
+ * Runs an audit and collects the data for a report. Memory use does not grow with the number of requests.
+ *
+ * @module
+ */
+import {
+  consumeAudit,
+  KeyOperations,
+  replayHistory,
+  Statistics,
+  Transcripts,
+  type Finding,
+  type FindingCode,
+  type HistorySource,
+  type VerifyOptions,
+} from "../../../audit/index.js";
+import type { Cluster } from "../../../identity/cluster.js";
+import type { Report } from "./report.js";
+
+export interface CollectOptions extends Pick<
+  VerifyOptions,
+  "recombine" | "scope" | "threads" | "onProgress"
+> {
+  /** The scope flags as the user typed them. */
+  readonly asked?: readonly string[];
+}
+
+/** The limit on listed findings, per severity. */
+const maxListed = 300;
+/** Per statement. One run of the largest ceremony makes 384. */
+const maxRrsigs = 1000;
+
+const proofs: readonly FindingCode[] = [
+  "AUDIT_WRONG_SHARE",
+  "AUDIT_NODE_CULPRIT",
+  "AUDIT_CHAIN_FORK",
+];
+
+export async function collectReport(
+  source: HistorySource,
+  cluster: Cluster,
+  { asked = [], ...options }: CollectOptions = {},
+): Promise<Report> {
+  const nodes = cluster.nodes.map(({ name }) => name);
+  const statistics = new Statistics(nodes, options.scope);
+  const findings: Finding[] = [];
+  const operations = new KeyOperations(cluster);
+  const transcripts = new Transcripts(operations, maxRrsigs);
+  // Collected from all findings, because the proof against a node may come after the last listed one.
+  const culprits = new Set<string>();
+  const suspects = new Set<string>();
+  const named = new Set<string>();
+  const listed = { finding: 0, note: 0, acknowledged: 0 };
+  const codes = {
+    finding: new Set<string>(),
+    note: new Set<string>(),
+    acknowledged: new Set<string>(),
+  };
+  const run = replayHistory(source, cluster, { ...options, events: true, signings: true });
+  const summary = await consumeAudit(run, (item) => {
+    if (item.type === "event") operations.add(item.event);
+    transcripts.add(item);
+    if (item.type === "finding") {
+      const { acknowledged, node, severity } = item.finding;
+      const { code } = acknowledged ?? item.finding;
+      const kind = acknowledged ? "acknowledged" : severity;
+      codes[kind].add(code);
+      if (listed[kind]++ < maxListed) findings.push(item.finding);
+      if (node !== undefined && proofs.includes(code)) culprits.add(node);
+      if (node !== undefined && code === "AUDIT_SUSPECT_SHARE") suspects.add(node);
+      if (node !== undefined && severity === "finding") named.add(node);
+    } else statistics.add(item);
+  });
+  const isWanted = (key: string | undefined): boolean => key === (options.scope?.key ?? key);
+  return {
+    cluster: cluster.name,
+    madeAt: new Date(),
+    scope: asked,
+    isRecombined: options.recombine ?? true,
+    summary,
+    statistics,
+    findings,
+    codes,
+    operations: operations
+      .list()
+      .filter(({ key, formerKey }) => isWanted(key) || isWanted(formerKey)),
+    transcripts: transcripts.list().filter(({ statement }) => isWanted(statement.keyId)),
+    exposures: Object.fromEntries(
+      Object.entries(operations.exposures()).filter(([key]) => isWanted(key)),
+    ),
+    nodes: {
+      culprits,
+      suspects,
+      named,
+      retired: new Set(nodes.filter((node) => !cluster.parties.some(({ name }) => name === node))),
+    },
+  };
+}

@@ -1,0 +1,107 @@
+/** @module Reads the state of all keys once, for `thsm status`, starting from its own snapshot or that of the host's service. */
+import type { Cluster } from "../../identity/cluster.js";
+import { presentBackup } from "../../keys/backups.js";
+import { needsResharing } from "../../keys/dealing.js";
+import { guardInForce } from "../../keys/guard-record.js";
+import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
+import { needsRecord } from "../../keys/key-summary.js";
+import type { KeyTimes } from "../../keys/key-times.js";
+import { KeyTracker, type TrackerState } from "../../keys/key-tracker.js";
+import { silentLogger } from "../../base/log.js";
+import type { NodeState } from "../../streams/files/logged-history.js";
+import type { StreamReader } from "../../streams/access/read.js";
+import {
+  clientSnapshotFile,
+  nodeSnapshotFile,
+  SnapshotFile,
+  snapshotPath,
+} from "../../streams/files/snapshot-file.js";
+import { Snapshots, type Snapshot } from "../../streams/files/snapshots.js";
+import type { KeyNames } from "../key-names.js";
+import type { CurrentBackup, NamedRecord, View } from "./view.js";
+import type { Viewer } from "./viewer.js";
+
+export interface KeysRead {
+  readonly tracker: KeyTracker;
+  readonly history: KeyTimes;
+}
+
+/** Status writes the first form, and a client's snapshot includes it. */
+type State = { readonly keys: TrackerState } | NodeState<TrackerState>;
+
+/** `stateDirectory` is a client's, and `dataDir` a node's. @throws HsmError `ERR_BROKER_UNREACHABLE` */
+export async function readKeys(
+  { cluster, name }: Pick<Viewer, "cluster" | "name">,
+  reader: StreamReader,
+  stateDirectory: string | undefined,
+  dataDir?: string,
+): Promise<KeysRead> {
+  // Skip `ready` events. They matter only to the dealer, and make up two in five of a key's events.
+  const tracker = new KeyTracker(cluster, {
+    needs: (type) => type !== "ready",
+    shrinksErased: true,
+  });
+  const path = await snapshotPath(`status.${name}`, cluster, stateDirectory);
+  const snapshots = new Snapshots<State>({
+    file: path === undefined ? undefined : new SnapshotFile(path, cluster, "status"),
+    borrowed:
+      dataDir === undefined
+        ? await clientSnapshotFile<Snapshot<State>>(name, cluster, stateDirectory)
+        : nodeSnapshotFile<Snapshot<State>>(dataDir, cluster, name),
+    projection: {
+      snapshot: () => {
+        const keys = tracker.snapshot();
+        return keys && { keys };
+      },
+      restore: (state) => tracker.restore("keys" in state ? state.keys : state.directory.keys),
+    },
+    reader,
+    log: silentLogger,
+  });
+  try {
+    await snapshots.resume();
+    await snapshots.catchUp((message) => tracker.apply(message));
+    snapshots.saveIfDue();
+    return { tracker, history: tracker.times };
+  } finally {
+    await snapshots.close();
+  }
+}
+
+/** Proofs are slow to verify, so only those of the newest keys are: their DS records may not be published yet. */
+export const verifiedKeys = 8;
+
+export function isGenerated({ state, dealing, owner }: KeyRecord): boolean {
+  const isJoint = dealing.kind === "generation" && dealing.protocol === "joint";
+  return state === "active" && isJoint && needsResharing(dealing) && !owner;
+}
+
+/** Unpacks only the records whose outlines lack something that a rule needs. */
+export function unpackKeys(
+  { tracker, history }: KeysRead,
+  names: KeyNames,
+  cluster: Cluster,
+): Partial<View> {
+  const summaries = Array.from(tracker.table.keys, ({ summary }) => summary);
+  const outlines = tracker.table.outlines(needsRecord);
+  const newest = new Set(outlines.filter(isGenerated).slice(-verifiedKeys));
+  const records = outlines.map((outline, i): NamedRecord => {
+    const record = (newest.has(outline) && tracker.get(outline.keyId)) || outline;
+    const { id, zone, token = "" } = summaries[i] ?? {};
+    const guard = guardInForce(record)?.statement;
+    const name = names.nameOf({ id, zone, guard, isUser: (one) => cluster.mayUse(one, token) });
+    return name === undefined ? record : Object.assign({ name }, record);
+  });
+  const backups = [...history.backups].flatMap(([keyId, last]): CurrentBackup | [] => {
+    const { state, token = "" } = tracker.table.get(keyId)?.summary ?? {};
+    if (state !== "active") return [];
+    const current = { ...last, keyId, token, sinceMs: Date.parse(last.activeAt ?? last.time) };
+    if (last.activeAt !== undefined) return current;
+    // The history has the backup of a later dealing, which was not activated.
+    const record = tracker.get(keyId);
+    const backup = record && presentBackup(record);
+    const client = backup && dealingWith(record, backup.dealing)?.proposal.client;
+    return backup && client ? { ...current, hash: backup.hash, client } : [];
+  });
+  return { tracker, history, records, summaries, backups };
+}

@@ -1,0 +1,21 @@
+/** @module The keys that a client can use, by which a signer finds the id of a published key. */
+import { connect, dnskeyOf, publicKeyObject } from "../../client/index.js";
+import type { TokenKey } from "../../knot/fit.js";
+import { silentLogger } from "../../base/log.js";
+
+export async function listTokenKeys(configFile: string): Promise<TokenKey[]> {
+  const client = await connect({ configFile, log: silentLogger });
+  try {
+    const keys = await Promise.all(client.tokens.map((token) => client.keys(token)));
+    return keys
+      .flat()
+      .filter(({ state, id }) => state === "active" && id.length > 0)
+      .map((key) => ({
+        id: Buffer.from(key.id).toString("hex"),
+        key: Buffer.from(dnskeyOf(publicKeyObject(key), []).key).toString("base64"),
+        created: Math.floor(Date.parse(key.createdAt) / 1000),
+      }));
+  } finally {
+    await client.close();
+  }
+}
