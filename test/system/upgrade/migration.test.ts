@@ -163,7 +163,8 @@ describe("a production cluster without [keys], whose keys a client has dealt,", 
     const proposed = await machines.change("--wait", "0", await machines.identity("node", "n4"));
     expect(proposed.code, proposed.text).to.equal(0);
     const code = (await machines.codeOn("n4"))!;
-    await Promise.all([machines.join("n4", code), machines.approve(code, nodes)]);
+    // A third approval could come after the change is complete, and would then be refused.
+    await Promise.all([machines.join("n4", code), machines.approve(code, ["n1", "n2"])]);
     await machines.start("n4");
     await eventually("the roster", () => existsSync(machines.at("s1/cluster.roster-3.json")));
     await machines.status(/^SIGNING WORKS; nodes: 4 of 4/);
