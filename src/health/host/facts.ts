@@ -22,7 +22,7 @@ import { bundleName } from "../../deployment/bundle.js";
 import { listText } from "../../base/util/key-groups.js";
 import { zoneKeyName } from "../key-names.js";
 import { plainZone, zoneFieldsOf } from "./zones/zone-lines.js";
-import { isLoopback } from "./zones/listeners.js";
+import { isLoopback } from "../../identity/names.js";
 import { serverAt } from "./zones/zone-reach.js";
 import type { CheckedZone } from "./zones/zone-types.js";
 import { publicText, type Wording } from "./public-text.js";

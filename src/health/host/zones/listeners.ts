@@ -2,6 +2,7 @@
 import { readdir, readlink } from "node:fs/promises";
 import { SocketAddress } from "node:net";
 import { endianness, networkInterfaces } from "node:os";
+import { isLoopback } from "../../../identity/names.js";
 import { readProc, type Running } from "../services/processes.js";
 
 /** The states of /proc/net in which a socket waits for anybody. */
@@ -64,9 +65,4 @@ function addressesOf(local: string): string[] {
         /^0+$/.test(hex) ? one.includes(".") === isV4 : one === bound,
       );
   return port === encryptedPort ? [] : hosts.map((host) => `${host}@${port}`);
-}
-
-/** No interface lists all of 127.0.0.0/8. */
-export function isLoopback(host: string): boolean {
-  return host.startsWith("127.") || host === "::1";
 }

@@ -6,7 +6,8 @@ import { serialOf } from "../../../dns/apex.js";
 import { readApex } from "../../../dns/observer.js";
 import { answersUdp, askServer, queryTypes } from "../../../dns/query.js";
 import type { Answer, Question, Server } from "../../../dns/query.js";
-import { isLoopback, ownAddresses } from "./listeners.js";
+import { isLoopback } from "../../../identity/names.js";
+import { ownAddresses } from "./listeners.js";
 
 /** The better answers come last. */
 export const reaches = ["no-answer", "refused", "servfail", "unsigned", "signed"] as const;
