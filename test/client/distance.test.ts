@@ -11,7 +11,7 @@ describe("a client on a high-latency link", () => {
 
   function healthAfter(
     storeMs: readonly number[],
-    servers: readonly string[] = ["a", "b", "c"],
+    servers: readonly string[] = ["tls://a:4222", "tls://b:4222", "tls://c:4222"],
   ): NodeHealth {
     const subscription = { unsubscribe: () => undefined } as Subscription;
     const health = new NodeHealth(
@@ -34,6 +34,12 @@ describe("a client on a high-latency link", () => {
     expect(healthAfter([400]).responseTimeoutMs).to.equal(400 + 250);
   });
 
+  it("takes the nodes for local only if every NATS server has a loopback address", () => {
+    const local = ["nats://127.0.0.2:4222", "tls://localhost:4222", "nats://[::1]:4222"];
+    expect(healthAfter([1], local).distance.isLocal).to.equal(true);
+    expect(healthAfter([1], [...local, "tls://a:4222"]).distance.isLocal).to.equal(false);
+  });
+
   it("ranks a near node above a far node although requests to the near node are still in transit", () => {
     expect(healthAfter([100]).rank([far, near])).to.deep.equal([near, far]);
   });
@@ -42,7 +48,7 @@ describe("a client on a high-latency link", () => {
     for (const health of [
       healthAfter([100, 100, 3]),
       healthAfter([8000]),
-      healthAfter([100], ["a"]),
+      healthAfter([100], ["tls://a:4222"]),
     ]) {
       expect(health.rank([near, far])).to.deep.equal([far, near]);
       expect(health.responseTimeoutMs).to.be.below(260);

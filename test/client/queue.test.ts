@@ -54,9 +54,9 @@ describe("the client's queue of signing calls", () => {
   let ends: (number | string)[];
   let calls: number;
 
-  function start(window: number, batch: number, isLong = false): void {
+  function start(window: number, batch: number, isLong = false, isLocal = !isLong): void {
     [requests, open, ends, calls] = [[], [], [], 0];
-    queue = new SigningQueue({ window, batch }, { isLong });
+    queue = new SigningQueue({ window, batch }, { isLong, isLocal });
     usualSender = senderOf("a");
   }
   beforeEach(() => clock.install());
@@ -153,6 +153,53 @@ describe("the client's queue of signing calls", () => {
         await learn(40);
         await callTogether(callers);
         expect(sizes()).to.deep.equal(expected);
+      }
+    });
+
+    it("splits only a group of more than 16 callers on separate machines", async () => {
+      for (const [callers, expected] of [
+        [16, [16]],
+        [32, [16, 16]],
+        [64, [32, 32]],
+        [150, [50, 50, 50]],
+      ] as const) {
+        start(4, 64, false, false);
+        await learn(40);
+        await callTogether(callers);
+        expect(sizes()).to.deep.equal(expected);
+      }
+    });
+
+    it("signs faster on separate machines than with one request at a time", async () => {
+      /** Works on one request at a time. The costs are those of P-256 in the benchmark. */
+      function machine(requestMs: number, inputMs: number): (inputs: number) => Promise<void> {
+        let last = Promise.resolve();
+        return (inputs) => (last = last.then(() => sleep(requestMs + inputMs * inputs)));
+      }
+      async function countSignatures(callers: number, isLocal: boolean): Promise<number> {
+        start(4, 64, false, isLocal);
+        const [daemon, nodes] = [machine(2, 0.11), machine(3, 0.16)];
+        const sign = async ({ inputs }: Work): Promise<Outcome> => {
+          await daemon(inputs.length);
+          await sleep(7);
+          await nodes(inputs.length);
+          await daemon(inputs.length);
+          return { signatures: inputs.map(({ data }) => data) } as unknown as Outcome;
+        };
+        const sender = senderOf("a", { sign: (works) => works.map(sign) });
+        let isOver = false;
+        const callAgain = (): void => void (isOver || call({ sender }).result.then(callAgain));
+        for (let i = 0; i < callers; i++) callAgain();
+        await clock.advance(2000);
+        isOver = true;
+        const { length } = ends;
+        await clock.advance(1000);
+        return length;
+      }
+      for (const callers of [32, 64]) {
+        const ratio =
+          (await countSignatures(callers, false)) / (await countSignatures(callers, true));
+        expect(ratio).to.be.above(1.25);
       }
     });
 

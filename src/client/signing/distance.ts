@@ -2,6 +2,7 @@
  * @module Estimates how long a request spends between sites before it is stored. Load delays some requests, and
  * distance delays all, so the fastest ones count.
  */
+import { isLoopback } from "../../identity/names.js";
 
 const samples = 32;
 const newestSamples = 4;
@@ -9,13 +10,19 @@ const distantMs = 15;
 /** A longer time is due to an outage. */
 const maxMs = 1000;
 
+/** Where the nodes are, as far as it decides how calls are grouped. */
+export type Placement = Pick<Distance, "isLocal" | "isLong">;
+
 export class Distance {
+  /** All NATS servers are on this host, so the nodes share its processors. */
+  readonly isLocal: boolean;
   readonly #isPossible: boolean;
   readonly #recent: number[] = [];
 
   /** A single NATS server replicates nothing, so its delays are taken for load. */
-  constructor(servers: number) {
-    this.#isPossible = servers > 1;
+  constructor(servers: readonly string[]) {
+    this.isLocal = servers.every((server) => isLoopback(new URL(server).hostname));
+    this.#isPossible = servers.length > 1;
   }
 
   /** Records how long NATS took to acknowledge a request. */

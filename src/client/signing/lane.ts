@@ -1,11 +1,13 @@
 /**
  * @module A session's calls for one use of one key, and the rule for its next batch. A request costs as much as
  * dozens of its signatures, so the callers fill as few requests as possible, and wait for each other to do so.
+ * On separate machines, a large group fills two, so that the client works on one while the nodes work on the other.
  * Between distant sites, no caller waits for an earlier request, because that would cost several round trips.
  */
 import { needsGuard } from "../../keys/guard-record.js";
 import { needsPreimage } from "../../keys/policy.js";
 import type { Call } from "./call.js";
+import type { Placement } from "./distance.js";
 import { LastShortfall } from "./shortfall.js";
 import type { Input, KeyUse } from "./work.js";
 
@@ -19,7 +21,7 @@ const newestWeight = 1 / 8;
 const timeFactor = 3;
 /** The window grows by this factor if requests spend most of their time in transit. */
 const distantFactor = 4;
-/** A smaller group of callers is not split between distant sites. */
+/** A smaller group of callers is split only if it does not fit into one request. */
 const unsplitGroup = 16;
 
 /** How long a batch waits for further calls. Each wait follows the mean duration of a request, and so its size. */
@@ -100,12 +102,13 @@ export class Lane {
   }
 
   /** Plans the next batch. Undefined if no call waits, or if the window is full. */
-  plan(nowMs: number, isDistant: boolean): Batch | undefined {
-    if (this.#inFlight.length >= this.#window * (isDistant ? distantFactor : 1)) return undefined;
+  plan(nowMs: number, placement: Placement): Batch | undefined {
+    if (this.#inFlight.length >= this.#window * (placement.isLong ? distantFactor : 1))
+      return undefined;
     this.#waiting = this.#waiting.filter(({ call }) => !call.isOver);
     const sinceMs = this.#waiting[0]?.call.startMs;
     if (sinceMs === undefined) return undefined;
-    const { size, untilMs } = this.#aim(this.countReturning(nowMs), sinceMs, isDistant);
+    const { size, untilMs } = this.#aim(this.countReturning(nowMs), sinceMs, placement);
     const from = this.#findServable(size);
     const inputs: QueuedCall[] = [];
     let isFull = this.#waiting.length >= size;
@@ -143,11 +146,15 @@ export class Lane {
   }
 
   /** Decides how many calls the next batch should have, and until when it waits for them. */
-  #aim(returning: number, sinceMs: number, isDistant: boolean): { size: number; untilMs: number } {
+  #aim(
+    returning: number,
+    sinceMs: number,
+    placement: Placement,
+  ): { size: number; untilMs: number } {
     const { maxInputs, meanMs } = this;
     const expected = this.#waiting.length + returning;
     const callers = this.#inFlight.reduce((sum, { inputs }) => sum + inputs.length, expected);
-    if (isDistant) {
+    if (placement.isLong) {
       // Callers that were answered together stay together. Beyond the usual window, a batch also waits for others.
       const group = this.#inFlight.length < this.#window ? expected : maxInputs;
       // Each caller waits for its whole request to be computed. One request stays free for latecomers.
@@ -155,7 +162,8 @@ export class Lane {
       const size = Math.min(maxInputs, group, Math.max(unsplitGroup, part));
       return { size, untilMs: sinceMs + waitMs.distant(meanMs) };
     }
-    const requests = Math.min(this.#window, Math.ceil(callers / maxInputs));
+    const least = placement.isLocal || callers <= unsplitGroup ? 1 : 2;
+    const requests = Math.min(this.#window, Math.max(least, Math.ceil(callers / maxInputs)));
     const size = Math.min(maxInputs, Math.ceil(callers / requests));
     let untilMs = returning > 0 ? this.#returnByMs : 0;
     const newest = this.#inFlight.at(-1);

@@ -7,7 +7,7 @@ import { needsGuard } from "../../keys/guard-record.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { ThresholdKey } from "../../scheme/index.js";
 import { mapParts, maxParts, type NonEmpty } from "../../streams/wire/parts.js";
-import type { Distance } from "./distance.js";
+import type { Placement } from "./distance.js";
 import { Lane, waitMs, type Batch, type Limits, type QueuedCall } from "./lane.js";
 import type { Outage } from "./outage.js";
 import type { KeyUse, Outcome, Work } from "./work.js";
@@ -46,7 +46,7 @@ export function nameQueue({ proposal, dealing }: KeyRecord): string {
 
 export class SigningQueue {
   readonly #limits: Limits;
-  readonly #distance: Pick<Distance, "isLong">;
+  readonly #placement: Placement;
   /** All lanes, in the order of their turns. A lane keeps its place until it sends, so none can starve another. */
   readonly #turns = new Map<Lane, Sender>();
   /** Each session's lanes by name, in the same order. */
@@ -60,9 +60,9 @@ export class SigningQueue {
   /** The one wait of the queue, which ends when the first incomplete request is due. */
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(limits: Limits, distance: Pick<Distance, "isLong">) {
+  constructor(limits: Limits, placement: Placement) {
     this.#limits = limits;
-    this.#distance = distance;
+    this.#placement = placement;
   }
 
   add(sender: Sender, use: KeyUse, queued: QueuedCall): void {
@@ -126,7 +126,7 @@ export class SigningQueue {
   }
 
   #planBatch(lane: Lane, nowMs: number): Batch | undefined {
-    return this.#hasCapacity(lane) ? lane.plan(nowMs, this.#distance.isLong) : undefined;
+    return this.#hasCapacity(lane) ? lane.plan(nowMs, this.#placement) : undefined;
   }
 
   /** Fills the request of a small batch with those of the session's other keys. */
