@@ -28,7 +28,7 @@ describe("the agent's check of the files in which NATS stores THSM_KEY", functio
 
   /** Forty entries, whose lengths leave every remainder in the checksum. Every other one has headers. */
   async function written(binary: string): Promise<Buffer> {
-    const [port, store] = [await reservePort(), site.at(`store${count++}`)];
+    const [port, store] = [await reservePort(), site.path(`store${count++}`)];
     const server = spawn(binary, ["-js", "-a", "127.0.0.1", "-p", `${port}`, "-sd", store], {
       stdio: "ignore",
     });
@@ -51,7 +51,7 @@ describe("the agent's check of the files in which NATS stores THSM_KEY", functio
     expect(await new CopyReader(folder).read()).to.include({ last: 41, fault: undefined });
     return await readFile(blockPath(folder, 1));
   }
-  async function folderWith(bytes: Buffer, folder = site.at(`copy${count++}`)): Promise<string> {
+  async function folderWith(bytes: Buffer, folder = site.path(`copy${count++}`)): Promise<string> {
     await mkdir(dirname(blockPath(folder, 1)), { recursive: true });
     await writeFile(blockPath(folder, 1), bytes);
     return folder;
@@ -158,7 +158,7 @@ describe("the agent's check of the files in which NATS stores THSM_KEY", functio
     async function from(server: string, { text }: Question, bytes = block, signer = server) {
       const [cert, key] =
         signer === "op" ? ["cert.pem", "key.pem"] : ["tls/server.crt", "tls/server.key"];
-      const tls = { certFile: site.at(signer, cert), keyFile: site.at(signer, key) };
+      const tls = { certFile: site.path(signer, cert), keyFile: site.path(signer, key) };
       return { server, answer: await answer(await folderWith(bytes), text, tls) };
     }
     const obstacle = async (question: Question, ...peers: ReturnType<typeof from>[]) =>
@@ -166,7 +166,7 @@ describe("the agent's check of the files in which NATS stores THSM_KEY", functio
         question,
         await Promise.all(peers),
         site.cluster,
-        await readCertificates(site.at("s3/tls/ca.crt")),
+        await readCertificates(site.path("s3/tls/ca.crt")),
       );
 
     it("are set aside only after fresh, signed answers from two servers with intact copies", async () => {
@@ -189,7 +189,7 @@ describe("the agent's check of the files in which NATS stores THSM_KEY", functio
       const asked = { ...(await asking(block)), counted: new Map([["THSM_REQ", own]]) };
       const counting = async (server: string, ...lines: string[]) => {
         const [certFile, keyFile] = ["crt", "key"].map((one) =>
-          site.at(server, `tls/server.${one}`),
+          site.path(server, `tls/server.${one}`),
         );
         const tls = { certFile: certFile!, keyFile: keyFile! };
         return { server, answer: await answer(await folderWith(block), asked.text, tls, lines) };

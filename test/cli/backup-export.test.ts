@@ -11,17 +11,17 @@ import { dnskeyOf } from "../../src/keys/public-key.js";
 import { findProgram } from "../../src/base/process/find-program.js";
 import { privateKeyBytes } from "../../src/scheme/rsa/shoup-integers.js";
 import { answered, approve, asking, createCustodians, keyFlagsOf } from "../support/custodians.js";
-import { TestCluster } from "../support/dev-cluster.js";
 import { archivesWithStateFiles } from "../released/releases.js";
 import { archivesWithBackups, unpackBackups } from "../support/released-backups.js";
 import { succeed } from "../support/run.js";
 import { until } from "../support/until.js";
+import { TestBed } from "../support/test-bed.js";
 
 const zone = "example.com.";
 
 describe("thsm backup export", function () {
   this.timeout(300_000);
-  const scratch = new TestCluster();
+  const scratch = new TestBed();
   const [anna, bert] = [keyFlagsOf(scratch, "anna"), keyFlagsOf(scratch, "bert")];
   const backups = scratch.path("backups");
   const keys: Record<string, KeyObject> = {};

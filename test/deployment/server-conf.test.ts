@@ -104,12 +104,12 @@ describe("an agent's server.conf", () => {
       loginUntil: until,
     });
     site.cluster.adopt(site.cluster.roster!.successor(step, "untrusted"));
-    const config = agentConfigOf(await readAgentConfig(site.at("s1/agent.toml")), {
+    const config = agentConfigOf(await readAgentConfig(site.path("s1/agent.toml")), {
       unlockedUntil: until,
     });
     const at = async (offsetMs: number): Promise<boolean[]> => {
       const { text } = await serverConfOf(
-        site.at("s1"),
+        site.path("s1"),
         config,
         site.cluster,
         Date.parse(until) + offsetMs,

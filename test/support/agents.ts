@@ -1,8 +1,6 @@
 /** @module A cluster with a roster and TLS on loopback addresses, whose NATS servers have real agents. */
-import { spawn, type ChildProcess } from "node:child_process";
-import { once } from "node:events";
-import { mkdir, mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import type { ChildProcess } from "node:child_process";
+import { mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { jetstreamManager, type JetStreamManager } from "@nats-io/jetstream";
 import type { NatsConnection } from "nats";
@@ -29,9 +27,8 @@ import { storedSubject } from "../../src/streams/wire/subjects.js";
 import { eventually } from "./eventually.js";
 import { reservePort } from "./ports.js";
 import { stepOf, type Change } from "./rosters.js";
-import { runThsm } from "./commands.js";
 import type { Outcome } from "./run.js";
-import { settled, settledForAudit } from "./settled.js";
+import { TestBed } from "./test-bed.js";
 import { assembleCluster, certify } from "./cluster-files.js";
 
 export interface AgentClusterOptions {
@@ -44,6 +41,8 @@ export interface AgentClusterOptions {
   readonly isMigrated?: boolean;
   readonly whenFull?: "evict";
   readonly syncAlways?: boolean;
+  /** Gives each server a monitoring port, which `settings` has. */
+  readonly isMonitored?: boolean;
   /** Protects the identity of bob, which PKCS#11 needs. */
   readonly pin?: string;
 }
@@ -55,31 +54,34 @@ export function programOf(name: string): string[] {
 }
 
 /** Servers s1 …, nodes n1 to n3, clients alice and bob (token "zones", no PIN), operator op and auditor aud. */
-export class AgentCluster {
-  dir = "";
+export class AgentCluster extends TestBed {
   cluster!: Cluster;
   parts: PublicPart[] = [];
   readonly servers: string[];
   readonly settings: Map<string, AgentSettings> = new Map();
-  readonly processes: Map<string, ChildProcess> = new Map();
-  readonly logs: Map<string, string> = new Map();
   readonly keys: Map<string, IdentityKey> = new Map();
   readonly #options: AgentClusterOptions;
-  binary: string;
   readonly #connections: NatsConnection[] = [];
 
   constructor(options: AgentClusterOptions = {}) {
+    super();
     this.#options = options;
+    this.env["THSM_PIN"] = "1234";
     this.binary = options.binary ?? findNatsServer();
     this.servers = Array.from({ length: options.servers ?? 1 }, (_, i) => `s${i + 1}`);
   }
 
-  at(...names: string[]): string {
-    return join(this.dir, ...names);
+  /** The nats-server that starts next, and with which agents and commands test a configuration. */
+  get binary(): string {
+    return this.env["THSM_NATS_SERVER"]!;
+  }
+
+  set binary(file: string) {
+    this.env["THSM_NATS_SERVER"] = file;
   }
 
   async install(): Promise<void> {
-    const dir = (this.dir = await mkdtemp(join(tmpdir(), "thsm-agent-")));
+    const dir = this.root;
     const [port, routePort] = [await reservePort(), await reservePort()];
     const hosts = this.servers.map((_, i) => `127.0.0.${i + 1}`);
     const members = await Promise.all([
@@ -94,7 +96,7 @@ export class AgentCluster {
       natsDir: dir,
       natsStoreDir: dir,
       dataDir: "data",
-      socket: this.at("socket"),
+      socket: this.path("socket"),
     };
     const tokens = [{ name: "zones", clients: ["alice", "bob"] }];
     this.parts = await assembleCluster(
@@ -102,9 +104,9 @@ export class AgentCluster {
       members,
       this.#options.isArchiving ? ["aud"] : [],
     );
-    this.cluster = await readCluster(this.at("op/cluster.toml"));
+    this.cluster = await readCluster(this.path("op/cluster.toml"));
     for (const [i, name] of this.servers.entries()) {
-      const storeDir = this.at(name, "store");
+      const storeDir = this.path(name, "store");
       await mkdir(storeDir);
       const { storage = 64 << 20 } = this.#options;
       const provisioner = this.parts.at(-1)!.login!;
@@ -121,8 +123,9 @@ export class AgentCluster {
         syncAlways: this.#options.syncAlways ?? false,
         whenFull: this.#options.whenFull,
         isNew: this.#options.isMigrated !== true,
+        ...(this.#options.isMonitored && { monitorPort: await reservePort() }),
       });
-      await installAgent(this.at(name), this.settings.get(name)!);
+      await installAgent(this.path(name), this.settings.get(name)!);
     }
   }
 
@@ -148,57 +151,51 @@ export class AgentCluster {
   }
 
   startServer(server: string): ChildProcess {
-    return this.#spawn(server, this.binary, ["-c", this.at(server, "server.conf")]);
+    return this.#startMember(server, this.binary, ["-c", this.path(server, "server.conf")]);
   }
 
   startAgent(server: string, flags: string[] = [], env: NodeJS.ProcessEnv = {}): ChildProcess {
-    const args = [...programOf("thsm-agent"), "--config", this.at(server, "agent.toml"), ...flags];
-    return this.#spawn(`agent-${server}`, process.execPath, args, env);
+    const args = [
+      ...programOf("thsm-agent"),
+      "--config",
+      this.path(server, "agent.toml"),
+      ...flags,
+    ];
+    return this.#startMember(`agent-${server}`, process.execPath, args, env);
   }
 
   startNodes(names: string[] = nodes): void {
     for (const name of names)
-      this.#spawn(name, process.execPath, [
+      this.#startMember(name, process.execPath, [
         ...programOf("thsm-node"),
         "--config",
-        this.at(name, "node.toml"),
+        this.path(name, "node.toml"),
       ]);
   }
 
-  async stop(name: string, signal: NodeJS.Signals = "SIGKILL"): Promise<void> {
-    const child = this.processes.get(name)!;
-    if (child.kill(signal)) await once(child, "exit");
+  /** Also waits until they serve. */
+  async startServing(names: string[] = nodes): Promise<void> {
+    const starts = (name: string): number => (this.logs.get(name) ?? "").split('"serving"').length;
+    const before = names.map(starts);
+    this.startNodes(names);
+    for (const [i, name] of names.entries())
+      await this.until(`${name} to serve`, () => starts(name) > before[i]!);
   }
 
-  async close(): Promise<void> {
-    await Promise.all(this.#connections.map((one) => one.close()));
-    for (const [name, { spawnargs }] of this.processes)
-      await this.stop(name, spawnargs.includes("--supervise") ? "SIGTERM" : "SIGKILL");
-    await rm(this.dir, { recursive: true, force: true });
-  }
-
-  settled(): Promise<void> {
-    return settled(this.dir, this.at("aud/auditor.toml"));
-  }
-
-  /** An audit first waits until the cluster is at rest. */
-  async thsm(config: string, ...args: string[]): Promise<Outcome> {
-    await settledForAudit(this.dir, args);
-    const env = { ...process.env, THSM_PIN: "1234", THSM_NATS_SERVER: this.binary };
-    return await runThsm(["--config", this.at(config), ...args], {
-      env,
-    });
+  /** `config` is relative to the root. */
+  thsmAs(config: string, ...args: string[]): Promise<Outcome> {
+    return this.thsm("--config", this.path(config), ...args);
   }
 
   async connect(name: string, server: number = 0): Promise<NatsConnection> {
     const connection = await connectNats({
       servers: [this.cluster.servers[server]!],
       name,
-      loginFile: this.at(name, "login.nk"),
+      loginFile: this.path(name, "login.nk"),
       tls: {
-        caFile: this.at(name, "ca.pem"),
-        certFile: this.at(name, "cert.pem"),
-        keyFile: this.at(name, "key.pem"),
+        caFile: this.path(name, "ca.pem"),
+        certFile: this.path(name, "cert.pem"),
+        keyFile: this.path(name, "key.pem"),
       },
       log: silentLogger,
       timeoutMs: 30_000,
@@ -214,7 +211,7 @@ export class AgentCluster {
   /** Creates a member's keys and certificate, and returns the change that adds it. */
   async adding(role: Role, name: string, login?: string): Promise<Change> {
     const part = await this.#create(role, name);
-    await certify(this.dir, this.at(name), part, this.servers.length > 1);
+    await certify(this.root, this.path(name), part, this.servers.length > 1);
     return {
       add: [{ role, name, identity: part.identity!, login: login ?? part.login! }],
       settings: { destroyDelayDays: 0, keys: {} },
@@ -239,14 +236,14 @@ export class AgentCluster {
   }
 
   /** Publishes an approved roster. */
-  async adopt(change: Change): Promise<void> {
+  async changeRoster(change: Change): Promise<void> {
     const step = this.step(change);
     this.cluster.adopt(this.cluster.roster!.successor(step, "untrusted"));
     await this.publishStep(step);
   }
 
   state(server: string = "s1"): Promise<AgentState | undefined> {
-    return readAgentState(this.at(server));
+    return readAgentState(this.path(server));
   }
 
   /** Waits until every server has loaded the newest roster. */
@@ -262,6 +259,15 @@ export class AgentCluster {
   /** As `eventually`, with the time that three servers may need on a busy machine. */
   until<T>(what: string, condition: () => Promise<T | undefined> | T | undefined): Promise<T> {
     return eventually(what, condition, 120_000);
+  }
+
+  protected override get auditorConfig(): string {
+    return this.path("aud/auditor.toml");
+  }
+
+  protected override async endAll(): Promise<void> {
+    await Promise.all(this.#connections.map((one) => one.close()));
+    await super.endAll();
   }
 
   async #createOlderStreams(): Promise<true> {
@@ -284,7 +290,7 @@ export class AgentCluster {
     const pin = name === "bob" ? this.#options.pin : undefined;
     const protection = pin === undefined ? undefined : { pin };
     const part = await createMember({
-      dir: this.at(name),
+      dir: this.path(name),
       role,
       name,
       hosts,
@@ -294,23 +300,18 @@ export class AgentCluster {
     if (role !== "server" && pin === undefined)
       this.keys.set(
         name,
-        (await readIdentityFile(this.at(name, "identity.json"))).openUnprotected(),
+        (await readIdentityFile(this.path(name, "identity.json"))).openUnprotected(),
       );
     return part;
   }
 
-  #spawn(
+  #startMember(
     name: string,
     program: string,
     args: string[],
     more: NodeJS.ProcessEnv = {},
   ): ChildProcess {
-    const env = { ...process.env, THSM_NATS_SERVER: this.binary, THSM_LOG_LEVEL: "info", ...more };
-    const child = spawn(program, args, { env, stdio: ["ignore", "ignore", "pipe"] });
-    child.stderr.on("data", (data: Buffer) =>
-      this.logs.set(name, (this.logs.get(name) ?? "") + data.toString()),
-    );
-    this.processes.set(name, child);
-    return child;
+    const env = { THSM_NATS_SERVER: this.binary, THSM_LOG_LEVEL: "info", ...more };
+    return this.spawn(name, program, args, env);
   }
 }

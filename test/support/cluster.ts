@@ -2,9 +2,8 @@
  * @module A whole cluster but for its nodes: a roster, a real nats-server with the agent's server.conf,
  * provisioned streams, identities in files. What answers is up to the test.
  */
-import { existsSync, mkdtempSync } from "node:fs";
-import { readFile, rm, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { existsSync } from "node:fs";
+import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { jetstreamManager } from "@nats-io/jetstream";
@@ -24,6 +23,7 @@ import { eventually } from "./eventually.js";
 import { planManagedServers } from "./managed-servers.js";
 import type { NatsServer } from "./nats-server.js";
 import { settled } from "./settled.js";
+import { TestBed } from "./test-bed.js";
 import { majorityOf } from "../../src/base/util/threshold.js";
 
 const mebibyte = 1 << 20;
@@ -81,7 +81,8 @@ export interface TestClusterOptions {
 export async function startCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
   const { limits = testLimits, nodes = nodeNames, isBare = false, copies = 1 } = options;
   const { isManaged = false, keys: keysSection = [] } = options;
-  const dir = mkdtempSync(join(tmpdir(), "thsm-test-"));
+  const bed = new TestBed();
+  const dir = bed.root;
   const logins = new Map<string, string>();
   const keys = new Map<string, IdentityKey>();
   const members: string[] = [];
@@ -98,7 +99,7 @@ export async function startCluster(options: TestClusterOptions = {}): Promise<Te
       `[[${role}]]\nname = "${name}"\nidentity = "${text}"\nlogin = "${login.getPublicKey()}"`,
     );
   }
-  const managed = await planManagedServers(dir, copies, options.natsServer);
+  const managed = await planManagedServers(bed, copies, options.natsServer);
   const { urls } = managed;
   const clusterFile = [
     `version = 1\nname = "test"\nservers = ${JSON.stringify(urls)}`,
@@ -140,10 +141,9 @@ export async function startCluster(options: TestClusterOptions = {}): Promise<Te
     return path;
   };
   const stop = async (): Promise<void> => {
-    managed.stopAgents();
     for (const connection of connections) await connection.close();
     for (const one of servers) await one.kill();
-    await rm(dir, { recursive: true, force: true, maxRetries: 5 });
+    await bed.close();
   };
   try {
     if (!isBare) await provisionWhenReady(await connect(provisioner), limits, nodes, copies);

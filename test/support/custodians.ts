@@ -1,12 +1,12 @@
 /** @module Custodians for a test cluster. */
 import { expect } from "chai";
 import { succeedThsm } from "./commands.js";
-import type { TestCluster } from "./dev-cluster.js";
 import type { Outcome } from "./run.js";
 import { until } from "./until.js";
+import type { TestBed } from "./test-bed.js";
 
 /** Returns their public files. `keyFlagsOf` names their secrets. */
-export async function createCustodians(scratch: TestCluster, names: string[]): Promise<string[]> {
+export async function createCustodians(scratch: TestBed, names: string[]): Promise<string[]> {
   for (const name of names) {
     const out = [
       "--out",
@@ -20,7 +20,7 @@ export async function createCustodians(scratch: TestCluster, names: string[]): P
 }
 
 /** The flags with which a custodian of `createCustodians` opens their key file. */
-export function keyFlagsOf(scratch: TestCluster, name: string): string[] {
+export function keyFlagsOf(scratch: TestBed, name: string): string[] {
   const passphrase = ["--passphrase-source", scratch.path(`${name}.code`)];
   return ["--key", scratch.path("custodians", `${name}.custodian.key`), ...passphrase];
 }

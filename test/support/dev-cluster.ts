@@ -2,10 +2,8 @@
  * @module A whole development cluster in a directory of its own, driven the way that its operator
  * drives it. Gone, with all its processes, when the test is.
  */
-import type { ChildProcess } from "node:child_process";
-import { mkdtempSync, readFileSync, readdirSync, rmSync } from "node:fs";
+import { readFileSync, readdirSync } from "node:fs";
 import { readdir, readFile, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
@@ -23,11 +21,10 @@ import { readIdentityFile } from "../../src/identity/identity-file.js";
 import type { Logger } from "../../src/base/log.js";
 import type { StreamLimits } from "../../src/streams/layout/settings.js";
 import { withCheapPin } from "./cheap-pin.js";
-import { runThsm, succeedThsm } from "./commands.js";
-import { evidenceLogger, keepLogsBelow } from "./evidence.js";
+import { evidenceLogger } from "./evidence.js";
 import { reservePort } from "./ports.js";
-import { run, type Outcome } from "./run.js";
-import { settled, settledForAudit } from "./settled.js";
+import type { Outcome } from "./run.js";
+import { TestBed } from "./test-bed.js";
 
 const programs = fileURLToPath(new URL("../../programs", import.meta.url));
 export { thsmProgram } from "./commands.js";
@@ -64,29 +61,21 @@ async function changePin(dir: string, pin: string): Promise<void> {
   await writeFile(file, `${pin}\n`);
 }
 
-const living = new Set<TestCluster>();
-// A test run that is interrupted leaves nothing behind either. Mocha sends SIGTERM after SIGINT.
-process.on("exit", () => {
-  for (const cluster of living) cluster.abandon();
-});
+// Its processes are detached, so only the handlers of "exit" end them. Mocha sends SIGTERM after SIGINT.
 process.once("SIGTERM", () => process.exit(143));
 // Of a bench: nobody else listens.
 if (process.listenerCount("SIGINT") === 0) process.once("SIGINT", () => process.exit(130));
 
-export class TestCluster {
-  /** Everything of this cluster lies below it; other files of the test too. */
-  readonly root: string = mkdtempSync(join(tmpdir(), "thsm-e2e-"));
-  readonly dir: string = join(this.root, "c");
+export class TestCluster extends TestBed {
+  readonly dir: string = this.path("c");
   readonly processes: Processes = new Processes(this.dir);
-  readonly env: NodeJS.ProcessEnv = { ...process.env, [mark]: this.root };
   readonly #options: ClusterOptions;
   readonly #scratch: string[] = [];
-  readonly #adopted = new Set<ChildProcess>();
-  readonly #keepLogs = keepLogsBelow(this.root);
 
   constructor(options: ClusterOptions = {}) {
+    super();
     this.#options = options;
-    living.add(this);
+    this.env[mark] = this.root;
   }
 
   static async start(options: ClusterOptions = {}): Promise<TestCluster> {
@@ -98,10 +87,6 @@ export class TestCluster {
       await cluster.close();
       throw error;
     }
-  }
-
-  path(...names: string[]): string {
-    return join(this.root, ...names);
   }
 
   /** Starts what does not run. */
@@ -161,13 +146,6 @@ export class TestCluster {
     await startDaemon(this.dir);
   }
 
-  /** A program that a test started: it does not outlive the cluster. */
-  adopt<T extends ChildProcess>(child: T): T {
-    this.#adopted.add(child);
-    child.once("exit", () => this.#adopted.delete(child));
-    return child;
-  }
-
   /** The processes of another directory below the root: ended with this cluster. */
   scratch(name: string): Processes {
     this.#scratch.push(this.path(name));
@@ -191,38 +169,6 @@ export class TestCluster {
 
   log(name: string): Promise<string> {
     return readFile(this.processes.logFile(name), "utf8");
-  }
-
-  settled(timeoutMs?: number): Promise<void> {
-    return settled(this.root, this.env["THSM_AUDITOR_CONFIG"]!, timeoutMs);
-  }
-
-  /** `thsm` with the cluster's environment. An audit first waits until the cluster is at rest. */
-  async thsm(...parameters: string[]): Promise<Outcome> {
-    await settledForAudit(this.root, parameters, this.env);
-    return await this.thsmAtOnce(...parameters);
-  }
-
-  /** For the audit of a cluster that is stopped or damaged, and so cannot come to rest. */
-  thsmAtOnce(...parameters: string[]): Promise<Outcome> {
-    return runThsm(parameters, { env: this.env });
-  }
-
-  /** The same, for who reads its screen meanwhile. */
-  thsmOnScreen(onScreen: (text: string) => void, ...parameters: string[]): Promise<Outcome> {
-    return runThsm(parameters, { env: this.env, onScreen });
-  }
-
-  /** `thsm`, and what it says with --json. */
-  async thsmJson<T>(...parameters: string[]): Promise<T> {
-    await settledForAudit(this.root, parameters, this.env);
-    const { stdout } = await succeedThsm(["--json", ...parameters], { env: this.env });
-    return JSON.parse(stdout.toString("utf8")) as T;
-  }
-
-  /** Any program with the cluster's environment. */
-  run(program: string, ...parameters: string[]): Promise<Outcome> {
-    return run(program, parameters, { env: this.env });
   }
 
   /** pkcs11-tool, logged in. */
@@ -261,30 +207,21 @@ export class TestCluster {
     return found.flatMap((one) => one ?? []);
   }
 
-  /** Ends all, removes all, and fails when something cannot be ended. */
-  async close(): Promise<void> {
-    try {
-      for (const child of this.#adopted) child.kill("SIGKILL");
-      for (const dir of [this.dir, ...this.#scratch]) await takeDown(dir);
-      // What a killed program started may need a moment to see that it is alone.
-      for (let tries = 0; tries < 100 && (await this.survivors()).length > 0; tries++) {
-        await sleep(100);
-      }
-      const left = await this.survivors();
-      if (left.length > 0) throw new Error(`still running: ${left.join(", ")}`);
-    } finally {
-      this.abandon();
-    }
+  override abandon(): void {
+    delete process.env[mark];
+    for (const dir of [this.dir, ...this.#scratch]) killRecorded(join(dir, "run"));
+    super.abandon();
   }
 
-  /** The last resort: no waiting. */
-  abandon(): void {
-    living.delete(this);
-    delete process.env[mark];
-    for (const child of this.#adopted) child.kill("SIGKILL");
-    for (const dir of [this.dir, ...this.#scratch]) killRecorded(join(dir, "run"));
-    this.#keepLogs();
-    rmSync(this.root, { recursive: true, force: true });
+  protected override async endAll(): Promise<void> {
+    await super.endAll();
+    for (const dir of [this.dir, ...this.#scratch]) await takeDown(dir);
+    // What a killed program started may need a moment to see that it is alone.
+    for (let tries = 0; tries < 100 && (await this.survivors()).length > 0; tries++) {
+      await sleep(100);
+    }
+    const left = await this.survivors();
+    if (left.length > 0) throw new Error(`still running: ${left.join(", ")}`);
   }
 
   async #describe(pid: string): Promise<string | undefined> {

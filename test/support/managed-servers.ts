@@ -1,5 +1,4 @@
 /** @module The NATS servers, agents and archive of a test cluster. */
-import { spawn, type ChildProcess } from "node:child_process";
 import { copyFile, mkdir } from "node:fs/promises";
 import { join } from "node:path";
 import { jetstreamManager } from "@nats-io/jetstream";
@@ -13,6 +12,7 @@ import { startNatsServer, type NatsServer } from "./nats-server.js";
 import { reservePorts } from "./ports.js";
 import { succeedThsm } from "./commands.js";
 import { programOf } from "./agents.js";
+import type { TestBed } from "./test-bed.js";
 
 export interface ManagedServers {
   readonly urls: readonly string[];
@@ -20,31 +20,24 @@ export interface ManagedServers {
   startServer(index: number, provisioner: string, storage: number): Promise<NatsServer>;
   /** Needs the streams. Archives once, as the auditor's timer would. */
   startAgents(auditorConfig: string): Promise<void>;
-  stopAgents(): void;
   /** In place of the agents, creates the shared consumer. A single server forgets it when it restarts, and nodes then poll. */
   pushRequests(): Promise<void>;
 }
 
 export async function planManagedServers(
-  dir: string,
+  bed: TestBed,
   copies: number,
   binaryOf: (index: number) => string = findNatsServer,
 ): Promise<ManagedServers> {
   const [port = 0, routePort] = await reservePorts(2);
   const hosts = Array.from({ length: copies }, (_, i) => `127.0.0.${i + 1}`);
-  const agents: ChildProcess[] = [];
-  const stopAgents = (): void => {
-    process.off("exit", stopAgents);
-    for (const agent of agents) agent.kill("SIGKILL");
-  };
-  process.on("exit", stopAgents);
   const urls = hosts.map((host) => `nats://${host}:${port}`);
   return {
     urls,
     async startServer(i, provisioner, storage) {
-      const [at, storeDir] = [join(dir, `nats-${i}`), join(dir, `store-${i}`)];
+      const [at, storeDir] = [bed.path(`nats-${i}`), bed.path(`store-${i}`)];
       for (const folder of [at, storeDir]) await mkdir(folder, { mode: 0o700 });
-      await copyFile(join(dir, "cluster.toml"), join(at, "cluster.toml"));
+      await copyFile(bed.path("cluster.toml"), join(at, "cluster.toml"));
       const network = { name: `test-${i}`, host: hosts[i]!, hosts, port, routePort, tls: false };
       await installAgent(at, {
         ...network,
@@ -59,20 +52,18 @@ export async function planManagedServers(
     },
     async startAgents(auditorConfig) {
       for (const i of hosts.keys()) {
-        const args = [...programOf("thsm-agent"), "--config", join(dir, `nats-${i}/agent.toml`)];
+        const args = [...programOf("thsm-agent"), "--config", bed.path(`nats-${i}/agent.toml`)];
         // `binaryOf` may name a wrapper that cannot test a configuration.
-        const env = { ...process.env, THSM_NATS_SERVER: findNatsServer() };
-        agents.push(spawn(process.execPath, args, { stdio: "ignore", env }));
+        bed.spawn(`agent-${i}`, process.execPath, args, { THSM_NATS_SERVER: findNatsServer() });
       }
       const archive = ["audit", "archive", "--as", auditorConfig, "--jobs", "1"];
       await succeedThsm(archive);
     },
-    stopAgents,
     async pushRequests() {
       const connection = await connectNats({
         servers: urls.slice(0, 1),
         name: "agent-test-0",
-        loginFile: join(dir, "nats-0/agent.nk"),
+        loginFile: bed.path("nats-0/agent.nk"),
         log: silentLogger,
         timeoutMs: 20_000,
       });

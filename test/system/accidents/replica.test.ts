@@ -27,20 +27,20 @@ describe("a damaged replica of THSM_KEY on one of three NATS servers", function 
   const labels: string[] = [];
   let manager: JetStreamManager;
 
-  const folder = (server: string) => streamFolder(site.at(server, "store"), "THSM_KEY");
+  const folder = (server: string) => streamFolder(site.path(server, "store"), "THSM_KEY");
   const copyOf = (server: string) => new CopyReader(folder(server)).read();
   const status = () =>
     site.until("a status that has heard every agent", async () => {
-      const seen = await clusterStatus(site.at("op/operator.toml"));
+      const seen = await clusterStatus(site.path("op/operator.toml"));
       return seen.agents?.length === 3 ? seen : undefined;
     });
   const warns = (server: string, text: string) =>
     site.until(text, async () => (await site.state(server))?.warnings.join().includes(text));
   const asides = async () =>
-    (await readdir(site.at("s3/store"))).filter((name) => name.startsWith("damaged-")).toSorted();
+    (await readdir(site.path("s3/store"))).filter((name) => name.startsWith("damaged-")).toSorted();
   const leader = async () =>
     (await manager.streams.info("THSM_KEY").catch(() => undefined))?.cluster?.leader;
-  const permitRepair = () => site.thsm("s3/agent.toml", "agent", "set", "--repair");
+  const permitRepair = () => site.thsmAs("s3/agent.toml", "agent", "set", "--repair");
   /** Restarts it as systemd would. */
   const startS3 = (): void => {
     const server = site.startServer("s3");
@@ -51,22 +51,23 @@ describe("a damaged replica of THSM_KEY on one of three NATS servers", function 
   async function generate(): Promise<void> {
     labels.push(`k${labels.length}`);
     const flags = ["--label", labels.at(-1)!, "--algorithm", "ed25519"];
-    const { code, text } = await site.thsm("alice/client.toml", "key", "generate", ...flags);
+    const { code, text } = await site.thsmAs("alice/client.toml", "key", "generate", ...flags);
     expect(code, text).to.equal(0);
   }
   /** A new client must find the oldest and the newest key. `until` allows the two minutes that the manual states. */
   const signs = () =>
     site.until("signatures", async () => {
       for (const label of new Set([labels[0]!, labels.at(-1)!])) {
-        await rm(site.at("sig"), { force: true });
-        const args = ["sign", "--key", label, "-o", site.at("sig"), site.at("op/cluster.toml")];
-        if ((await site.thsm("alice/client.toml", ...args)).code !== 0) return false;
+        await rm(site.path("sig"), { force: true });
+        const args = ["sign", "--key", label, "-o", site.path("sig"), site.path("op/cluster.toml")];
+        if ((await site.thsmAs("alice/client.toml", ...args)).code !== 0) return false;
       }
       return true;
     });
   const agreed = () =>
     site.until("equal copies", async () => {
-      if (site.servers.some((one) => existsSync(site.at(one, "agent.isolated")))) return undefined;
+      if (site.servers.some((one) => existsSync(site.path(one, "agent.isolated"))))
+        return undefined;
       const copies = await Promise.all(site.servers.map(copyOf)).catch(() => []);
       const isSame = copies.every(({ summary, fault }) => !fault && summary === copies[0]!.summary);
       return isSame ? copies[0] : undefined;
@@ -91,10 +92,8 @@ describe("a damaged replica of THSM_KEY on one of three NATS servers", function 
   before(async () => {
     await site.install();
     await site.start();
-    site.startNodes();
+    await site.startServing();
     manager = await site.manager();
-    for (const node of ["n1", "n2", "n3"])
-      await site.until(node, () => site.logs.get(node)?.includes('"serving"'));
     await generate();
     await generate();
   });
@@ -112,7 +111,7 @@ describe("a damaged replica of THSM_KEY on one of three NATS servers", function 
       expect(copy.summary).to.equal(whole.summary);
       const kept = (await asides()).slice(length);
       expect(kept).to.have.lengthOf(1);
-      const { last } = await new CopyReader(site.at("s3/store", kept[0]!, "THSM_KEY")).read();
+      const { last } = await new CopyReader(site.path("s3/store", kept[0]!, "THSM_KEY")).read();
       expect(last).to.be.above(0);
       await warns("s3", kept[0]!);
       expect((await permitRepair()).text).to.not.include("damaged");
@@ -125,9 +124,7 @@ describe("a damaged replica of THSM_KEY on one of three NATS servers", function 
     "is repaired so that a node can start while the repaired server leads the stream",
     async () => {
       await site.stop("n1");
-      site.logs.delete("n1");
-      site.startNodes(["n1"]);
-      await site.until("n1", () => site.logs.get("n1")?.includes('"serving"'));
+      await site.startServing(["n1"]);
     },
   );
 
@@ -166,7 +163,7 @@ describe("a damaged replica of THSM_KEY on one of three NATS servers", function 
       await warns("s3", "it was damaged before");
       await site.until("another leader", async () => /s[12]/.test((await leader()) ?? ""));
       // A change of its configuration must not cost the isolated server its JetStream API.
-      await site.adopt(await site.adding("operator", "op2"));
+      await site.changeRoster(await site.adding("operator", "op2"));
       await site.applied();
       const readers = await Promise.all([0, 1, 2].map((server) => site.connect("op", server)));
       await site.until("the API through s3", () =>
@@ -236,7 +233,7 @@ describe("a damaged replica of THSM_KEY on one of three NATS servers", function 
     for (const file of await blocks("s3")) await rm(file);
     await warns("s3", "it was damaged before");
     await site.stop("s3", "SIGTERM");
-    await rm(site.at("s3/store/jetstream"), { recursive: true });
+    await rm(site.path("s3/store/jetstream"), { recursive: true });
     startS3();
     expect((await agreed()).summary).to.equal(whole.summary);
   });

@@ -6,7 +6,6 @@ import { DiscardPolicy, type StreamState } from "@nats-io/jetstream";
 import { expect } from "chai";
 import { headers, type NatsConnection } from "nats";
 import { monitoringPage } from "../../../src/agent/monitoring-page.js";
-import { installAgent } from "../../../src/deployment/agent-files.js";
 import { streamFolder } from "../../../src/deployment/server-store.js";
 import { clusterStatus } from "../../../src/health/index.js";
 import { onAgentBeat, type AgentBeat } from "../../../src/streams/channels/agent-beats.js";
@@ -14,7 +13,6 @@ import { rotatedStreams } from "../../../src/streams/layout/eviction.js";
 import { keptStreams, type KeptStream } from "../../../src/streams/wire/subjects.js";
 import { AgentCluster } from "../../support/agents.js";
 import { needs, slow } from "../../support/needs.js";
-import { reservePort } from "../../support/ports.js";
 import { runsAll } from "../../support/slow.js";
 import { procedure } from "../../support/steps.js";
 import { blockAccidents, blocksIn, elect, split } from "./replicas.js";
@@ -42,19 +40,24 @@ const matrix = (["leader", "follower"] as const).flatMap((role): Row[] => [
 
 describe("damaged replicas on one of three NATS servers", function () {
   this.timeout(400_000);
-  const site = new AgentCluster({ servers: 3, syncAlways: true, storage: 256 << 20 });
+  const site = new AgentCluster({
+    servers: 3,
+    syncAlways: true,
+    storage: 256 << 20,
+    isMonitored: true,
+  });
   const step = procedure();
-  const ports = new Map<string, number>();
   const members = new Map<string, NatsConnection>();
   /** The digests of the acknowledged entries of each stream. */
   const stored = new Map<string, Set<string>>(keptStreams.map((one) => [one, new Set()]));
 
-  const folder = (server: string, stream: string) => streamFolder(site.at(server, "store"), stream);
+  const folder = (server: string, stream: string) =>
+    streamFolder(site.path(server, "store"), stream);
   const asides = async (server: string) =>
-    (await readdir(site.at(server, "store")))
+    (await readdir(site.path(server, "store")))
       .filter((one) => one.startsWith("damaged-"))
       .toSorted();
-  const status = () => clusterStatus(site.at("op/operator.toml")).catch(() => undefined);
+  const status = () => clusterStatus(site.path("op/operator.toml")).catch(() => undefined);
   /** Restarts it as systemd would. */
   const start = (name: string): void => {
     const server = site.startServer(name);
@@ -86,7 +89,8 @@ describe("damaged replicas on one of three NATS servers", function () {
   }
   async function statesOn(server: string): Promise<string> {
     type Page = { account_details: { stream_detail?: { name: string; state: StreamState }[] }[] };
-    const page = await monitoringPage<Page>(ports.get(server)!, "jsz?acc=THSM&streams=1");
+    const { monitorPort } = site.settings.get(server)!;
+    const page = await monitoringPage<Page>(monitorPort!, "jsz?acc=THSM&streams=1");
     return (page.account_details?.[0]?.stream_detail ?? [])
       .map(({ name, state }) => `${name} ${state.first_seq} ${state.last_seq} ${state.messages}`)
       .toSorted()
@@ -116,11 +120,6 @@ describe("damaged replicas on one of three NATS servers", function () {
 
   before(async () => {
     await site.install();
-    for (const server of site.servers) {
-      const monitorPort = await reservePort();
-      ports.set(server, monitorPort);
-      await installAgent(site.at(server), { ...site.settings.get(server)!, monitorPort });
-    }
     await site.start();
     await site.stop("s3", "SIGTERM");
     start("s3");
@@ -171,10 +170,10 @@ describe("damaged replicas on one of three NATS servers", function () {
           expect(await lostOn(server, stream), `${stream} on ${server}`).to.equal(0);
       const kept = (await asides("s3")).slice(before.length);
       expect(kept).to.have.lengthOf(1);
-      const inside = await readdir(site.at("s3/store", kept[0]!));
+      const inside = await readdir(site.path("s3/store", kept[0]!));
       expect(inside.filter((name) => name.startsWith("THSM_"))).to.have.members([...streams]);
       expect([...(await asides("s1")), ...(await asides("s2"))]).to.deep.equal([]);
-      const { text } = await site.thsm("s3/agent.toml", "agent", "set", "--repair");
+      const { text } = await site.thsmAs("s3/agent.toml", "agent", "set", "--repair");
       expect(text).to.not.include("damaged");
     });
   }
@@ -186,7 +185,7 @@ describe("damaged replicas on one of three NATS servers", function () {
       await fill("THSM_REQ", 12);
       await agreed();
       // An earlier repair forbids the next, so the damage stays.
-      await writeFile(site.at("s3/agent.repair"), site.at("s3/store/earlier"));
+      await writeFile(site.path("s3/agent.repair"), site.path("s3/store/earlier"));
       await site.stop("agent-s3", "SIGTERM");
       await site.stop("s3", "SIGTERM");
       await damage("s3", ["THSM_REQ"], "has a truncated block");
@@ -199,19 +198,19 @@ describe("damaged replicas on one of three NATS servers", function () {
         (await status())?.findings.some(({ code }) => code === "replica-damaged"),
       );
       // Signing needs its vote.
-      expect(existsSync(site.at("s3/agent.isolated"))).to.equal(false);
+      expect(existsSync(site.path("s3/agent.isolated"))).to.equal(false);
       await fill("THSM_REQ", 70, 140_000);
       start("s1");
-      await site.until("the isolation", () => existsSync(site.at("s3/agent.isolated")));
+      await site.until("the isolation", () => existsSync(site.path("s3/agent.isolated")));
       // The marker must be enough for the repair.
       await site.stop("agent-s3", "SIGTERM");
       site.startAgent("s3");
-      await site.thsm("s3/agent.toml", "agent", "set", "--repair");
+      await site.thsmAs("s3/agent.toml", "agent", "set", "--repair");
       await mayRestart();
       await agreed();
       for (const server of site.servers)
         expect(await lostOn(server, "THSM_REQ"), server).to.equal(0);
-      await site.thsm("s3/agent.toml", "agent", "set", "--repair");
+      await site.thsmAs("s3/agent.toml", "agent", "set", "--repair");
     },
   );
 
@@ -219,7 +218,7 @@ describe("damaged replicas on one of three NATS servers", function () {
     "are not suspected during eviction, which one server misses",
     async () => {
       for (const server of site.servers) {
-        await site.thsm(`${server}/agent.toml`, "agent", "set", "--when-full", "evict");
+        await site.thsmAs(`${server}/agent.toml`, "agent", "set", "--when-full", "evict");
         site.logs.delete(`agent-${server}`);
       }
       const manager = await site.manager();
@@ -272,7 +271,7 @@ describe("damaged replicas on one of three NATS servers", function () {
     await mayRestart();
     for (const server of site.servers) {
       expect(site.logs.get(`agent-${server}`)).to.not.include("replica-damaged");
-      expect(existsSync(site.at(server, "agent.isolated"))).to.equal(false);
+      expect(existsSync(site.path(server, "agent.isolated"))).to.equal(false);
     }
     expect(await asides("s3")).to.deep.equal(before);
   });

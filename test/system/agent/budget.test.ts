@@ -1,27 +1,18 @@
 /** One server with its agent, and programs that misuse a member's login. */
-import { spawn } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import { connect, type HsmClient } from "../../../src/client/index.js";
-import {
-  agentConfigOf,
-  readAgentConfig,
-  writeAgentConfig,
-} from "../../../src/deployment/agent-config.js";
-import { serverConfOf } from "../../../src/deployment/server-conf.js";
-import { writeFileDurably } from "../../../src/identity/secret-file.js";
 import { silentLogger } from "../../../src/base/log.js";
 import { AgentCluster } from "../../support/agents.js";
 import { failure } from "../../support/errors.js";
 import { needs, slow } from "../../support/needs.js";
-import { reservePort } from "../../support/ports.js";
 import { procedure } from "../../support/steps.js";
 
 const flooder = fileURLToPath(new URL("../../support/flooder.js", import.meta.url));
 
 describe("the agent's limit on each NATS login's connections and messages", function () {
   this.timeout(180_000);
-  const site = new AgentCluster({ storage: 512 << 20 });
+  const site = new AgentCluster({ storage: 512 << 20, isMonitored: true });
   const step = procedure();
   let client: HsmClient | undefined;
   let sign: () => Promise<unknown>;
@@ -31,8 +22,8 @@ describe("the agent's limit on each NATS login's connections and messages", func
   });
 
   const misuse = (name: string, ...how: string[]): void => {
-    const args = [flooder, site.at(name), name, site.cluster.servers[0]!, ...how];
-    site.processes.set(`flooder-${name}`, spawn(process.execPath, args, { stdio: "ignore" }));
+    const args = [flooder, site.path(name), name, site.cluster.servers[0]!, ...how];
+    site.spawn(`flooder-${name}`, process.execPath, args);
   };
   const warning = (pattern: RegExp) =>
     site.until(`${pattern}`, async () =>
@@ -46,17 +37,10 @@ describe("the agent's limit on each NATS login's connections and messages", func
 
   step("lets a cluster start and generate a 2-of-3 key", async () => {
     await site.install();
-    const file = site.at("s1/agent.toml");
-    const config = agentConfigOf(await readAgentConfig(file), { monitorPort: await reservePort() });
-    await writeAgentConfig(file, config);
-    const { text } = await serverConfOf(site.at("s1"), config, site.cluster);
-    await writeFileDurably(site.at("s1/server.conf"), text, 0o644);
     await site.start();
-    site.startNodes();
-    for (const node of ["n1", "n2", "n3"])
-      await site.until(node, () => site.logs.get(node)?.includes('"serving"'));
+    await site.startServing();
     const alice = (client = await connect({
-      configFile: site.at("alice/client.toml"),
+      configFile: site.path("alice/client.toml"),
       log: silentLogger,
     }));
     const { keyId } = await alice.generateKey({ token: "zones", label: "k", algorithm: "ed25519" });
@@ -71,11 +55,11 @@ describe("the agent's limit on each NATS login's connections and messages", func
       misuse("bob", "hold", "140");
       await warning(/bob holds more than 128 connections, and is suspended/);
       await site.stop("flooder-bob");
-      const { text } = await site.thsm(
+      const { text } = await site.thsmAs(
         "op/operator.toml",
         "status",
         "--as",
-        site.at("op/operator.toml"),
+        site.path("op/operator.toml"),
       );
       expect(text).to.include("bob holds more than 128 connections");
       await failure(site.connect("bob"), "ERR_BROKER_UNREACHABLE");

@@ -60,19 +60,13 @@ for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
     const shared = () => manager.consumers.info("THSM_REQ", "nodes").catch(() => undefined);
     const last = async (): Promise<number> =>
       (await manager.streams.info("THSM_REQ")).state.last_seq;
-    const starts = (node: string): number => site.logs.get(node)?.split('"serving"').length ?? 1;
-    async function restart(node: string): Promise<void> {
-      const before = starts(node);
-      site.startNodes([node]);
-      await site.until(`${node} to serve`, () => starts(node) > before);
-    }
 
     step("uses one shared consumer, which keeps no state on disk", async () => {
       await site.install();
       await site.start();
-      await Promise.all(nodes.map(restart));
+      await site.startServing();
       [operator, manager] = [await site.connect("op"), await site.manager()];
-      const configFile = site.at("alice/client.toml");
+      const configFile = site.path("alice/client.toml");
       await writeFile(
         configFile,
         `threshold = 3\nacceptKeyLoss = ["zones"]\n${await readFile(configFile, "utf8")}`,
@@ -92,7 +86,7 @@ for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
         "the delivery",
         async () => (await shared())?.delivered.stream_seq === (await last()),
       );
-      const folder = site.at("s1/store/jetstream/THSM/streams/THSM_REQ/obs");
+      const folder = site.path("s1/store/jetstream/THSM/streams/THSM_REQ/obs");
       expect(await readdir(folder).catch(() => [])).to.deep.equal([]);
     });
 
@@ -141,14 +135,14 @@ for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
       "lets a restarted node answer the request that was delivered just before its crash",
       async () => {
         const before = await last();
-        site.processes.get("n3")!.kill("SIGSTOP");
+        site.children.get("n3")!.kill("SIGSTOP");
         const signing = sign();
         await site.until(
           "the delivery",
           async () => (await shared())!.delivered.stream_seq > before,
         );
         await site.stop("n3");
-        await restart("n3");
+        await site.startServing(["n3"]);
         await signing;
         // The client may also have sent another request.
         const reader = new StreamReader(await site.connect("aud"));
@@ -211,8 +205,8 @@ for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
       // A repeated request gets the same RSA share.
       const distinct = new Set((await storedAnswers(reader)).flatMap(({ shares = [] }) => shares));
       expect(distinct.size).to.equal(nodes.length * signatures);
-      const auditor = site.at("aud/auditor.toml");
-      const { text } = await site.thsm("aud/auditor.toml", "audit", "verify", "--as", auditor);
+      const auditor = site.path("aud/auditor.toml");
+      const { text } = await site.thsmAs("aud/auditor.toml", "audit", "verify", "--as", auditor);
       // Bob's junk is the only finding.
       expect([...new Set(text.match(/^FINDING \w+/gm))], text).to.deep.equal([
         "FINDING AUDIT_BAD_MESSAGE",
@@ -228,7 +222,7 @@ for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
     const handovers = (): string[] =>
       site.servers.filter((name) => site.logs.get(`agent-${name}`)?.includes('"leader-handover"'));
     const set = async (server: string, ...flags: string[]): Promise<string> => {
-      const { code, text } = await site.thsm(`${server}/agent.toml`, "agent", "set", ...flags);
+      const { code, text } = await site.thsmAs(`${server}/agent.toml`, "agent", "set", ...flags);
       expect(code, text).to.equal(0);
       return text;
     };
@@ -237,7 +231,7 @@ for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
       // The agents then take each other for distant.
       for (const server of site.servers) {
         await site.stop(`agent-${server}`, "SIGTERM");
-        const file = site.at(server, "agent.toml");
+        const file = site.path(server, "agent.toml");
         const config = agentConfigOf(await readAgentConfig(file), { leaderDistanceMs: 0 });
         await writeAgentConfig(file, config);
       }
@@ -256,7 +250,7 @@ for (const binary of runsAll ? natsServers : natsServers.slice(-1)) {
         await operator.request(placementCalls.stepDown, "", { timeout: 30_000 });
         return false;
       });
-      client = await connect({ configFile: site.at("alice/client.toml") });
+      client = await connect({ configFile: site.path("alice/client.toml") });
       const key = { token: "zones", label: "near", algorithm: "ed25519" } as const;
       const { keyId } = await client.generateKey(key);
       const session = await client.openSession("zones", "test");

@@ -36,9 +36,9 @@ for (const binary of natsServers.filter((one) => !versionOf(one).startsWith("2.9
       it("preserves streams that have evicted entries, although the agent is killed during the move", async () => {
         await site.install();
         for (const name of site.servers)
-          for (const file of ["agent.toml", "server.conf"]) await rm(site.at(name, file));
+          for (const file of ["agent.toml", "server.conf"]) await rm(site.path(name, file));
         const own = site.settings.get("s1")!;
-        await installAgent(site.at("s1"), { ...own, hosts: [own.host] });
+        await installAgent(site.path("s1"), { ...own, hosts: [own.host] });
         site.startServer("s1");
         site.startAgent("s1");
         await site.until("the consumers", () =>
@@ -51,7 +51,7 @@ for (const binary of natsServers.filter((one) => !versionOf(one).startsWith("2.9
         expect(JSON.stringify(before)).to.match(/"first_seq":\d\d/);
         await site.stop("s1");
         for (const name of site.servers) {
-          await installAgent(site.at(name), {
+          await installAgent(site.path(name), {
             ...site.settings.get(name)!,
             isNew: false,
             isGrowing: true,
@@ -65,7 +65,7 @@ for (const binary of natsServers.filter((one) => !versionOf(one).startsWith("2.9
         await site.stop("agent-s1");
         site.startAgent("s1");
         await site.until("the end of the copy", () =>
-          site.servers.every((name) => !existsSync(site.at(name, "agent.await-streams"))),
+          site.servers.every((name) => !existsSync(site.path(name, "agent.await-streams"))),
         );
         await site.stop("s1");
         const after = await site.until("the other servers", async () => {

@@ -3,13 +3,11 @@ import { appendFile, readFile } from "node:fs/promises";
 import { setTimeout as sleep } from "node:timers/promises";
 import { expect } from "chai";
 import { listOverHttp } from "../../../src/agent/connection-list.js";
-import { installAgent } from "../../../src/deployment/agent-files.js";
 import { streamFolder } from "../../../src/deployment/server-store.js";
 import { onAgentBeat } from "../../../src/streams/channels/agent-beats.js";
 import { askForReports } from "../../../src/streams/channels/report-relay.js";
 import { keySubject } from "../../../src/streams/wire/subjects.js";
 import { AgentCluster } from "../../support/agents.js";
-import { reservePort } from "../../support/ports.js";
 
 /** One heartbeat and one list of connections each second, and a list of the closed ones. A busy agent sends 18 a second. */
 const mostInTwoSeconds = 7;
@@ -18,40 +16,42 @@ const mostForKeyEvent = 11;
 /** A resting agent polls every 15 s, and `rest` returns up to 2 s after a poll. */
 const noticeMs = 12_000;
 
+/** The messages that the clients of s1 have sent. */
+async function sent(site: AgentCluster): Promise<number> {
+  const connections = await listOverHttp(site.settings.get("s1")!.monitorPort);
+  return (connections ?? []).reduce((sum, one) => sum + (one.in_msgs ?? 0), 0);
+}
+
 describe("an idle agent", function () {
   this.timeout(180_000);
   const changes: Record<string, (site: AgentCluster) => Promise<unknown>> = {
     "a roster": async (site) => {
-      await site.adopt({ retire: ["bob"] });
+      await site.changeRoster({ retire: ["bob"] });
       await site.applied();
     },
     "an edited server.conf": async (site) => {
-      await appendFile(site.at("s1/server.conf"), "debug: true\n");
+      await appendFile(site.path("s1/server.conf"), "debug: true\n");
       const isEdited = async () =>
-        /debug: true/.test(await readFile(site.at("s1/server.conf"), "utf8"));
+        /debug: true/.test(await readFile(site.path("s1/server.conf"), "utf8"));
       await site.until("the original", async () => !(await isEdited()));
     },
     "a damaged copy of THSM_KEY": async (site) => {
-      const folder = streamFolder(site.at("s1/store"), "THSM_KEY");
+      const folder = streamFolder(site.path("s1/store"), "THSM_KEY");
       await appendFile(`${folder}/msgs/1.blk`, Buffer.alloc(100, 1));
       await site.until("the damage", () => site.logs.get("agent-s1")?.includes("replica-damaged"));
     },
   };
-  const sites = Object.keys(changes).map(() => new AgentCluster());
+  const sites = Object.keys(changes).map(() => new AgentCluster({ isMonitored: true }));
   after(() => Promise.all(sites.map((site) => site.close())));
 
   /** Starts the agent, and resolves just after one of its polls at rest. */
   async function rest(site: AgentCluster): Promise<void> {
-    const monitorPort = await reservePort();
     await site.install();
-    await installAgent(site.at("s1"), { ...site.settings.get("s1")!, monitorPort });
     await site.start();
-    const sent = async (): Promise<number> =>
-      ((await listOverHttp(monitorPort)) ?? []).reduce((sum, one) => sum + (one.in_msgs ?? 0), 0);
     const isQuiet = async (): Promise<boolean> => {
-      const before = await sent();
+      const before = await sent(site);
       await sleep(2000);
-      return (await sent()) - before <= mostInTwoSeconds;
+      return (await sent(site)) - before <= mostInTwoSeconds;
     };
     await site.until("a quiet agent", isQuiet);
     await site.until("its next poll", async () => !(await isQuiet()));
@@ -71,15 +71,11 @@ describe("an idle agent", function () {
 
 describe("an agent beside two others", function () {
   this.timeout(180_000);
-  const site = new AgentCluster({ servers: 3 });
-  let ports: number[];
+  const site = new AgentCluster({ servers: 3, isMonitored: true });
   after(() => site.close());
 
   before(async () => {
     await site.install();
-    ports = await Promise.all(site.servers.map(() => reservePort()));
-    for (const [i, name] of site.servers.entries())
-      await installAgent(site.at(name), { ...site.settings.get(name)!, monitorPort: ports[i]! });
     await site.start();
   });
 
@@ -107,14 +103,12 @@ describe("an agent beside two others", function () {
 
   it("runs only the tasks that read THSM_KEY after a key event", async () => {
     const operator = await site.connect("op", 1);
-    const sent = async (): Promise<number> =>
-      ((await listOverHttp(ports[0])) ?? []).reduce((sum, one) => sum + (one.in_msgs ?? 0), 0);
     // It fails if the agent never rests. A poll at rest, or the end of the start, may spoil one attempt.
     await site.until("few messages after a key event", async () => {
-      const before = await sent();
+      const before = await sent(site);
       await operator.request(keySubject("tls"), "junk", { timeout: 10_000 });
       await sleep(6000);
-      return (await sent()) - before <= 3 * mostInTwoSeconds + mostForKeyEvent;
+      return (await sent(site)) - before <= 3 * mostInTwoSeconds + mostForKeyEvent;
     });
   });
 });

@@ -28,8 +28,8 @@ async function daysAgo<T>(days: number, work: () => Promise<T>): Promise<T> {
 
 async function authorityOf(site: AgentCluster): Promise<Authority> {
   return new Authority({
-    cert: await readFile(site.at("ca/ca.crt"), "utf8"),
-    key: await readFile(site.at("ca/ca.key"), "utf8"),
+    cert: await readFile(site.path("ca/ca.crt"), "utf8"),
+    key: await readFile(site.path("ca/ca.key"), "utf8"),
   });
 }
 
@@ -39,19 +39,19 @@ describe("the renewal of TLS certificates over three years", function () {
   const site = new AgentCluster({ binary });
   const step = procedure();
   const renew = async (days: number) =>
-    (await daysAgo(days, () => renewCertificates(site.dir, true))).published;
+    (await daysAgo(days, () => renewCertificates(site.root, true))).published;
   const everyone = ["s1", "n1", "n2", "n3", "alice", "bob", "aud"];
   const ofServer = ["s1/tls/server.crt", "s1/tls/agent.crt"];
   const online = ["n1/cert.pem", "n2/cert.pem", "op/cert.pem", "provisioner/cert.pem"];
   const ageOf = async (file: string): Promise<number> =>
     Math.floor(
-      (Date.now() - Date.parse(new X509Certificate(await readFile(site.at(file))).validFrom)) /
+      (Date.now() - Date.parse(new X509Certificate(await readFile(site.path(file))).validFrom)) /
         dayMs,
     );
   const reachAge = (days: number, files: string[]) =>
     Promise.all(files.map((file) => site.until(file, async () => (await ageOf(file)) === days)));
   const overdue = async (): Promise<string> => {
-    const { warnings } = await clusterStatus(site.at("op/operator.toml"), { isQuick: true });
+    const { warnings } = await clusterStatus(site.path("op/operator.toml"), { isQuick: true });
     return warnings
       .flatMap(
         (text) => /\/(\w+)\/(?:tls\/)?\w+\.\w+ is older than 14 months/.exec(text)?.[1] ?? [],
@@ -63,18 +63,18 @@ describe("the renewal of TLS certificates over three years", function () {
     serverExpiries(
       site.cluster.servers,
       {
-        caFile: site.at("op/ca.pem"),
-        certFile: site.at("op/cert.pem"),
-        keyFile: site.at("op/key.pem"),
+        caFile: site.path("op/ca.pem"),
+        certFile: site.path("op/cert.pem"),
+        keyFile: site.path("op/key.pem"),
       },
       30_000,
     ).then((all) => all.filter(({ warning }) => warning !== undefined));
   const asAlice = async (...args: string[]): Promise<void> => {
-    const { code, text } = await site.thsm("alice/client.toml", ...args);
+    const { code, text } = await site.thsmAs("alice/client.toml", ...args);
     expect(code, text).to.equal(0);
   };
   const sign = () =>
-    asAlice("sign", "--key", "k", "-o", site.at("signature"), site.at("ca/ca.crt"));
+    asAlice("sign", "--key", "k", "-o", site.path("signature"), site.path("ca/ca.crt"));
   after(() => site.close());
 
   step("no renewal is due in the first year, and thsm status warns after 14 months", async () => {
@@ -84,12 +84,12 @@ describe("the renewal of TLS certificates over three years", function () {
       for (const { name, role, tlsRequest = "" } of site.parts) {
         const subject = { name, hosts: [], usage: "member", validDays: 1100 } as const;
         await writeFile(
-          site.at(name, role === "server" ? "tls/agent.crt" : "cert.pem"),
+          site.path(name, role === "server" ? "tls/agent.crt" : "cert.pem"),
           ca.certify(tlsRequest, subject),
         );
         if (role !== "server") continue;
         await writeFile(
-          site.at(name, "tls/server.crt"),
+          site.path(name, "tls/server.crt"),
           ca.certify(tlsRequest, {
             ...subject,
             usage: "server",
@@ -130,15 +130,15 @@ describe("the renewal of TLS certificates over three years", function () {
       expect(await ageOf("n3/cert.pem")).to.equal(1098);
       site.startNodes(["n3"]);
       await sign();
-      const { code, text } = await site.thsm(
+      const { code, text } = await site.thsmAs(
         "aud/auditor.toml",
         "audit",
         "verify",
         "--as",
-        site.at("aud/auditor.toml"),
+        site.path("aud/auditor.toml"),
       );
       expect(code, text).to.equal(0);
-      const client = await connect({ configFile: site.at("bob/client.toml") });
+      const client = await connect({ configFile: site.path("bob/client.toml") });
       try {
         await reachAge(732, ["n3/cert.pem", "bob/cert.pem", "aud/cert.pem"]);
       } finally {
@@ -153,7 +153,7 @@ describe("the renewal of TLS certificates over three years", function () {
     async () => {
       const [ca, before] = [
         await authorityOf(site),
-        await readFile(site.at("aud/cert.pem"), "utf8"),
+        await readFile(site.path("aud/cert.pem"), "utf8"),
       ];
       const { tlsRequest = "" } = site.parts.find(({ name }) => name === "aud")!;
       for (const more of [
@@ -175,9 +175,9 @@ describe("the renewal of TLS certificates over three years", function () {
         log: silentLogger,
       };
       await new Renewals(holder, [
-        { certFile: site.at("aud/cert.pem"), caFile: site.at("aud/ca.pem") },
+        { certFile: site.path("aud/cert.pem"), caFile: site.path("aud/ca.pem") },
       ]).install();
-      expect(await readFile(site.at("aud/cert.pem"), "utf8")).to.equal(before);
+      expect(await readFile(site.path("aud/cert.pem"), "utf8")).to.equal(before);
     },
   );
 
@@ -188,10 +188,10 @@ describe("the renewal of TLS certificates over three years", function () {
 
   step("renewed certificates are published again after the NATS store is lost", async () => {
     for (const name of ["n1", "n2", "n3", "s1"]) await site.stop(name);
-    await rm(site.at("s1/store/jetstream"), { recursive: true });
+    await rm(site.path("s1/store/jetstream"), { recursive: true });
     site.startServer("s1");
     await provisionCluster({
-      configFile: site.at("provisioner/provisioner.toml"),
+      configFile: site.path("provisioner/provisioner.toml"),
       limits: limitsFor(64 << 20),
       waitMs: 30_000,
     });
@@ -210,12 +210,12 @@ describe("an agent that is killed", function () {
     // Before and after the renames of two certificates, the roster, the draft and server.conf.
     for (const point of isSlow ? [1, 2, 3, 4, 5, 6, 7, 8, 9, 10] : [2, 10]) {
       await site.stop("agent-s1");
-      const files = ["server", "agent"].map((name) => site.at(`s1/tls/${name}.crt`));
+      const files = ["server", "agent"].map((name) => site.path(`s1/tls/${name}.crt`));
       const read = () => Promise.all(files.map((file) => readFile(file, "utf8")));
       const before = await read();
-      await site.adopt(await site.adding("client", `c${point}`));
+      await site.changeRoster(await site.adding("client", `c${point}`));
       // Each renewal must end at least a second later.
-      await daysAgo(-point / 86_400, () => renewCertificates(site.dir));
+      await daysAgo(-point / 86_400, () => renewCertificates(site.root));
       const preload = `--import=${new URL("kill-at-write.js", import.meta.url).href}`;
       const agent = site.startAgent("s1", [], {
         NODE_OPTIONS: preload,
@@ -232,21 +232,21 @@ describe("an agent that is killed", function () {
   });
 
   it("rewrites an empty server.conf before --supervise starts the server", async () => {
-    await writeFile(site.at("s1/server.conf"), "");
+    await writeFile(site.path("s1/server.conf"), "");
     site.startAgent("s1", ["--supervise"]);
     await site.applied();
     await site.manager();
   });
 
   it("limits the CPU cores of the NATS server that --supervise starts on a large machine", async () => {
-    const preload = site.at("cores.cjs");
+    const preload = site.path("cores.cjs");
     await writeFile(preload, 'require("node:os").availableParallelism = () => 64;');
     site.startAgent("s1", ["--supervise"], {
       NODE_OPTIONS: `--require "${preload}"`,
       GOMAXPROCS: undefined,
     });
     await site.applied();
-    const server = Number(await readFile(site.at("s1/store/nats-server.pid"), "utf8"));
+    const server = Number(await readFile(site.path("s1/store/nats-server.pid"), "utf8"));
     const environment = await readFile(`/proc/${server}/environ`, "utf8");
     expect(/GOMAXPROCS=(\d+)/.exec(environment)?.[1]).to.equal("16");
   });
@@ -254,8 +254,8 @@ describe("an agent that is killed", function () {
   it("is restarted by --supervise, which exits only with the server", async () => {
     const supervisor = site.startAgent("s1", ["--supervise"]);
     await site.applied();
-    const server = Number(await readFile(site.at("s1/store/nats-server.pid"), "utf8"));
-    const [agent] = (await processesOf("thsm-agent", site.at("s1/agent.toml"))).filter(
+    const server = Number(await readFile(site.path("s1/store/nats-server.pid"), "utf8"));
+    const [agent] = (await processesOf("thsm-agent", site.path("s1/agent.toml"))).filter(
       ({ pid }) => pid !== supervisor.pid,
     );
     process.kill(agent!.pid, "SIGKILL");
@@ -263,7 +263,7 @@ describe("an agent that is killed", function () {
     await site.until("the consumers", () =>
       consumers.info("THSM_REQ", "nodes").catch(() => undefined),
     );
-    await site.adopt({ retire: ["bob"] });
+    await site.changeRoster({ retire: ["bob"] });
     await site.applied();
     process.kill(server, "SIGKILL");
     await site.until("the exit", () => supervisor.exitCode === 2);

@@ -41,12 +41,12 @@ describe("the agent of a single NATS server", function () {
       (await site.state())?.warnings.find((one) => pattern.test(one)),
     );
   const set = async (code: number, ...flags: string[]): Promise<string> => {
-    const outcome = await site.thsm("s1/agent.toml", "agent", "set", ...flags);
+    const outcome = await site.thsmAs("s1/agent.toml", "agent", "set", ...flags);
     expect(outcome.code, outcome.text).to.equal(code);
     return outcome.text;
   };
   const doctor = async (folder: string): Promise<string[]> => {
-    const { stdout } = await site.thsm(folder, "--json", "doctor", site.at(folder));
+    const { stdout } = await site.thsmAs(folder, "--json", "doctor", site.path(folder));
     const { findings } = JSON.parse(stdout.toString()) as {
       findings: { code: string; command: string }[];
     };
@@ -60,14 +60,14 @@ describe("the agent of a single NATS server", function () {
   });
   after(() => site.close());
 
-  const status = (viewer = viewers[0]!) => clusterStatus(site.at(viewer), { isQuick: true });
+  const status = (viewer = viewers[0]!) => clusterStatus(site.path(viewer), { isQuick: true });
   const reporting = async (viewer?: string): Promise<string[]> =>
     (await status(viewer)).machines!.flatMap(({ name, state }) =>
       state === "reporting" ? name : [],
     );
 
   async function publishAsAlice(name: string, role: "client" | "node" | "server"): Promise<void> {
-    const { login, tls } = await readMachine(site.at("alice/client.toml"));
+    const { login, tls } = await readMachine(site.path("alice/client.toml"));
     const resident = { name, role, configFile: "", owner: currentUser(), isJoined: true };
     const connection = await site.connect("alice");
     const signed = await signReport(new HostFacts().reportOf(resident, []), { ...login, tls });
@@ -78,9 +78,9 @@ describe("the agent of a single NATS server", function () {
   step(
     "passes on a machine's health report, whose faults thsm status shows to every role",
     async () => {
-      await chmod(site.at("alice/cert.pem"), 0o666);
+      await chmod(site.path("alice/cert.pem"), 0o666);
       for (const folder of ["alice", "s1"]) {
-        const { code, text } = await site.thsm(folder, "doctor", "--report", site.at(folder));
+        const { code, text } = await site.thsmAs(folder, "doctor", "--report", site.path(folder));
         expect(code, text).to.equal(0);
       }
       for (const { findings, machines } of await Promise.all(viewers.map(status))) {
@@ -89,7 +89,7 @@ describe("the agent of a single NATS server", function () {
         ).to.include("FILE_MODE");
         expect(machines?.find(({ name }) => name === "s1")?.state).to.equal("reporting");
       }
-      await chmod(site.at("alice/cert.pem"), 0o644);
+      await chmod(site.path("alice/cert.pem"), 0o644);
     },
   );
 
@@ -114,25 +114,25 @@ describe("the agent of a single NATS server", function () {
     await site.publishStep(site.step(change, ["n1"]));
     await site.publishStep(site.step(change, ["n1", "n1"]));
     await site.publishStep(site.step({ ...change, byHand: true }));
-    await site.adopt(await site.adding("client", "carol"));
+    await site.changeRoster(await site.adding("client", "carol"));
     await site.applied();
     await isRefused("eve");
     await site.connect("bob");
     await site.connect("carol");
-    expect((await readCluster(site.at("s1/cluster.toml"))).roster?.hash).to.equal(
+    expect((await readCluster(site.path("s1/cluster.toml"))).roster?.hash).to.equal(
       site.cluster.roster?.hash,
     );
   });
 
   step("leaves out members with a reused or invalid login, and applies later rosters", async () => {
-    const { provisioner, login } = await readAgentConfig(site.at("s1/agent.toml"));
+    const { provisioner, login } = await readAgentConfig(site.path("s1/agent.toml"));
     for (const [i, nkey] of [provisioner, login, `U${"A".repeat(55)}`].entries())
-      await site.adopt(await site.adding("client", `c${i}`, nkey));
-    await site.adopt({ retire: ["carol"] });
+      await site.changeRoster(await site.adding("client", `c${i}`, nkey));
+    await site.changeRoster({ retire: ["carol"] });
     await site.applied();
     await warning(/cannot admit c0, c1, c2/);
     await isRefused("carol");
-    await site.adopt({ retire: ["c0", "c1", "c2"] });
+    await site.changeRoster({ retire: ["c0", "c1", "c2"] });
   });
 
   step(
@@ -160,11 +160,11 @@ describe("the agent of a single NATS server", function () {
   step(
     "refuses settings that name an unknown member, or a storage size that is too small for the streams or too large for the disk",
     async () => {
-      const before = await readFile(site.at("s1/agent.toml"), "utf8");
+      const before = await readFile(site.path("s1/agent.toml"), "utf8");
       expect(await set(2, "--block", "nobody")).to.include("no member nobody");
       expect(await set(2, "--storage", "32MiB")).to.include("cannot shrink");
       expect(await set(2, "--storage", "100TiB")).to.include("holds only");
-      expect(await readFile(site.at("s1/agent.toml"), "utf8")).to.equal(before);
+      expect(await readFile(site.path("s1/agent.toml"), "utf8")).to.equal(before);
     },
   );
 
@@ -220,16 +220,16 @@ describe("the agent of a single NATS server", function () {
   );
 
   step("applies a roster from its own file, and replaces an edited server.conf", async () => {
-    await appendFile(site.at("s1/server.conf"), "debug: true\n");
+    await appendFile(site.path("s1/server.conf"), "debug: true\n");
     const byHand = site.step({ retire: ["bob"], byHand: true });
     site.cluster.adopt(site.cluster.roster!.successor(byHand, "own-file"));
     const steps = site.cluster.rosters
       .slice(1)
       .map((one) => `[[roster.change]]\n${stringify(one.step!)}\n`);
-    await appendFile(site.at("s1/cluster.toml"), steps.join(""));
+    await appendFile(site.path("s1/cluster.toml"), steps.join(""));
     await site.applied();
     await isRefused("bob");
-    expect(await readFile(site.at("s1/server.conf.edited"), "utf8")).to.include("debug: true");
+    expect(await readFile(site.path("s1/server.conf.edited"), "utf8")).to.include("debug: true");
   });
 
   step(
@@ -238,10 +238,10 @@ describe("the agent of a single NATS server", function () {
       expect(await doctor("s1")).to.deep.equal([]);
       await site.stop("agent-s1");
       expect(await doctor("s1/agent.toml")).to.deep.equal([
-        `AGENT thsm-agent --config ${site.at("s1/agent.toml")}`,
+        `AGENT thsm-agent --config ${site.path("s1/agent.toml")}`,
       ]);
       expect((await doctor("bob")).join()).to.include("SERVER_REFUSES thsm doctor");
-      await rm(site.at("aud/cert.pem"));
+      await rm(site.path("aud/cert.pem"));
       expect((await doctor("aud")).join()).to.match(/^FILE_MISSING thsm join BUNDLE/);
     },
   );
@@ -250,18 +250,18 @@ describe("the agent of a single NATS server", function () {
     "has a cluster in which thsm doctor reports a retired operator, and a member's directory to which rosters cannot be written",
     async () => {
       const retiring = site.step({ ...(await site.adding("operator", "op2")), retire: ["op"] });
-      const text = await readFile(site.at("s1/cluster.toml"), "utf8");
-      await cp(site.at("op"), site.at("former"), { recursive: true });
+      const text = await readFile(site.path("s1/cluster.toml"), "utf8");
+      await cp(site.path("op"), site.path("former"), { recursive: true });
       await writeFile(
-        site.at("former/cluster.toml"),
+        site.path("former/cluster.toml"),
         `${text}[[roster.change]]\n${stringify(retiring)}`,
       );
       // Root can write to any directory.
-      if (process.getuid?.() === 0) await succeed("chown", ["-R", "nobody", site.at("former")]);
-      await chmod(site.dir, 0o755);
-      await chmod(site.at("former"), 0o500);
+      if (process.getuid?.() === 0) await succeed("chown", ["-R", "nobody", site.path("former")]);
+      await chmod(site.root, 0o755);
+      await chmod(site.path("former"), 0o500);
       const found = await doctor("former");
-      await chmod(site.at("former"), 0o700);
+      await chmod(site.path("former"), 0o700);
       expect(found.join()).to.match(
         /^FILE_MODE .*chmod u\+rwX .*former,KEY_WRONG thsm enroll operator/,
       );
@@ -271,13 +271,13 @@ describe("the agent of a single NATS server", function () {
   step(
     "can have its settings changed while it is stopped, and the settings file keeps its owner if root changes it",
     async () => {
-      const { uid, gid } = await stat(site.at("s1"));
-      await chown(site.at("s1"), uid || 65_534, gid);
+      const { uid, gid } = await stat(site.path("s1"));
+      await chown(site.path("s1"), uid || 65_534, gid);
       await set(3, "--retention", "5s");
-      expect((await stat(site.at("s1/agent.toml"))).uid).to.equal(uid || 65_534);
-      await chown(site.at("s1"), uid, gid);
-      await installAgent(site.at("s1"), { ...site.settings.get("s1")!, storage: 1 << 30 });
-      expect(await readAgentConfig(site.at("s1/agent.toml"))).to.include({
+      expect((await stat(site.path("s1/agent.toml"))).uid).to.equal(uid || 65_534);
+      await chown(site.path("s1"), uid, gid);
+      await installAgent(site.path("s1"), { ...site.settings.get("s1")!, storage: 1 << 30 });
+      expect(await readAgentConfig(site.path("s1/agent.toml"))).to.include({
         retention: "5s",
         storage: 64 << 20,
       });
@@ -288,7 +288,7 @@ describe("the agent of a single NATS server", function () {
     "warns of lost streams instead of recreating them, and warns if the server refuses to load a new configuration",
     async () => {
       await site.stop("s1");
-      await rm(site.at("s1/store/jetstream"), { recursive: true });
+      await rm(site.path("s1/store/jetstream"), { recursive: true });
       site.startServer("s1");
       site.startAgent("s1");
       await site.until(
@@ -297,8 +297,8 @@ describe("the agent of a single NATS server", function () {
       );
       await warning(/NATS has no THSM_/);
       expect(await (await site.manager()).streams.names().next()).to.deep.equal([]);
-      expect(existsSync(site.at("s1/agent.create-streams"))).to.equal(false);
-      const file = site.at("s1/agent.toml");
+      expect(existsSync(site.path("s1/agent.create-streams"))).to.equal(false);
+      const file = site.path("s1/agent.toml");
       await writeFile(
         file,
         (await readFile(file, "utf8")).replace('name = "s1"', 'name = "s1"\nmonitorPort = -1'),

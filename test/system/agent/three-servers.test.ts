@@ -47,11 +47,8 @@ for (const binary of all) {
     });
 
     step("fail no signature while all servers load new certificates and rosters", async () => {
-      site.startNodes();
-      await site.until("the nodes", () =>
-        nodes.every((node) => site.logs.get(node)?.includes('"serving"')),
-      );
-      const client = await connect({ configFile: site.at("alice/client.toml") });
+      await site.startServing();
+      const client = await connect({ configFile: site.path("alice/client.toml") });
       try {
         const { keyId } = await client.generateKey({
           token: "zones",
@@ -65,14 +62,14 @@ for (const binary of all) {
             await session.sign({ keyId, encoding: "eddsa", data: randomBytes(32) });
         };
         const change = async (): Promise<void> => {
-          await renewCertificates(site.dir);
+          await renewCertificates(site.root);
           await site.until("the route certificates", () =>
             site.servers.every((name) =>
               /certificate-renewed.*route\.crt/.test(site.logs.get(`agent-${name}`) ?? ""),
             ),
           );
           for (let i = 0; i < (isSlow ? 10 : 1); i++) {
-            await site.adopt(await site.adding("client", `c${i}`));
+            await site.changeRoster(await site.adding("client", `c${i}`));
             await site.applied();
           }
         };
@@ -92,7 +89,7 @@ for (const binary of all) {
       const ids = kept.map(({ info }) => info!.client_id);
       const change = await site.adding("node", "n4");
       await failure(site.connect("n4"), "ERR_BROKER_UNREACHABLE");
-      await site.adopt({ ...change, replaces: "n3" });
+      await site.changeRoster({ ...change, replaces: "n3" });
       await site.applied();
       await each("n4");
       await site.until("n3 to be disconnected", () => !retired.some(isConnected));
@@ -120,7 +117,7 @@ for (const binary of all) {
     step("grow the streams without a restart, once all servers allow it", async () => {
       const { streams } = await site.manager();
       const raise = async (server: string): Promise<void> => {
-        const { code, text } = await site.thsm(
+        const { code, text } = await site.thsmAs(
           `${server}/agent.toml`,
           "agent",
           "set",
@@ -154,7 +151,7 @@ for (const binary of all) {
         };
         const choose = async (server: string): Promise<void> => {
           const flags = ["agent", "set", "--when-full", "evict"];
-          const { code, text } = await site.thsm(`${server}/agent.toml`, ...flags);
+          const { code, text } = await site.thsmAs(`${server}/agent.toml`, ...flags);
           expect(code, text).to.equal(0);
         };
         await choose("s1");
@@ -190,8 +187,8 @@ for (const binary of all) {
         await site.until("a copy", () => [...site.logs.values()].join().includes("stored-again"));
         await flood(0.3);
         expect((await streams.info("THSM_AUDIT")).state.first_seq).to.be.above(seq);
-        const as = ["--as", site.at("op/operator.toml")];
-        const { stdout } = await site.thsm("op/operator.toml", "--json", "status", ...as);
+        const as = ["--as", site.path("op/operator.toml")];
+        const { stdout } = await site.thsmAs("op/operator.toml", "--json", "status", ...as);
         const status = JSON.parse(stdout.toString()) as ClusterStatus;
         expect(status.blames.map(({ node }) => node)).to.deep.equal(["n1"]);
         expect(status.findings.filter(({ code }) => code.startsWith("stream-"))).to.deep.equal([]);
@@ -202,7 +199,7 @@ for (const binary of all) {
       await site.stop("agent-s1");
       await site.stop("agent-s2");
       site.startAgent("s2", [], { THSM_NATS_SERVER: "/bin/false" });
-      await site.adopt({ retire: ["bob"] });
+      await site.changeRoster({ retire: ["bob"] });
       await site.until(
         "findings",
         async () => (await findings()).join() === "agent-down s1,agent-behind s2,agent-warning s2",

@@ -58,7 +58,7 @@ needs(installed("go")).describe(
     const asAlice = (...args: string[]): string[] => [
       ...programOf("thsm"),
       "--config",
-      site.at("alice/client.toml"),
+      site.path("alice/client.toml"),
       ...args,
     ];
     const thsm = async (...args: string[]): Promise<Buffer> =>
@@ -89,7 +89,7 @@ needs(installed("go")).describe(
 
     async function renewIn(year: number): Promise<void> {
       await enter(year);
-      await thsm("cluster", "renew", "--due", "--dir", site.dir);
+      await thsm("cluster", "renew", "--due", "--dir", site.root);
       for (const agent of agents)
         for (const file of ["server", "agent", "route"])
           await logged(agent, new RegExp(`certificate-renewed.*${file}\\.crt`));
@@ -104,9 +104,9 @@ needs(installed("go")).describe(
         "audit",
         "archive",
         "--as",
-        site.at("aud/auditor.toml"),
+        site.path("aud/auditor.toml"),
         "--archive",
-        site.at("archive"),
+        site.path("archive"),
       );
     }
 
@@ -115,7 +115,7 @@ needs(installed("go")).describe(
       // The members must be able to connect without any renewal.
       for (const [file, pem] of firstCertificates) await writeFile(file, pem);
       await generate(year);
-      const [message, signature] = [site.at("ca/ca.crt"), site.at("signature")];
+      const [message, signature] = [site.path("ca/ca.crt"), site.path("signature")];
       for (const algorithm of algorithms) {
         for (const key of [`${algorithm}-${from}`, `${algorithm}-${year}`]) {
           await thsm("sign", "--key", key, "-o", `${signature}-${year}-${key}`, message);
@@ -141,10 +141,10 @@ needs(installed("go")).describe(
 
     step("is installed with all clocks at today's date", async () => {
       await site.install();
-      site.binary = await buildServer(site.dir, versionOf(site.binary));
-      await compile("test/system/ceremony/clock.c", site.at("clock.so"), ["-shared", "-fPIC"]);
-      clock = new Clock(site.at("clock.so"), site.at("clock"));
-      for (const file of [...nodes, "alice", "aud"].map((name) => site.at(name, "cert.pem")))
+      site.binary = await buildServer(site.root, versionOf(site.binary));
+      await compile("test/system/ceremony/clock.c", site.path("clock.so"), ["-shared", "-fPIC"]);
+      clock = new Clock(site.path("clock.so"), site.path("clock"));
+      for (const file of [...nodes, "alice", "aud"].map((name) => site.path(name, "cert.pem")))
         firstCertificates.set(file, await readFile(file, "utf8"));
       await site.start();
       await generate(0);

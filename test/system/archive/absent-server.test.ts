@@ -36,8 +36,8 @@ function threeServers(isMigrated: boolean) {
   }
 
   async function archiveAndStopServer(): Promise<void> {
-    const configFile = site.at("aud", "auditor.toml");
-    const run = await runArchive({ configFile, directory: site.at("archive"), isForced: true });
+    const configFile = site.path("aud", "auditor.toml");
+    const run = await runArchive({ configFile, directory: site.path("archive"), isForced: true });
     expect(run.receipt).to.equal("stored");
     await site.stop("s3", "SIGINT");
     await site.until("the server's absence", async () =>

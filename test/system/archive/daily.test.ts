@@ -41,11 +41,11 @@ describe("the auditor of a cluster that has not signed yet", function () {
   it("has a clean audit, and saves no checkpoint", async () => {
     await hosts.install();
     await hosts.start();
-    const configFile = hosts.at("aud", "auditor.toml");
+    const configFile = hosts.path("aud", "auditor.toml");
     await appendFile(configFile, 'archive = "../archive"\n');
     expect((await runArchive({ configFile })).audit).to.include({ clean: true });
     expect(await runArchive({ configFile })).to.include({ outcome: "not-due", findings: 0 });
-    expect(await readdir(hosts.at("archive"))).not.to.include("checkpoints");
+    expect(await readdir(hosts.path("archive"))).not.to.include("checkpoints");
   });
 });
 

@@ -60,7 +60,7 @@ describe("the archiving of the audit log, when it is disrupted,", function () {
     "stores its receipt although another auditor redirects NATS replies to the receipt's subject",
     async () => {
       await rig.sign(25);
-      await rig.hosts.adopt(await rig.hosts.adding("auditor", "other"));
+      await rig.hosts.changeRoster(await rig.hosts.adding("auditor", "other"));
       await rig.hosts.applied();
       const other = await rig.hosts.connect("other");
       const reply = handOverSubject("aud");
@@ -100,16 +100,16 @@ describe("the archiving of the audit log, when it is disrupted,", function () {
       const { hosts } = rig;
       for (const node of rig.nodes.values()) await node.kill();
       await hosts.stop("s1");
-      await rm(hosts.at("s1", "store"), { recursive: true });
-      await mkdir(hosts.at("s1", "store"));
+      await rm(hosts.path("s1", "store"), { recursive: true });
+      await mkdir(hosts.path("s1", "store"));
       hosts.startServer("s1");
       const admin = await hosts.until("NATS", () =>
         hosts.connect("provisioner").catch(() => undefined),
       );
       await provision(admin, limitsFor(64 << 20), nodeNames, 1);
-      const logs = nodeNames.map((name) => hosts.at(name, "data", "THSM_KEY.ndjson"));
-      const operator = hosts.at("op", "operator.toml");
-      const { code, text } = await hosts.thsm(
+      const logs = nodeNames.map((name) => hosts.path(name, "data", "THSM_KEY.ndjson"));
+      const operator = hosts.path("op", "operator.toml");
+      const { code, text } = await hosts.thsmAs(
         "op/operator.toml",
         "cluster",
         "recover",
@@ -122,7 +122,7 @@ describe("the archiving of the audit log, when it is disrupted,", function () {
       expect(receipt).to.equal("stored");
       expect(audit?.summary.byCode.AUDIT_ARCHIVE_DIVERGED).to.equal(1);
 
-      for (const name of nodeNames) await acceptHistory(hosts.at(name, "data"));
+      for (const name of nodeNames) await acceptHistory(hosts.path(name, "data"));
       await Promise.all(nodeNames.map((name) => rig.startNode(name)));
       await rig.sign(5);
 

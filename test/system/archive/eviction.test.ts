@@ -75,10 +75,10 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
     await mkdir(join(host.dir, "client"), { recursive: true });
     await writeFile(join(host.dir, "client", "pin"), pin);
     Object.assign(host.env, {
-      THSM_PKCS11_CONF: rig.hosts.at("bob", "pkcs11.conf"),
+      THSM_PKCS11_CONF: rig.hosts.path("bob", "pkcs11.conf"),
       THSM_PKCS11_MODULE: join(packageFolder, "dist/module/libthsm-pkcs11.so"),
     });
-    const args = [...programOf("thsm-pkcs11d"), "--config", rig.hosts.at("bob", "pkcs11d.toml")];
+    const args = [...programOf("thsm-pkcs11d"), "--config", rig.hosts.path("bob", "pkcs11d.toml")];
     daemon = host.adopt(spawn(process.execPath, args, { stdio: ["ignore", "ignore", "pipe"] }));
     let log = "";
     daemon.stderr!.on("data", (data: Buffer) => (log += data.toString()));
@@ -193,10 +193,10 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
       const directories = [];
       for (const node of rig.nodes.keys())
         directories.push(
-          join((await readNodeConfig(rig.hosts.at(node, "node.toml"))).dataDir, "journal"),
+          join((await readNodeConfig(rig.hosts.path(node, "node.toml"))).dataDir, "journal"),
         );
       const [, command = ""] = /run thsm (.*) DIR/.exec(gap.text) ?? [];
-      const flags = ["--cluster", rig.hosts.at("aud", "cluster.toml"), ...directories];
+      const flags = ["--cluster", rig.hosts.path("aud", "cluster.toml"), ...directories];
       const { stdout } = await succeed(process.execPath, [
         thsmProgram,
         "--json",
@@ -266,7 +266,7 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
     async () => {
       await Promise.all(
         living.map((name) =>
-          rig.hosts.thsm(`${name}/agent.toml`, "agent", "set", "--when-full", "refuse"),
+          rig.hosts.thsmAs(`${name}/agent.toml`, "agent", "set", "--when-full", "refuse"),
         ),
       );
       for (const stream of rotatedStreams)

@@ -290,7 +290,7 @@ describe("thsm audit archive", function () {
   step(
     "reports a rolled-back NATS store, keeps the entries from before and after the rollback, and continues",
     async () => {
-      const [store, copy] = [rig.hosts.at("s1", "store"), join(rig.dir, "store-copy")];
+      const [store, copy] = [rig.hosts.path("s1", "store"), join(rig.dir, "store-copy")];
       await rig.hosts.stop("s1", "SIGINT");
       await cp(store, copy, { recursive: true });
       rig.hosts.startServer("s1");

@@ -43,7 +43,7 @@ describe("a node's journal, beside an archiving auditor,", function () {
 
   /** Stores messages that have nothing to do with the missing ones. */
   async function openAndCloseSession(): Promise<void> {
-    const client = await connect({ configFile: rig.hosts.at("alice", "client.toml") });
+    const client = await connect({ configFile: rig.hosts.path("alice", "client.toml") });
     await client.openSession("zones", "bystander");
     await client.close();
   }
@@ -164,7 +164,7 @@ describe("a node's journal, beside an archiving auditor,", function () {
   );
 
   step("loses its confirmed files, and the node then starts and signs as before", async () => {
-    const configFile = rig.hosts.at("n1", "node.toml");
+    const configFile = rig.hosts.path("n1", "node.toml");
     await grow();
     await rig.hosts.settled();
     await rig.nodes.get("n1")!.kill();
@@ -194,12 +194,12 @@ describe("a node's journal, beside an archiving auditor,", function () {
     "is read by thsm audit journal, which also reads the journal's subfolder of unconfirmed files",
     async () => {
       const directory = join(
-        (await readNodeConfig(rig.hosts.at("n1", "node.toml"))).dataDir,
+        (await readNodeConfig(rig.hosts.path("n1", "node.toml"))).dataDir,
         "journal",
       );
       const folder = join(directory, "unconfirmed-1-1");
       await setAside((await listSegments(directory)).slice(0, 1), folder);
-      const cluster = rig.hosts.at("aud", "cluster.toml");
+      const cluster = rig.hosts.path("aud", "cluster.toml");
       const { text } = await succeedThsm(["audit", "journal", "--cluster", cluster, directory]);
       expect(text).to.include(`${folder}: node n1`).and.include(`${directory}: node n1`);
     },

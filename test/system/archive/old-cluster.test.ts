@@ -35,8 +35,8 @@ describe("a cluster with years of archives", function () {
   const viewers = ["op/operator.toml", "aud/auditor.toml", "alice/client.toml"];
   const young: number[] = [];
   const archive = () =>
-    runArchive({ configFile: site.at("aud/auditor.toml"), directory: site.at("archive") });
-  const segmentAt = (number: number): string => site.at("archive", segmentName(number));
+    runArchive({ configFile: site.path("aud/auditor.toml"), directory: site.path("archive") });
+  const segmentAt = (number: number): string => site.path("archive", segmentName(number));
   after(() => site.close());
 
   /** Counts the requests to JetStream. A busy machine sends some twice, with the same reply subject. */
@@ -55,7 +55,7 @@ describe("a cluster with years of archives", function () {
         return write.apply(this, args);
       },
     );
-    await clusterStatus(site.at(config)).finally(() => replace.restore());
+    await clusterStatus(site.path(config)).finally(() => replace.restore());
     return replies.size;
   }
 
@@ -86,9 +86,7 @@ describe("a cluster with years of archives", function () {
     async () => {
       await site.install();
       await site.start();
-      site.startNodes();
-      for (const node of ["n1", "n2", "n3"])
-        await site.until(node, () => site.logs.get(node)?.includes('"serving"'));
+      await site.startServing();
       await archive();
       for (const config of viewers) young.push(await roundTrips(config));
       expect(Math.min(...young)).to.be.above(5);
@@ -154,7 +152,7 @@ describe("a cluster with years of archives", function () {
     `needs at most twice a new cluster's NATS round trips for a repeated thsm status in year ${years}`,
     async () => {
       await storeReceipts(365 * years);
-      for (let year = 1; year <= years; year++) await renewCertificates(site.dir);
+      for (let year = 1; year <= years; year++) await renewCertificates(site.root);
       for (const [i, config] of viewers.entries()) {
         // The forecast of THSM_KEY searches only a stream that is older than two months.
         await roundTrips(config, 70);

@@ -82,7 +82,7 @@ async function startStreams(
     Math.ceil(0.99 * storage),
   );
   await hosts.install();
-  await rm(hosts.at("s1", agentFiles.createStreams));
+  await rm(hosts.path("s1", agentFiles.createStreams));
   for (const server of hosts.servers) hosts.startServer(server);
   const provisioner = await hosts.until("NATS", () =>
     hosts.connect("provisioner").catch(() => undefined),
@@ -96,28 +96,28 @@ async function startStreams(
     return await provision(provisioner, limits, nodeNames, replicas);
   };
   await hosts.until("the streams", () => create().catch(() => undefined));
-  await hosts.thsm("s1/agent.toml", "agent", "set", "--unlock");
+  await hosts.thsmAs("s1/agent.toml", "agent", "set", "--unlock");
   for (const server of hosts.servers) hosts.startAgent(server);
   await hosts.applied();
 }
 
 async function startMembers(hosts: AgentCluster): Promise<Rig> {
-  const { dir, cluster } = hosts;
+  const { root: dir, cluster } = hosts;
   for (const name of nodeNames)
-    await appendFile(hosts.at(name, "node.toml"), "checkpointSeconds = 1\nworkers = 1\n");
+    await appendFile(hosts.path(name, "node.toml"), "checkpointSeconds = 1\nworkers = 1\n");
   const nodes = new Map<string, NodeProcess>();
   const startNode = async (name: string): Promise<NodeProcess> => {
-    const node = spawnNode(hosts.at(name, "node.toml"));
+    const node = spawnNode(hosts.path(name, "node.toml"));
     nodes.set(name, node);
     await node.logged("serving");
     return node;
   };
   await Promise.all(nodeNames.map(startNode));
-  const client = await connect({ configFile: hosts.at("alice", "client.toml") });
+  const client = await connect({ configFile: hosts.path("alice", "client.toml") });
   const signingKey = await client.generateKey({ token: "zones", label: "one", modulusBits: 1024 });
   const { keyId } = signingKey;
   const session = await client.openSession("zones", "archive test");
-  const auditorFile = hosts.at("aud", "auditor.toml");
+  const auditorFile = hosts.path("aud", "auditor.toml");
   await appendFile(auditorFile, 'archive = "../archive"\n');
   return {
     dir,
@@ -126,7 +126,7 @@ async function startMembers(hosts: AgentCluster): Promise<Rig> {
     cluster,
     auditorFile,
     signingKey,
-    archive: hosts.at("archive"),
+    archive: hosts.path("archive"),
     reader: new StreamReader(await hosts.connect("aud")),
     admin: await hosts.connect("provisioner"),
     nodes,

@@ -20,6 +20,7 @@ import { TestCluster } from "../../support/dev-cluster.js";
 import { eventually } from "../../support/eventually.js";
 import { addSecondClient, writeSecondConfig } from "../../support/second-client.js";
 import { procedure } from "../../support/steps.js";
+import { TestBed } from "../../support/test-bed.js";
 
 const backupsIn = async (directory: string): Promise<string[]> =>
   (await readdir(directory)).filter((name) => name.endsWith(".backup")).toSorted();
@@ -27,7 +28,7 @@ const backupsIn = async (directory: string): Promise<string[]> =>
 describe("an auditor's copies of the clients' key backups", function () {
   this.timeout(180_000);
   const step = procedure();
-  let scratch: TestCluster, cluster: TestCluster, custodians: string[], old: KeyInfo;
+  let scratch: TestBed, cluster: TestCluster, custodians: string[], old: KeyInfo;
   let own: string, kept: string;
 
   const at = (...names: string[]): string => join(cluster.dir, ...names);
@@ -72,7 +73,7 @@ describe("an auditor's copies of the clients' key backups", function () {
   }
 
   before(async () => {
-    scratch = new TestCluster();
+    scratch = new TestBed();
     custodians = await createCustodians(scratch, ["anna", "bert"]);
     cluster = await TestCluster.start({
       parties: 2,

@@ -15,6 +15,7 @@ import { Machines } from "../../support/joined-cluster.js";
 import { procedure } from "../../support/steps.js";
 import type { ClusterStatus } from "../../../src/health/index.js";
 import { createCustodians } from "../../support/custodians.js";
+import { TestBed } from "../../support/test-bed.js";
 
 async function statusOf(
   cluster: TestCluster,
@@ -94,7 +95,7 @@ describe("thsm cluster new and thsm join", function () {
 describe("a 2-of-3 cluster with custodians", function () {
   this.timeout(180_000);
   const step = procedure();
-  let scratch: TestCluster;
+  let scratch: TestBed;
   let cluster: TestCluster;
   let config: string;
   let backups: string;
@@ -102,7 +103,7 @@ describe("a 2-of-3 cluster with custodians", function () {
     cluster.thsmJson("key", "generate", "--label", label, "--algorithm", algorithm);
 
   before(async () => {
-    scratch = new TestCluster();
+    scratch = new TestBed();
     const custodians = await createCustodians(scratch, ["anna", "bert"]);
     cluster = await TestCluster.start({ parties: 3, threshold: 2, custodians });
     config = cluster.env["THSM_CONFIG"]!;

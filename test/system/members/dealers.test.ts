@@ -24,6 +24,7 @@ import { failure } from "../../support/errors.js";
 import { eventually } from "../../support/eventually.js";
 import { addSecondClient, writeSecondConfig } from "../../support/second-client.js";
 import { procedure } from "../../support/steps.js";
+import { TestBed } from "../../support/test-bed.js";
 
 const [nodes, people] = [
   ["n1", "n2", "n3"],
@@ -47,7 +48,7 @@ describe("a cluster whose roster lists the clients that may deal keys", function
   this.timeout(300_000);
   const step = procedure();
   const earlyOptions = { ...rsa, label: "early", operationId: randomBytes(16) };
-  let scratch: TestCluster, cluster: TestCluster, early: KeyInfo, backup: string;
+  let scratch: TestBed, cluster: TestCluster, early: KeyInfo, backup: string;
   let honest: HsmClient, modified: HsmClient, dealer: HsmClient;
 
   const at = (...names: string[]): string => join(cluster.dir, ...names);
@@ -119,7 +120,7 @@ describe("a cluster whose roster lists the clients that may deal keys", function
   }
 
   before(async () => {
-    scratch = new TestCluster();
+    scratch = new TestBed();
     cluster = await TestCluster.start({
       parties: 3,
       threshold: 2,

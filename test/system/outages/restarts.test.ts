@@ -28,7 +28,7 @@ describe("a cluster whose processes are all killed", function () {
     await hosts.start();
     hosts.startNodes();
     await untilNodesServe(0);
-    client = await connect({ configFile: hosts.at("alice", "client.toml") });
+    client = await connect({ configFile: hosts.path("alice", "client.toml") });
     ({ keyId } = await client.generateKey({ token: "zones", label: "one", modulusBits: 1024 }));
   });
   after(async () => {
@@ -47,7 +47,7 @@ describe("a cluster whose processes are all killed", function () {
   }
 
   function expectAllRunning(): void {
-    const ended = [...hosts.processes].filter(
+    const ended = [...hosts.children].filter(
       ([, one]) => (one.exitCode ?? one.signalCode) !== null,
     );
     expect(ended.map(([name]) => name).join(), "processes that have exited").to.equal("");
@@ -64,7 +64,7 @@ describe("a cluster whose processes are all killed", function () {
 
   async function untilStatusSeesAll(): Promise<void> {
     await until("status to see all nodes and servers", async () => {
-      const status = await clusterStatus(hosts.at("op", "operator.toml"), { isQuick: true });
+      const status = await clusterStatus(hosts.path("op", "operator.toml"), { isQuick: true });
       append("status", JSON.stringify(status));
       const { standing } = status;
       return standing.nodes.present === 3 && standing.servers.present === 3;
@@ -92,7 +92,7 @@ describe("a cluster whose processes are all killed", function () {
     await untilNodesServe(round);
     await sign();
     await untilStatusSeesAll();
-    const fresh = await connect({ configFile: hosts.at("bob", "client.toml") });
+    const fresh = await connect({ configFile: hosts.path("bob", "client.toml") });
     await signerOf(fresh)
       .then((signOnce) => signOnce())
       .finally(() => fresh.close());
@@ -108,7 +108,7 @@ describe("a cluster whose processes are all killed", function () {
 
   it("signs again after each restart, and status sees the heartbeats of all nodes", async () => {
     for (let round = 1; round <= rounds; round++) {
-      const order = chance.shuffled([...hosts.processes.keys()]);
+      const order = chance.shuffled([...hosts.children.keys()]);
       const startMs = Date.now();
       await restart(round, order).catch(async (cause: unknown) => {
         const which = `round ${round} of THSM_SEED=${seed} (${order.join(", ")})`;

@@ -15,19 +15,20 @@ import { configOf, sayAt, startServing, addNodes, destroyNode } from "../../supp
 import { procedure } from "../../support/steps.js";
 import { storedBodies } from "../../support/stored-bodies.js";
 import { until } from "../../support/until.js";
+import { TestBed } from "../../support/test-bed.js";
 
 describe("the three running nodes of a five-node cluster with custodians", function () {
   this.timeout(300_000);
   const absent = ["n2", "n4"];
   const present = ["n1", "n3", "n5"];
   const step = procedure();
-  let scratch: TestCluster;
+  let scratch: TestBed;
   let cluster: TestCluster;
   let client: HsmClient;
   let config: string;
 
   before(async () => {
-    scratch = new TestCluster();
+    scratch = new TestBed();
     cluster = await TestCluster.start({
       daemon: false,
       custodians: await createCustodians(scratch, ["anna", "bert"]),

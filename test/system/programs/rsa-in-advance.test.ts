@@ -20,6 +20,7 @@ import { addSecondClient, writeSecondConfig } from "../../support/second-client.
 import { reservePort } from "../../support/ports.js";
 import { procedure } from "../../support/steps.js";
 import { until } from "../../support/until.js";
+import { TestBed } from "../../support/test-bed.js";
 import { Guide, type Running } from "./guide.js";
 import { Machine } from "./machine.js";
 
@@ -39,7 +40,7 @@ function daysUntil(timer: string, list: string): string {
 
 describe("the dealing of a name server's RSA keys in advance, with thsm key pregenerate,", function () {
   this.timeout(300_000);
-  let scratch: TestCluster, cluster: TestCluster, client: HsmClient;
+  let scratch: TestBed, cluster: TestCluster, client: HsmClient;
   let host: Machine, knotGuide: Guide, knot: Running | undefined;
 
   const at = (...names: string[]): string => join(cluster.dir, ...names);
@@ -50,7 +51,7 @@ describe("the dealing of a name server's RSA keys in advance, with thsm key preg
   const listKeys = (): Promise<string> => onHost("keymgr example.com list");
 
   before(async () => {
-    scratch = new TestCluster();
+    scratch = new TestBed();
     cluster = await TestCluster.start({
       parties: 3,
       threshold: 2,

@@ -24,7 +24,7 @@ needs(need(debians !== "" && packaged !== "", "nats-server 2.9 and 2.15")).descr
     after(() => site.close());
 
     async function succeeds(config: string, ...args: string[]): Promise<void> {
-      const { code, text } = await site.thsm(config, ...args);
+      const { code, text } = await site.thsmAs(config, ...args);
       expect(code, text).to.equal(0);
     }
     const sign = (): Promise<void> =>
@@ -35,9 +35,9 @@ needs(need(debians !== "" && packaged !== "", "nats-server 2.9 and 2.15")).descr
         "zsk",
         "-o",
         "/dev/null",
-        site.at("s1/agent.toml"),
+        site.path("s1/agent.toml"),
       );
-    const doctor = async (): Promise<string> => (await site.thsm("s1", "doctor")).text;
+    const doctor = async (): Promise<string> => (await site.thsmAs("s1", "doctor")).text;
 
     async function restart(): Promise<void> {
       for (const name of ["agent-s1", "s1"]) await site.stop(name, "SIGTERM");
@@ -47,9 +47,7 @@ needs(need(debians !== "" && packaged !== "", "nats-server 2.9 and 2.15")).descr
     step("keeps the cluster's keys and audit log on nats-server 2.15", async () => {
       await site.install();
       await site.start();
-      site.startNodes();
-      for (const node of ["n1", "n2", "n3"])
-        await site.until(node, async () => site.logs.get(node)?.includes('"serving"'));
+      await site.startServing();
       await succeeds(
         "alice/client.toml",
         "key",
@@ -63,20 +61,20 @@ needs(need(debians !== "" && packaged !== "", "nats-server 2.9 and 2.15")).descr
       site.binary = packaged;
       await restart();
       await sign();
-      await succeeds("alice/client.toml", "audit", "verify", "--as", site.at("aud/auditor.toml"));
+      await succeeds("alice/client.toml", "audit", "verify", "--as", site.path("aud/auditor.toml"));
     });
 
     step("is reported by thsm doctor until it is configured to sync writes to disk", async () => {
       expect(await doctor()).to.match(
         /^SERVER_UNSYNCED .* syncAlways = true .*\n.*EDITOR.*agent\.toml/m,
       );
-      const file = site.at("s1/agent.toml");
+      const file = site.path("s1/agent.toml");
       await writeAgentConfig(
         file,
         agentConfigOf(await readAgentConfig(file), { syncAlways: true }),
       );
       await site.until("server.conf", async () =>
-        /^ *sync_interval/m.test(await readFile(site.at("s1/server.conf"), "utf8")),
+        /^ *sync_interval/m.test(await readFile(site.path("s1/server.conf"), "utf8")),
       );
       await restart();
       expect(await doctor()).to.not.match(/SERVER_UNSYNCED|SETTING_WRONG/);
