@@ -1,7 +1,16 @@
-/** @module Archiving with a former leader, a second auditor that interferes, an interrupted trim, and a store that is lost and recovered. */
-import { mkdir, rm } from "node:fs/promises";
+/** @module The readers of the audit log under faults: `thsm audit tail --cursor-file` with kills, failed writes and trimming, and archiving with a former leader, a second auditor that interferes, an interrupted trim, and a store that is lost and recovered. */
+import { mkdir, rm, readFile, writeFile } from "node:fs/promises";
+import { spawn, type ChildProcess } from "node:child_process";
+import { once } from "node:events";
+import { closeSync, existsSync, openSync } from "node:fs";
+import { join } from "node:path";
 import { expect } from "chai";
-import { runArchive, type ArchiveRun } from "../../../src/audit/index.js";
+import {
+  runArchive,
+  keptStreams,
+  type ArchiveRun,
+  type TailLine,
+} from "../../../src/audit/index.js";
 import { acceptHistory } from "../../../src/node/storage/history-check.js";
 import { provision } from "../../../src/streams/layout/provision.js";
 import { handOverSubject } from "../../../src/streams/topics/receipts.js";
@@ -12,17 +21,132 @@ import { nodeNames } from "../../node/harness.js";
 import { procedure } from "../../support/steps.js";
 import { runThsm } from "../../support/commands.js";
 import { failure } from "../../support/errors.js";
+import { thsmProgram } from "../../support/dev-cluster.js";
+import { eventually } from "../../support/eventually.js";
+import { waitForSlowNodes } from "../../support/patient-clients.js";
+import { replacements } from "../../support/replace.js";
 import { startRig, type Rig } from "./rig.js";
 
-describe("the archiving of the audit log, when it is disrupted,", function () {
-  this.timeout(120_000);
+describe("the auditor, when it is disrupted,", function () {
+  this.timeout(240_000);
   let rig: Rig;
+  let child: ChildProcess | undefined;
   before(async () => (rig = await startRig(200)));
   after(() => rig.stop());
 
   const archive = (): Promise<ArchiveRun> =>
     runArchive({ configFile: rig.auditorFile, isForced: true });
+  const replace = replacements();
   const step = procedure();
+
+  const cursor = (): string => join(rig.dir, "tail.cursor");
+  const feed = (): string => join(rig.dir, "feed.ndjson");
+  const words = (): string[] => [
+    "--json",
+    "audit",
+    "tail",
+    "--as",
+    rig.auditorFile,
+    "--last",
+    "1000",
+    "--cursor-file",
+    cursor(),
+  ];
+
+  function startTail(output: string = feed()): ChildProcess {
+    const fd = openSync(output, "a");
+    const args = [thsmProgram, ...words()];
+    child = rig.hosts.adopt(spawn(process.execPath, args, { stdio: ["ignore", fd, "ignore"] }));
+    closeSync(fd);
+    return child;
+  }
+
+  async function endTail(signal: NodeJS.Signals): Promise<unknown> {
+    child?.kill(signal);
+    return (await once(child!, "exit"))[0];
+  }
+
+  async function lines(): Promise<TailLine[]> {
+    const texts = (await readFile(feed(), "utf8")).split("\n").slice(0, -1);
+    return texts.map((text) => JSON.parse(text) as TailLine);
+  }
+
+  async function awaitEveryEntry(): Promise<void> {
+    for (const stream of keptStreams) {
+      const { last } = (await rig.reader.state(stream))!;
+      await eventually(`every entry of ${stream}`, async () => {
+        const own = (await lines()).filter((line) => line.stream === stream && line.seq <= last);
+        return new Set(own.map(({ seq }) => seq)).size === last;
+      });
+    }
+    expect((await lines()).filter(({ type }) => type === "junk")).to.deep.equal([]);
+  }
+
+  /** It ends the trim that it finds. */
+  async function restartAgent(): Promise<void> {
+    rig.hosts.startAgent("s1");
+    await rig.hosts.until(
+      "the normal limit",
+      async () => !isShrunk(await infoOf(rig.admin, "THSM_SHARE")),
+    );
+  }
+
+  step(
+    "misses nothing in thsm audit tail with a cursor file after a kill, or after output that could not be written",
+    async () => {
+      waitForSlowNodes(replace);
+      startTail();
+      await eventually("the cursor file", () => existsSync(cursor()));
+      await rig.sign(2);
+      await endTail("SIGKILL");
+      await rig.sign(2);
+      const saved = await readFile(cursor(), "utf8");
+      expect((await once(startTail("/dev/full"), "exit"))[0]).to.be.above(0);
+      expect(await readFile(cursor(), "utf8")).to.equal(saved);
+      startTail();
+      await awaitEveryEntry();
+      expect(await endTail("SIGTERM")).to.equal(0);
+    },
+  );
+
+  step(
+    "starts a new line of the tail after one that a full disk has cut, and only then",
+    async () => {
+      const [before, torn] = [await readFile(feed(), "utf8"), '{"time":"20'];
+      expect(before).to.not.include("\n\n");
+      await writeFile(feed(), before + torn);
+      await rig.sign(1);
+      startTail();
+      const read = (): Promise<string> => readFile(feed(), "utf8");
+      await eventually("further lines", async () => (await read()).includes("}\n", before.length));
+      await endTail("SIGTERM");
+      expect((await read()).slice(before.length).split("\n")[0]).to.equal(torn);
+      await writeFile(feed(), (await read()).replace(`${torn}\n`, ""));
+    },
+  );
+
+  step("reads from the archive what was trimmed while the tail was stopped", async () => {
+    waitForSlowNodes(replace);
+    await rig.sign(3);
+    await rig.hosts.settled();
+    await runArchive({ configFile: rig.auditorFile });
+    await rig.hosts.stop("agent-s1");
+    await shrink(rig.admin, "THSM_SHARE", 1);
+    const { streams } = JSON.parse(await readFile(cursor(), "utf8"));
+    expect((await rig.reader.state("THSM_SHARE"))?.first).to.be.above(streams.THSM_SHARE.seq + 1);
+    startTail();
+    await awaitEveryEntry();
+    await endTail("SIGTERM");
+    await restartAgent();
+  });
+
+  step("refuses a tail with --quiet, or with a damaged cursor file", async () => {
+    expect((await runThsm(["--quiet", ...words()])).text).to.contain("--quiet would discard");
+    await writeFile(cursor(), "");
+    const { code, text } = await runThsm(words());
+    expect(text).to.contain("cannot use the cursor file");
+    expect(code).to.equal(2);
+  });
 
   /** A former leader of THSM_REQ answers the readers that `isMisled` selects. It lacks the last two entries, and passes for the leader until it hears of its successor. */
   async function withFormerLeader<T>(
@@ -84,11 +208,7 @@ describe("the archiving of the audit log, when it is disrupted,", function () {
     await rig.hosts.stop("agent-s1");
     await shrink(rig.admin, "THSM_SHARE", 40);
     await rig.sign(5);
-    rig.hosts.startAgent("s1");
-    await rig.hosts.until(
-      "the normal limit",
-      async () => !isShrunk(await infoOf(rig.admin, "THSM_SHARE")),
-    );
+    await restartAgent();
     // The day's fifth receipt needs streams that have grown.
     await rig.sign(40);
     expect(await archive()).to.include({ receipt: "stored", findings: 0 });
