@@ -102,7 +102,7 @@ needs(slow, ...tools).describe("the C code on arm64", function () {
       expect(code, text).to.equal(0);
       expect(text).to.not.include("Cannot find any files");
     };
-    await expectPassing(["native/native", "scheme/arithmetic"]);
+    await expectPassing(["base/native/native", "scheme/arithmetic"]);
     // A lock names its process's start time from /proc, where qemu reports that of the thread which reads the file.
     await expectPassing(["identity/process-lock"], { UV_THREADPOOL_SIZE: "1" });
   });
