@@ -6,7 +6,7 @@ import { expect } from "chai";
 import type { HsmClient } from "../../../src/client/index.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { succeed } from "../../support/run.js";
-import { advisedPin, Guide } from "./guide.js";
+import { advisedPin } from "./guide.js";
 import { Machine } from "./machine.js";
 
 const buildDeb = fileURLToPath(new URL("../../../../packaging/build-deb", import.meta.url));
@@ -18,8 +18,6 @@ export interface Installation {
   readonly packages: readonly string[];
   /** Installs the packages on another machine. */
   readonly install: (name: string) => Promise<Machine>;
-  /** A guide to follow on `machine`. */
-  readonly guide: (name: string, changes?: Record<string, string>) => Guide;
   /** Ids of the token's active keys. */
   readonly activeKeys: () => Promise<string[]>;
   /** For programs that try every key of the token. */
@@ -69,7 +67,6 @@ async function installOn(cluster: TestCluster): Promise<Installation> {
     machine,
     packages,
     install,
-    guide: (name, changes = {}) => new Guide(name, cluster, machine, changes),
     activeKeys: () => keysOf(client),
     async emptyToken() {
       // A new client has read all events, while the other one may be a moment behind.
