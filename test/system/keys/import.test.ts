@@ -1,12 +1,20 @@
 /**
  * @module A zone moves from BIND's key files to the nodes, under the same DNSKEYs: signed by dnssec-signzone first, then
- * by Knot through the module, while a validating resolver looks at it.
+ * by Knot through the module, while a validating resolver looks at it. `thsm knot import` takes the keys from Knot's files.
  */
 import { expect } from "chai";
 import { spawn } from "node:child_process";
 import { constants, generateKeyPairSync, randomUUID, verify } from "node:crypto";
-import { copyFileSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import {
+  copyFileSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  writeFileSync,
+  existsSync,
+} from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
+import { mkdir, rename, rm, writeFile } from "node:fs/promises";
 import { reservePort } from "../../support/ports.js";
 import type { ImportKeyOptions } from "../../../src/client/index.js";
 import type { HsmError } from "../../../src/base/errors.js";
@@ -15,7 +23,8 @@ import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { until } from "../../support/until.js";
 import { auditAndClose } from "../../support/final-audit.js";
 import { writeSmallZone } from "../../support/small-zone.js";
-import { fixture } from "../../support/steps.js";
+import { fixture, procedure } from "../../support/steps.js";
+import { installed, needs } from "../../support/needs.js";
 import { findProgram } from "../../../src/base/process/find-program.js";
 import { dsRecord } from "../../../src/admin/key/ksk.js";
 
@@ -238,6 +247,138 @@ describe("importing keys", function () {
       ["04", 256, "zsk=yes"],
     ] as const;
     await move({ algorithm: "ecdsap256sha256", keys, known }, csk);
+  });
+
+  needs(installed("knotd")).describe("with thsm knot import", () => {
+    const step = procedure();
+    const zones = ["listed.test", "a.test", "b.test"];
+    let earlier: string[];
+    const path = (name: string): string => cluster.path("knot", name);
+    const tool = async (name: string, ...args: string[]): Promise<string> =>
+      (await succeed(findProgram(name)!, ["-c", path("knot.conf"), ...args])).stdout.toString();
+    const moveIn = (...flags: string[]): Promise<Outcome> =>
+      cluster.thsm("knot", "import", "--socket", path("knot.sock"), ...flags);
+    const generate = async (name: string, ...attributes: string[]): Promise<string> =>
+      (await tool("keymgr", name, "generate", "publish=0", "active=0", ...attributes)).trim();
+    const listed = (): Promise<{ keyId: string; id: string }[]> => cluster.thsmJson("key", "list");
+    const held = async (): Promise<string[]> =>
+      (await listed()).filter(({ keyId }) => !earlier.includes(keyId)).map(({ id }) => id);
+
+    async function configure(policy: string): Promise<void> {
+      await writeFile(
+        path("knot.conf"),
+        `server:\n  rundir: ${path("")}\ndatabase:\n  storage: ${path("")}
+keystore:
+  - id: hsm
+    backend: pkcs11
+    config: "pkcs11:token=dns;pin-value=${cluster.pin} ${cluster.module}"
+policy:\n  - id: own\n    ${policy}
+template:
+  - id: signed
+    file: ${path("zone")}
+    zonefile-sync: -1
+    dnssec-signing: on
+    dnssec-policy: own
+zone:
+  - domain: listed.test
+    template: signed
+  - domain: catalog.test
+    file: ${path("catalog.zone")}
+    catalog-role: interpret
+    catalog-template: signed\n`,
+      );
+    }
+
+    before(async () => {
+      earlier = (await listed()).map(({ keyId }) => keyId);
+      await mkdir(path(""));
+      const apex = "$TTL 60\n@ SOA ns.invalid. host.invalid. 1 1h 1h 1w 60\n@ NS ns.invalid.\n";
+      await writeFile(path("zone"), apex);
+      const members = 'version TXT "2"\na.zones PTR a.test.\nb.zones PTR b.test.\n';
+      await writeFile(path("catalog.zone"), apex + members);
+      await configure("manual: off");
+      const env = { ...process.env, ...cluster.env };
+      cluster.adopt(
+        spawn(findProgram("knotd")!, ["-c", path("knot.conf")], { env, stdio: "ignore" }),
+      );
+      await until("Knot has its socket", () => existsSync(path("knot.sock")));
+      await until("Knot has loaded all zones", async () => {
+        const text = await tool("knotc", "zone-status", "+serial");
+        return text.match(/serial: \d/g)?.length === 4;
+      });
+    });
+
+    step("imports the keys of all zones, but advises no switch while they can roll", async () => {
+      const { code, text } = await moveIn();
+      expect(code, text).to.equal(3);
+      for (const name of zones) expect(text).to.include(name);
+      expect(text).to.include("manual: on").and.not.include("catalog.test");
+      expect(await held()).to.have.length(6);
+    });
+
+    step("names each key that it cannot import, and imports the others", async () => {
+      await configure("manual: on");
+      await tool("knotc", "-b", "reload");
+      const [missing, taken] = [await generate("a.test"), await generate("a.test")];
+      await rename(path(`keys/keys/${missing}.pem`), path("missing.pem"));
+      await cluster.thsmJson(
+        "key",
+        "generate",
+        "--algorithm",
+        "p256",
+        "--label",
+        "x",
+        "--id",
+        taken,
+      );
+      await generate("b.test", "algorithm=7", "size=1024");
+      const shared = await generate("a.test", "algorithm=15", "ksk=yes");
+      await tool("keymgr", "b.test", "share", shared, "a.test");
+      await writeFile(path("other.key"), await tool("keymgr", "listed.test", "dnskey"));
+      await tool("keymgr", "b.test", "import-pub", path("other.key"));
+
+      const { code, stdout, text } = await moveIn("--json");
+      expect(code, text).to.equal(3);
+      expect(
+        (JSON.parse(stdout.toString()) as { problems: string[] }).problems,
+        text,
+      ).to.have.length(3);
+      for (const part of [
+        `${missing}.pem does not exist`,
+        `key with the id ${taken}`,
+        "--allow-short",
+      ])
+        expect(text).to.include(part);
+      expect(await held())
+        .to.include(shared)
+        .and.have.length(8);
+      await rename(path("missing.pem"), path(`keys/keys/${missing}.pem`));
+      await tool("keymgr", "a.test", "delete", taken);
+    });
+
+    step(
+      "imports only the rest when it is repeated, and Knot then signs through the token",
+      async () => {
+        const { code, text } = await moveIn("--allow-short");
+        expect(code, text).to.equal(0);
+        expect(await held()).to.have.length(10);
+        const client = await cluster.client();
+        const keys = await client.keys("dns").finally(() => client.close());
+        expect(keys.filter(({ policy }) => policy.hashes.includes("sha1"))).to.have.length(1);
+        await configure("manual: on\n    keystore: hsm");
+        await rm(path("keys/keys"), { recursive: true });
+        await tool("knotc", "-b", "reload");
+        await tool("knotc", "-b", "zone-sign", "listed.test", "a.test");
+        expect((await moveIn()).code).to.equal(0);
+      },
+    );
+
+    step("fails if Knot's key database is gone", async () => {
+      await rm(path("keys"), { recursive: true });
+      const { code, text } = await moveIn();
+      expect(text).to.include("ERR_NAME_SERVER");
+      expect(code).to.equal(2);
+    });
   });
 
   /** From BIND's files to Knot with the token. `ksk`: whom the resolver trusts. */
