@@ -1,6 +1,6 @@
 /** @module The nodes that hold a key make new shares of it, again and again, and whoever signs notices nothing. */
-import { readdirSync } from "node:fs";
-import { readFile, writeFile } from "node:fs/promises";
+import { readdirSync, existsSync } from "node:fs";
+import { readFile, writeFile, readdir, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { expect } from "chai";
 import type { NatsConnection } from "nats";
@@ -14,7 +14,7 @@ import { connectNats } from "../../../src/streams/connection/connection.js";
 import { signMessage } from "../../../src/streams/wire/envelope.js";
 import { encryptShare } from "../../../src/streams/wire/sealing.js";
 import { formatSubject } from "../../../src/streams/wire/subjects.js";
-import { TestCluster } from "../../support/dev-cluster.js";
+import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { auditOf } from "../../support/history.js";
 import { approveAll, reloadNats, startServing } from "../../support/new-nodes.js";
 import { buildApplication, SignLoop } from "../../support/sign-loop.js";
@@ -22,6 +22,8 @@ import { until } from "../../support/until.js";
 import { isSlow } from "../../support/slow.js";
 import { procedure } from "../../support/steps.js";
 import { storedBodies } from "../../support/stored-bodies.js";
+import { run } from "../../support/run.js";
+import { needs, slow } from "../../support/needs.js";
 import { messageHeaders } from "../../../src/streams/connection/headers.js";
 
 type Ready = Readonly<Record<"proposal" | "sealingKey", string>>;
@@ -203,6 +205,70 @@ describe("a key whose shares are refreshed", function () {
       const wrong = findings.filter(({ severity }) => severity === "finding");
       expect(wrong.map(({ text }) => text)).to.deep.equal([]);
       expect(summary.signaturesRecombined).to.be.at.least(loop.count);
+    },
+  );
+
+  // In the gate, node/key-snapshot and the simulator cover snapshots.
+  needs(slow).using(step)(
+    "is read from the members' snapshot files after twenty refreshes and a restart, signs, and passes the audit of a signature by old shares that the snapshots no longer list",
+    async () => {
+      const first = await cluster.client();
+      const { keyId } = await first.generateKey({
+        token: "dns",
+        label: "snapshots",
+        algorithm: "ed25519",
+      });
+      const sign = async (signer: HsmClient): Promise<void> => {
+        const session = await signer.openSession("dns", "test");
+        await session.sign({ keyId, encoding: "eddsa", data: Buffer.from("an RRset") });
+        await session.close();
+      };
+      await first.refreshKeys({ keyIds: [keyId] });
+      await sign(first);
+      await first.refreshKeys({ keyIds: Array.from({ length: 19 }, () => keyId) });
+      await first.close();
+      const before = await cluster.thsmJson<{ keys: unknown }>("status");
+
+      const logged = new Map<string, number>();
+      for (const name of [...nodes, "pkcs11d"]) logged.set(name, (await cluster.log(name)).length);
+      for (const node of nodes) {
+        const file = join(cluster.dir, "nodes", node, "data", "keys.snapshot");
+        await until(`${node} has a snapshot`, () => existsSync(file));
+        await cluster.kill(node);
+        await cluster.startNode(node);
+      }
+      await cluster.kill("pkcs11d");
+      await cluster.startDaemon();
+      for (const name of [...nodes, "pkcs11d"]) {
+        const hasLoaded = async (): Promise<boolean> =>
+          (await cluster.log(name)).includes("snapshot-loaded", logged.get(name));
+        await until(`${name} starts from its snapshot`, hasLoaded);
+      }
+
+      // After a replay of so many events, status would have saved a snapshot of its own.
+      for (const config of ["client/client.toml", "nodes/n1/node.toml"]) {
+        const cache = cluster.path("empty-cache");
+        await rm(join(cluster.dir, "client/status.c1.snapshot"), { force: true });
+        const env = { ...cluster.env, XDG_CACHE_HOME: cache };
+        const status = ["--json", "--config", join(cluster.dir, config), "status"];
+        const { stdout } = await run(process.execPath, [thsmProgram, ...status], { env });
+        expect(JSON.parse(String(stdout)).keys, config).to.deep.equal(before.keys);
+        const files = await readdir(cluster.dir, { recursive: true });
+        const cached = await readdir(cache, { recursive: true }).catch(() => []);
+        expect([...files, ...cached].join(), config).to.not.match(/status\.(c1|n1)\./);
+      }
+
+      const events: unknown[] = [];
+      const info = ({ event }: { event?: unknown }): number => events.push(event);
+      const again = await cluster.client({ ...silentLogger, info });
+      await sign(again);
+      expect(events).to.include("snapshot-loaded");
+      const [refreshed] = await again.refreshKeys({ keyIds: [keyId] });
+      await again.close();
+      expect(refreshed).to.deep.equal({ keyId, epoch: 21, pending: [], unconfirmed: [] });
+      expect((await cluster.thsmJson<{ keys: unknown }>("status")).keys).to.deep.equal(before.keys);
+      const { code, text } = await cluster.thsm("audit", "verify");
+      expect(code, text).to.equal(0);
     },
   );
 
