@@ -536,6 +536,17 @@ UsePAM no
       it("can be added to a Knot that renews its signatures a week before they expire", () =>
         expectTimeToRepair("example.com"));
 
+      /** After a reload, the service changes Knot's configuration in up to two rounds. Knot refuses another reload meanwhile. */
+      async function untilServiceRests(): Promise<void> {
+        for (const round of [1, 2]) {
+          const sinceMs = Date.now();
+          await until(`the service has finished round ${round}`, async () => {
+            const { text } = await machine.run("cat", ["/var/lib/knot/thsm/status.json"]);
+            return Number(/"timeMs": ?(\d+)/.exec(text)?.[1]) > sinceMs;
+          });
+        }
+      }
+
       /** Follows the guide, and then has Knot replace the ZSK, or the zone's only key. */
       async function moveAndRoll(
         algorithm: number,
@@ -591,6 +602,7 @@ printf '${records}\n' >/var/lib/knot/${zone}.zone`;
         const parent = readFileSync(move.path("before"), "utf8").replace(" IN ", " ");
         expect(shown.text).to.equal(parent);
 
+        await untilServiceRests();
         await move.follow("Let Knot roll the keys");
         await until("the service allows rollovers", async () =>
           (await machine.run("knotc", ["conf-read", `policy[${zone}].manual`])).text.includes(
