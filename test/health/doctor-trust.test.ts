@@ -92,7 +92,9 @@ describe("thsm doctor, run on a host with untrusted users,", function () {
   async function start(args: string[], options: SpawnOptions): Promise<number> {
     const child = spawn("sh", ["-s", "--", ...args], { cwd: "/", ...options });
     children.push(child);
-    await once(child, "spawn");
+    // The event "spawn" can come before /proc shows the new command line.
+    child.stdin!.write("echo\n");
+    await once(child.stdout!, "data");
     return child.pid ?? expect.fail("no process");
   }
 
@@ -351,7 +353,7 @@ describe("thsm doctor, run on a host with untrusted users,", function () {
     const log = put("log", "confidential", 0, 0o600);
     const linesWith = async (flags: string): Promise<string[]> => {
       const fd = fs.openSync(log, flags);
-      const pid = await start([], { stdio: ["pipe", "ignore", fd], uid: nobody, gid: nobody });
+      const pid = await start([], { stdio: ["pipe", "pipe", fd], uid: nobody, gid: nobody });
       fs.closeSync(fd);
       return await readLog(undefined, pid);
     };
