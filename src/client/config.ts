@@ -136,7 +136,7 @@ export class ClientConfig extends LoginSettings {
   readonly window: number = 4;
 
   @Setting(
-    "maximum number of signatures per request; for elliptic keys, times 4 up to 3 of 5 nodes, otherwise times 2",
+    "maximum number of signatures per request; for elliptic keys, times 4 up to 3 of 5 nodes, otherwise times 2; for keys that allow over 64, times 4 again",
   )
   @IsInt()
   @Min(1)

@@ -41,6 +41,7 @@ export function clusterFileOf(
       archiving: first.archiving,
       ...(first.dealers && { dealers: first.dealers }),
       ...(first.backupCopies && { backupCopies: true }),
+      ...(first.largeRequests && { largeRequests: true }),
       ...first.custodians,
       change: rosters.flatMap(({ step }) => step ?? []),
     },

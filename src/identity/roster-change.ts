@@ -81,6 +81,8 @@ export class RosterChange {
   @MayBeAbsent() @Equals(true) readonly anyDealer?: true;
   /** Whether the archiving auditors keep the backup files, if that changes. */
   @MayBeAbsent() @IsBoolean() readonly backupCopies?: boolean;
+  /** It cannot be undone, because the keys that need it remain. */
+  @MayBeAbsent() @Equals(true) readonly largeRequests?: true;
   /** All custodians and their threshold, if either changes. */
   @MayBeAbsent() @IsArray() readonly custodians?: readonly object[];
   @MayBeAbsent() @IsInt() readonly custodianThreshold?: number;

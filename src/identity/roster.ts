@@ -51,6 +51,11 @@ export class RosterSection {
   @Equals(true)
   readonly backupCopies?: true;
 
+  @Setting("new ECDSA keys allow 256 inputs per request; needs 0.7.0 on all members", "64 inputs")
+  @IsOptional()
+  @Equals(true)
+  readonly largeRequests?: true;
+
   @Setting(
     "the custodians of roster 1, each with `name` and `key`; may be empty",
     "those of `[keys]`",
@@ -90,6 +95,7 @@ type RosterFields = Pick<
   | "archiving"
   | "dealers"
   | "backupCopies"
+  | "largeRequests"
   | "custodians"
   | "change"
   | "step"
@@ -105,6 +111,8 @@ export class Roster extends Membership {
   readonly dealers: readonly string[] | undefined;
   /** Whether the archiving auditors keep a copy of every backup file. */
   readonly backupCopies: boolean;
+  /** Whether every member accepts keys that allow more than 64 inputs per request. Release 0.6.0 does not. */
+  readonly largeRequests: boolean;
   /** The custodians of new keys. Undefined if each host takes them from its own `[keys]`. */
   readonly custodians: CustodianTerms | undefined;
   /** The change that made this roster, and its signed form. Both are undefined for roster 1. */
@@ -121,6 +129,7 @@ export class Roster extends Membership {
     this.archiving = archiving;
     this.dealers = dealers && [...new Set(dealers)].toSorted();
     this.backupCopies = fields.backupCopies;
+    this.largeRequests = fields.largeRequests;
     this.custodians = fields.custodians;
     this.change = change;
     this.step = step;
@@ -158,6 +167,7 @@ export class Roster extends Membership {
       archiving: change.archiving ?? this.archiving.filter((name) => !change.retire.includes(name)),
       dealers: changeDealers(this.dealers, change),
       backupCopies: change.backupCopies ?? this.backupCopies,
+      largeRequests: change.largeRequests ?? this.largeRequests,
       custodians: parseCustodianTerms(change) ?? this.custodians,
       change,
       step: { proposal, approvals },
@@ -227,7 +237,7 @@ export class Roster extends Membership {
 export function parseRosters(cluster: string, membership: Membership, section: object): Roster[] {
   const { members, tokens } = membership;
   const fields = validated(RosterSection, section, "ERR_INVALID_CONFIG");
-  const { quorum, archiving, dealers, backupCopies, change } = fields;
+  const { quorum, archiving, dealers, backupCopies, largeRequests, change } = fields;
   const custodians = parseCustodianTerms(fields);
   const hash = hashFirstRoster(cluster, membership, fields, custodians);
   let newest = new Roster({
@@ -238,6 +248,7 @@ export function parseRosters(cluster: string, membership: Membership, section: o
     archiving,
     dealers: dealers ?? undefined,
     backupCopies: backupCopies === true,
+    largeRequests: largeRequests === true,
     custodians,
     change: undefined,
     step: undefined,
@@ -257,7 +268,7 @@ export function parseRosters(cluster: string, membership: Membership, section: o
 function hashFirstRoster(
   cluster: string,
   { members, tokens, nodes }: Membership,
-  { quorum, archiving, dealers, backupCopies }: RosterSection,
+  { quorum, archiving, dealers, backupCopies, largeRequests }: RosterSection,
   terms: CustodianTerms | undefined,
 ): string {
   const meaning: unknown[] = [
@@ -279,6 +290,7 @@ function hashFirstRoster(
     const custodians = terms.custodians.map(({ name, key }) => [name, key]);
     meaning.push("custodians", terms.custodianThreshold, custodians);
   }
+  if (largeRequests) meaning.push("largeRequests");
   return digestOf("sha256", `thsm/v1 first roster\0${JSON.stringify(meaning)}`);
 }
 

@@ -19,6 +19,8 @@ const maxSettingsBytes = 4 << 20;
 const maxReasonLength = 1000;
 /** Settings that a release accepted, and that have no effect now. A file that has one must not stop its service. A name that other files still use follows that of its file. */
 const retiredSettings: ReadonlySet<string> = new Set([
+  "maxCallsPerApplication",
+  "maxCallsPerUser",
   "multiKeyRequests",
   "requireConstantTime",
   "accounting.toml dealers",

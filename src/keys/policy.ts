@@ -4,6 +4,7 @@ import { absolute } from "../dns/names.js";
 import { rrsetFault, type ZoneRules } from "../dns/signed-data.js";
 import { fromHex } from "../base/util/encoding.js";
 import type { PartyScheme } from "../scheme/index.js";
+import { usualMaxInputs } from "../streams/wire/fields.js";
 import type { Proposal } from "../streams/wire/key-event.js";
 import type { SignRequest } from "../streams/wire/requests.js";
 import { partySchemeOf } from "../scheme/party-schemes.js";
@@ -74,9 +75,8 @@ export function policyViolation(
   // ECDSA requests need not name their hash, but only SHA-1 has digests of this length.
   const isSha1 = encoding === "ecdsa" && inputs.some((input) => input.length === 2 * 20);
   if (isSha1 && !proposal.hashes.includes("sha1")) return "the key does not sign sha1";
-  return inputs.length > proposal.maxInputs
-    ? `expected at most ${proposal.maxInputs} inputs, got ${inputs.length}`
-    : undefined;
+  const most = Math.min(proposal.maxInputs, encoding === "ecdsa" ? Infinity : usualMaxInputs);
+  return inputs.length > most ? `expected at most ${most} inputs, got ${inputs.length}` : undefined;
 }
 
 /** Like `policyViolation`, for the zone restriction. It is separate because earlier releases do not enforce it. */

@@ -13,7 +13,6 @@ import {
   extendSessionKeys,
   applicationTag,
 } from "./session-keys.js";
-import { CallLimiter } from "./turns.js";
 import { Users, type User, type UserLimits } from "./users.js";
 
 /** How long the signing sessions of an application without sockets stay open. */
@@ -21,12 +20,11 @@ const lingerMs = 60_000;
 /** Bounds the memory that many short-lived applications leave behind. */
 const maxLingering = 256;
 
-/** Limits that keep one application or user from starving the others. */
+/** Limits that keep one application or user from starving the others. A connection has one call at a time, so they also bound the calls. */
 export interface ApplicationLimits extends UserLimits {
   /** All connections together. */
   readonly maxConnections: number;
   readonly maxConnectionsPerApplication: number;
-  readonly maxCallsPerApplication: number;
 }
 
 export class Application {
@@ -40,18 +38,16 @@ export class Application {
   pendingLogins = 0;
   readonly user: User;
   readonly directory: ObjectDirectory;
-  readonly limiter: CallLimiter;
   sockets = 0;
   readonly #reached = new Set<string>();
   readonly #sessions = new Map<string, Promise<SigningSession>>();
 
-  constructor(hello: Hello, user: User, maxCalls: number, log: Logger, directory: ObjectDirectory) {
+  constructor(hello: Hello, user: User, log: Logger, directory: ObjectDirectory) {
     this.name = `${hello.program}[${hello.pid}]`;
     this.log = log.child({ application: this.name });
     this.user = user;
     this.directory = directory;
     this.tag = applicationTag(hello.application, user.uid);
-    this.limiter = new CallLimiter(maxCalls, "maxCallsPerApplication");
   }
 
   /** Logs each limit only once, because an application at its limit retries constantly. */
@@ -60,7 +56,7 @@ export class Application {
     this.#reached.add(limit);
     this.log.warn(
       { event: "application-at-its-limit", limit },
-      "an application reached a connection or call limit",
+      "an application reached a connection limit",
     );
   }
 
@@ -145,14 +141,7 @@ export class Applications {
     const key = keyOf(hello, user);
     let application = this.#byUserAndId.get(key);
     if (application === undefined) {
-      const { maxCallsPerApplication } = this.#limits;
-      application = new Application(
-        hello,
-        user,
-        maxCallsPerApplication,
-        this.#log,
-        this.#directory,
-      );
+      application = new Application(hello, user, this.#log, this.#directory);
       this.#byUserAndId.set(key, application);
       user.applications++;
     }
@@ -176,8 +165,6 @@ export class Applications {
   detach(hello: Hello, application: Application, client: HsmClient | undefined): void {
     const { user } = application;
     application.sockets--;
-    user.sockets--;
-    this.#sockets--;
     if (application.sockets > 0) return;
     application.logins.clear();
     void this.#finish(application, client, (open) =>
@@ -196,6 +183,13 @@ export class Applications {
     this.#lingering.set(application, { timer: setTimeout(forget, lingerMs).unref(), forget });
     const [oldest] = this.#lingering.values();
     if (this.#lingering.size > maxLingering) oldest?.forget();
+  }
+
+  /** Call this once a detached socket has no call in progress. Otherwise, a peer could pile up calls by disconnecting. */
+  release(user: User): void {
+    user.sockets--;
+    this.#sockets--;
+    this.users.removeIfUnused(user);
   }
 
   /** Ends a login, and destroys its session keys. */

@@ -55,8 +55,6 @@ async function serve({ config: path, stayUnlocked = false }: Options): Promise<v
     maxConnections: config.maxConnections,
     maxConnectionsPerApplication: config.maxConnectionsPerApplication,
     maxConnectionsPerUser: config.maxConnectionsPerUser,
-    maxCallsPerApplication: config.maxCallsPerApplication,
-    maxCallsPerUser: config.maxCallsPerUser,
     allowSha1: config.allowSha1,
     allowImport: config.allowImport,
     stayUnlocked: config.stayUnlocked ?? stayUnlocked,

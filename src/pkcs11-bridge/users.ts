@@ -3,27 +3,23 @@
  * because a process chooses its application id and could claim many.
  */
 import type { Logger } from "../base/log.js";
-import { CallLimiter } from "./turns.js";
 
 export interface UserLimits {
   readonly maxConnectionsPerUser: number;
-  readonly maxCallsPerUser: number;
 }
 
 export class User {
   readonly uid: number;
-  readonly limiter: CallLimiter;
   /** Sockets that have not sent a hello yet. */
   awaitingHello = 0;
-  /** Sockets whose hello was accepted. */
+  /** Sockets whose hello was accepted. A closed one counts until its call has ended. */
   sockets = 0;
   /** Applications that are connected, or were recently. */
   applications = 0;
   readonly #reached = new Set<string>();
 
-  constructor(uid: number, maxCalls: number) {
+  constructor(uid: number) {
     this.uid = uid;
-    this.limiter = new CallLimiter(maxCalls, "maxCallsPerUser");
   }
 
   /** Logs once for each limit, as `Application.noteLimit`. */
@@ -48,7 +44,7 @@ export class Users {
 
   /** Registers a new socket. Returns undefined if too many of the user's sockets have sent no hello yet. */
   admit(uid: number): User | undefined {
-    const user = this.#byUid.get(uid) ?? new User(uid, this.#limits.maxCallsPerUser);
+    const user = this.#byUid.get(uid) ?? new User(uid);
     if (user.awaitingHello >= this.#limits.maxConnectionsPerUser) return undefined;
     this.#byUid.set(uid, user);
     user.awaitingHello++;

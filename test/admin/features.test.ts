@@ -41,7 +41,12 @@ import { unpack } from "../released/releases.js";
 import { failure } from "../support/errors.js";
 import { reservePort } from "../support/ports.js";
 
-const quiet = { findings: [], hasRoundTags: true, server: "2.15.4" } as unknown as Observed;
+const quiet = {
+  findings: [],
+  nodes: [],
+  hasRoundTags: true,
+  server: "2.15.4",
+} as unknown as Observed;
 const names = (steps: readonly Step[]): string[] =>
   steps.map(({ name, obstacle }) => (obstacle === undefined ? name : `${name} is blocked`));
 
@@ -98,6 +103,27 @@ describe("the management of a cluster's optional features and NATS server settin
       ...nodeSteps(await read("n1/node.toml"), false),
       ...clientSteps(await read("ns/client.toml"), await read("ns/pkcs11d.toml"), quiet),
     ]).to.deep.equal([]);
+  });
+
+  it("allows large requests only if every server and member is known to run this release", async () => {
+    const [{ plan }, { servers, roster }] = [await openWorkstation(at("admin")), await members()];
+    const older = { servers, roster: { ...roster, largeRequests: false } } as never;
+    const obstacle = (changes: Record<string, object> = {}, heartbeat = "0.7.0"): unknown => {
+      const machines = hosts.map(([name, role]) => {
+        return { name, role, state: "reporting", software: "0.7.0-dev", ...changes[name] };
+      });
+      const nodes = [{ node: "n2", software: heartbeat }];
+      const [step] = workstationSteps(plan, older, { ...quiet, machines, nodes } as never);
+      expect(step?.command).to.equal("cluster change --large-requests");
+      return step?.obstacle;
+    };
+    expect(obstacle()).to.equal(undefined);
+    expect(obstacle({ aud: { software: "0.10.0" } })).to.equal(undefined);
+    expect(obstacle({}, "0.6.0")).to.include("on n2.");
+    for (const [name] of hosts.filter(([one]) => one !== "n2")) {
+      for (const change of [{ software: "0.6.0" }, { software: undefined }, { state: "missing" }])
+        expect(obstacle({ [name]: change })).to.include(`on ${name}.`);
+    }
   });
 
   it("does not enroll a node over private keys, or repeat the line of one whose keys are gone", async () => {

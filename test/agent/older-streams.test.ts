@@ -38,6 +38,7 @@ describe("an agent that finds the streams of release 0.1.0", () => {
         name,
         ...(name !== "THSM_DEAL" && { deny_purge: true, republish: { src, dest: `old.${src}` } }),
         ...(name === "THSM_REQ" && { ...writeOnce, max_msg_size: 64 << 10 }),
+        ...(name === "THSM_AUDIT" && { max_msg_size: 128 << 10 }),
       });
     }
     await manager.consumers.add("THSM_REQ", {
@@ -56,6 +57,7 @@ describe("an agent that finds the streams of release 0.1.0", () => {
     await keeper.maintain(goal);
     const { config } = await manager.streams.info("THSM_REQ");
     expect(config).to.include({ max_msgs_per_subject: -1, max_msg_size: 160 << 10 });
+    expect((await manager.streams.info("THSM_AUDIT")).config.max_msg_size).to.equal(512 << 10);
     for (const stream of ["THSM_REQ", "THSM_AUDIT", "THSM_KEY"]) {
       const { republish, discard } = (await manager.streams.info(stream)).config;
       expect(republish === undefined).to.equal(canStopRepublishing(connection.info!.version));

@@ -87,6 +87,7 @@ describe("a client that generates or destroys a key", () => {
     minimum: 5,
     dealer: preparedDealer,
     enrollmentMs,
+    maxInputs: 64,
     openSession: () =>
       new Session(
         { bus, client: "alice", window: 8, batch: 16, timeoutMs: 30_000 },

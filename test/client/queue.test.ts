@@ -208,8 +208,11 @@ describe("the client's queue of signing calls", () => {
         new Lane({ ...use, key: { ...use.key, ...key } }, { window: 4, batch: 16 }, 0).maxInputs;
       const round = { needsRound: true, threshold: 3, parties: 5 };
       expect(limit(usualKey)).to.equal(16);
-      expect(limit(usualKey, round)).to.equal(64);
-      expect(limit(usualKey, { ...round, parties: 7 })).to.equal(32);
+      expect(limit(usualKey, round)).to.equal(256);
+      expect(limit(usualKey, { ...round, parties: 7 })).to.equal(128);
+      const older = useOf("k", { proposal: { maxInputs: 64 } });
+      expect(limit(older, round)).to.equal(64);
+      expect(limit(older, { ...round, parties: 7 })).to.equal(32);
       expect(limit(useOf("k", { proposal: { maxInputs: 5 } }), round)).to.equal(5);
       expect(limit(useOf("k", { proposal: { rateLimit: 3 } }), round)).to.equal(3);
       expect(limit(useOf("k", { dealing: { requires: ["guard"] } }), round)).to.equal(1);

@@ -145,7 +145,13 @@ describe("signing limits", () => {
   for (const [reason, options] of mistakes) {
     it(`are checked before a key is generated: ${reason}`, () => {
       const { length } = cluster.parties;
-      const terms = { client: "alice", threshold: length, minimum: length, enrollmentMs: 1000 };
+      const terms = {
+        client: "alice",
+        threshold: length,
+        minimum: length,
+        enrollmentMs: 1000,
+        maxInputs: 64,
+      };
       expect(() =>
         checkKeyOptions(terms, cluster, { token: "zones", label: "k", ...options }),
       ).to.throw(reason);

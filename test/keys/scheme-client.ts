@@ -5,6 +5,7 @@ import { openBus, type Bus } from "../../src/client/bus.js";
 import { readClientConfig } from "../../src/client/config.js";
 import { IdentityLock } from "../../src/client/identity-lock.js";
 import { dealAndActivate, type KeygenContext } from "../../src/client/keygen/deal-new-key.js";
+import { maxInputsOfNew } from "../../src/client/keygen/key-proposal.js";
 import { Session } from "../../src/client/session.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { silentLogger } from "../../src/base/log.js";
@@ -59,6 +60,7 @@ export class SchemeClient {
     return await dealAndActivate(
       {
         ...terms,
+        maxInputs: maxInputsOfNew(this.#harness.cluster, algorithm),
         bus: this.bus,
         cluster: this.#harness.cluster,
         dealer,

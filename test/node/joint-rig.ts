@@ -226,7 +226,13 @@ export class JointRig {
     more: string[] = [],
   ): Promise<void> {
     const { scheme } = schemeFor({ algorithm });
-    const terms = { client: "alice", threshold, minimum: threshold, enrollmentMs: 60_000 };
+    const terms = {
+      client: "alice",
+      threshold,
+      minimum: threshold,
+      enrollmentMs: 60_000,
+      maxInputs: 64,
+    };
     const options = {
       token: "zones",
       label: "",
@@ -241,7 +247,7 @@ export class JointRig {
   async deal(holders: readonly MemberName[], client: MemberName = "alice"): Promise<void> {
     const options = { token: "zones", label: "", algorithm: "ed25519" } as const;
     const dealt = (await schemeFor(options).prepare(0, () => undefined))(3, 2);
-    const terms = { client, threshold: 2, minimum: 2, enrollmentMs: 60_000 };
+    const terms = { client, threshold: 2, minimum: 2, enrollmentMs: 60_000, maxInputs: 64 };
     const proposal = await this.publish(
       client,
       proposalOf(terms, keyId, options, dealt.record, nodes),

@@ -99,7 +99,13 @@ describe("the shares that a restore replaces", () => {
     rig = await JointRig.start(() =>
       rosterCluster({ node: nodes.map((one) => entryOf(one)), roster }),
     );
-    const terms = { client: "alice", threshold: 2, minimum: 3, enrollmentMs: 60_000 };
+    const terms = {
+      client: "alice",
+      threshold: 2,
+      minimum: 3,
+      enrollmentMs: 60_000,
+      maxInputs: 64,
+    };
     const names = { token: "zones", label: "" };
     first = await rig.publish("alice", proposalOf(terms, keyId, names, recordOf(key.group), nodes));
     await deliver(first, 0, key);

@@ -22,12 +22,15 @@ describe("the daemon's configuration", () => {
       socket: "/run/thsm/p.sock",
       socketMode: "0600",
       logLevel: "info",
-      maxConnections: 512,
-      maxConnectionsPerApplication: 128,
-      maxConnectionsPerUser: 256,
-      maxCallsPerApplication: 64,
-      maxCallsPerUser: 128,
+      maxConnections: 2048,
+      maxConnectionsPerApplication: 256,
+      maxConnectionsPerUser: 1024,
     });
+  });
+
+  it("opens a file with the limits on calls of release 0.6.0", async () => {
+    writeFileSync(path, `${good}maxCallsPerApplication = 64\nmaxCallsPerUser = 128\n`);
+    expect(await readDaemonConfig(path)).to.include({ client: "client.toml" });
   });
 
   for (const [name, text] of Object.entries({
@@ -39,8 +42,6 @@ describe("the daemon's configuration", () => {
     "no connections": `${good}maxConnections = 0\n`,
     "no connection for an application": `${good}maxConnectionsPerApplication = 0\n`,
     "no connection for a user": `${good}maxConnectionsPerUser = 0\n`,
-    "no calls of a user": `${good}maxCallsPerUser = 0\n`,
-    "no calls": `${good}maxCallsPerApplication = 0\n`,
     "a typo": `${good}sockett = "/s"\n`,
     "no TOML": "client: c\n",
   })) {

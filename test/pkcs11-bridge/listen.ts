@@ -16,8 +16,6 @@ export async function listenOn(
     maxConnections: 16,
     maxConnectionsPerApplication: 16,
     maxConnectionsPerUser: 16,
-    maxCallsPerApplication: 16,
-    maxCallsPerUser: 16,
     log: silentLogger,
     ...options,
   });

@@ -36,8 +36,6 @@ describe("the daemon's handling of PKCS#11 calls for objects and PINs", function
       maxConnections: 20,
       maxConnectionsPerApplication: 20,
       maxConnectionsPerUser: 20,
-      maxCallsPerApplication: 20,
-      maxCallsPerUser: 20,
       drainMs: 300,
       log: silentLogger,
       client: () => client,

@@ -56,8 +56,6 @@ needs(root).describe("the users that may connect to the daemon", function () {
         socketPath,
         socketMode: 0o600,
         peers: [],
-        maxCallsPerUser: 9,
-        maxCallsPerApplication: 9,
         drainMs: 100,
         log: silentLogger,
         client: () => undefined,

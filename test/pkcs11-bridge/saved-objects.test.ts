@@ -44,8 +44,6 @@ describe("the daemon's cache file of PKCS#11 objects, for use while the cluster 
       maxConnections: 64,
       maxConnectionsPerApplication: 64,
       maxConnectionsPerUser: 64,
-      maxCallsPerApplication: 64,
-      maxCallsPerUser: 64,
       drainMs: 0,
       log: silentLogger,
       client: () => client,

@@ -85,6 +85,13 @@ describe("a nonce of threshold ECDSA on P-256", () => {
     expect(divided(s1 * nonce - h1, rOf(context))).to.equal(secret);
   });
 
+  it("is refused for an input whose index does not fit into a byte", () => {
+    const open = (first: number): unknown =>
+      five.signer(1).open([messageOf("a")], { request: newRequest(), parties: quorum }, first);
+    expect(open(255)).to.have.lengthOf(1);
+    expectCode(() => open(256), "ERR_INVALID_ARGUMENT");
+  });
+
   it("is unique to one message of one request, whichever field differs", () => {
     const [one, two] = [messageOf("one"), messageOf("two")];
     const request = newRequest();

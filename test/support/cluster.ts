@@ -108,7 +108,7 @@ export async function startCluster(options: TestClusterOptions = {}): Promise<Te
     `[[token]]\nname = "other"\nclients = ["eve"]`,
     "[keys]",
     ...keysSection,
-    `[roster]\nquorum = ${majorityOf(nodes.length)}\narchiving = ["${auditorName}"]`,
+    `[roster]\nquorum = ${majorityOf(nodes.length)}\narchiving = ["${auditorName}"]\nlargeRequests = true`,
   ];
   await writeFile(join(dir, "cluster.toml"), clusterFile.join("\n"));
   // With more storage, the agents would raise the limits.

@@ -56,7 +56,7 @@ interface Options {
 const options = readFlags(usage, ["zones", "only", "threads", "workers"], (typed) => ({
   zones: typed.number("zones", 500, 100_000, 2),
   only: typed.list("only", parts.join(), [...parts, "none"]),
-  threads: typed.number("threads", 0, 128, 0),
+  threads: typed.number("threads", 0, 1024, 0),
   workers: typed.number("workers", 0, 255, 0),
 }));
 if (options !== undefined) await measure(options);

@@ -15,6 +15,7 @@ const withoutRehearsal = new Set([
   "--any-dealer",
   "--backup-copies",
   "--no-backup-copies",
+  "--large-requests",
 ]);
 
 /** `given` names the flags that the user typed. @throws HsmError as `changeRoster` */

@@ -116,7 +116,8 @@ export async function createCluster(
     requireSafeLayout(plan, parties, archivers, flags.allowNoSpare);
   const tolerances = describeTolerances(plan, parties);
   const create = async (): Promise<WrittenBundle> => {
-    const terms = { quorum, archiving, dealers: flags.dealers, backupCopies: flags.backupCopies };
+    const { dealers, backupCopies } = flags;
+    const terms = { quorum, archiving, dealers, backupCopies, largeRequests: true };
     const serverSettings = serverSettingsOf(plan);
     const workstation = await startRoster({ ...plan, serverSettings }, parts, terms);
     const saved = await saveWorkstation({ ...workstation, isNew: true });

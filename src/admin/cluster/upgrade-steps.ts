@@ -11,6 +11,7 @@ export const effects = {
   roster: "members change without restarts, and the audit log is archived",
   rosterCustodians: "no host can miss a change of the custodians",
   backupCopies: "the archiving auditors keep a copy of every backup",
+  largeRequests: "new ECDSA keys sign a large zone twice as fast",
   serverSettings: "a new or replaced NATS server gets the settings of the present ones",
   refuse: "a full stream stops signing, instead of dropping entries of the audit log",
   syncAlways: "a power failure loses no acknowledged message",
@@ -40,7 +41,7 @@ export interface Step {
 
 export type Observed = Pick<
   ClusterStatus,
-  "server" | "streams" | "deadlines" | "findings" | "hasRoundTags"
+  "server" | "streams" | "deadlines" | "findings" | "hasRoundTags" | "nodes" | "agents" | "machines"
 >;
 type Members = Pick<Cluster, "roster" | "servers">;
 type Settings = Readonly<Record<string, unknown>>;
@@ -55,6 +56,8 @@ export function workstationSteps(plan: ClusterPlan, cluster: Members, status: Ob
       !cluster.roster?.custodians &&
       change("rosterCustodians", `--custodian-threshold ${custodianThreshold}`),
     !cluster.roster?.backupCopies && change("backupCopies", "--backup-copies"),
+    !cluster.roster?.largeRequests &&
+      change("largeRequests", "--large-requests", whyNotUpgraded(cluster, status)),
     !isComplete(plan.serverSettings) && change("serverSettings", "--server-settings"),
     serverSettingsOf(plan).whenFull === "evict" &&
       change("refuse", "--when-full refuse", whyNotRefuse(cluster, status)),
@@ -135,4 +138,27 @@ function whyNotRefuse(
   return rotated.some(({ bytes, maxBytes }) => 2 * bytes >= maxBytes)
     ? "first enlarge the streams with thsm agent set --storage, until they are less than half full"
     : undefined;
+}
+
+/** A member of release 0.6.0 would not see the new keys. The workstation sends no report, but it runs this code. */
+function whyNotUpgraded(
+  { roster }: Members,
+  { nodes, agents = [], machines = [] }: Observed,
+): string | undefined {
+  const heard = new Map([
+    ...machines.map(
+      ({ name, state, software }) => [name, state === "reporting" && software] as const,
+    ),
+    // The report comes from the installed release, but a heartbeat from the one that is running.
+    ...nodes.map(({ node, software }) => [node, software] as const),
+    ...agents.map(({ server, software }) => [server, software] as const),
+  ]);
+  const members = roster?.members.filter(({ role, retired }) => !retired && role !== "operator");
+  const servers = machines.filter(({ role }) => role === "server");
+  const others = [...(members ?? []), ...servers]
+    .map(({ name }) => name)
+    .filter((name) => /^0\.[0-6]\./.test(heard.get(name) || "0.0.0"));
+  return others.length === 0
+    ? undefined
+    : `status does not show release 0.7.0 on ${others.join(", ")}. Upgrade and start them, or run the command yourself if you have checked that`;
 }

@@ -155,6 +155,7 @@ export async function takeSteps(
 const rosterFields: Partial<Record<Step["name"], readonly string[]>> = {
   rosterCustodians: ["custodians", "custodianThreshold"],
   backupCopies: ["backupCopies"],
+  largeRequests: ["largeRequests"],
 };
 
 /** An open proposal, such as a retirement, must not be displaced either. That of these steps is resumed. */

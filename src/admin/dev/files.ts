@@ -62,7 +62,7 @@ export async function createFiles(dir: string, options: NewCluster): Promise<voi
       pinSource: "pin",
       tls: false,
     });
-    const workstation = await startRoster(plan, parts);
+    const workstation = await startRoster(plan, parts, { largeRequests: true });
     await saveWorkstation(workstation);
     await joinEverywhere(workstation);
     await writeSecretFile(join(dir, folders.client, "pin"), `${protection.pin}\n`);

@@ -57,6 +57,7 @@ export function changesRoster(added: readonly PublicPart[], flags: ProposalFlags
     dealers,
     anyDealer,
     backupCopies,
+    largeRequests,
     custodianTerms,
     byHand,
   } = flags;
@@ -68,6 +69,7 @@ export function changesRoster(added: readonly PublicPart[], flags: ProposalFlags
       dealers ??
       anyDealer ??
       backupCopies ??
+      largeRequests ??
       custodianTerms ??
       byHand) !== undefined
   );
@@ -88,6 +90,7 @@ function changeOf(
     dealers,
     anyDealer,
     backupCopies,
+    largeRequests,
     byHand,
     rosterVersion,
   } = flags;
@@ -102,6 +105,7 @@ function changeOf(
     ...omitUndefined({ replaces: replace, quorum, archiving, dealers }),
     ...(anyDealer === true && { anyDealer }),
     ...omitUndefined({ backupCopies }),
+    ...(largeRequests === true && { largeRequests }),
     ...flags.custodianTerms,
     ...(byHand === true && { byHand }),
     ...omitUndefined({ version: rosterVersion }),

@@ -61,8 +61,10 @@ interface BlameBookOptions {
   readonly pollMs?: number;
 }
 
-/** The message size limit of THSM_AUDIT, less space for the other fields. */
-export const maxCarriedBytes = 100_000;
+/** The message size limit of THSM_AUDIT, less space for the other fields. Agents of release 0.6.0 keep a lower one. */
+export function maxCarriedBytes({ roster }: Pick<Cluster, "roster">): number {
+  return roster?.largeRequests === true ? 500_000 : 100_000;
+}
 /**
  * Polling makes up for lost notifications. Each poll reads only some subjects: if every client read all of
  * them, the load on NATS would grow quadratically with the number of clients.
@@ -225,7 +227,7 @@ export class BlameBook {
   }
 
   #report(charge: Charge): void {
-    const { log, client } = this.#options;
+    const { log, client, cluster } = this.#options;
     const { node } = charge;
     try {
       const subject = formatSubject({ kind: "blame", client, node });
@@ -233,7 +235,7 @@ export class BlameBook {
         this.#options.identity.require(),
         streamNames.audit,
         subject,
-        bodyOf(client, charge),
+        bodyOf(client, charge, maxCarriedBytes(cluster)),
       );
       const stored = this.#publish(message, node);
       this.#publishing.add(stored);
@@ -338,10 +340,10 @@ function named(charges: readonly Recent[]): Named {
   );
 }
 
-function bodyOf(client: string, charge: Charge): Written<Misbehaviour> {
+function bodyOf(client: string, charge: Charge, maxBytes: number): Written<Misbehaviour> {
   const { node, verdict, code, text, party, key, rid, evidence, messages } = charge;
   const carried = messages.map(carry);
-  const fits = carried.length > 0 && JSON.stringify(carried).length <= maxCarriedBytes;
+  const fits = carried.length > 0 && JSON.stringify(carried).length <= maxBytes;
   return {
     version: formatVersion,
     type: "misbehaviour",

@@ -6,6 +6,7 @@
  */
 import { needsGuard } from "../../keys/guard-record.js";
 import { needsPreimage } from "../../keys/policy.js";
+import { maxInputs, usualMaxInputs } from "../../streams/wire/fields.js";
 import type { Call } from "./call.js";
 import type { Placement } from "./distance.js";
 import { LastShortfall } from "./shortfall.js";
@@ -192,5 +193,7 @@ function limitInputs({ record, key }: KeyUse, batch: number): number {
   // A round makes a request dearer, so its batches are larger. The evidence against a node must still fit into a
   // report. It has every answer, and an Ed25519 share grows with the threshold.
   const roundFactor = key.threshold <= 3 && key.parties <= 5 ? 4 : 2;
-  return key.needsRound ? roundFactor * batch : batch;
+  // ECDSA's arithmetic is so cheap that a request costs as much as a hundred of its signatures.
+  const ecdsaFactor = record.proposal.maxInputs > usualMaxInputs ? maxInputs / usualMaxInputs : 1;
+  return key.needsRound ? ecdsaFactor * roundFactor * batch : batch;
 }

@@ -37,7 +37,7 @@ import {
   IsRandomId,
   IsText,
   IsTime,
-  maxInputs,
+  usualMaxInputs,
   MayBeAbsent,
 } from "../../streams/wire/fields.js";
 import { IsLimits, type Limits } from "../../streams/wire/limits.js";
@@ -79,7 +79,7 @@ export class BackupHead {
   @Matches(canonical) @MaxLength(1024) readonly publicKey!: string;
   @IsList(/^[a-z0-9-]+$/, 1, 8, 32) readonly encodings!: string[];
   @IsList(/^[a-z0-9-]+$/, 1, 8, 32) readonly hashes!: string[];
-  @IsInt() @Min(1) @Max(maxInputs) readonly maxInputs!: number;
+  @IsInt() @Min(1) @Max(usualMaxInputs) readonly maxInputs!: number;
   @IsIn(["on-failure", "always"]) readonly proofs!: "on-failure" | "always";
   @MayBeAbsent() @IsText(1024) readonly zone?: string;
   @MayBeAbsent() @IsLimits() readonly limits?: Limits;
@@ -145,7 +145,8 @@ export function describeSubject({
     scheme,
     encodings,
     hashes,
-    maxInputs: proposal.maxInputs,
+    // A custodian's offline machine may still run release 0.6.0, which would refuse the file.
+    maxInputs: Math.min(proposal.maxInputs, usualMaxInputs),
     proofs,
     client,
     ...omitUndefined({ zone, limits, imported, requires, clients }),

@@ -33,7 +33,7 @@ const portionPrice = 8;
  */
 const maxInlinePrice = 1;
 /** The same for a whole batch with a round, which would need two handovers that cost as much as its arithmetic. */
-const maxInlineRoundPrice = 2;
+const maxInlineRoundPrice = 4;
 /** Handing a job over keeps the main thread about as busy as computing a job of this price. */
 const handoverPrice = 0.05;
 /** Further ones in one turn of the event loop go to the threads, so that a burst cannot hold up heartbeats. */

@@ -1,7 +1,9 @@
 #include "session.h"
 
 #include <stdlib.h>
+#include <string.h>
 
+#include "config.h"
 #include "refusal.h"
 
 #ifndef SESSION_INDEX_BITS
@@ -13,6 +15,10 @@ enum { SESSIONS_MAX = 1 << SESSION_INDEX_BITS };
 static struct session **table;
 static size_t capacity;
 static CK_SESSION_HANDLE serial;
+/* GnuTLS asks for these before it opens each of Knot's hundreds of sessions. */
+static struct counts {
+  CK_ULONG open, writable;
+} counts[CONFIG_TOKENS_MAX];
 
 static bool grow(void)
 {
@@ -43,6 +49,8 @@ struct session *session_open(CK_SLOT_ID slot, bool writable, CK_RV *result)
   session->slot = slot;
   session->writable = writable;
   table[index] = session;
+  counts[slot].open++;
+  counts[slot].writable += writable;
   *result = CKR_OK;
   return session;
 }
@@ -57,6 +65,8 @@ struct session *session_find(CK_SESSION_HANDLE handle)
 void session_close(struct session *session)
 {
   table[session->handle & (SESSIONS_MAX - 1)] = NULL;
+  counts[session->slot].open--;
+  counts[session->slot].writable -= session->writable;
   free(session->find.handles);
   free(session->sign.message);
   free(session->verify.message);
@@ -74,11 +84,8 @@ struct session *session_next(CK_SLOT_ID slot, const struct session *after)
 
 void session_count(CK_SLOT_ID slot, CK_ULONG *open, CK_ULONG *writable)
 {
-  *open = *writable = 0;
-  for (struct session *each = NULL; (each = session_next(slot, each)) != NULL;) {
-    *open += 1;
-    if (each->writable) *writable += 1;
-  }
+  *open = counts[slot].open;
+  *writable = counts[slot].writable;
 }
 
 void session_close_all(void)
@@ -94,4 +101,5 @@ void session_abandon(void)
 {
   table = NULL;
   capacity = 0;
+  memset(counts, 0, sizeof counts);
 }

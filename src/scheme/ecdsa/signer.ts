@@ -120,6 +120,8 @@ export class EcdsaSigner implements Signer {
     const { curve } = this.#group;
     const { index: party, excluded, secrets } = this.#share;
     requireParties(this.#group, party, parties);
+    if (first + messages.length > 256)
+      throw new HsmError("ERR_INVALID_ARGUMENT", "an input's index must fit into one byte");
     // Ensures that all messages have the same length.
     for (const message of messages) requireMessage(curve, message);
     const context = framedHash([

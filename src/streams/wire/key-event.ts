@@ -30,6 +30,7 @@ import {
   IsVersion,
   IsX25519Key,
   maxInputs,
+  usualMaxInputs,
   MayBeAbsent,
 } from "./fields.js";
 import { IsLimits, type Limits } from "./limits.js";
@@ -94,7 +95,7 @@ export class Proposal {
   @MayBeAbsent() @IsLimits() readonly limits?: Limits;
   @IsList(/^[a-z0-9-]+$/, 1, 8, 32) readonly encodings!: string[];
   @IsList(/^[a-z0-9-]+$/, 1, 8, 32) readonly hashes!: string[];
-  @IsInt() @Min(1) @Max(maxInputs) readonly maxInputs: number = maxInputs;
+  @IsInt() @Min(1) @Max(maxInputs) readonly maxInputs: number = usualMaxInputs;
   @IsIn(["on-failure", "always"]) readonly proofs!: "on-failure" | "always";
   /** Clients of the token that may sign; absent: all of them. */
   @MayBeAbsent() @IsNameList() readonly clients?: string[];

@@ -60,6 +60,12 @@ describe("the choice of what to restore from a directory of backups and key stat
     return backupHash(bytes);
   }
 
+  it("get a limit of inputs that release 0.6.0 accepts on a custodian's machine", () => {
+    const record = recordWith([]);
+    const large = { ...record, proposal: { ...record.proposal, maxInputs: 256 } } as KeyRecord;
+    expect(describeSubject(large).maxInputs).to.equal(64);
+  });
+
   async function choose(options: object = {}, ...named: string[]) {
     const names = (await readdir(dir, { recursive: true })).filter((name) =>
       name.endsWith(".backup"),

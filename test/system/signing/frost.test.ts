@@ -192,7 +192,9 @@ describe("an Ed25519 key on real nodes", function () {
         ...attempt,
       ];
       // Leaves room for the longest names, and for the larger record of a joint dealing.
-      expect(JSON.stringify(evidence.map(carry)).length).to.be.below(maxCarriedBytes - 3000);
+      expect(JSON.stringify(evidence.map(carry)).length).to.be.below(
+        maxCarriedBytes({ roster: undefined }) - 3000,
+      );
     },
   );
 

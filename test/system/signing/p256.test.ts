@@ -9,6 +9,13 @@ import type { DestroyResult } from "../../../src/client/api.js";
 import { destroyKey } from "../../../src/client/keys/destroy.js";
 import { Dealer } from "../../../src/client/dealer/dealer.js";
 import type { KeyRecord } from "../../../src/keys/key-record.js";
+import { maxCarriedBytes } from "../../../src/client/blame/blame-book.js";
+import { weigh } from "../../../src/keys/evidence/evidence.js";
+import { StreamReader } from "../../../src/streams/access/read.js";
+import type { Misbehaviour } from "../../../src/streams/wire/audit-events.js";
+import { unpack } from "../../../src/streams/wire/carried.js";
+import { readAuditEvent, readRequest } from "../../../src/streams/wire/open.js";
+import { formatSubject, streamNames } from "../../../src/streams/wire/subjects.js";
 import { prss } from "../../support/ecdsa.js";
 import { auditedSource } from "../../audit/audited.js";
 import {
@@ -87,24 +94,40 @@ describe("a P-256 key on five real nodes", function () {
     await Promise.all([run("n1"), run("n4"), all]);
   });
 
-  step("identifies a node that sends an invalid share, with evidence", async () => {
-    await run("n2", "p256-false-shares.js");
-    // The old client would ask a node that was slow meanwhile after the others for half a minute.
-    await client.close();
-    client = await SchemeClient.open(harness, prss);
-    const { book } = client.bus;
-    const isNamed = async (): Promise<true | undefined> => {
-      await sign(4);
-      return book.isCulprit("n2", 1) || undefined;
-    };
-    await eventually("a culprit", isNamed, 60_000);
-    expect(book.isCulprit("n2"), "for keys that tolerate two hostile nodes").to.equal(false);
-    await sign(20);
-    const others = names.filter((name) => name !== "n2");
-    await eventually("the end of all inquiries", () => {
-      return others.every((node) => !book.isAvoided(node)) || undefined;
-    });
-  });
+  step(
+    "identifies a node that sends an invalid share in a request of the largest size",
+    async () => {
+      await run("n2", "p256-false-shares.js");
+      // The old client would ask a node that was slow meanwhile after the others for half a minute.
+      await client.close();
+      client = await SchemeClient.open(harness, prss);
+      const { book } = client.bus;
+      const isNamed = async (): Promise<true | undefined> => {
+        await sign(256);
+        return book.isCulprit("n2", 1) || undefined;
+      };
+      await eventually("a culprit", isNamed, 60_000);
+      expect(book.isCulprit("n2"), "for keys that tolerate two hostile nodes").to.equal(false);
+      await book.idle();
+      const reader = new StreamReader(await harness.connect("aud"));
+      const subject = formatSubject({ kind: "blame", client: "alice", node: "n2" });
+      const report = await reader.last(streamNames.audit, subject);
+      const { messages = [] } = readAuditEvent(report!) as Misbehaviour;
+      const evidence = messages.map(unpack);
+      const requests = evidence.filter(({ stream }) => stream === streamNames.requests);
+      expect(requests.map((one) => readRequest(one).inputs.length)).to.deep.equal([256]);
+      expect(weigh(harness.cluster, "n2", evidence).guilt).to.equal("wrong-share");
+      // P-384 has half as many bytes again, and an attempt may ask all five nodes.
+      const answers = evidence.filter(({ stream }) => stream === streamNames.shares);
+      const worst = (JSON.stringify(messages).length * 1.5 * names.length) / answers.length;
+      expect(worst).to.be.below(maxCarriedBytes(harness.cluster));
+      await sign(20);
+      const others = names.filter((name) => name !== "n2");
+      await eventually("the end of all inquiries", () => {
+        return others.every((node) => !book.isAvoided(node)) || undefined;
+      });
+    },
+  );
 
   step("keeps signing while a node sends invalid points to its peers", async () => {
     // The liar of before is avoided, and may as well be honest.
