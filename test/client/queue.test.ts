@@ -156,6 +156,20 @@ describe("the client's queue of signing calls", () => {
       }
     });
 
+    it("waits for hundreds of callers that return one by one, but not for a trickle of calls", async () => {
+      for (const [pauseMs, count, first] of [
+        [0.5, 200, 200],
+        [30, 10, 7],
+      ] as const) {
+        start(4, 256);
+        await learn(400);
+        await callTogether(200);
+        await answer(400);
+        await callOneByOne(count, pauseMs);
+        expect(sizes()).to.deep.equal([200, first]);
+      }
+    });
+
     it("splits only a group of more than 16 callers on separate machines", async () => {
       for (const [callers, expected] of [
         [16, [16]],

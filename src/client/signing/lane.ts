@@ -27,10 +27,13 @@ const unsplitGroup = 16;
 
 /** How long a batch waits for further calls. Each wait follows the mean duration of a request, and so its size. */
 export const waitMs = {
-  /** For callers that were just answered, and call again one by one. */
+  /** For the next of the callers that were just answered, and call again one by one. */
   returning: (meanMs: number): number => Math.min(50, meanMs / 2),
+  /** For all of them. Hundreds take longer than any fixed wait, but a trickle of other calls must not prolong it. */
+  allReturning: (meanMs: number, callers: number): number => Math.min(callers, meanMs),
   /** For the callers of a request in flight, which may be stuck. */
-  inFlight: (meanMs: number): number => Math.min(250, 2 * meanMs),
+  inFlight: (meanMs: number, callers: number): number =>
+    Math.min(Math.max(250, 4 * callers), 2 * meanMs),
   otherKeys: (meanMs: number): number => Math.min(10, meanMs / 10),
   distant: (meanMs: number): number => Math.min(50, Math.max(10, meanMs / 10)),
 };
@@ -76,6 +79,7 @@ export class Lane {
   /** How many callers were just answered and have not called again, and until when they are expected. */
   #returning = 0;
   #returnByMs = 0;
+  #allReturnByMs = 0;
 
   constructor(use: KeyUse, { window, batch }: Limits, meanMs: number) {
     this.use = use;
@@ -99,7 +103,11 @@ export class Lane {
 
   add(queued: QueuedCall): void {
     this.#waiting.push(queued);
-    if (this.#returning > 0) this.#returning -= 1;
+    const { startMs } = queued.call;
+    if (this.countReturning(startMs) === 0) return;
+    this.#returning -= 1;
+    const nextMs = Math.min(startMs + waitMs.returning(this.meanMs), this.#allReturnByMs);
+    this.#returnByMs = Math.max(this.#returnByMs, nextMs);
   }
 
   /** Plans the next batch. Undefined if no call waits, or if the window is full. */
@@ -144,6 +152,7 @@ export class Lane {
     this.#inFlight = this.#inFlight.filter((other) => other !== batch);
     this.#returning = this.countReturning(nowMs) + batch.inputs.length;
     this.#returnByMs = nowMs + waitMs.returning(this.meanMs);
+    this.#allReturnByMs = nowMs + waitMs.allReturning(this.meanMs, this.#returning);
   }
 
   /** Decides how many calls the next batch should have, and until when it waits for them. */
@@ -170,7 +179,10 @@ export class Lane {
     const newest = this.#inFlight.at(-1);
     // A second caller would lose more time than the shared request saves.
     if (newest !== undefined && this.#inFlight.length >= requests && callers > 2)
-      untilMs = Math.max(untilMs, newest.plannedMs + waitMs.inFlight(meanMs));
+      untilMs = Math.max(
+        untilMs,
+        newest.plannedMs + waitMs.inFlight(meanMs, Math.min(callers, maxInputs)),
+      );
     return { size, untilMs };
   }
 
