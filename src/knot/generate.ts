@@ -19,7 +19,11 @@ export interface Layout {
   readonly policy: Readonly<Record<string, string>>;
   readonly storage: string;
   readonly keystore: string;
+  readonly hasLargeZone?: boolean;
 }
+
+/** The larger number fills an ECDSA request. Knot starts all threads whenever it touches a zone, which slows small ones. */
+export const signingThreads = { usual: "32", large: "256" } as const;
 
 /** Undefined leaves an item out. */
 type Entry = Readonly<Record<string, string | false | undefined>>;
@@ -86,7 +90,9 @@ export function signerConfig(layout: Layout, knot: number, former: string = ""):
     section("submission", [
       { id: "parent", parent: idsOf(parents), "check-interval": "10m", "parent-delay": "1h" },
     ]),
-    section("policy", [{ id: "threshold", ...policyFor(knot, former), ...layout.policy }]),
+    section("policy", [
+      { id: "threshold", ...policyFor(knot, former, layout.hasLargeZone), ...layout.policy },
+    ]),
     section("template", [
       {
         id: "threshold",
@@ -132,11 +138,13 @@ export function signerConfig(layout: Layout, knot: number, former: string = ""):
 }
 
 /** A former policy stays, because a forgotten flag must not change the algorithm or end a pause. */
-export function policyFor(knot: number, former: string = ""): Entry {
-  const [, kept] = /^policy:\n.*\n([^]*?)^(?: +-|\w)/m.exec(former) ?? [];
+export function policyFor(knot: number, former: string = "", hasLargeZone = false): Entry {
+  // A number of threads that this function has chosen follows the zones.
+  const edited = former.replace(/^ +signing-threads: (32|256)\n/m, "");
+  const [, kept] = /^policy:\n.*\n([^]*?)^(?: +-|\w)/m.exec(edited) ?? [];
   return {
     // Earlier releases make one signature at a time, and in an outage each thread waits for its own timeout.
-    "signing-threads": knot >= 30_302 && "32",
+    "signing-threads": knot >= 30_302 && signingThreads[hasLargeZone ? "large" : "usual"],
     ...(kept
       ? Object.fromEntries(kept.matchAll(/^ +([\w-]+): *(.*)/gm).map((line) => line.slice(1)))
       : {

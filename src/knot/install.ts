@@ -1,5 +1,5 @@
 /** @module Writes a signer's files beside knot.conf. If Knot or the service would not accept them, it puts the former ones back. */
-import { existsSync } from "node:fs";
+import { existsSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { HsmError } from "../base/errors.js";
 import { readIfPresent, writeFileDurably } from "../identity/secret-file.js";
@@ -34,7 +34,11 @@ export async function installSigner(layout: Layout, configFile: string): Promise
       "ERR_INVALID_CONFIG",
       `this is the ${layout.second ? "first signer: remove" : "second signer: add"} --second`,
     );
-  const text = signerConfig(layout, await checkedRelease(layout), own);
+  const text = signerConfig(
+    { ...layout, hasLargeZone: hasLargeZone(layout) },
+    await checkedRelease(layout),
+    own,
+  );
   await createKeys(layout, dirname(configFile));
   await byDirectoryOwner(directoryIn(layout.storage), (path) =>
     mkdir(path, { recursive: true, mode: 0o750 }).then(() => undefined),
@@ -117,4 +121,13 @@ async function check(configFile: string): Promise<void> {
       "ERR_INVALID_CONFIG",
       `nothing was changed, because ${configFile} would not work with these settings: ${faults.slice(0, 5).join("; ")}`,
     );
+}
+
+/** The size of a zone at the source is unknown. With at most ten zones, a wrong guess costs little. */
+function hasLargeZone({ catalog, zone: zones, source, storage }: Layout): boolean {
+  const isLarge = (zone: string): boolean => {
+    const file = join(storage, `${zone.toLowerCase().replace(/\.$/, "")}.zone`);
+    return source.length > 0 || (existsSync(file) && statSync(file).size > 1 << 20);
+  };
+  return catalog.length === 0 && zones.length <= 10 && zones.some(isLarge);
 }

@@ -169,6 +169,24 @@ needs(installed("keymgr")).describe("thsm knot setup", () => {
       expect(await setUp(pair)).to.include({ hasChanged: false });
     });
 
+    it("gives Knot many threads only for a few zones that may be large, and keeps an operator's number", async () => {
+      await pretendRelease("3.5.4");
+      const threads = async (flags: string): Promise<string | undefined> => {
+        await setUp(flags);
+        return /signing-threads: (\d+)/.exec(await own())?.[1];
+      };
+      expect(await threads("--zone big.example")).to.equal("32");
+      await writeFile(join(dir, "big.example.zone"), ";\n".repeat(1 << 20));
+      expect(await threads("--zone Big.Example.")).to.equal("256");
+      const source = "--listen 192.0.2.11 --source 192.0.2.10";
+      const eleven = Array.from({ length: 11 }, (_, i) => `--zone z${i}.example`).join(" ");
+      expect(await threads(`${source} ${eleven}`)).to.equal("32");
+      expect(await threads(`${source} --zone example`)).to.equal("256");
+      expect(await threads(`${source} --zone example --catalog catalog.invalid`)).to.equal("32");
+      await setUp(`${source} --zone example --policy signing-threads=8`);
+      expect(await threads(`${source} --zone example`)).to.equal("8");
+    });
+
     it("avoids the known defects of each release", async () => {
       const settings: Record<string, string> = {};
       for (const release of ["3.3.1", "3.3.2", "3.4.9", "3.4.10", "3.5.3", "3.5.4"]) {

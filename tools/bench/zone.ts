@@ -4,6 +4,7 @@
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { jetstreamManager, type JetStreamManager } from "@nats-io/jetstream";
+import { signingThreads } from "../../src/knot/generate.js";
 import { Knot, zone } from "../../test/support/knot.js";
 import { BenchCluster, processKinds } from "./bench-cluster.js";
 import { buildOf } from "./builds.js";
@@ -40,7 +41,7 @@ const usage = `npm run bench -- zone [--delegations 1000] [--keys 1024,2048] [--
   --limit SECONDS   stops a run after this time if it would take over ${patience} times as long, and extrapolates its total.
                     The default is 120 with --compare, and otherwise 0, which lets every run finish
 
-Knot has the policy of thsm knot setup, except for what these flags set.
+Knot has the policy of thsm knot setup for a large zone, except for what these flags set. Other builds get 32 threads.
 It runs the knotd in PATH. On Debian 12, it first builds Debian 13's, which signs in parallel.`;
 
 const threshold = 3;
@@ -127,7 +128,8 @@ async function measure({ delegations, limit }: Options, run: Run): Promise<Row> 
     ...guidePolicy,
     ...algorithms[key],
     ...denials[denial],
-    ...(threads !== "" && { "signing-threads": threads }),
+    // Earlier releases have 32 threads in their reference configuration.
+    "signing-threads": threads || signingThreads[run.build === "." ? "large" : "usual"],
   };
   const cluster = await BenchCluster.start(build, { signatures: expected });
   try {
