@@ -16,7 +16,7 @@ describe("collecting heartbeats for thsm status", () => {
   const nodes = cluster.parties.map(({ name }) => name);
   const [one = ""] = nodes;
 
-  function begin(isCalling: boolean) {
+  function begin(isQuick: boolean, role: "operator" | "auditor" = "operator") {
     const published: string[] = [];
     let deliver: (message: Msg) => void;
     const subscribe: NatsConnection["subscribe"] = (_, { callback } = {}) => {
@@ -25,7 +25,7 @@ describe("collecting heartbeats for thsm status", () => {
     };
     const publish = (subject: string): void => void published.push(subject);
     const connection = { subscribe, publish } as NatsConnection;
-    const { heard, settled: end } = listen({ cluster, connection }, isCalling);
+    const { heard, settled: end } = listen({ cluster, connection, role }, isQuick);
     const hasEnded = settled(end);
     /** Of a node that makes ten shares a second. */
     const beat = (node: string, seconds: number, boot = "a"): void => {
@@ -53,6 +53,14 @@ describe("collecting heartbeats for thsm status", () => {
     answer(one);
     expect(await endsSoon()).to.equal(true);
     expect(said()).to.include({ beat: 5, sharesPerSecond: 10 });
+  });
+
+  it("also probes for a thorough status, which then listens for one heartbeat period", async () => {
+    const { published, answer, endsSoon } = begin(false);
+    expect(published).to.deep.equal([statusProbeSubject]);
+    for (const node of nodes) answer(node);
+    await clock.advance(800);
+    expect([await endsSoon(), await endsSoon()]).to.deep.equal([false, true]);
   });
 
   it("does not mistake a delayed heartbeat for a wrong clock", async () => {
@@ -92,7 +100,7 @@ describe("collecting heartbeats for thsm status", () => {
   });
 
   it("is neither shortened nor prolonged by another member's heartbeat request", async () => {
-    const { published, answer, beat, endsSoon, said } = begin(false);
+    const { published, answer, beat, endsSoon, said } = begin(true, "auditor");
     for (const node of nodes) answer(node);
     beat(one, 4);
     expect(await endsSoon()).to.equal(false);

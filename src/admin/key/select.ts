@@ -73,7 +73,8 @@ export function dueForRefresh(
 export async function idsToRestore(configFile: string, lost: readonly string[]): Promise<string[]> {
   const { name, cluster } = await readClientConfig(configFile);
   const tokens = (await readCluster(cluster)).tokensOf(name).map((one) => one.name);
-  return idsNeedingRestore((await clusterStatus(configFile)).margins, lost, tokens);
+  const { margins } = await clusterStatus(configFile, { isQuick: true });
+  return idsNeedingRestore(margins, lost, tokens);
 }
 
 /**

@@ -31,7 +31,8 @@ export async function planWithServerSettings(
   flags: ServerFlags,
 ): Promise<ClusterPlan> {
   // A server must be replaceable while the others fail.
-  const status = reached && (await clusterStatus(operatorFile(plan)).catch(() => undefined));
+  const status =
+    reached && (await clusterStatus(operatorFile(plan), { isQuick: true }).catch(() => undefined));
   const { agents = [] } = status ?? {};
   const agreed = agreedSettings(agents, ofRole(parts, "server").length);
   // A value that servers.toml cannot hold would make the workstation unusable.

@@ -65,7 +65,7 @@ Examples:
     const file = viewerOf(context, undefined);
     if (out === undefined) return await serve(context, file, listen, port);
     const snapshot = {
-      ...(await look(file, await checkOwnHost(file))),
+      ...(await look(file, await checkOwnHost(file), true)),
       freshMs: fileMs,
       samples: [],
     };
@@ -111,7 +111,7 @@ function checksOf(file: string): () => Promise<Check> {
   const check = async (): Promise<Check> => {
     if (!isWatcher && performance.now() - ownAtMs > ownMs)
       [own, ownAtMs] = [await checkOwnHost(file), performance.now()];
-    const seen = await look(file, own);
+    const seen = await look(file, own, false);
     const [archive] = pathsIn(file, "archive");
     const audit =
       archive === undefined ? undefined : await readLastAudit(archive).catch(() => undefined);
@@ -132,9 +132,9 @@ function checksOf(file: string): () => Promise<Check> {
 }
 
 /** @throws as `statusOnHost`, unless NATS is unreachable */
-async function look(file: string, own: readonly MachineReport[]): Promise<Check> {
+async function look(file: string, own: readonly MachineReport[], isQuick: boolean): Promise<Check> {
   try {
-    const status = await statusOnHost(file, own, false);
+    const status = await statusOnHost(file, own, isQuick);
     return { status, standing: status.standing, findings: status.findings, timeMs: Date.now() };
   } catch (error) {
     if (error instanceof UnseenStatusError)

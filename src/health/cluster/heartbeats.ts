@@ -13,7 +13,7 @@ const listenMs = 2500;
 const togetherMs = 500;
 /** How long to wait for a duplicate of a node, after all nodes have answered a status probe. */
 const copyMs = 100;
-/** Without a probe of our own, every process sends a heartbeat within this time. */
+/** Every process sends a heartbeat within this time, even if it does not answer the probe. */
 const everybodyMs = 1100;
 
 interface Heard {
@@ -39,9 +39,10 @@ interface Beats {
 }
 
 export function listen(
-  { cluster, connection }: Pick<Viewer, "cluster" | "connection">,
-  isCalling: boolean,
+  { cluster, connection, role }: Pick<Viewer, "cluster" | "connection" | "role">,
+  isQuick: boolean,
 ): Beats {
+  const mayProbe = role !== "auditor";
   const heard = new Map<string, Heard>();
   const isSettled = ({ name }: { readonly name: string }): boolean => {
     const { first, body, boots } = heard.get(name) ?? {};
@@ -52,7 +53,7 @@ export function listen(
   const beganMs = performance.now();
   const all = new Promise<void>((resolve) => {
     const end = async (): Promise<void> => {
-      const restMs = isCalling ? copyMs : everybodyMs - (performance.now() - beganMs);
+      const restMs = isQuick && mayProbe ? copyMs : everybodyMs - (performance.now() - beganMs);
       await pauseInBackground(Math.max(0, restMs));
       if (cluster.parties.every(isSettled)) resolve();
     };
@@ -61,7 +62,7 @@ export function listen(
       if (cluster.parties.every(isSettled)) void end();
     });
   });
-  if (isCalling) connection.publish(statusProbeSubject);
+  if (mayProbe) connection.publish(statusProbeSubject);
   return { heard, settled: atMost(listenMs, [all]) };
 }
 

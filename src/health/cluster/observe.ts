@@ -37,10 +37,7 @@ import { View, type Archive } from "./view.js";
 import { authoritiesOf, type Viewer } from "./viewer.js";
 
 export interface StatusOptions {
-  /**
-   * Probes the nodes for immediate heartbeats, which saves two seconds, but may miss a slow duplicate of a
-   * node. Has no effect for auditors.
-   */
+  /** Saves up to a second, but may miss a slow duplicate of a node. Has no effect for auditors. */
   readonly isQuick?: boolean;
 }
 
@@ -70,7 +67,7 @@ export async function observe(
   const reader = new StreamReader(connection);
   const answering = greetings.filter(({ absence }) => absence === undefined).length;
   const parties = cluster.parties.map((one) => one.name);
-  const { heard, settled } = listen(viewer, isQuick && role !== "auditor");
+  const { heard, settled } = listen(viewer, isQuick);
   const [blames, keys, archives, seen, expiries, overdueRenewals, agents, relayed] =
     await Promise.all([
       readBlames(viewer, reader).catch(unlessUnreachable),
