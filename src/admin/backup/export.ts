@@ -1,6 +1,7 @@
 /** @module Writes keys from their backups to BIND's key files, with the help of custodians and without a cluster. */
 import { readdir, stat } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
+import { inLanes } from "../../client/changes/bulk.js";
 import { Redealers } from "../../client/dealer/redealer.js";
 import { Exchange, type ExchangeOptions } from "../../client/restore/exchange.js";
 import { chooseByStates, isDestroyed, type Choice } from "../../keys/custodians/current-backup.js";
@@ -67,13 +68,16 @@ export async function exportKeys(
   const dealers = new Redealers();
   const exchange = new Exchange(options, dealers);
   try {
-    const entries = [];
-    for (const { backup, uses } of planned) {
-      const key = backup.hash;
-      const sealingKey = await dealers.of(key).listen(key, signal);
-      const text = Buffer.from(backup.bytes).toString("utf8");
-      entries.push({ zone: uses[0]?.zone ?? ".", sealingKey, backup: text });
-    }
+    const entries = await inLanes(
+      planned,
+      ({ backup }) => backup.hash,
+      async ({ backup, uses }) => {
+        const key = backup.hash;
+        const sealingKey = await dealers.of(key).listen(key, signal);
+        const text = Buffer.from(backup.bytes).toString("utf8");
+        return { zone: uses[0]?.zone ?? ".", sealingKey, backup: text };
+      },
+    );
     const expires = new Date(Date.now() + timeoutMs).toISOString();
     const text = exportRequestText({ reason, expires }, entries);
     const { exports } = parseExportRequest(JSON.parse(text));

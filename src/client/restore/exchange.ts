@@ -55,6 +55,10 @@ interface VerifiedPart {
 
 export const exchangePollMs = 500;
 
+function keyOf({ key }: CustodianRequest): string {
+  return key;
+}
+
 export class Exchange {
   readonly #options: ExchangeOptions;
   readonly #directory: string;
@@ -67,7 +71,7 @@ export class Exchange {
   /** The verified parts, as `request custodian`. */
   readonly #verified = new Set<string>();
   /** Verified parts that do not count yet. */
-  readonly #unrecorded: VerifiedPart[] = [];
+  readonly #unrecorded = new Set<VerifiedPart>();
   /** Request hash → the names of the custodians whose parts count. */
   readonly #answered = new Map<string, string[]>();
   /** The requests that wait for no further answer. */
@@ -118,19 +122,21 @@ export class Exchange {
       const answer = (await isSavedFile(path, "answer")) ? await this.#read(path) : undefined;
       if (answer !== undefined) this.#sort(answer);
     }
-    for (const hash of due) {
-      for (const given of this.#given.get(hash) ?? []) await this.#verify(given, signal);
-      this.#given.delete(hash);
-    }
-    for (const part of this.#unrecorded.slice()) {
-      try {
-        if (record === undefined || (await record(part))) this.#count(part);
-      } catch (error) {
-        // Keep the part and retry later, so that the custodian need not answer again.
-        if (hasCode(error, "ERR_BROKER_UNREACHABLE")) return;
-        throw error;
-      }
-      this.#unrecorded.shift();
+    const answered = due.flatMap((hash) => (this.#given.has(hash) && this.#asked.get(hash)) || []);
+    await inLanes(answered, keyOf, async (request) => {
+      for (const given of this.#given.get(request.hash) ?? [])
+        await this.#verify(request, given, signal);
+      this.#given.delete(request.hash);
+    });
+    const count = async (part: VerifiedPart): Promise<void> => {
+      if (record === undefined || (await record(part))) this.#count(part);
+      this.#unrecorded.delete(part);
+    };
+    try {
+      await inLanes([...this.#unrecorded], ({ request }) => request.key, count);
+    } catch (error) {
+      // Keep the parts and retry later, so that the custodians need not answer again.
+      if (!hasCode(error, "ERR_BROKER_UNREACHABLE")) throw error;
     }
   }
 
@@ -160,7 +166,7 @@ export class Exchange {
       if (due.length > 0 && obstacle === undefined) {
         const finish = async (one: T): Promise<unknown> =>
           results.set(one, await steps.finish(one));
-        await inLanes(due, ({ key }) => key, finish);
+        await inLanes(due, keyOf, finish);
         this.#dealers.forget();
         open = open.filter((one) => !results.has(one));
         this.#nameAwaited(open);
@@ -199,7 +205,9 @@ export class Exchange {
   isAnswered(hash: string, needed: number): boolean {
     return (
       this.isComplete(hash) ||
-      this.#unrecorded.some(({ request, isEnough }) => isEnough && request.hash === hash) ||
+      this.#unrecorded
+        .values()
+        .some(({ request, isEnough }) => isEnough && request.hash === hash) ||
       new Set(this.#given.get(hash)?.map(({ key }) => key)).size >= needed
     );
   }
@@ -287,11 +295,14 @@ export class Exchange {
     }
   }
 
-  async #verify({ custodian, key, part }: GivenPart, signal: AbortSignal): Promise<void> {
-    const { wish: requestHash, signature } = part;
-    const asked = this.#asked.get(requestHash);
-    const name = `${requestHash} ${key}`;
-    if (asked === undefined || this.#verified.has(name)) return;
+  async #verify(
+    asked: CustodianRequest,
+    { custodian, key, part }: GivenPart,
+    signal: AbortSignal,
+  ): Promise<void> {
+    const { signature } = part;
+    const name = `${asked.hash} ${key}`;
+    if (this.#verified.has(name)) return;
     const { file, bytes } = asked.backup;
     const index = file.custodianKeys.indexOf(key);
     let isEnough: boolean;
@@ -307,7 +318,7 @@ export class Exchange {
     }
     this.#verified.add(name);
     const known = file.custodians[index] ?? custodian;
-    this.#unrecorded.push({ request: asked, name: known, custodian: key, signature, isEnough });
+    this.#unrecorded.add({ request: asked, name: known, custodian: key, signature, isEnough });
   }
 
   #refuse(what: string): void {
