@@ -1,5 +1,4 @@
 /** @module `thsm key certificate`: exports the proof that the nodes generated a key. */
-import { exportCertificate } from "../../audit/index.js";
 import { escapeJson } from "../../base/util/one-line.js";
 import { writeFile } from "../../base/process/files.js";
 import { chooseKey } from "../../admin/key/choose-key.js";
@@ -26,6 +25,8 @@ Example:
   thsm key certificate ksk --out ksk.certificate`,
   async run({ key, token, out }, context) {
     const { keyId } = await withClient(context, (client) => chooseKey(client, token, key));
+    // The other commands of the group start faster without the audit.
+    const { exportCertificate } = await import("../../audit/index.js");
     const value = await exportCertificate(configFile(context), keyId);
     // As text, a label's control characters would be escaped in a way that is not JSON.
     const json = JSON.stringify(value, undefined, 2).split("\n").map(escapeJson).join("\n");
