@@ -1,8 +1,7 @@
 /**
  * Bundles tsc's output into one file per program, including the code that it uses from packages, because
  * loading hundreds of files dominated the start-up time. All bundles share one folder, because worker threads
- * and child processes are located relative to the file that starts them. Library users import the unbundled
- * files in dist/src.
+ * and child processes are located relative to the file that starts them. The library is bundled in the same way.
  */
 import { execFileSync } from "node:child_process";
 import { existsSync } from "node:fs";
@@ -22,6 +21,12 @@ const files = {
   // piscina's thread entry point, which loads our workers. piscina requires this name.
   worker: "node_modules/piscina/dist/worker.js",
 };
+/** The exports of package.json. They are built together, so that they share classes such as `HsmError`. */
+const library = {
+  library: "dist/src/index.js",
+  "library-admin": "dist/src/admin.js",
+  "library-audit": "dist/src/audit.js",
+};
 
 // The tests start these dozens of times. They are not in the package, whose build compiles no tests.
 const testOutdir = "dist/test-programs";
@@ -31,25 +36,29 @@ const testFiles = {
   dealer: "dist/test/system/adversary/dealer.js",
 };
 const programs = [
-  ...Object.entries(files).map(([name, file]) => ({ name, file, folder: outdir })),
-  ...Object.entries(testFiles).map(([name, file]) => ({ name, file, folder: testOutdir })),
-].filter(({ file, folder }) => folder === outdir || existsSync(file));
+  ...Object.entries(files).map(([name, file]) => ({ entries: { [name]: file }, folder: outdir })),
+  { entries: library, folder: outdir },
+  ...Object.entries(testFiles)
+    .filter(([, file]) => existsSync(file))
+    .map(([name, file]) => ({ entries: { [name]: file }, folder: testOutdir })),
+];
 const folders = [...new Set(programs.map(({ folder }) => folder))];
 
 // For `npm run coverage`, because esbuild's source maps omit where a class ends. bin/setup bundles again.
 if (process.argv[2] === "--unbundled") {
-  for (const { name, file, folder } of programs) {
+  for (const { entries, folder } of programs) {
     await mkdir(folder, { recursive: true });
-    await writeFile(`${folder}/${name}.js`, `import "../../${file}";\n`);
+    for (const [name, file] of Object.entries(entries))
+      await writeFile(`${folder}/${name}.js`, `export * from "../../${file}";\n`);
   }
   process.exit();
 }
 
 /** Each program is built separately, because shared chunks would contain code that only one of them uses. */
 const built = await Promise.all(
-  programs.map(({ name, file, folder }) =>
+  programs.map(({ entries, folder }) =>
     build({
-      entryPoints: { [name]: file },
+      entryPoints: entries,
       outdir: folder,
       bundle: true,
       format: "esm",
@@ -94,7 +103,7 @@ for (const machine of ["linux-x64", "linux-arm64"]) {
 /** The files that contribute code to these programs. */
 const inputsOf = (names) =>
   built
-    .filter((_, i) => names.includes(programs[i].name))
+    .filter((_, i) => names.some((name) => name in programs[i].entries))
     .flatMap(({ metafile }) => Object.values(metafile.outputs))
     .flatMap(({ inputs }) => Object.entries(inputs))
     .flatMap(([file, { bytesInOutput }]) => (bytesInOutput > 0 ? file : []));
@@ -105,7 +114,7 @@ await writeFile(
 );
 
 // The last node_modules counts, because a package can have its own copy of another.
-const used = inputsOf(Object.keys(files)).flatMap(
+const used = inputsOf(Object.keys({ ...files, ...library })).flatMap(
   (file) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(file) ?? [],
 );
 const packages = await Promise.all(

@@ -1,6 +1,7 @@
 import { access, mkdir, mkdtemp, readFile, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
+import { fileURLToPath } from "node:url";
 import { expect } from "chai";
 import * as api from "threshold-hsm";
 import * as admin from "threshold-hsm/admin";
@@ -14,6 +15,15 @@ interface Manifest {
 }
 
 const root = resolve(".");
+
+/** The files that Node.js loads with these arguments. */
+async function filesLoadedBy(...words: string[]): Promise<string[]> {
+  const hook = `import { registerHooks } from "node:module";
+    registerHooks({ load: (url, context, next) => (console.log(url), next(url, context)) });`;
+  const preload = `data:text/javascript,${encodeURIComponent(hook)}`;
+  const { text } = await succeed(process.execPath, ["--import", preload, ...words]);
+  return (text.match(/^file:.*/gm) ?? []).map((url) => fileURLToPath(url));
+}
 
 describe("the npm package", function () {
   this.timeout(60_000);
@@ -30,6 +40,23 @@ describe("the npm package", function () {
     expect(api)
       .to.include.keys("WrongPinError")
       .and.not.have.any.keys("recoverKeys", "hourMs", "openHistory");
+  });
+
+  it("is imported from a few bundled files, whose errors are of one class", async () => {
+    const files = await filesLoadedBy("-e", 'import("threshold-hsm")');
+    expect(files.length).to.be.within(1, 20);
+    const error = await admin.clusterStatus("/nonexistent").catch((one: unknown) => one);
+    expect(error).to.be.instanceOf(api.HsmError);
+  });
+
+  it("has a command that lists keys without loading the audit", async () => {
+    const files = await filesLoadedBy("dist/programs/thsm.js", "key", "list", "--help");
+    const code = (await Promise.all(files.map((file) => readFile(file, "utf8")))).join();
+    expect(
+      ["client/client.js", "audit/checks/audit.js"].filter((one) =>
+        code.includes(`// dist/src/${one}`),
+      ),
+    ).to.deep.equal(["client/client.js"]);
   });
 
   it("contains the files that its package.json refers to", async () => {
