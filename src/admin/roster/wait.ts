@@ -102,8 +102,7 @@ const unfinished =
 /** The warnings of `thsm status` that a change can leave. */
 export async function leftovers(
   configFile: string,
-  statusOf: (file: string) => Promise<Pick<ClusterStatus, "findings">> = (file) =>
-    clusterStatus(file, { isQuick: true }),
+  statusOf: (file: string) => Promise<Pick<ClusterStatus, "findings">> = clusterStatus,
 ): Promise<string[]> {
   for (let checks = 1; ; checks++) {
     const left = (await statusOf(configFile)).findings.filter(({ code }) => unfinished.test(code));

@@ -55,10 +55,6 @@ interface VerifiedPart {
 
 export const exchangePollMs = 500;
 
-function keyOf({ key }: CustodianRequest): string {
-  return key;
-}
-
 export class Exchange {
   readonly #options: ExchangeOptions;
   readonly #directory: string;
@@ -122,22 +118,21 @@ export class Exchange {
       const answer = (await isSavedFile(path, "answer")) ? await this.#read(path) : undefined;
       if (answer !== undefined) this.#sort(answer);
     }
-    const answered = due.flatMap((hash) => (this.#given.has(hash) && this.#asked.get(hash)) || []);
-    await inLanes(answered, keyOf, async (request) => {
-      for (const given of this.#given.get(request.hash) ?? [])
-        await this.#verify(request, given, signal);
-      this.#given.delete(request.hash);
-    });
+    const verify = async (hash: string): Promise<void> => {
+      for (const given of this.#given.get(hash) ?? []) await this.#verify(given, signal);
+      this.#given.delete(hash);
+    };
     const count = async (part: VerifiedPart): Promise<void> => {
       if (record === undefined || (await record(part))) this.#count(part);
       this.#unrecorded.delete(part);
     };
-    try {
-      await inLanes([...this.#unrecorded], ({ request }) => request.key, count);
-    } catch (error) {
-      // Keep the parts and retry later, so that the custodians need not answer again.
-      if (!hasCode(error, "ERR_BROKER_UNREACHABLE")) throw error;
-    }
+    await inLanes(due, (hash) => this.#asked.get(hash)?.key ?? hash, verify);
+    await inLanes([...this.#unrecorded], ({ request }) => request.key, count).catch(
+      (error: unknown) => {
+        // Keep the parts and retry later, so that the custodians need not answer again.
+        if (!hasCode(error, "ERR_BROKER_UNREACHABLE")) throw error;
+      },
+    );
   }
 
   /**
@@ -166,7 +161,7 @@ export class Exchange {
       if (due.length > 0 && obstacle === undefined) {
         const finish = async (one: T): Promise<unknown> =>
           results.set(one, await steps.finish(one));
-        await inLanes(due, keyOf, finish);
+        await inLanes(due, ({ key }) => key, finish);
         this.#dealers.forget();
         open = open.filter((one) => !results.has(one));
         this.#nameAwaited(open);
@@ -205,9 +200,7 @@ export class Exchange {
   isAnswered(hash: string, needed: number): boolean {
     return (
       this.isComplete(hash) ||
-      this.#unrecorded
-        .values()
-        .some(({ request, isEnough }) => isEnough && request.hash === hash) ||
+      [...this.#unrecorded].some(({ request, isEnough }) => isEnough && request.hash === hash) ||
       new Set(this.#given.get(hash)?.map(({ key }) => key)).size >= needed
     );
   }
@@ -295,14 +288,11 @@ export class Exchange {
     }
   }
 
-  async #verify(
-    asked: CustodianRequest,
-    { custodian, key, part }: GivenPart,
-    signal: AbortSignal,
-  ): Promise<void> {
-    const { signature } = part;
-    const name = `${asked.hash} ${key}`;
-    if (this.#verified.has(name)) return;
+  async #verify({ custodian, key, part }: GivenPart, signal: AbortSignal): Promise<void> {
+    const { wish: requestHash, signature } = part;
+    const asked = this.#asked.get(requestHash);
+    const name = `${requestHash} ${key}`;
+    if (asked === undefined || this.#verified.has(name)) return;
     const { file, bytes } = asked.backup;
     const index = file.custodianKeys.indexOf(key);
     let isEnough: boolean;
