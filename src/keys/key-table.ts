@@ -6,6 +6,7 @@ import { deserialize, serialize } from "node:v8";
 import { deflateRawSync, inflateRawSync } from "node:zlib";
 import type { KeyRecord } from "./key-record.js";
 import { buildOutline, extractShape, summarizeKey, type KeySummary } from "./key-summary.js";
+import { isErasedKey } from "./pruning.js";
 
 /** The keys that have one shape. */
 export interface KeyGroup {
@@ -16,7 +17,12 @@ export interface KeyGroup {
   readonly keyIds: Set<string>;
 }
 
-export type TableState = (readonly [KeySummary, KeyGroup, packed: Uint8Array])[];
+export type TableState = (readonly [
+  KeySummary,
+  KeyGroup,
+  packed: Uint8Array,
+  isTombstone: boolean,
+])[];
 
 export interface StoredKey {
   readonly summary: KeySummary;
@@ -25,6 +31,8 @@ export interface StoredKey {
   readonly record: KeyRecord;
   /** Its group's outline, with its own id and label. */
   readonly outline: KeyRecord;
+  /** The key is erased for good, so later releases take its row instead of replaying its events. */
+  readonly isTombstone: boolean;
 }
 
 const chunkSize = 8192;
@@ -35,6 +43,7 @@ class Row implements StoredKey {
   /** At least one of these two is set. */
   packed: Uint8Array | undefined;
   unpacked: KeyRecord | undefined;
+  isTombstone = false;
   readonly #load: (row: Row) => KeyRecord;
 
   constructor(summary: KeySummary, group: KeyGroup, load: (row: Row) => KeyRecord) {
@@ -59,8 +68,8 @@ class Row implements StoredKey {
 }
 
 export class KeyTable {
-  /** In order of proposal. */
-  readonly #rows = new Map<string, Row>();
+  /** In order of proposal. `restore` reserves the places of the keys that are replayed. */
+  readonly #rows = new Map<string, Row | undefined>();
   readonly #groups = new Map<string, KeyGroup>();
   /** The rows with an unpacked record, the oldest first. */
   readonly #recent = new Set<Row>();
@@ -73,14 +82,29 @@ export class KeyTable {
     this.#capacity = capacity;
   }
 
-  snapshot(): TableState {
-    return Array.from(this.#rows.values(), (row) => [row.summary, row.group, row.pack()]);
+  /** Turns the erased keys into tombstones, unless a node has yet to report its erasure, or `isDoubted` objects. */
+  snapshot(isDoubted: (keyId: string) => boolean): TableState {
+    return Array.from(this.#present, (row) => {
+      const { keyId, state, awaits } = row.summary;
+      row.isTombstone ||=
+        state === "destroyed" &&
+        awaits.length === 0 &&
+        !isDoubted(keyId) &&
+        isErasedKey(row.record);
+      return [row.summary, row.group, row.pack(), row.isTombstone];
+    });
   }
 
-  restore(state: TableState): void {
-    for (const [summary, group, packed] of state) {
+  /** If `isEarlier`, it takes only the tombstones. A release that changes their format must convert them here, or in `unpack`. */
+  restore(state: TableState, isEarlier: boolean): void {
+    for (const [summary, group, packed, isTombstone] of state) {
+      if (isEarlier && !isTombstone) {
+        this.#rows.set(summary.keyId, undefined);
+        group.keyIds.delete(summary.keyId);
+        continue;
+      }
       this.#groups.set(group.shape, group);
-      this.#index(Object.assign(new Row(summary, group, this.#load), { packed }));
+      this.#index(Object.assign(new Row(summary, group, this.#load), { packed, isTombstone }));
     }
   }
 
@@ -90,7 +114,11 @@ export class KeyTable {
 
   /** In order of proposal. */
   get keys(): Iterable<StoredKey> {
-    return this.#rows.values();
+    return this.#present;
+  }
+
+  get #present(): IteratorObject<Row> {
+    return this.#rows.values().filter((row) => row !== undefined);
   }
 
   /** The keys with an open change, and the active ones with a scheduled end. */
@@ -108,7 +136,7 @@ export class KeyTable {
 
   /** The present records of the keys that pass the test. Each is unpacked only when an iteration reaches it. */
   select(test: (summary: KeySummary) => boolean): Iterable<KeyRecord> {
-    const rows = [...this.#rows.values()].filter(({ summary }) => test(summary));
+    const rows = [...this.#present].filter(({ summary }) => test(summary));
     const held = rows.map(({ unpacked, packed, group }) => ({ unpacked, packed, group }));
     return {
       *[Symbol.iterator]() {

@@ -36,6 +36,13 @@ export function newTimes(): KeyTimes {
   return { backups: new Map(), deleted: new Map(), events: [], roster: 1 };
 }
 
+/** The times of the keys that pass the test. */
+export function timesOfKeys(times: KeyTimes, test: (keyId: string) => boolean): KeyTimes {
+  const only = <T>(map: Map<string, T>) => new Map(map.entries().filter(([keyId]) => test(keyId)));
+  const events = times.events.filter(({ keyId }) => keyId !== undefined && test(keyId));
+  return { ...newTimes(), backups: only(times.backups), deleted: only(times.deleted), events };
+}
+
 /** Notes what an event has changed. `time` is when NATS stored it. */
 export function noteKeyEvent(
   times: KeyTimes,
@@ -94,7 +101,9 @@ export function noteRoster(
 }
 
 function addEvent({ events }: KeyTimes, event: RecentEvent): void {
-  events.push(event);
+  // The events of tombstones are there before a replay adds the older ones of other keys.
+  const later = events.findIndex(({ time }) => Date.parse(time) > Date.parse(event.time));
+  events.splice(later < 0 ? events.length : later, 0, event);
   const same = events.filter(({ kind }) => kind === event.kind);
   if (same.length > mostEvents)
     events.splice(

@@ -84,7 +84,7 @@ function dropDealing(record: KeyRecord, { hash }: DealingRecord): KeyRecord {
  * and a change that the destruction cut short stays for its late events.
  */
 export function shrinkIfErased(record: KeyRecord): KeyRecord {
-  if (record.state !== "destroyed" || !dealingsOf(record).every(isErased)) return record;
+  if (!isErasedKey(record)) return record;
   const changes = record.changes.filter(
     ({ kind, end }) => kind === "redeal" || end === destroyedReason,
   );
@@ -94,6 +94,10 @@ export function shrinkIfErased(record: KeyRecord): KeyRecord {
     // A node checks the proofs of a dealing before it erases an earlier one.
     proofs: one.base === undefined ? new Map() : one.proofs,
   }));
+}
+
+export function isErasedKey(record: KeyRecord): boolean {
+  return record.state === "destroyed" && dealingsOf(record).every(isErased);
 }
 
 /**

@@ -8,7 +8,7 @@ import { exposuresOf } from "../../src/keys/exposure.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { needsRecord } from "../../src/keys/key-summary.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
-import { stateVersion } from "../../src/streams/files/snapshot-file.js";
+import { stateVersion } from "../../src/streams/files/snapshots.js";
 import { summaryOf } from "./key-summary.js";
 import { cluster as members } from "./members.js";
 import { recordedStreams } from "./recorded-streams.js";
@@ -114,6 +114,6 @@ describe("a member's in-memory table of key records", () => {
       value instanceof Map || value instanceof Set ? [...value] : (value ?? null),
     );
     // If this fails, increase stateVersion, and then record the new digest.
-    expect(`${stateVersion} ${hash("sha256", text).slice(0, 16)}`).to.equal("17 20dd55505cc79e36");
+    expect(`${stateVersion} ${hash("sha256", text).slice(0, 16)}`).to.equal("18 9ce90412b0988f37");
   });
 });

@@ -130,7 +130,12 @@ describe("a node with many keys", function () {
       } as unknown as StreamReader;
       const snapshots = new Snapshots({
         file: new SnapshotFile<Snapshot<string>>(join(dataDir, "snapshot"), cluster, "test"),
-        projection: { snapshot: () => "state", restore: () => true },
+        projection: {
+          snapshot: () => "state",
+          restore: () => true,
+          apply() {},
+          hasTombstone: () => false,
+        },
         log: { ...log, error: ({ event }: { event?: unknown }) => errors.push(event) },
         reader,
       });

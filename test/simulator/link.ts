@@ -27,6 +27,8 @@ export class Link implements Listener {
   /** Sees each core message that this process sends, and returns the payload that leaves. */
   onSend: (subject: string, payload: Uint8Array) => Uint8Array = (_subject, payload) => payload;
   onRead: (message: StoredMessage) => void = () => undefined;
+  /** The process starts from an earlier release's snapshot, so it reads some of that snapshot's events again. */
+  isUpgraded = false;
   readonly #broker: Broker;
   readonly #subscriptions = new Map<Callback, string>();
   #rungAt = 0;
@@ -107,7 +109,8 @@ export class Link implements Listener {
     for (const message of this.#broker.storeOf(this.member).messages.slice(first - 1, last)) {
       if (!this.isOpen) return;
       // The comparison of a snapshot with the stream reads earlier events again.
-      if (first > 1 || this.read.length < message.seq) {
+      const isNew = first > 1 || this.read.length < message.seq;
+      if (this.isUpgraded ? this.read.length === message.seq - 1 : isNew) {
         this.read.push(message);
         this.onRead(message);
       }

@@ -281,6 +281,12 @@ export const mutations: Readonly<Record<string, Mutation>> = {
     "await rm(join(dataDir, nodeSnapshotName), { force: true });",
     "",
   ),
+  "only a tombstone replaces a key's events": one(
+    "upgrade with a tombstone",
+    "keys/key-tracker.js",
+    "?.isTombstone === true",
+    '?.summary.state === "destroyed"',
+  ),
   "only a new node logs a stream before comparing it": one(
     "rollback: restart on a false history",
     "node/key-service.js",

@@ -27,10 +27,13 @@ import {
   type SignedMessage,
   type StoredMessage,
 } from "../../src/streams/wire/envelope.js";
+import { nodeSnapshotFile } from "../../src/streams/files/snapshot-file.js";
+import type { Snapshot } from "../../src/streams/files/snapshots.js";
 import { streamNames } from "../../src/streams/wire/subjects.js";
 import type { ShareIndex } from "../../src/node/vault/index.js";
 import type { SignRequest } from "../../src/streams/wire/requests.js";
 import type { KeptShare } from "../../src/identity/approvals/requests.js";
+import { makeEarlier } from "../support/earlier-snapshot.js";
 import { administrator, Disk, type Inode, type Interruption } from "./disk.js";
 import { dataDirOf } from "./file-system.js";
 import { Link } from "./link.js";
@@ -229,7 +232,18 @@ export class SimulatedNode {
   onSnapshotRestored(seq: number): void {
     this.#world.reach("started from a snapshot");
     const earlier = this.#readBy.get(this.disk.files.get("/keys.snapshot")) ?? [];
-    this.link?.read.push(...earlier.slice(0, seq));
+    this.link?.read.splice(0, Infinity, ...earlier.slice(0, seq));
+  }
+
+  /** Restarts the node as a release with another state of keys. */
+  async upgrade(): Promise<void> {
+    this.stop();
+    const read = this.#readBy.get(this.disk.files.get("/keys.snapshot")) ?? [];
+    const dataDir = dataDirOf(this.name, administrator);
+    await makeEarlier(nodeSnapshotFile<Snapshot<unknown>>(dataDir, this.cluster, this.name));
+    this.#readBy.set(this.disk.files.get("/keys.snapshot"), read);
+    this.start();
+    this.link!.isUpgraded = true;
   }
 
   async #boot(link: Link): Promise<void> {

@@ -5,6 +5,7 @@
 import { publishDecision, type KeyDecision } from "../../src/client/keys/decisions.js";
 import { countEveryMs } from "../../src/node/keys/waits.js";
 import { reasonAfter } from "../../src/streams/wire/erasures.js";
+import { keySubject } from "../../src/streams/wire/subjects.js";
 import type { StateReport } from "../../src/identity/approvals/requests.js";
 import { AdminConsole } from "../support/console.js";
 import { order } from "./administrator.js";
@@ -21,6 +22,7 @@ import type { Plan } from "./plan.js";
 import { seconds } from "./roster-actions.js";
 import { dealNumbers } from "./scheme.js";
 import {
+  generate,
   recordOf,
   refresh,
   requireSigning,
@@ -396,6 +398,41 @@ async function snapshotOfFalseHistory(world: World): Promise<void> {
   requireSigning(world);
 }
 
+/** A key is erased, and another is in its deletion delay, when the nodes upgrade. One of them crashes at each of its first writes. */
+async function upgradeWithTombstone(world: World): Promise<void> {
+  for (let i = 0; i < 3; i++) await requireSuccess(world, () => refresh(world));
+  await decide(world, destruction);
+  await seconds(world, 40);
+  const erased = recordOf(world)!;
+  requirePremise(erased.dealing.erased.size === 3, "the first key is erased");
+  await requireSuccess(world, () => generate(world, three));
+  await decide(world, destruction);
+  await seconds(world, 1);
+  // A node saves its snapshot when it next finds nothing to read.
+  const save = async (): Promise<void> => {
+    for (const node of world.nodes) node.reconnect();
+    await seconds(world, 1);
+  };
+  await save();
+  for (let writes = 1; writes <= 8; writes++) {
+    const node = world.nodes[writes % 3]!;
+    await node.upgrade();
+    const [link, seen] = [node.link!, new Set<string>()];
+    link.onRead = (message) => (seen.add(message.subject), world.onRead(node.name, message));
+    node.disk.arm(writes % 2 === 0 ? "kill" : "power cut", writes);
+    await world.run();
+    requirePremise(!seen.has(keySubject(erased.keyId)), `${node.name} takes the tombstone`);
+    await save();
+    node.disk.disarm();
+    if (node.link === undefined) await node.upgrade();
+    await save();
+  }
+  await decide(world, revival);
+  await seconds(world, 40);
+  requirePremise(recordOf(world)?.state === "active", "the second key is revived");
+  requireSigning(world);
+}
+
 const [two, three] = [
   ["n1", "n2"],
   ["n1", "n2", "n3"],
@@ -425,6 +462,10 @@ export const scenarios: Readonly<Record<string, Plan>> = {
   "veto hidden from a new holder": withKey(two, vetoHiddenFromNewHolder, { hasGuards: true }),
   "failed handover of a guarded key": withKey(two, failedGuardedHandover, { hasGuards: true }),
   "snapshot of a false history": withKey(three, snapshotOfFalseHistory, { snapshotInterval: 1 }),
+  "upgrade with a tombstone": withKey(three, upgradeWithTombstone, {
+    snapshotInterval: 1,
+    destroyDelaySeconds: 30,
+  }),
   "wrong record": withKey(three, wrongRecord),
   "padded key log": withKey(three, paddedKeyLog, { hostileNodes: 1 }),
   "forged confirmation, no spare share": withKey(two, forgedConfirmation),

@@ -18,7 +18,12 @@ describe("a member's snapshot file of the keys' state, when the roster changes,"
   it("stays valid under the next approved roster, and is then written again", async () => {
     const cluster = rosterCluster();
     const file = () => new SnapshotFile<Snapshot<string>>(join(dir, "snapshot"), cluster, "test");
-    const projection = { snapshot: () => "state", restore: () => true };
+    const projection = {
+      snapshot: () => "state",
+      restore: () => true,
+      apply() {},
+      hasTombstone: () => false,
+    };
     const snapshots = new Snapshots({ file: file(), projection, reader: {} as StreamReader, log });
     for (const seq of [1000, 1001]) {
       snapshots.note({ ...adoption(advance(cluster, {}).step!), seq });

@@ -42,6 +42,7 @@ export async function withRecordedBackups<T>(
     needs: (type) => type !== "ready",
     shrinksErased: true,
   });
+  const changed = new Set<string>();
   let backups = new Map<string, Recorded[]>();
   const snapshots = new Snapshots<{ keys: TrackerState; backups: typeof backups }>({
     file: new SnapshotFile(join(directory, ".keys.snapshot"), cluster, "backups"),
@@ -50,20 +51,22 @@ export async function withRecordedBackups<T>(
         const keys = tracker.snapshot();
         return keys && { keys, backups };
       },
-      restore: (state) => {
-        if (!tracker.restore(state.keys)) return false;
-        ({ backups } = state);
+      restore: (state, isEarlier) => {
+        if (!tracker.restore(state.keys, isEarlier)) return false;
+        if (!isEarlier) ({ backups } = state);
+        else for (const { summary } of tracker.table.keys) changed.add(summary.keyId);
         return true;
       },
+      apply: (message) => tracker.apply(message),
+      hasTombstone: (subject) => tracker.hasTombstone(subject),
     },
     reader,
     log: silentLogger,
   });
   try {
-    await snapshots.resume();
-    const changed = new Set<string>();
     tracker.table.onChange(({ keyId }) => changed.add(keyId));
-    await snapshots.catchUp((message) => tracker.apply(message));
+    await snapshots.resume();
+    await snapshots.catchUp();
     for (const record of tracker.table.select(({ keyId }) => changed.has(keyId))) {
       const recorded = recordedOf(record);
       if (recorded.length > 0) backups.set(record.keyId, recorded);

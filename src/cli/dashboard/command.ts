@@ -18,6 +18,7 @@ import { serveDashboard } from "../../health/views/dashboard/server.js";
 import { pathsIn, userFor } from "../../base/process/service-user.js";
 import { printMessage } from "../../base/process/terminal.js";
 import { accountForKsks } from "../../admin/auditing/ksk-accounting.js";
+import { keepKeyState } from "../../health/cluster/key-state.js";
 import { Monitor, unknown, type Check } from "./monitor.js";
 import { command, type Context, type Row } from "../row.js";
 
@@ -90,6 +91,7 @@ async function serve(
   const user = userFor(file);
   if (user.uid !== process.geteuid?.()) becomeUser(user);
   const { role } = await readMachine(file);
+  keepKeyState();
   const monitor = new Monitor(checksOf(file));
   const url = await serveDashboard(address, port, monitor);
   await monitor.update();

@@ -1,4 +1,4 @@
-/** @module Reads the state of all keys once, for `thsm status`, starting from its own snapshot or that of the host's service. */
+/** @module Reads the state of all keys for `thsm status`, starting from its own snapshot or that of the host's service. */
 import type { Cluster } from "../../identity/cluster.js";
 import { presentBackup } from "../../keys/backups.js";
 import { needsResharing } from "../../keys/dealing.js";
@@ -12,11 +12,12 @@ import type { NodeState } from "../../streams/files/logged-history.js";
 import type { StreamReader } from "../../streams/access/read.js";
 import {
   clientSnapshotFile,
+  membersOf,
   nodeSnapshotFile,
   SnapshotFile,
   snapshotPath,
 } from "../../streams/files/snapshot-file.js";
-import { Snapshots, type Snapshot } from "../../streams/files/snapshots.js";
+import { Snapshots, type Snapshot, type SnapshotsOptions } from "../../streams/files/snapshots.js";
 import type { KeyNames } from "../key-names.js";
 import type { CurrentBackup, NamedRecord, View } from "./view.js";
 import type { Viewer } from "./viewer.js";
@@ -29,6 +30,21 @@ export interface KeysRead {
 /** Status writes the first form, and a client's snapshot includes it. */
 type State = { readonly keys: TrackerState } | NodeState<TrackerState>;
 
+interface OpenKeys {
+  /** The members as the tracker knows them. */
+  readonly cluster: Cluster;
+  readonly tracker: KeyTracker;
+  readonly snapshots: Snapshots<State>;
+}
+
+/** The last reading, by the path of its snapshot. Readings of one path take turns. */
+let kept: Map<string | undefined, Promise<OpenKeys | undefined>> | undefined;
+
+/** For the monitor: from now on, `readKeys` continues from the state that it has last returned, instead of loading a snapshot. */
+export function keepKeyState(isKept: boolean = true): void {
+  kept = isKept ? new Map() : undefined;
+}
+
 /** `stateDirectory` is a client's, and `dataDir` a node's. @throws HsmError `ERR_BROKER_UNREACHABLE` */
 export async function readKeys(
   { cluster, name }: Pick<Viewer, "cluster" | "name">,
@@ -36,33 +52,71 @@ export async function readKeys(
   stateDirectory: string | undefined,
   dataDir?: string,
 ): Promise<KeysRead> {
+  const path = await snapshotPath(`status.${name}`, cluster, stateDirectory);
+  const hasSameMembers = (one: OpenKeys): boolean => membersOf(one.cluster) === membersOf(cluster);
+  const read = async (last: OpenKeys | undefined): Promise<OpenKeys> => {
+    const isContinued =
+      last !== undefined &&
+      hasSameMembers(last) &&
+      (await advance(last, (one) => one.reopen(reader)));
+    // The caller's cluster must also adopt a roster that has just arrived.
+    if (isContinued && hasSameMembers(last)) return last;
+    const file =
+      path === undefined ? undefined : new SnapshotFile<Snapshot<State>>(path, cluster, "status");
+    const borrowed =
+      dataDir === undefined
+        ? await clientSnapshotFile<Snapshot<State>>(name, cluster, stateDirectory)
+        : nodeSnapshotFile<Snapshot<State>>(dataDir, cluster, name);
+    const keys = openKeys(cluster, { file, borrowed, reader });
+    await advance(keys, (one) => one.resume().then(() => true));
+    return keys;
+  };
+  const last = kept?.get(path) ?? Promise.resolve(undefined);
+  const reading = last.then(read);
+  kept?.set(
+    path,
+    reading.catch(() => last),
+  );
+  const { tracker } = await reading;
+  return { tracker, history: tracker.times };
+}
+
+function openKeys(
+  cluster: Cluster,
+  sources: Pick<SnapshotsOptions<State>, "file" | "borrowed" | "reader">,
+): OpenKeys {
   // Skip `ready` events. They matter only to the dealer, and make up two in five of a key's events.
   const tracker = new KeyTracker(cluster, {
     needs: (type) => type !== "ready",
     shrinksErased: true,
   });
-  const path = await snapshotPath(`status.${name}`, cluster, stateDirectory);
   const snapshots = new Snapshots<State>({
-    file: path === undefined ? undefined : new SnapshotFile(path, cluster, "status"),
-    borrowed:
-      dataDir === undefined
-        ? await clientSnapshotFile<Snapshot<State>>(name, cluster, stateDirectory)
-        : nodeSnapshotFile<Snapshot<State>>(dataDir, cluster, name),
+    ...sources,
     projection: {
       snapshot: () => {
         const keys = tracker.snapshot();
         return keys && { keys };
       },
-      restore: (state) => tracker.restore("keys" in state ? state.keys : state.directory.keys),
+      restore: (state, isEarlier) =>
+        tracker.restore("keys" in state ? state.keys : state.directory.keys, isEarlier),
+      apply: (message) => tracker.apply(message),
+      hasTombstone: (subject) => tracker.hasTombstone(subject),
     },
-    reader,
     log: silentLogger,
   });
+  return { cluster, tracker, snapshots };
+}
+
+/** Reads THSM_KEY to its end, unless `start` returns false. */
+async function advance(
+  { snapshots }: OpenKeys,
+  start: (snapshots: Snapshots<State>) => Promise<boolean>,
+): Promise<boolean> {
   try {
-    await snapshots.resume();
-    await snapshots.catchUp((message) => tracker.apply(message));
+    if (!(await start(snapshots))) return false;
+    await snapshots.catchUp();
     snapshots.saveIfDue();
-    return { tracker, history: tracker.times };
+    return true;
   } finally {
     await snapshots.close();
   }

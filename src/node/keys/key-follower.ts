@@ -57,9 +57,11 @@ export function nodeProjection({
       const state = directory.snapshot();
       return state && { directory: state, logBytes };
     },
-    async restore(state, seq) {
-      return (await keyLog.loadAfter(state.logBytes, seq)) && directory.restore(state.directory);
-    },
+    restore: async (state, isEarlier, seq) =>
+      (await keyLog.loadAfter(state.logBytes, seq)) &&
+      directory.restore(state.directory, isEarlier),
+    apply: (message) => directory.applyAgain(message),
+    hasTombstone: (subject) => directory.hasTombstone(subject),
     startOver: () => keyLog.load(),
     isIntact: (messages) => keyLog.holds(cluster, messages),
   };

@@ -5,7 +5,7 @@ import type { Cluster } from "../../identity/cluster.js";
 import { isMissing } from "../../identity/secret-file.js";
 import { keyLogName, lastBefore, readKeyLog } from "./key-log.js";
 import { nodeSnapshotFile } from "./snapshot-file.js";
-import type { Snapshot } from "./snapshots.js";
+import { isOfThisRelease, type Snapshot } from "./snapshots.js";
 import type { StoredMessage } from "../wire/envelope.js";
 
 /** The part of a node's snapshot that commands read. */
@@ -33,9 +33,10 @@ export async function replayKeyLog<Keys>(
 ): Promise<void> {
   const path = join(dataDir, keyLogName);
   const file = nodeSnapshotFile<Snapshot<NodeState<Keys>>>(dataDir, cluster, node);
-  const { seq = 0, state } = (await file.read())?.content ?? {};
+  const snapshot = (await file.read())?.content;
   try {
-    if (state !== undefined && (await endsWith(path, state))) {
+    if (snapshot && isOfThisRelease(snapshot) && (await endsWith(path, snapshot.state))) {
+      const { seq, state } = snapshot;
       const later = await newestHistory(path, state.logBytes);
       const isContinued = (later[0]?.seq ?? Infinity) > seq;
       if (isContinued && target.restore(state.directory.keys))

@@ -6,13 +6,11 @@ import { basename, dirname, isAbsolute, join } from "node:path";
 import type { Cluster } from "../../identity/cluster.js";
 import { eraseDrafts, readSecretFile, writeSecretFile } from "../../identity/secret-file.js";
 import { mkdir, rm } from "../../base/process/files.js";
-import { capabilities } from "../wire/capabilities.js";
 import { clusterDigest } from "../wire/cluster-digest.js";
-import { keyEventTypes } from "../wire/keys.js";
 import { decodeSnapshot, encodeSnapshot } from "./snapshot-format.js";
 
-/** Increase this with every change to the saved state, or to the rules that produce it. Snapshots outlast releases. */
-export const stateVersion = 17;
+/** Increase this only to discard all snapshots, with their tombstones. @see stateVersion */
+const fileVersion = 1;
 /** In a node's data directory. */
 export const nodeSnapshotName = "keys.snapshot";
 const maxBytes = 2 ** 31 - 1;
@@ -93,12 +91,16 @@ export class SnapshotFile<Content> {
     await writeSecretFile(this.path, bytes);
   }
 
-  /** Also covers everything besides the stream on which the state depends. */
+  /** Also covers the members, on which the state depends. */
   #digestOf(bodyHash: string, roster: Cluster["roster"]): Buffer {
-    const rules = [stateVersion, keyEventTypes, capabilities];
-    const members = roster?.hash ?? clusterDigest(this.#cluster);
-    return hash("sha256", JSON.stringify([rules, members, this.#reader, bodyHash]), "buffer");
+    const members = membersOf(this.#cluster, roster);
+    return hash("sha256", JSON.stringify([fileVersion, members, this.#reader, bodyHash]), "buffer");
   }
+}
+
+/** Identifies the members by which key events are judged. */
+export function membersOf(cluster: Cluster, roster: Cluster["roster"] = cluster.roster): string {
+  return roster?.hash ?? clusterDigest(cluster);
 }
 
 export function nodeSnapshotFile<Content>(

@@ -2,16 +2,24 @@
  * @module Saves the state that a member derives from THSM_KEY, so that its next start reads only the later events. A
  * member that starts from a snapshot knows what it would know had it never stopped. So a snapshot also preserves what a
  * dishonest server once hid, and must be compared with the stream. Each comparison reads a few blocks of it, in turn.
+ *
+ * A later release takes only the tombstones from a snapshot, and replays the other messages: `trails.ts` lists them.
  */
 import { hash } from "node:crypto";
 import { describeError, HsmError, unlessRefused } from "../../base/errors.js";
 import type { Logger } from "../../base/log.js";
 import { dayMs } from "../../base/util/durations.js";
+import { capabilities } from "../wire/capabilities.js";
 import type { StoredMessage } from "../wire/envelope.js";
+import { keyEventTypes } from "../wire/keys.js";
 import type { StreamReader } from "../access/read.js";
 import type { SnapshotFile } from "./snapshot-file.js";
 import { allKeys, streamNames } from "../wire/subjects.js";
+import { chained, extendTrail, planReplay, readAt, type Replay, type Trails } from "./trails.js";
 
+/** Increase this with every change to the saved state, or to the rules that produce it. Snapshots outlast releases. */
+export const stateVersion = 18;
+const rules = hash("sha256", JSON.stringify([keyEventTypes, capabilities]));
 /** If no process has compared a snapshot with the stream for this long, a comparison precedes its use. */
 const longestUncheckedMs = 7 * dayMs;
 /** The first comparison waits, so that it slows neither a start nor a short command. */
@@ -31,8 +39,15 @@ const bytesPerEvent = 32_768;
 export interface Projection<State> {
   /** The state as plain data, or undefined if it must not be saved now. */
   snapshot(): State | undefined;
-  /** Called before any event is applied. `seq` is the last event in the state. Returns false to refuse the state. */
-  restore(state: State, seq: number): Promise<boolean> | boolean;
+  /**
+   * Called before any event is applied. `seq` is the last event in the state. Returns false to refuse the state.
+   * If `isEarlier`, it takes only the tombstones, and `apply` then receives the other messages up to `seq`.
+   */
+  restore(state: State, isEarlier: boolean, seq: number): Promise<boolean> | boolean;
+  /** @throws HsmError for an invalid message, which changes nothing */
+  apply(message: StoredMessage): unknown;
+  /** Whether a tombstone in the state that `snapshot` has just returned stands for all messages on this subject. */
+  hasTombstone(subject: string): boolean;
   /** Called instead, if the whole stream will be replayed. */
   startOver?(): Promise<unknown>;
   /** A further test that each block's messages must pass in a comparison. */
@@ -47,6 +62,7 @@ interface Position {
   readonly blocks: Block[];
   /** The block whose turn is next. */
   turn: number;
+  readonly trails: Trails;
 }
 
 interface Block {
@@ -57,6 +73,8 @@ interface Block {
 }
 
 export interface Snapshot<State> extends Position {
+  readonly stateVersion: number;
+  readonly rules: string;
   /** When it was last compared with the stream. */
   readonly checkedAt: number;
   readonly state: State;
@@ -64,7 +82,7 @@ export interface Snapshot<State> extends Position {
 
 type Source<State> = Pick<SnapshotFile<Snapshot<State>>, "read" | "writtenMs" | "isObsolete">;
 
-interface SnapshotsOptions<State> {
+export interface SnapshotsOptions<State> {
   /** Undefined if this user has no place for one. */
   readonly file: SnapshotFile<Snapshot<State>> | undefined;
   /** A service's snapshot, which a command may start from. It gets the same checks, and is never changed. */
@@ -77,8 +95,12 @@ interface SnapshotsOptions<State> {
 }
 
 export class Snapshots<State = unknown> {
-  readonly #options: SnapshotsOptions<State>;
-  #position: Position = { seq: 0, last: "", blocks: [], turn: 0 };
+  /** How many messages `resume` has read for an earlier release's snapshot. It shows the progress of a slow start. */
+  reread: number = 0;
+  #options: SnapshotsOptions<State>;
+  #position: Position = { seq: 0, last: "", blocks: [], turn: 0, trails: new Map() };
+  /** What remains to be applied after the tombstones of an earlier release. */
+  #replay: Replay | undefined;
   #checkedAt = Date.now();
   #saved = { seq: 0, bytes: 0, checkedAt: this.#checkedAt };
   /** The file that `#saved` describes. */
@@ -97,51 +119,68 @@ export class Snapshots<State = unknown> {
    * @throws HsmError `ERR_BROKER_UNREACHABLE`; it may then be called again
    */
   async resume(): Promise<number> {
-    const { file, borrowed, projection } = this.#options;
+    const { file, borrowed, projection, log } = this.#options;
     const isBorrowedNewer =
       borrowed !== undefined && (await borrowed.writtenMs()) > ((await file?.writtenMs()) ?? 0);
     for (const source of isBorrowedNewer ? [borrowed, file] : [file, borrowed]) {
-      const seq = source && (await this.#resumeFrom(source));
-      if (seq !== undefined) return seq;
+      if (this.#position.seq === 0 && source !== undefined) await this.#resumeFrom(source);
     }
-    await projection.startOver?.();
-    this.#checkIn(checkEveryMs);
-    return 0;
-  }
-
-  async #resumeFrom(source: Source<State>): Promise<number | undefined> {
-    const { projection, log } = this.#options;
-    const { content, bytes = 0 } = (await source.read()) ?? {};
-    const isCurrent = content !== undefined && (await this.#isCurrent(content));
-    if (!isCurrent || !(await projection.restore(content.state, content.seq))) return undefined;
-    this.#source = source;
-    const { seq, last, blocks, turn, checkedAt } = content;
-    this.#position = { seq, last, blocks, turn };
-    if (isRecent(checkedAt)) this.#checkedAt = checkedAt;
-    this.#saved = { seq, bytes, checkedAt };
-    log.info({ event: "snapshot-loaded", seq }, "continuing from a snapshot of THSM_KEY");
-    this.#checkIn(firstCheckMs);
+    await this.#replay?.((message) => {
+      try {
+        projection.apply(message);
+      } catch {
+        // The snapshot's writer has reported an invalid message.
+      }
+    });
+    this.#replay = undefined;
+    const { seq } = this.#position;
+    if (seq === 0) await projection.startOver?.();
+    else log.info({ event: "snapshot-loaded", seq }, "continuing from a snapshot of THSM_KEY");
+    this.#checkIn(seq > 0 ? firstCheckMs : checkEveryMs);
     return seq;
   }
 
+  async #resumeFrom(source: Source<State>): Promise<void> {
+    const { projection } = this.#options;
+    const { content, bytes = 0 } = (await source.read()) ?? {};
+    if (content === undefined || content.stateVersion > stateVersion) return;
+    if (!(await this.#isCurrent(content, content.checkedAt))) return;
+    const { seq, last, blocks, turn, trails, checkedAt, state } = content;
+    const isEarlier = !isOfThisRelease(content);
+    const replay = isEarlier ? await planReplay(trails, seq, this.#readAgain) : undefined;
+    if ((isEarlier && !replay) || !(await projection.restore(state, isEarlier, seq))) return;
+    [this.#source, this.#replay] = [source, replay];
+    this.#position = { seq, last, blocks, turn, trails };
+    if (isRecent(checkedAt)) this.#checkedAt = checkedAt;
+    if (!isEarlier) this.#saved = { seq, bytes, checkedAt };
+  }
+
+  readonly #readAgain = (seqs: readonly number[]): Promise<StoredMessage[]> => {
+    if (this.#isStopped) throw new HsmError("ERR_ABORTED", "no longer following THSM_KEY");
+    this.reread += seqs.length;
+    return readAt(seqs, this.#options.reader);
+  };
+
   /**
-   * After `resume`, applies the events that THSM_KEY has beyond the snapshot. For a command that reads the keys once.
+   * After `resume`, applies the events that THSM_KEY has beyond the snapshot. For a reader that does not follow it.
    * @throws HsmError `ERR_BROKER_UNREACHABLE`
    */
-  async catchUp(apply: (message: StoredMessage) => unknown): Promise<void> {
-    const { reader } = this.#options;
+  async catchUp(): Promise<void> {
+    const { reader, projection } = this.#options;
     const last = await reader.lastSeq(streamNames.keys, allKeys);
     for await (const entry of reader.replay(streamNames.keys, this.#position.seq + 1, last)) {
       if (!("message" in entry)) continue;
       this.note(entry.message);
       // An invalid event changes no key. The audit reports it.
-      unlessRefused(() => apply(entry.message));
+      unlessRefused(() => projection.apply(entry.message));
     }
   }
 
   /** Call this for each message, in stream order. */
   note(message: StoredMessage): void {
-    const [{ blocks }, at] = [this.#position, Math.floor((message.seq - 1) / eventsPerBlock)];
+    const { blocks, trails, seq } = this.#position;
+    const at = Math.floor((message.seq - 1) / eventsPerBlock);
+    extendTrail(trails, message, seq);
     // A server may have withheld whole blocks.
     while (blocks.length < at) blocks.push({ digest: "", isCompared: false });
     blocks[at] = { digest: chained(blocks[at]?.digest ?? "", message), isCompared: false };
@@ -159,7 +198,11 @@ export class Snapshots<State = unknown> {
     if (file === undefined || !isDue || this.#isStopped || this.#writing !== undefined) return;
     const state = projection.snapshot();
     if (state === undefined) return;
-    const { bytes, written } = file.write({ ...this.#position, checkedAt, state });
+    const { trails } = this.#position;
+    for (const subject of trails.keys())
+      if (projection.hasTombstone(subject)) trails.delete(subject);
+    const content = { ...this.#position, stateVersion, rules, checkedAt, state };
+    const { bytes, written } = file.write(content);
     [this.#saved, this.#source] = [{ seq, bytes, checkedAt }, file];
     this.#writing = written
       .catch((error: unknown) => this.#warn(file.path, error))
@@ -192,13 +235,25 @@ export class Snapshots<State = unknown> {
     await this.#writing;
   }
 
-  async #isCurrent(snapshot: Snapshot<State>): Promise<boolean> {
-    const [{ reader }, { seq, last, checkedAt }] = [this.#options, snapshot];
+  /**
+   * After `close`, continues on another connection, with the checks of a start. Returns false if they fail.
+   * @throws HsmError `ERR_BROKER_UNREACHABLE`
+   */
+  async reopen(reader: StreamReader): Promise<boolean> {
+    [this.#options, this.#isStopped] = [{ ...this.#options, reader }, false];
+    if (this.#position.seq === 0 || !(await this.#isCurrent(this.#position, this.#checkedAt)))
+      return false;
+    if (!isRecent(this.#checkedAt)) this.#checkedAt = Date.now();
+    return true;
+  }
+
+  async #isCurrent(position: Position, checkedAt: number): Promise<boolean> {
+    const [{ reader }, { seq, last }] = [this.#options, position];
     if ((await reader.lastSeq(streamNames.keys, allKeys, seq)) < seq) return false;
     const entry = await reader.at(streamNames.keys, seq);
     if (entry === undefined || !("message" in entry) || nameOf(entry.message) !== last)
       return false;
-    return isRecent(checkedAt) || (await this.#agrees(snapshot, blocksWhenOverdue));
+    return isRecent(checkedAt) || (await this.#agrees(position, blocksWhenOverdue));
   }
 
   /** Compares the newest block that was never compared, and the next ones in turn. */
@@ -252,14 +307,14 @@ export class Snapshots<State = unknown> {
   }
 }
 
+export function isOfThisRelease(snapshot: Snapshot<unknown>): boolean {
+  return snapshot.stateVersion === stateVersion && snapshot.rules === rules;
+}
+
 function isRecent(checkedAt: number): boolean {
   return checkedAt <= Date.now() && Date.now() <= checkedAt + longestUncheckedMs;
 }
 
 function nameOf({ hash: messageHash, signature, time }: StoredMessage): string {
   return `${messageHash} ${signature} ${time}`;
-}
-
-function chained(digest: string, { seq, hash: messageHash, signature }: StoredMessage): string {
-  return hash("sha256", `${digest} ${seq} ${messageHash} ${signature}`);
 }

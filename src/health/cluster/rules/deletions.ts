@@ -21,7 +21,8 @@ const maxRevivable = 20;
 const cancelledMs = 7 * dayMs;
 
 export function canBeRevived(record: KeyRecord): boolean {
-  if (record.state !== "destroyed") return false;
+  // Most keys of an old cluster are erased, and those have no retentions.
+  if (record.state !== "destroyed" || record.retentions.length === 0) return false;
   const { isRevivable, scheduled } = resultOf(record);
   // Without a reported delay, the nodes are erasing their shares right now.
   return isRevivable && scheduled.length > 0;
