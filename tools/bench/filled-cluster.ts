@@ -130,13 +130,18 @@ export class FilledCluster {
     }
   }
 
+  async startServer(): Promise<void> {
+    const { dir, processes } = this.cluster;
+    for (const node of this.nodes) await this.#configure(`nodes/${node}/node.toml`, nodeSettings);
+    await this.#configure("client/pkcs11d.toml", daemonSettings);
+    await startNats(dir, await currentMembers(dir), processes);
+  }
+
   /** Starts all processes, and resolves when they have read THSM_KEY and saved their snapshots. */
   async start(): Promise<void> {
     const { cluster, nodes } = this;
     const { dir, processes } = cluster;
-    for (const node of nodes) await this.#configure(`nodes/${node}/node.toml`, nodeSettings);
-    await this.#configure("client/pkcs11d.toml", daemonSettings);
-    await startNats(dir, await currentMembers(dir), processes);
+    await this.startServer();
     const agent = asInstalled(join(dirname(thsmProgram), "thsm-agent.js"));
     await processes.start({
       name: "agent",
@@ -230,7 +235,12 @@ export class FilledCluster {
     const { dir } = this.cluster;
     for (const file of await readdir(`${dir}/`, { recursive: true }))
       if (/^(status|receipts)\..*\.snapshot$/.test(basename(file))) await rm(join(dir, file));
-    return await this.#time(["--config", join(dir, config), command]);
+    return await this.command(config, [command]);
+  }
+
+  /** Returns the milliseconds that a command takes. */
+  command(config: string, args: readonly string[]): Promise<number> {
+    return this.#time(["--config", join(this.cluster.dir, config), ...args]);
   }
 
   async #time(args: readonly string[]): Promise<number> {

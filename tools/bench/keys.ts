@@ -10,9 +10,12 @@ import { FilledCluster, type FillPlan } from "./filled-cluster.js";
 import { Application, costOf, totalOf, type Calls, type Cost } from "./key-calls.js";
 import { childrenMs, processorMs, quantile } from "./measure.js";
 import { startBuild } from "./other-build.js";
+import { measureUpgrade } from "./upgrade.js";
 import { usageByKind } from "./usage.js";
 
-const parts = ["fill", "sign", "find", "generate", "spread", "idle", "starts", "doctor", "builds"];
+const parts = ["fill", "sign", "find", "generate", "spread", "idle", "starts", "doctor"];
+/** These need no second cluster with few keys. */
+const ownParts = ["upgrade", "builds"];
 const usage = `npm run bench -- keys [--live 2000] [--erased 1000] [--parties 5] [--dir DIR] [--builds DIR,DIR] [--only LIST]
     [--few 100] [--seconds 3] [--rounds 3] [--warm-up 10] [--idle 60]
 
@@ -22,7 +25,7 @@ const usage = `npm run bench -- keys [--live 2000] [--erased 1000] [--parties 5]
   --parties N    the nodes of each cluster
   --dir DIR      keeps the large cluster in this new directory, or uses the one that it holds
   --builds LIST  built checkouts or releases with which to compare a signature and a generation
-  --only LIST    some of ${parts.join(", ")}; fill measures nothing
+  --only LIST    some of ${[...parts, ...ownParts].join(", ")}; fill measures nothing
   --seconds N    the length of one turn
   --rounds N     the number of turns; the tables show medians
   --warm-up N    how many seconds each kind of call is first repeated, so that Node.js has compiled its code
@@ -68,7 +71,7 @@ const flags = readFlags(
     parties: typed.number("parties", 5, 7, 3),
     dir: typed.text("dir"),
     builds: typed.list("builds", "").filter((one) => one !== ""),
-    only: typed.list("only", parts.join(), parts),
+    only: typed.list("only", [...parts, ...ownParts].join(), [...parts, ...ownParts]),
     seconds: typed.number("seconds", 3, 600),
     rounds: typed.number("rounds", 3, 100),
     warmUp: typed.number("warm-up", 10, 600, 0),
@@ -76,7 +79,8 @@ const flags = readFlags(
   }),
 );
 if (flags !== undefined) {
-  if (flags.only.some((one) => one !== "builds")) await compareSizes(flags);
+  if (flags.only.some((one) => parts.includes(one))) await compareSizes(flags);
+  if (flags.only.includes("upgrade")) await measureUpgrade(flags, flags.dir);
   if (flags.only.includes("builds"))
     for (const build of flags.builds) await compareBuilds(flags, build);
 }
@@ -87,7 +91,7 @@ async function compareSizes(options: Options): Promise<void> {
   const many = new FilledCluster({ live, erased, parties });
   try {
     await many.fill(dir);
-    if (only.every((one) => one === "fill" || one === "builds")) return;
+    if (only.every((one) => one === "fill" || ownParts.includes(one))) return;
     note("starting the large cluster");
     await many.start();
     await few.fill();
