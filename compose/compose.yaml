@@ -92,6 +92,8 @@ services:
   # Knot reaches the HSM only through the daemon's socket. It has no access to NATS.
   knot:
     <<: *hardened
+    # Each background worker may start 256 signing threads.
+    pids_limit: 4096
     image: ${THSM_IMAGE_PREFIX:-localhost/threshold-hsm-}knot:latest
     command:
       [bash, -c, "thsm knot watch --socket /tmp/knot.sock & exec knotd -c /etc/knot/knot.conf"]

@@ -140,11 +140,12 @@ export function signerConfig(layout: Layout, knot: number, former: string = ""):
 /** A former policy stays, because a forgotten flag must not change the algorithm or end a pause. */
 export function policyFor(knot: number, former: string = "", hasLargeZone = false): Entry {
   // A number of threads that this function has chosen follows the zones.
-  const edited = former.replace(/^ +signing-threads: (32|256)\n/m, "");
+  const edited = former.replace(/^ +signing-threads: (\d+) # thsm has chosen \1\n/m, "");
   const [, kept] = /^policy:\n.*\n([^]*?)^(?: +-|\w)/m.exec(edited) ?? [];
+  const threads = signingThreads[hasLargeZone ? "large" : "usual"];
   return {
     // Earlier releases make one signature at a time, and in an outage each thread waits for its own timeout.
-    "signing-threads": knot >= 30_302 && signingThreads[hasLargeZone ? "large" : "usual"],
+    "signing-threads": knot >= 30_302 && `${threads} # thsm has chosen ${threads}`,
     ...(kept
       ? Object.fromEntries(kept.matchAll(/^ +([\w-]+): *(.*)/gm).map((line) => line.slice(1)))
       : {

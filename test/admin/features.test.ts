@@ -119,6 +119,11 @@ describe("the management of a cluster's optional features and NATS server settin
     };
     expect(obstacle()).to.equal(undefined);
     expect(obstacle({ aud: { software: "0.10.0" } })).to.equal(undefined);
+    const stale = { ...quiet, findings: [{ code: "restart-needed" }] } as never;
+    expect(workstationSteps(plan, older, stale)[0]?.obstacle).to.include("restart");
+    const replaced = { name: "n0", role: "node", retired: true, loginUntil: "2999-01-01" };
+    const handing = { servers, roster: { ...roster, largeRequests: false, members: [replaced] } };
+    expect(workstationSteps(plan, handing as never, quiet)[0]?.obstacle).to.include("on n0.");
     expect(obstacle({}, "0.6.0")).to.include("on n2.");
     for (const [name] of hosts.filter(([one]) => one !== "n2")) {
       for (const change of [{ software: "0.6.0" }, { software: undefined }, { state: "missing" }])

@@ -226,6 +226,9 @@ describe("the client's queue of signing calls", () => {
       expect(limit(usualKey, { ...round, parties: 7 })).to.equal(128);
       const older = useOf("k", { proposal: { maxInputs: 64 } });
       expect(limit(older, round)).to.equal(64);
+      // More would fill a node's queue with only a few keys.
+      const large = { ...usualKey, key: { ...usualKey.key, ...round } };
+      expect(new Lane(large, { window: 4, batch: 16 }, 0).minCapacity).to.equal(256);
       expect(limit(older, { ...round, parties: 7 })).to.equal(32);
       expect(limit(useOf("k", { proposal: { maxInputs: 5 } }), round)).to.equal(5);
       expect(limit(useOf("k", { proposal: { rateLimit: 3 } }), round)).to.equal(3);

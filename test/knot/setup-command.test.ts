@@ -183,8 +183,10 @@ needs(installed("keymgr")).describe("thsm knot setup", () => {
       expect(await threads(`${source} ${eleven}`)).to.equal("32");
       expect(await threads(`${source} --zone example`)).to.equal("256");
       expect(await threads(`${source} --zone example --catalog catalog.invalid`)).to.equal("32");
-      await setUp(`${source} --zone example --policy signing-threads=8`);
-      expect(await threads(`${source} --zone example`)).to.equal("8");
+      await edit("signing-threads: 32", "signing-threads: 256");
+      expect(await threads(`${source} --catalog catalog.invalid`)).to.equal("256");
+      await setUp(`${source} --zone example --policy signing-threads=32`);
+      expect(await threads(`${source} --zone example`)).to.equal("32");
     });
 
     it("avoids the known defects of each release", async () => {

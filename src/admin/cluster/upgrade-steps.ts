@@ -3,6 +3,7 @@ import { serverSettingsOf, type ClusterPlan } from "../../deployment/cluster-pla
 import { isComplete } from "../../deployment/server-settings.js";
 import type { ClusterStatus } from "../../health/cluster/types.js";
 import type { Cluster } from "../../identity/cluster.js";
+import { mayLogIn } from "../../identity/membership.js";
 import { productionDelayDays } from "../../identity/roster-change.js";
 import { canSync } from "../../streams/connection/server-versions.js";
 import { isRotated, rotatedStreams } from "../../streams/layout/eviction.js";
@@ -11,7 +12,8 @@ export const effects = {
   roster: "members change without restarts, and the audit log is archived",
   rosterCustodians: "no host can miss a change of the custodians",
   backupCopies: "the archiving auditors keep a copy of every backup",
-  largeRequests: "new ECDSA keys sign a large zone twice as fast, and no member can return to 0.6.0",
+  largeRequests:
+    "new ECDSA keys sign a large zone twice as fast, and no member can return to 0.6.0",
   serverSettings: "a new or replaced NATS server gets the settings of the present ones",
   refuse: "a full stream stops signing, instead of dropping entries of the audit log",
   syncAlways: "a power failure loses no acknowledged message",
@@ -143,17 +145,21 @@ function whyNotRefuse(
 /** A member of release 0.6.0 would not see the new keys. The workstation sends no report, but it runs this code. */
 function whyNotUpgraded(
   { roster }: Members,
-  { nodes, agents = [], machines = [] }: Observed,
+  { nodes, agents = [], machines = [], findings }: Observed,
 ): string | undefined {
+  // A report names the installed release, which a process may not run yet.
+  if (findings.some(({ code }) => code === "restart-needed"))
+    return "first upgrade or restart what thsm status names";
   const heard = new Map([
     ...machines.map(
       ({ name, state, software }) => [name, state === "reporting" && software] as const,
     ),
-    // The report comes from the installed release, but a heartbeat from the one that is running.
     ...nodes.map(({ node, software }) => [node, software] as const),
     ...agents.map(({ server, software }) => [server, software] as const),
   ]);
-  const members = roster?.members.filter(({ role, retired }) => !retired && role !== "operator");
+  const members = roster?.members.filter(
+    (one) => mayLogIn(one, Date.now()) && one.role !== "operator",
+  );
   const servers = machines.filter(({ role }) => role === "server");
   const others = [...(members ?? []), ...servers]
     .map(({ name }) => name)

@@ -6,7 +6,7 @@
  */
 import { needsGuard } from "../../keys/guard-record.js";
 import { needsPreimage } from "../../keys/policy.js";
-import { maxInputs, usualMaxInputs } from "../../streams/wire/fields.js";
+import { usualMaxInputs } from "../../streams/wire/fields.js";
 import type { Call } from "./call.js";
 import type { Placement } from "./distance.js";
 import { LastShortfall } from "./shortfall.js";
@@ -22,6 +22,8 @@ const newestWeight = 1 / 8;
 const timeFactor = 3;
 /** The window grows by this factor if requests spend most of their time in transit. */
 const distantFactor = 4;
+/** Batches grow by this factor for a key that allows large requests. */
+const largeFactor = 4;
 /** A smaller group of callers is split only if it does not fit into one request. */
 const unsplitGroup = 16;
 
@@ -85,8 +87,10 @@ export class Lane {
     this.use = use;
     const { maxInputs, rateLimit = Infinity } = use.record.proposal;
     const most = limitInputs(use, batch);
+    // ECDSA's arithmetic is so cheap that a request costs as much as a hundred of its signatures.
+    const isLarge = maxInputs > usualMaxInputs && use.key.needsRound && !needsGuard(use.record);
     // Nodes would refuse a batch above the rate limit as a whole.
-    this.maxInputs = Math.min(most, maxInputs, rateLimit);
+    this.maxInputs = Math.min(isLarge ? largeFactor * most : most, maxInputs, rateLimit);
     this.minCapacity = window * most;
     this.meanMs = meanMs;
     this.#window = window;
@@ -205,7 +209,5 @@ function limitInputs({ record, key }: KeyUse, batch: number): number {
   // A round makes a request dearer, so its batches are larger. The evidence against a node must still fit into a
   // report. It has every answer, and an Ed25519 share grows with the threshold.
   const roundFactor = key.threshold <= 3 && key.parties <= 5 ? 4 : 2;
-  // ECDSA's arithmetic is so cheap that a request costs as much as a hundred of its signatures.
-  const ecdsaFactor = record.proposal.maxInputs > usualMaxInputs ? maxInputs / usualMaxInputs : 1;
-  return key.needsRound ? ecdsaFactor * roundFactor * batch : batch;
+  return key.needsRound ? roundFactor * batch : batch;
 }

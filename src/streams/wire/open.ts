@@ -8,7 +8,7 @@ import { auditEvents, isCheckpoint, type AuditEvent } from "./audit-events.js";
 import { Heartbeat, NodeReport } from "./beats.js";
 import { fromOlderReport } from "./older-report.js";
 import { verifyMessage, type SignedMessage } from "./envelope.js";
-import { maxInputBytes, maxInputs } from "./fields.js";
+import { maxInputBytes, usualMaxInputs } from "./fields.js";
 import {
   isKeyEventType,
   keyEventClass,
@@ -44,8 +44,12 @@ export function readRequests<Message extends SignedMessage>(
   }));
   const inputs = parts.flatMap(({ body }) => body.inputs);
   const { kind, attempt } = parts[0].body;
-  if (inputs.length > maxInputs || inputs.join("").length > 2 * maxInputBytes)
-    throw new HsmError(code, `expected at most ${maxInputs} inputs and ${maxInputBytes} bytes`);
+  // One answer has all parts, and must fit into a message even with RSA's share proofs.
+  if (inputs.length > usualMaxInputs || inputs.join("").length > 2 * maxInputBytes)
+    throw new HsmError(
+      code,
+      `expected at most ${usualMaxInputs} inputs and ${maxInputBytes} bytes`,
+    );
   if (kind !== "sign" || attempt !== 1)
     throw new HsmError(code, "only the first attempt of a signing may have parts");
   return parts;

@@ -384,6 +384,13 @@ needs(...machine, slow, releasedBuild(previousRelease)).describe(
       await hosts.report();
       // The end of eviction needs a current receipt.
       await hosts.on("aud", "systemctl start thsm-archive");
+      // Every machine has reported this release, so the workstation proposes largeRequests.
+      const proposed = await hosts.on("admin", "thsm cluster upgrade --yes --wait 0 2>&1 || :");
+      const [, code] = /type the code ([\da-f ]{49})/.exec(proposed) ?? expect.fail(proposed);
+      for (const node of nodes.slice(0, 2)) {
+        const approve = `thsm node approve --code '${code}' --confirm`;
+        await hosts.on(node, `for i in $(seq 30); do ${approve} && exit; sleep 1; done; exit 1`);
+      }
       // The manual and the Ansible role work as root.
       for (const host of ["admin", "nats", "ns", ...nodes])
         await hosts.on(host, "thsm cluster upgrade --yes");

@@ -99,7 +99,7 @@ function opens(suite: Mocha.Suite, release: string): void {
       expect((await upgradeOn(machines, "n2", ...flags)).code).to.equal(3);
       expect(await read("n2/node.toml")).to.include("destroyDelayDays = 0");
     }
-    await finishUpgrade(machines);
+    await finishUpgrade(machines, release === "0.6.0");
     await untilNoneRepublishes(machines);
     expect(await read("n2/node.toml")).to.include("destroyDelayDays = 7");
     const { nats } = JSON.parse(await read("admin/cluster.bundle")) as { nats: object };

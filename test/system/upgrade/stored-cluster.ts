@@ -12,6 +12,7 @@ import type { Machines } from "../../support/joined-cluster.js";
 import { succeed, type Outcome } from "../../support/run.js";
 
 export const nodes: readonly string[] = ["n1", "n2", "n3"];
+const codeForm = /type the code ([\da-f ]{49})/;
 
 /** The oldest stored certificates expire in 2029, and their CA in 2036. This keeps their keys, names and extensions. */
 async function extendCertificates(machines: Machines): Promise<void> {
@@ -54,15 +55,28 @@ export function upgradeOn(machines: Machines, host: string, ...flags: string[]):
   return machines.thsm("cluster", "upgrade", "--dir", machines.at(host), ...flags);
 }
 
-/** Does what `thsm cluster upgrade` prints on each host, until no host has a step left. */
-export async function finishUpgrade(machines: Machines): Promise<void> {
+async function allowLargeRequests(machines: Machines): Promise<void> {
+  // No timer sends the machines' reports here, so the operator checks their releases.
+  const blocked = await upgradeOn(machines, "admin", "--yes");
+  expect(blocked.text).to.match(/--large-requests \(status does not show release 0.7.0 on .*ns/);
+  const change = ["--large-requests", "--dir", machines.at("admin"), "--wait", "0"];
+  const proposed = await machines.thsm("cluster", "change", ...change);
+  await machines.approve(codeForm.exec(proposed.text)?.[1] ?? expect.fail(proposed.text), nodes);
+  await machines.ok("cluster", "change", ...change.slice(0, -2));
+  const made = ["--token", "dns", "--label", "large", "--algorithm", "p256"];
+  expect(await machines.ok("--json", "key", "generate", ...made)).to.match(/"maxInputs": ?256/);
+}
+
+/** Does what `thsm cluster upgrade` prints on each host, until no host has a step left. `mayReturn` skips what 0.6.0 rejects. */
+export async function finishUpgrade(machines: Machines, mayReturn = false): Promise<void> {
   await machines.ok("audit", "archive", "--now");
+  const skipped = mayReturn ? ["--skip", "largeRequests"] : [];
   const hosts = ["admin", "ns", ...nodes, "s1"];
   const flags = ["--yes", "--accept", "automaticBackups,stayUnlocked", "--wait", "0"];
   for (const host of hosts) {
     const { code, text } = await upgradeOn(machines, host, ...flags);
     expect(code, text).to.be.oneOf([0, 3]);
-    const [, proposal] = /type the code ([\da-f ]{49})/.exec(text) ?? [];
+    const [, proposal] = codeForm.exec(text) ?? [];
     if (proposal !== undefined) await machines.approve(proposal, nodes);
     const movesIdentity = text.includes("run thsm node move-identity");
     if (movesIdentity) {
@@ -74,8 +88,9 @@ export async function finishUpgrade(machines: Machines): Promise<void> {
       await machines.start(host);
   }
   await machines.status(/^SIGNING WORKS; nodes: 3 of 3/);
+  if (!mayReturn) await allowLargeRequests(machines);
   for (const host of [...hosts, "aud"]) {
-    const { code, text } = await upgradeOn(machines, host, "--dry-run");
+    const { code, text } = await upgradeOn(machines, host, "--dry-run", ...skipped);
     expect(code, text).to.equal(0);
   }
 }

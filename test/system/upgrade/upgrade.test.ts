@@ -143,9 +143,11 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
     await withWorkstation(machines, async (connection) => {
       const evicting = async (): Promise<number> => (await streamsThat(connection, evicts)).length;
       expect(await evicting()).to.equal(3);
+      // The earlier release audits this cluster below.
+      const flags = ["--yes", "--skip", "largeRequests"];
       await knot.whileSigning(async () => {
         for (const host of ["admin", ...servers])
-          await machines.ok("cluster", "upgrade", "--yes", "--dir", machines.at(host));
+          await machines.ok("cluster", "upgrade", ...flags, "--dir", machines.at(host));
         await eventually("streams that refuse", async () => (await evicting()) === 0, 120_000);
       });
     });
