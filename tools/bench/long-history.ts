@@ -17,7 +17,12 @@ import { byStream } from "../../src/audit/history/sources.js";
 import { formatEntry } from "../../src/streams/files/entry-line.js";
 import { assembleMessage } from "../../src/streams/wire/envelope.js";
 import { SignRequest } from "../../src/streams/wire/requests.js";
-import { HistoryBuilder, type HistoryOptions, type Stored } from "../../test/audit/history.js";
+import {
+  HistoryBuilder,
+  type HistoryOptions,
+  type Session,
+  type Stored,
+} from "../../test/audit/history.js";
 import { keptStreams, type KeptStream } from "../../src/streams/wire/subjects.js";
 
 const distinctDigests = 256;
@@ -36,20 +41,8 @@ export interface LongHistoryOptions extends HistoryOptions {
 export function writeLongHistory(options: LongHistoryOptions): LongHistory {
   const history = new LongHistory(options);
   const { signatures, batch } = options;
-  const parties = history.nodes.map((_, index) => index + 1);
-  const threshold = options.threshold ?? 2;
-  for (const node of history.nodes) history.nodeStarted(node);
-  const session = history.openSession();
-  history.makeKey(session);
-  for (let done = 0; done < signatures; done += batch) {
-    const inputs = Array.from({ length: batch }, (_, index) =>
-      history.digest(`long ${(done + index) % distinctDigests}`),
-    );
-    const first = (done / batch) % parties.length;
-    const asked = [...parties, ...parties].slice(first, first + threshold);
-    history.signed(session, { inputs, parties: asked });
-    if ((done / batch) % requestsPerCheckpoint === 0) history.checkpoint();
-  }
+  const session = history.begin();
+  for (let done = 0; done < signatures; done += batch) history.signBatch(session, done, batch);
   history.closeSession(session);
   history.close();
   return history;
@@ -57,7 +50,8 @@ export function writeLongHistory(options: LongHistoryOptions): LongHistory {
 
 export class LongHistory extends HistoryBuilder {
   readonly #directory: string;
-  readonly #files: Record<KeptStream, number>;
+  readonly #threshold: number;
+  #files = byStream(() => -1);
   readonly #pending = byStream<string[]>(() => []);
   readonly #pendingBytes = byStream(() => 0);
   readonly #counts = byStream(() => 0);
@@ -68,7 +62,32 @@ export class LongHistory extends HistoryBuilder {
     super(options);
     mkdirSync(directory, { recursive: true });
     this.#directory = directory;
-    this.#files = byStream((stream) => openSync(join(directory, `${stream}.ndjson`), "w"));
+    this.#threshold = options.threshold ?? 2;
+    this.reopen();
+  }
+
+  /** Empties the files, which then get the next entries. */
+  reopen(): void {
+    this.#files = byStream((stream) => openSync(join(this.#directory, `${stream}.ndjson`), "w"));
+  }
+
+  begin(): Session {
+    for (const node of this.nodes) this.nodeStarted(node);
+    const session = this.openSession();
+    this.makeKey(session);
+    return session;
+  }
+
+  /** The request that follows `done` signatures. */
+  signBatch(session: Session, done: number, batch: number): void {
+    const parties = this.nodes.map((_, index) => index + 1);
+    const inputs = Array.from({ length: batch }, (_, index) =>
+      this.digest(`long ${(done + index) % distinctDigests}`),
+    );
+    const first = (done / batch) % parties.length;
+    const asked = [...parties, ...parties].slice(first, first + this.#threshold);
+    this.signed(session, { inputs, parties: asked });
+    if ((done / batch) % requestsPerCheckpoint === 0) this.checkpoint();
   }
 
   override keep(stream: KeptStream, { subject, payload, signature, ...rest }: Stored): void {

@@ -1,5 +1,5 @@
 /** @module Finds the key that `--key` of an audit command names. */
-import type { AuditScope, HistorySource } from "../../audit/index.js";
+import { withKeyEvents, type AuditScope, type HistorySource } from "../../audit/index.js";
 import { HsmError, unlessRefused } from "../../base/errors.js";
 import { readKeyEvent } from "../../streams/wire/open.js";
 import { listText } from "../../base/util/key-groups.js";
@@ -15,7 +15,7 @@ export async function withKeyId(scope: AuditScope, source: HistorySource): Promi
   const { key: name } = scope;
   if (name === undefined) return scope;
   const [hex, found] = [hexOf(name), new Set<string>()];
-  for await (const entry of source.entries("THSM_KEY")) {
+  for await (const entry of (await withKeyEvents(source)).entries("THSM_KEY")) {
     const event = "message" in entry ? unlessRefused(() => readKeyEvent(entry.message)) : undefined;
     if (event === undefined) continue;
     if (event.key === hex) return { ...scope, key: hex };

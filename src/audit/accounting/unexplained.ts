@@ -5,7 +5,8 @@ import type { Cluster } from "../../identity/cluster.js";
 import { readAuditEvent } from "../../streams/wire/open.js";
 import { open } from "../checks/admit.js";
 import type { AuditScope } from "../checks/scope.js";
-import type { HistorySource } from "../history/sources.js";
+import { hidesGaps, relianceOf, type Reliance } from "../checks/earlier.js";
+import { narrowed, type HistorySource } from "../history/sources.js";
 import { idOfSigned, idsOf, requestsIn } from "./inputs.js";
 import { PublishedZones, type UnverifiedRrsig } from "./published.js";
 import { Rebuilder, type TimedRequest } from "./rebuild.js";
@@ -46,6 +47,8 @@ export interface UnexplainedReport {
   readonly unverified: readonly UnverifiedRrsig[];
   /** Entries of THSM_REQ in the period that are missing or unreadable. */
   readonly missingEntries: number;
+  /** Set if the archived entries outside the scope were not read. */
+  readonly earlier?: Reliance;
 }
 
 interface UnexplainedOptions {
@@ -67,10 +70,13 @@ const maxListed = 100;
 /** @throws HsmError `ERR_INVALID_ARGUMENT` for a file that is not a signed zone, and any error from reading the log */
 export async function findUnexplained(
   files: readonly string[],
-  source: HistorySource,
+  whole: HistorySource,
   cluster: Cluster,
   { scope = {}, onProgress = () => undefined }: UnexplainedOptions = {},
 ): Promise<UnexplainedReport> {
+  const part = await narrowed(whole, scope);
+  // Only the neighbours of a gap show whether it is in the period.
+  const source = hidesGaps(part, (await whole.bounds()).THSM_REQ, "THSM_REQ") ? whole : part;
   const { left, missingEntries } = await readRequests(source, scope, onProgress);
   const requested = left.size;
   const rebuilder = new Rebuilder(left);
@@ -106,6 +112,7 @@ export async function findUnexplained(
     rrsigs: published.counts,
     unverified: published.unverified,
     missingEntries,
+    ...relianceOf(source),
   };
 }
 
@@ -116,7 +123,11 @@ async function readRequests(
 ): Promise<{ left: Map<string, Request>; missingEntries: number }> {
   const { last } = (await source.bounds()).THSM_REQ;
   const [left, origins] = [new Map<string, Request>(), new Map<string, Origin>()];
-  let [position, timeMs, missingEntries] = [0, -Infinity, 0];
+  let [position, timeMs, missingEntries] = [
+    source.earlier?.bounds.THSM_REQ.settled ?? 0,
+    -Infinity,
+    0,
+  ];
   for await (const entry of source.entries("THSM_REQ")) {
     const requests = requestsIn(entry);
     if (requests === undefined || !("message" in entry)) continue;
@@ -124,7 +135,7 @@ async function readRequests(
     timeMs = Date.parse(entry.message.time);
     if (timeMs >= sinceMs && beforeMs <= untilMs)
       missingEntries += Math.max(0, entry.seq - position - 1);
-    position = entry.seq;
+    position = Math.max(position, entry.seq);
     if (position % 256 === 0) onProgress(`read ${position} of ${last} requests`);
     if (timeMs < sinceMs || timeMs > untilMs) continue;
     for (const body of requests) {

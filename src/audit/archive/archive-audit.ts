@@ -17,6 +17,7 @@ import type { Mark } from "../history/positions.js";
 import { byStream, type HistorySource } from "../history/sources.js";
 import { appendFile, rm } from "../../base/process/files.js";
 import type { Archiver } from "./append.js";
+import { recordAudit } from "./audit-record.js";
 import { awaitMessages, awaitNothing, type Absences, type Repeat } from "./late-messages.js";
 
 /** The report lists this many. `thsm audit verify` prints all. */
@@ -118,6 +119,7 @@ export async function auditArchive(
     const repeats = repeat?.repeats ?? 0;
     await awaitMessages(archive, { audit: time, fromSegment, repeats }, absences);
   } else await awaitNothing(archive.directory);
+  await recordAudit(archiver, time, report, isEnough ? start : undefined);
   await writeFileDurably(outcomeFile(archive.directory), `${JSON.stringify(outcome)}\n`, 0o644);
   await rm(attemptsFile(archive.directory), { force: true });
   // It is saved last, because it lets the next audits skip old entries. A failure must not hide the findings.

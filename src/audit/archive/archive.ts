@@ -10,11 +10,17 @@ import { isMissing } from "../../identity/secret-file.js";
 import { chainStart } from "../../streams/wire/envelope.js";
 import type { Entry } from "../../streams/access/read.js";
 import type { Receipts } from "../../streams/topics/receipts.js";
-import type { KeptStream } from "../../streams/wire/subjects.js";
+import type { EarlierAudit } from "../checks/earlier.js";
+import { keptStreams, type KeptStream } from "../../streams/wire/subjects.js";
 import { lastEvicted } from "../history/evictions.js";
 import { manifestDigest } from "../history/export.js";
 import { exportedHistory, readBounds, unreadable } from "../history/ndjson.js";
-import { byStream, type Damage, type HistorySource } from "../history/sources.js";
+import {
+  byStream,
+  type Damage,
+  type HistorySource,
+  type SavedCheckpoint,
+} from "../history/sources.js";
 import { listCheckpoints, readCheckpoints, type CheckpointFile } from "./saved-checkpoints.js";
 import {
   readSegment,
@@ -41,7 +47,7 @@ export interface ArchiveOptions {
 }
 
 /** The entries of one stream that a part contributes. */
-interface Range {
+export interface Range {
   readonly part: ArchivePart;
   readonly first: number;
   readonly last: number;
@@ -131,16 +137,16 @@ export class Archive {
       this.#segments.filter((one) => one.receipt.segment <= trusted),
     );
     let next = from;
-    for (const { part, first, last } of this.#ranges(stream)) {
+    for (const { part, first, last } of this.ranges(stream)) {
       if (!("receipt" in part) || first > next || last < next) continue;
-      if (old.has(part) || (await this.#isIntact(part))) next = last + 1;
+      if (old.has(part) || (await this.isIntact(part))) next = last + 1;
     }
     return next;
   }
 
   /** Where the unbroken run of entries begins that ends just before `next`. */
   startOfRun(stream: KeptStream, next: number): number {
-    return this.#ranges(stream).reduceRight((start, { part, first, last }) => {
+    return this.ranges(stream).reduceRight((start, { part, first, last }) => {
       const unbroken = Math.max(first, lastEvicted(stream, part.bounds.evictions) + 1);
       return last + 1 >= start ? Math.min(unbroken, start) : start;
     }, next);
@@ -149,7 +155,7 @@ export class Archive {
   get source(): HistorySource {
     const newest = this.#segments.at(-1) ?? this.#imports.at(-1);
     const bounds = byStream((stream) => {
-      const ranges = this.#ranges(stream);
+      const ranges = this.ranges(stream);
       const last = ranges.reduce((most, one) => Math.max(most, one.last), 0);
       return { first: ranges[0]?.first ?? 1, settled: newest?.bounds[stream].settled ?? 0, last };
     });
@@ -160,8 +166,33 @@ export class Archive {
       evictions: () => parts.flatMap((part) => part.bounds.evictions ?? []),
       entries: (stream, from) => this.#entries(stream, from),
       damage: () => this.#damage(),
-      checkpoints: () => readCheckpoints(this.#checkpoints, this.#segments),
+      checkpoints: () => this.checkpointsAfter(-1),
     };
+  }
+
+  /** The imports, and the segments up to this one. */
+  partsUpTo(number: number): ArchivePart[] {
+    return [...this.#imports, ...this.#segments.filter(({ receipt }) => receipt.segment <= number)];
+  }
+
+  /** Those of the later segments, and the operator's own. */
+  checkpointsAfter(number: number): Promise<SavedCheckpoint[]> {
+    const files = this.#checkpoints.filter(({ segment = Infinity }) => segment > number);
+    return readCheckpoints(files, this.#segments);
+  }
+
+  /** Whether no segment is missing, and the later ones are intact and supersede nothing. */
+  async isContinuedAfter({
+    segment,
+    bounds,
+  }: Pick<EarlierAudit, "segment" | "bounds">): Promise<boolean> {
+    for (const part of this.#segments.filter(({ receipt }) => receipt.segment > segment)) {
+      const isShorter = keptStreams.some(
+        (stream) => part.bounds[stream].last < bounds[stream].last,
+      );
+      if (part.receipt.diverged || isShorter || !(await this.isIntact(part))) return false;
+    }
+    return this.faults === 0;
   }
 
   /** All of THSM_KEY, and the other streams from this segment on. Opens no other file of the earlier segments. */
@@ -175,13 +206,13 @@ export class Archive {
     stream: KeptStream,
     from = 1,
     audited?: Segment,
-    ranges = this.#ranges(stream),
+    ranges = this.ranges(stream),
     to = Infinity,
   ): AsyncGenerator<Entry> {
     let next = from;
     for (const [i, { part, first, last }] of ranges.entries()) {
       const isOld = stream === "THSM_KEY" && last <= (audited?.bounds[stream].last ?? 0);
-      if (last < next || first > to || !(isOld || (await this.#isIntact(part)))) continue;
+      if (last < next || first > to || !(isOld || (await this.isIntact(part)))) continue;
       for await (const entry of exportedHistory(part.directory).entries(stream, next)) {
         // Another auditor may have read what eviction took from this part.
         if (entry.seq > next && part.bounds.evictions !== undefined) {
@@ -205,11 +236,11 @@ export class Archive {
   }
 
   /** Sorted by their first entries. They may overlap. */
-  #ranges(stream: KeptStream): Range[] {
+  ranges(stream: KeptStream): Range[] {
     const diverged = new Set<ArchivePart>(this.#segments.filter(({ receipt }) => receipt.diverged));
     const ranges: Range[] = [];
     let limit = Infinity;
-    for (const part of [...this.#imports, ...this.#segments].toReversed()) {
+    for (const part of this.partsUpTo(Infinity).toReversed()) {
       const { first, last } = part.bounds[stream];
       if (first <= Math.min(last, limit)) ranges.push({ part, first, last: Math.min(last, limit) });
       // An earlier part that reaches further is of another history, even if the segment that diverged is lost.
@@ -219,7 +250,7 @@ export class Archive {
   }
 
   async #damage(): Promise<Damage[]> {
-    for (const part of [...this.#imports, ...this.#segments]) await this.#isIntact(part);
+    for (const part of this.partsUpTo(Infinity)) await this.isIntact(part);
     const stream = "THSM_KEY";
     return [
       ...this.#faults.map((text): Damage => ({ code: "AUDIT_ARCHIVE_DAMAGED", stream, text })),
@@ -233,7 +264,7 @@ export class Archive {
     ];
   }
 
-  #isIntact(part: ArchivePart): Promise<boolean> {
+  isIntact(part: ArchivePart): Promise<boolean> {
     const check = this.#checks.get(part) ?? this.#check(part);
     this.#checks.set(part, check);
     return check;

@@ -3,7 +3,8 @@ import { HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { isReported, type Finding } from "../checks/findings.js";
 import { consumeAudit, replayHistory, type VerifyOptions } from "../checks/verify.js";
-import type { HistorySource } from "../history/sources.js";
+import { hidesGaps, relianceOf, type Reliance } from "../checks/earlier.js";
+import { narrowed, withKeyEvents, type HistorySource } from "../history/sources.js";
 import { KeyOperations, type KeyOperation } from "../questions/key-operations.js";
 import type { Transcript } from "./transcript.js";
 import { Transcripts } from "./transcripts.js";
@@ -17,6 +18,8 @@ export interface AuditedStatements {
   readonly open: number;
   /** The oldest requests were trimmed or purged, so RRSIGs may be missing. */
   readonly isPartial: boolean;
+  /** Set if the archived entries of other keys were not read. */
+  readonly earlier?: Reliance;
 }
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` if the audit log has no such key */
@@ -29,7 +32,8 @@ export async function auditStatements(
   const operations = new KeyOperations(cluster);
   const transcripts = new Transcripts(operations);
   const findings: Finding[] = [];
-  const run = replayHistory(source, cluster, {
+  const part = await narrowed(source, { key });
+  const run = replayHistory(part, cluster, {
     ...options,
     scope: { key },
     events: true,
@@ -40,13 +44,16 @@ export async function auditStatements(
     if (item.type === "finding" && isReported(item.finding)) findings.push(item.finding);
     transcripts.add(item);
   });
-  const { messages, last } = summary.streams.THSM_REQ;
+  const requests = summary.streams.THSM_REQ;
   return {
     transcripts: transcripts.list().filter(({ statement }) => statement.keyId === key),
     operations: operations.list().filter((one) => one.key === key),
     findings,
     open: summary.findings,
-    isPartial: messages < last,
+    isPartial: part.earlier
+      ? hidesGaps(part, requests, "THSM_REQ")
+      : requests.messages < requests.last,
+    ...relianceOf(part),
   };
 }
 
@@ -61,7 +68,7 @@ export async function keyOfStatement(
 ): Promise<string> {
   const operations = new KeyOperations(cluster);
   const transcripts = new Transcripts(operations);
-  for await (const item of replayHistory(source, cluster, { events: true })) {
+  for await (const item of replayHistory(await withKeyEvents(source), cluster, { events: true })) {
     if (item.type !== "event") continue;
     if (item.event.stream !== "THSM_KEY") break;
     operations.add(item.event);

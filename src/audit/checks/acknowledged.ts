@@ -1,6 +1,6 @@
 /** @module Turns the findings that the auditor has acknowledged into notes. */
 import { hash } from "node:crypto";
-import { toFinding, type Finding } from "./findings.js";
+import { toFinding, type Finding, type FindingFacts } from "./findings.js";
 
 export interface Acknowledgement {
   readonly cluster: string;
@@ -11,8 +11,22 @@ export interface Acknowledgement {
 }
 
 /** The same in every audit that reports this finding. */
-export function findingId({ code, stream, seq, text, basis = text }: Finding): string {
+export function findingId({ code, stream, seq, text, basis = text }: FindingFacts): string {
   return hash("sha256", JSON.stringify([code, stream, seq, basis]));
+}
+
+/** A finding as it was before `Acknowledged.apply`. */
+export function unacknowledged({ severity: _, acknowledged, ...facts }: Finding): FindingFacts {
+  if (acknowledged === undefined) return facts;
+  return {
+    ...facts,
+    code: acknowledged.code,
+    text: facts.text.slice(prefixOf(acknowledged).length),
+  };
+}
+
+function prefixOf({ auditor, time, reason, code }: NonNullable<Finding["acknowledged"]>): string {
+  return `auditor ${auditor} at ${time} (${reason}): ${code}: `;
 }
 
 export class Acknowledged {
@@ -32,8 +46,8 @@ export class Acknowledged {
     if (found === undefined) return finding;
     const { auditor, time, reason } = found;
     const { code, severity: _, ...facts } = finding;
-    const text = `auditor ${auditor} at ${time} (${reason}): ${code}: ${finding.text}`;
-    const note = toFinding({ ...facts, code: "AUDIT_ACKNOWLEDGED", text });
-    return { ...note, acknowledged: { code, auditor, time, reason } };
+    const acknowledged = { code, auditor, time, reason };
+    const text = prefixOf(acknowledged) + finding.text;
+    return { ...toFinding({ ...facts, code: "AUDIT_ACKNOWLEDGED", text }), acknowledged };
   }
 }

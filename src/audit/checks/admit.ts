@@ -83,7 +83,7 @@ export function open(cluster: Cluster, stream: KeptStream, entry: Entry): Opened
   try {
     if ("junk" in entry) throw entry.junk;
     claim = signatureClaim(cluster, entry.message);
-    const admitted = read(stream, entry.message, claim.member);
+    const admitted = readParts(stream, entry.message, claim.member);
     const [first] = admitted;
     requireSender(claim.member, first);
     // The next entry may come from a new member. A roster's approvals prove it, so this message's signer does not matter.
@@ -126,7 +126,12 @@ export function admit(
   return admitted;
 }
 
-function read(stream: KeptStream, message: StoredMessage, sender: Member): NonEmpty<Admitted> {
+/** @throws HsmError for a malformed message */
+export function readParts(
+  stream: KeptStream,
+  message: StoredMessage,
+  sender?: Member,
+): NonEmpty<Admitted> {
   switch (stream) {
     case "THSM_REQ":
       return mapParts(readRequests(message), (part) => ({
@@ -181,14 +186,14 @@ function linkOf(body: Chained): ChainLink {
 }
 
 /** An event of a later version still has its place in the hash chain. */
-function unknown(message: StoredMessage, sender: Member): Admitted {
+function unknown(message: StoredMessage, sender?: Member): Admitted {
   const plain = parseJson(message.payload);
   const fields = new Map<string, unknown>(Object.entries(plain ?? {}));
   const n = fields.get("n");
   const prev = fields.get("prev");
   const subject = parseSubject(message.subject);
   const owner =
-    sender.role === "node"
+    sender?.role === "node"
       ? { node: sender.name }
       : subject.kind === "client-audit"
         ? { client: subject.client, session: subject.session }

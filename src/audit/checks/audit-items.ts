@@ -6,6 +6,7 @@ import type { TokenObjectEvent } from "../../streams/wire/objects.js";
 import type { SignRequest } from "../../streams/wire/requests.js";
 import type { ShareMessage } from "../../streams/wire/shares.js";
 import type { ChainEnd } from "./chain.js";
+import type { Reliance } from "./earlier.js";
 import type { Finding, FindingCode } from "./findings.js";
 import type { SigningAssessment } from "../../keys/evidence/recombine.js";
 import type { Signing } from "./signing-record.js";
@@ -78,6 +79,8 @@ export interface AuditSummary {
   readonly notVerified: number;
   /** Inputs whose signatures an earlier audit verified, according to its bookmark. */
   readonly verifiedBefore: number;
+  /** Set if only the entries that a question needs were read, and are counted. */
+  readonly earlier?: Reliance;
   readonly chainHeads: readonly ChainHead[];
   readonly findings: number;
   readonly notes: number;

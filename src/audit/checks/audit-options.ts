@@ -13,7 +13,7 @@ export interface AuditOptions {
   readonly bookmark?: Mark;
   /** Receives the mark for the next audit when this one completes. */
   readonly onMark?: (mark: Mark) => void;
-  /** Limits what is reported. Every message is still read and checked. Default: everything. */
+  /** Limits what is reported. Every message of the source is still checked. Default: everything. */
   readonly scope?: AuditScope;
   /** Saved checkpoints. The log must still contain every request that they cover. */
   readonly checkpoints?: readonly Note[];

@@ -2,10 +2,12 @@
  * @module Collects an audit's output: it defers findings that may be premature, applies the scope, and counts
  * by code.
  */
-import type { Acknowledged } from "./acknowledged.js";
+import { findingId, type Acknowledged } from "./acknowledged.js";
+import { isSettledIn, type EarlierAudit } from "./earlier.js";
 import type { AuditItem, AuditSummary } from "./audit-items.js";
 import {
   isAbsence,
+  severities,
   mayBeDueToRotation,
   toFinding,
   type FindingCode,
@@ -44,6 +46,9 @@ export class AuditOutput {
   readonly #beginning: () => Beginning;
   readonly #archived: (stream: KeptStream) => number;
   readonly #isEvicted: (lack: Lack) => boolean;
+  readonly #earlier: EarlierAudit | undefined;
+  /** The findings of that audit which this one has not made again, by id. */
+  readonly #inherited: Map<string, FindingFacts>;
 
   /** `nowMs`: see `Recent`. */
   constructor(
@@ -54,7 +59,10 @@ export class AuditOutput {
     beginning: () => Beginning = () => "there",
     archived: (stream: KeptStream) => number = () => 0,
     isEvicted: (lack: Lack) => boolean = () => false,
+    earlier?: EarlierAudit,
   ) {
+    this.#earlier = earlier;
+    this.#inherited = new Map(earlier?.findings.map((one) => [findingId(one), one]));
     this.#isEvicted = isEvicted;
     this.#archived = archived;
     this.#acknowledged = acknowledged;
@@ -70,6 +78,10 @@ export class AuditOutput {
   }
 
   readonly report = (facts: FindingFacts, lack?: Lack): void => {
+    const needsOthers = lack !== undefined || mayBeDueToRotation(facts.code);
+    // The earlier audit has read the entries that this one leaves out, so its verdict stands.
+    if (needsOthers && severities[facts.code] === "finding" && isSettledIn(this.#earlier, facts))
+      return;
     if (lack !== undefined && this.#isEvicted(lack)) {
       this.#notJudged++;
       return;
@@ -101,6 +113,7 @@ export class AuditOutput {
       this.#notJudged += this.#maybePurged.length;
     else for (const facts of this.#maybePurged) this.#emit(facts);
     this.#maybePurged = [];
+    for (const facts of this.#inherited.values()) this.#emit(facts);
   }
 
   add(item: AuditItem): void {
@@ -129,6 +142,7 @@ export class AuditOutput {
   }
 
   #emit(facts: FindingFacts): void {
+    if (this.#inherited.size > 0) this.#inherited.delete(findingId(facts));
     if (!isInScope(this.#scope, facts)) {
       this.#outOfScope++;
       return;

@@ -18,6 +18,8 @@ import { TokenObjects } from "../../streams/wire/token-objects.js";
 import { admit, type Admitted, type Opened } from "./admit.js";
 import { Chains } from "./chains.js";
 import { CheckpointCheck } from "../checkpoints/checkpoints.js";
+import { RequestTree } from "../../streams/checkpoint/request-tree.js";
+import { hidesGaps, relianceOf } from "./earlier.js";
 import { lackAt, type Reporter } from "./findings.js";
 import { Gaps } from "./gaps.js";
 import { hadNoEffect } from "./key-effect.js";
@@ -49,6 +51,7 @@ export class Audit {
   readonly #cluster: Cluster;
   readonly #bounds: HistoryBounds;
   readonly #options: AuditOptions;
+  readonly #source: HistorySource;
   readonly #started = performance.now();
   readonly #sequences: Readonly<Record<KeptStream, SequenceCheck>>;
   readonly #messages: Record<KeptStream, number> = byStream(() => 0);
@@ -91,21 +94,39 @@ export class Audit {
       () => this.#beginning(),
       (stream) => this.#trimming.archived(stream),
       (lack) => this.gaps.explains(lack),
+      from.earlier,
     );
     const { report } = this.#output;
     this.#report = report;
+    this.#source = from;
     this.#trimming = new Trimming(cluster, report, from.audited);
     const isMarked = options.bookmark !== undefined || options.onMark !== undefined;
     this.#positions = isMarked ? new Positions(options.bookmark, report) : undefined;
     const sequence = (stream: KeptStream): SequenceCheck =>
-      new SequenceCheck(stream, bounds[stream], report, this.#trimming, this.gaps);
+      new SequenceCheck(
+        stream,
+        bounds[stream],
+        report,
+        this.#trimming,
+        this.gaps,
+        this.#audited(stream) + 1,
+      );
     this.#sequences = byStream(sequence);
     this.#keys = new KeyHistory(cluster, report);
     this.#objects = new TokenObjects(this.#keys);
     this.#chains = new Chains(report);
-    this.#sessions = new Sessions(report);
+    this.#sessions = new Sessions(
+      report,
+      from.earlier?.bounds,
+      hidesGaps(from, bounds.THSM_AUDIT, "THSM_AUDIT"),
+    );
     this.#blames = new Blames(cluster, report);
     this.#checkpoints = new CheckpointCheck(cluster, this.#keys, options.checkpoints ?? [], report);
+    if (from.earlier !== undefined) {
+      const { skipped, size, subtrees } = from.earlier.tree;
+      const hashes = subtrees.map((one) => Buffer.from(one, "hex"));
+      this.#checkpoints.startAt(new RequestTree(skipped, { size, subtrees: hashes }));
+    }
     this.#signings = new Signings({
       keys: this.#keys,
       report,
@@ -115,6 +136,11 @@ export class Audit {
       onSettled: (signing) => this.#settled.push(signing),
       onUnstored: (failure) => this.#sessions.unstored(failure),
     });
+  }
+
+  /** The last entry whose place in the stream is left to an earlier audit, or 0. */
+  #audited(stream: KeptStream): number {
+    return this.#source.earlier?.bounds[stream].settled ?? 0;
   }
 
   /** Call this before the first entry, with the checkpoints of an archive. */
@@ -151,10 +177,11 @@ export class Audit {
   see(opened: Opened, hasTrueClaim: boolean): void {
     const { stream, entry } = opened;
     this.#messages[stream]++;
-    this.#sequences[stream].see(entry.seq);
+    const isNew = entry.seq > this.#audited(stream);
+    if (isNew) this.#sequences[stream].see(entry.seq);
     this.#positions?.see(stream, entry);
     if (!hasTrueClaim) this.#again[stream].push(entry.seq);
-    if (stream === "THSM_REQ") {
+    if (stream === "THSM_REQ" && isNew) {
       if (this.#messages[stream] === 1 && this.#sequences[stream].beginning === "trimmed") {
         this.#checkpoints.startAt(this.#trimming.treeCovering(entry.seq - 1));
       }
@@ -172,7 +199,7 @@ export class Audit {
         : this.#chains.add(
             link,
             message,
-            stream !== "THSM_KEY" && entry.seq > this.#trimming.archived(stream),
+            stream !== "THSM_KEY" && isNew && entry.seq > this.#trimming.archived(stream),
           ) === "repeat";
     if (isRepeat) this.#repeats++;
     else {
@@ -276,6 +303,7 @@ export class Audit {
     for (const one of damage) {
       this.#report({ code: "AUDIT_EXPORT_DAMAGED", seq: [], ...one });
     }
+    const { earlier } = this.#source;
     this.#trimming.finish();
     this.#checkpoints.finish(
       this.#bounds.THSM_REQ.last,
@@ -283,7 +311,10 @@ export class Audit {
       this.#messages.THSM_AUDIT >= this.#bounds.THSM_AUDIT.last,
     );
     this.#sessions.finish((nodes) => this.#checkpoints.attestedMs(nodes));
-    this.#chainHeads = this.#chains.finish(this.#beginning() === "trimmed");
+    this.#chainHeads = this.#chains.finish(
+      earlier !== undefined || this.#beginning() === "trimmed",
+      earlier?.chainHeads,
+    );
     for (const { message, body } of this.#keys.activations()) {
       const isOfLaterScheme = this.#keys.get(body.key)?.key === undefined;
       if (isOfLaterScheme || this.#tested.get(body.rid) === body.key) continue;
@@ -341,6 +372,7 @@ export class Audit {
       ...(Object.keys(this.#options.scope ?? {}).length > 0 && { selected: this.#selected }),
       verifiedBefore: this.#verifiedBefore,
       chainHeads: this.#chainHeads,
+      ...relianceOf(this.#source),
       ...this.#output.summary(),
       durationMs: Math.round(performance.now() - this.#started),
     };

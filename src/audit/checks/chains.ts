@@ -32,15 +32,23 @@ export class Chains {
     return known.chain.add(link, message);
   }
 
-  /** Reports what is missing; returns where the nodes' chains end, by name. */
-  finish(isTrimmed: boolean = false): ChainHead[] {
-    const heads: ChainHead[] = [];
+  /** Reports what is missing; returns where the nodes' chains end, by name. `earlier` is where an earlier audit left them. */
+  finish(isTrimmed: boolean = false, earlier?: readonly ChainHead[]): ChainHead[] {
+    const heads = [...(earlier ?? [])];
     for (const { owner, chain, firstUnarchived } of this.#chains.values()) {
-      const end = chain.finish(isTrimmed ? firstUnarchived : 0);
-      if (end !== undefined && "node" in owner.whose) {
-        heads.push({ node: owner.whose.node, ...end });
-      }
+      const node = "node" in owner.whose ? owner.whose.node : undefined;
+      const audited = node && earlier && (earlier.find((one) => one.node === node)?.n ?? 0) + 1;
+      const end = chain.finish(audited || (isTrimmed ? firstUnarchived : 0));
+      if (end !== undefined && node !== undefined) heads.push({ node, ...end });
     }
-    return heads.toSorted((one, other) => (one.node < other.node ? -1 : 1));
+    return newestHeads(heads);
   }
+}
+
+/** One for each node, by name. */
+export function newestHeads(heads: readonly ChainHead[]): ChainHead[] {
+  const newest = new Map(
+    heads.toSorted((one, other) => one.n - other.n).map((one) => [one.node, one]),
+  );
+  return [...newest.values()].toSorted((one, other) => (one.node < other.node ? -1 : 1));
 }

@@ -28,13 +28,17 @@ interface Hole {
 export class Gaps {
   readonly #source: HistorySource;
   readonly #bounds: HistoryBounds;
-  readonly #read = byStream(() => ({ seq: 0, ms: -Infinity }));
+  readonly #read: Record<KeptStream, { seq: number; ms: number }>;
   readonly #holes: Hole[] = [];
   readonly #unended = byStream((): Hole[] => []);
 
   constructor(source: HistorySource, bounds: HistoryBounds) {
     this.#source = source;
     this.#bounds = bounds;
+    this.#read = byStream((stream) => ({
+      seq: source.earlier?.bounds[stream].settled ?? 0,
+      ms: -Infinity,
+    }));
   }
 
   /** Call this with each entry as soon as it is read, and without one at the stream's end. */

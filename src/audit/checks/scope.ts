@@ -1,6 +1,6 @@
 /**
- * @module The scope of an audit. It limits what is reported and which signatures are verified. Everything is
- * still read, because chains, sessions and keys can only be checked as a whole.
+ * @module The scope of an audit. It limits what is reported and which signatures are verified. The source
+ * determines what is read.
  */
 import type { FindingFacts } from "./findings.js";
 import type { Signing } from "./signing-record.js";
@@ -29,7 +29,7 @@ export function isInScope(
 }
 
 /** A node answers no request that expires further ahead than this (`maxRequestLifetimeMs`). */
-const longestRequestMs = 600_000;
+export const longestRequestMs = 600_000;
 
 /**
  * The time that a sender claims for an event, or the request's expiry if the two are far apart. Nodes have

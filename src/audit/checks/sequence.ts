@@ -19,7 +19,7 @@ export class SequenceCheck {
   readonly #report: Reporter;
   readonly #trimming: Trimming;
   readonly #evicted: Gaps;
-  #next = 1;
+  #next: number;
   /** The gaps. They are reported at the end, when all rotations are known. */
   readonly #gaps: [from: number, to: number][] = [];
   #rotated: { readonly exported: number; readonly event: Rotated } | undefined;
@@ -30,7 +30,9 @@ export class SequenceCheck {
     report: Reporter,
     trimming: Trimming,
     evicted: Gaps,
+    first: number = 1,
   ) {
+    this.#next = first;
     this.#evicted = evicted;
     this.#trimming = trimming;
     this.#stream = stream;

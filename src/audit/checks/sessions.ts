@@ -13,6 +13,7 @@ import type {
 } from "../../streams/wire/audit-events.js";
 import type { SignRequest } from "../../streams/wire/requests.js";
 import type { StreamName } from "../../streams/wire/subjects.js";
+import type { HistoryBounds } from "../history/sources.js";
 import type { Read } from "./admit.js";
 import {
   lackAt,
@@ -69,7 +70,13 @@ export class Sessions {
   readonly #report: Reporter;
   readonly #sessions = new Map<string, Session>();
 
-  constructor(report: Reporter) {
+  readonly #audited: HistoryBounds | undefined;
+  readonly #mayLackOpenings: boolean;
+
+  /** `audited`: only some of the entries within these bounds are read, among them each opening that is stored. */
+  constructor(report: Reporter, audited?: HistoryBounds, mayLackOpenings: boolean = false) {
+    this.#audited = audited;
+    this.#mayLackOpenings = mayLackOpenings;
     this.#report = report;
   }
 
@@ -149,7 +156,8 @@ export class Sessions {
           ? (["THSM_AUDIT", closed.seq] as const)
           : (["THSM_REQ", session.firstAt] as const);
         const lack: Lack = { streams: ["THSM_AUDIT"], until: session.firstStored };
-        this.#report(factsOf("AUDIT_SESSION_NOT_OPENED", stream, seq, session, what), lack);
+        if (!this.#mayLackOpenings)
+          this.#report(factsOf("AUDIT_SESSION_NOT_OPENED", stream, seq, session, what), lack);
       } else {
         for (const [token, seq] of session.tokens) {
           if (token === opened.token) continue;
@@ -172,8 +180,13 @@ export class Sessions {
 
   #finishNumbers(session: Session): void {
     const { closed, upTo, ahead, doubtful } = session;
-    const reportFinding = (stream: StreamName, seq: number, what: string, lack: Lack): void =>
-      void doubtful.push([factsOf("AUDIT_SESSION_GAP", stream, seq, session, what), lack]);
+    const audited = this.#audited;
+    const isReadWhole =
+      audited === undefined || (session.opened?.seq ?? 0) > audited.THSM_AUDIT.last;
+    const reportFinding = (stream: StreamName, seq: number, what: string, lack: Lack): void => {
+      if (isReadWhole || (lack.after ?? 0) > audited.THSM_REQ.settled)
+        doubtful.push([factsOf("AUDIT_SESSION_GAP", stream, seq, session, what), lack]);
+    };
     const streams = ["THSM_REQ"] as const;
     // A session's first request cannot be older than the session.
     const since = session.opened && session.firstStored;

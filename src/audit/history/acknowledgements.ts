@@ -5,10 +5,9 @@
 import { readdir, readFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import type { IdentityKey } from "../../identity/identity-key.js";
-import { syncDirectory, writeFileDurably } from "../../identity/secret-file.js";
+import { syncDirectory } from "../../identity/secret-file.js";
 import type { Acknowledgement } from "../checks/acknowledged.js";
-import { mkdir } from "../../base/process/files.js";
-import { signedLine, signLine, type Bookkeeper } from "./signed-line.js";
+import { signedLine, writeSigned, type Bookkeeper } from "./signed-line.js";
 
 const domain = "thsm/v1 acknowledgement\0";
 const folder = "acknowledgements";
@@ -42,8 +41,7 @@ export async function writeAcknowledgement(
 ): Promise<string> {
   const head = { version: 1, cluster: cluster.name, auditor, time: new Date().toISOString() };
   const path = join(dirname(configFile), folder, `${head.time.replaceAll(":", "")}.ack`);
-  await mkdir(dirname(path), { recursive: true });
+  await writeSigned(path, domain, { ...head, ...what }, key);
   await syncDirectory(dirname(configFile));
-  await writeFileDurably(path, signLine(domain, { ...head, ...what }, key), 0o644);
   return path;
 }

@@ -8,7 +8,8 @@ import { createReadStream, existsSync } from "node:fs";
 import { join } from "node:path";
 import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
-import { createGzip } from "node:zlib";
+import { promisify } from "node:util";
+import { gzip } from "node:zlib";
 import { hasCode, HsmError, reasonOf } from "../../base/errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { parseJson, validated } from "../../base/validation/validate.js";
@@ -29,6 +30,8 @@ import { byStream, type Damage, type HistorySource } from "./sources.js";
 import type { VerifyProgress } from "../checks/audit-items.js";
 import { keptStreams, type KeptStream } from "../../streams/wire/subjects.js";
 import { Equals, IsInt, IsObject, Matches, Min } from "../../base/validation/validators.js";
+
+const memberBytes = 1 << 20;
 
 /** The manifest's entry for one stream. */
 class StreamDigest {
@@ -198,9 +201,21 @@ async function writeStream(job: StreamJob, onSeq: (seq: number) => void): Promis
   }
   const packed = `${plain}.gz.part`;
   const out = createWriteStream(packed, { flush: true });
-  await pipeline(createReadStream(part), createGzip({ level: 9 }), out);
+  await pipeline(createReadStream(part, { highWaterMark: memberBytes }), inMembers, out);
   await rename(packed, `${plain}.gz`);
   await rm(part);
+}
+
+/** Compresses whole lines into separate gzip members, so that a reader with an index can unpack only some. */
+async function* inMembers(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+  const pack = (bytes: Buffer): Promise<Buffer> => promisify(gzip)(bytes, { level: 9 });
+  let rest = Buffer.alloc(0);
+  for await (const chunk of chunks) {
+    const end = rest.lastIndexOf(0x0a) + 1;
+    if (end > 0) yield await pack(rest.subarray(0, end));
+    rest = Buffer.concat([rest.subarray(end), chunk]);
+  }
+  yield await pack(rest);
 }
 
 async function* linesFrom(

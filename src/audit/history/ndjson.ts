@@ -85,33 +85,41 @@ export function fileOf(directory: string, stream: KeptStream): string {
   return join(directory, `${stream}.ndjson`);
 }
 
-/** Opens a stream's file, compressed or not. A missing file fails when it is read. */
+/** The path of a stream's file, compressed or not. @throws HsmError `ERR_INVALID_ARGUMENT` */
+export function storedFile(directory: string, stream: KeptStream): string {
+  const plain = fileOf(directory, stream);
+  return requireFile(existsSync(plain) || !existsSync(`${plain}.gz`) ? plain : `${plain}.gz`);
+}
+
+/** Both ends are included. Without `end`, it reaches to the end of the file. */
+export interface ByteRange {
+  readonly start: number;
+  readonly end?: number;
+}
+
+/** Opens a stream's file, or some of its gzip members. A missing file fails when it is read. */
 export function openLines(
   directory: string,
   stream: KeptStream,
+  range?: ByteRange,
 ): { readonly file: string; readonly input: Readable } {
-  const plain = fileOf(directory, stream);
-  const packed = `${plain}.gz`;
-  if (existsSync(plain) || !existsSync(packed)) {
-    requireFile(plain);
-    return { file: plain, input: createReadStream(plain) };
-  }
-  requireFile(packed);
+  const file = storedFile(directory, stream);
+  const input = createReadStream(file, range);
+  if (!file.endsWith(".gz")) return { file, input };
   const unpacked = createGunzip();
   // The pipeline forwards errors to the reader, and closes both streams with it.
-  pipeline(createReadStream(packed), unpacked, () => undefined);
-  return { file: packed, input: unpacked };
+  pipeline(input, unpacked, () => undefined);
+  return { file, input: unpacked };
 }
 
 /** A small file of an export. @throws HsmError `ERR_INVALID_ARGUMENT`, and what `node:fs` throws */
 export async function readExported(file: string): Promise<Buffer> {
-  requireFile(file);
-  return await readSmallFile(file);
+  return await readSmallFile(requireFile(file));
 }
 
 /** The directory is untrusted, and reading a named pipe would block indefinitely. */
-function requireFile(path: string): void {
-  if (statSync(path, { throwIfNoEntry: false })?.isFile() !== false) return;
+export function requireFile(path: string): string {
+  if (statSync(path, { throwIfNoEntry: false })?.isFile() !== false) return path;
   throw new HsmError("ERR_INVALID_ARGUMENT", `${path} is not a regular file`);
 }
 

@@ -16,6 +16,8 @@ import {
   type KeptStream,
 } from "../../streams/wire/subjects.js";
 import type { Acknowledgement } from "../checks/acknowledged.js";
+import type { EarlierAudit } from "../checks/earlier.js";
+import type { AuditScope } from "../checks/scope.js";
 import type { FindingFacts } from "../checks/findings.js";
 import type { Eviction } from "./evictions.js";
 import { replayEvicting, type Evicted } from "./replay-evicting.js";
@@ -61,6 +63,36 @@ export interface HistorySource {
   readonly acknowledgements?: readonly Acknowledgement[] | undefined;
   /** The segment with which a clean audit ended. Earlier entries may be left out, as if they were trimmed. */
   readonly audited?: { readonly bounds: HistoryBounds; readonly receipt: Archived };
+  /** Set if the entries that this audit has settled are left out, except those that a question needs. */
+  readonly earlier?: EarlierAudit;
+  /** The part of the history that a question needs. Undefined if it must read everything. */
+  narrow?(selection: Selection): Promise<HistorySource | undefined>;
+}
+
+/** The requests that a question is about: those with `requests` or `signatures`, or else those that fit all other fields. */
+export interface Selection extends Omit<AuditScope, "key"> {
+  /** In base64url. They count only together with `requests`. */
+  readonly signatures?: readonly string[];
+  readonly keys?: readonly string[] | undefined;
+  readonly client?: string | undefined;
+  /** Whether it also needs the events of the keys that these requests do not use. */
+  readonly allKeys?: boolean;
+}
+
+/** What a question about this scope needs. Without a filter, that is everything. */
+export async function narrowed(
+  source: HistorySource,
+  { key, ...scope }: AuditScope & Pick<Selection, "client">,
+  allKeys: boolean = false,
+): Promise<HistorySource> {
+  const selection = { ...scope, keys: key === undefined ? undefined : [key] };
+  if (Object.values(selection).every((one) => one === undefined)) return source;
+  return (await source.narrow?.({ ...selection, allKeys })) ?? source;
+}
+
+/** A source that has all key events, and may lack most others. */
+export function withKeyEvents(source: HistorySource): Promise<HistorySource> {
+  return narrowed(source, { requests: new Set() }, true);
 }
 
 export interface SavedCheckpoint {

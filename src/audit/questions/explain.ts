@@ -7,7 +7,8 @@ import type { AuditedEvent } from "../checks/audit-items.js";
 import type { Finding } from "../checks/findings.js";
 import { findTargets, type Target, type Unrecorded } from "./find.js";
 import { namedText } from "../../keys/evidence/named.js";
-import type { Question } from "./question.js";
+import { isForeign, type Question } from "./question.js";
+import { relianceOf, type Reliance } from "../checks/earlier.js";
 import type { HistorySource } from "../history/sources.js";
 import { replayHistory, type VerifyOptions } from "../checks/verify.js";
 import { NameIndex } from "./name-index.js";
@@ -70,7 +71,11 @@ export interface Explanation {
   readonly otherFindings: readonly Finding[];
   /** The questions that match no signing. */
   readonly unknown: readonly Question[];
+  /** Set if the other archived entries were not read. */
+  readonly earlier?: Reliance;
 }
+
+type ExplainOptions = Pick<VerifyOptions, "threads" | "onProgress" | "signal">;
 
 /**
  * Explains every signing that matches a question.
@@ -80,7 +85,23 @@ export async function explainSignings(
   source: HistorySource,
   cluster: Cluster,
   questions: readonly Question[],
-  options: Pick<VerifyOptions, "threads" | "onProgress" | "signal"> = {},
+  options: ExplainOptions = {},
+): Promise<Explanation> {
+  const requests = new Set(questions.flatMap((one) => ("rid" in one ? [one.rid] : [])));
+  const signatures = questions.flatMap((one) => ("signature" in one ? [one.signature] : []));
+  const part = await source.narrow?.({ requests, signatures });
+  const answer = part && (await explainFrom(part, cluster, questions, options));
+  // Only the whole log shows that a signature is not in it.
+  if (part && answer?.stories.length && answer.unknown.every(isForeign))
+    return { ...answer, ...relianceOf(part) };
+  return await explainFrom(source, cluster, questions, options);
+}
+
+async function explainFrom(
+  source: HistorySource,
+  cluster: Cluster,
+  questions: readonly Question[],
+  options: ExplainOptions,
 ): Promise<Explanation> {
   const history: Finding[] = [];
   const names = new NameIndex();
@@ -97,7 +118,10 @@ export async function explainSignings(
   };
   const { targets, unknown } = await findTargets(source, questions, unrecorded);
   // "No such signing" is only meaningful together with the findings on the log's integrity.
-  if (targets.length === 0) return { stories: [], otherFindings: history, unknown };
+  if (targets.length === 0) {
+    if (questions.every((one) => "rid" in one)) await Array.fromAsync(unrecorded([]));
+    return { stories: [], otherFindings: history, unknown };
+  }
   const builders = targets.map((target) => new StoryBuilder(target));
   const otherFindings: Finding[] = [];
   const requests = new Set(targets.flatMap((target) => [...target.requests]));

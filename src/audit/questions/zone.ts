@@ -3,7 +3,7 @@
  * signature. Recorded signatures that are not in the zone are normal, and are only counted.
  */
 import { hash } from "node:crypto";
-import { HsmError } from "../../base/errors.js";
+import { HsmError, unlessRefused } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { oneLine } from "../../base/util/one-line.js";
 import type { AuditItem } from "../checks/audit-items.js";
@@ -19,7 +19,11 @@ import {
 } from "../../dns/master-file.js";
 import { keyRrsetTypes } from "../../dns/verify-rrsig.js";
 import { omitUndefined } from "../../base/util/defined-fields.js";
-import type { HistorySource } from "../history/sources.js";
+import { isDealing } from "../../keys/dealing.js";
+import { dnskeyNameOf } from "../../keys/group-key.js";
+import { readKeyEvent } from "../../streams/wire/open.js";
+import { formatReliance, relianceOf, type Reliance } from "../checks/earlier.js";
+import { withKeyEvents, type HistorySource } from "../history/sources.js";
 import { replayHistory, type VerifyOptions } from "../checks/verify.js";
 import { NameIndex } from "./name-index.js";
 import { readZone } from "./zone-file.js";
@@ -62,6 +66,8 @@ export interface ZoneReport {
   readonly keys: readonly ZoneKeyReport[];
   /** The number of findings in the audit log itself. `verifyHistory` lists them. */
   readonly historyFindings: number;
+  /** Set if the archived entries of other keys were not read. */
+  readonly earlier?: Reliance;
 }
 
 interface ZoneOptions extends Pick<VerifyOptions, "threads" | "onProgress" | "signal"> {
@@ -89,11 +95,37 @@ export async function auditZone(
     const text = `${file} has no RRSIG: specify the signed zone file, not the unsigned one`;
     throw new HsmError("ERR_INVALID_ARGUMENT", text);
   }
-  const log = new ZoneMatcher(zone);
   // Only the recorded signatures matter here. `verifyHistory` recombines their shares.
   const wanted = { ...options, recombine: false, events: true, signings: true } as const;
-  for await (const item of replayHistory(source, cluster, wanted)) log.see(item);
-  return log.report();
+  const compare = async (from: HistorySource): Promise<ZoneReport> => {
+    const log = new ZoneMatcher(zone);
+    for await (const item of replayHistory(from, cluster, wanted)) log.see(item);
+    return { ...log.report(), ...relianceOf(from) };
+  };
+  const part = await partWithKeysOf(zone, source);
+  const report = part && (await compare(part));
+  // A signature by a key that the zone does not publish may be anywhere.
+  const isEnough =
+    report?.findings.length === 0 && report.keys.every(({ keyTags }) => keyTags.length > 0);
+  return isEnough ? report : await compare(source);
+}
+
+/** This pass verifies nothing, because it only selects what is read. */
+async function partWithKeysOf(
+  zone: Zone,
+  source: HistorySource,
+): Promise<HistorySource | undefined> {
+  const events = await withKeyEvents(source);
+  if (events === source) return undefined;
+  const published = new Set(zone.keys.values().flatMap((same) => same.keys()));
+  const keys = new Set<string>();
+  for await (const entry of events.entries("THSM_KEY")) {
+    const event = "message" in entry ? unlessRefused(() => readKeyEvent(entry.message)) : undefined;
+    if (event && isDealing(event) && published.has(unlessRefused(() => dnskeyNameOf(event)) ?? ""))
+      keys.add(event.key);
+  }
+  // The other keys' events show whether a foreign key is the cluster's own.
+  return await source.narrow?.({ keys: [...keys], allKeys: zone.foreignKeys.all.length > 0 });
 }
 
 interface Zone {
@@ -291,6 +323,7 @@ export function formatZoneReport(report: ZoneReport): string {
     ...(historyFindings === 0
       ? []
       : [`the audit log itself has ${historyFindings} findings: run thsm audit verify`]),
+    ...(report.earlier ? [formatReliance(report.earlier)] : []),
   ];
   return lines.map(oneLine).join("\n");
 }

@@ -54,11 +54,19 @@ Example:
     const { source, cluster } = await openLog(flags, context);
     const key = await keyOfStatement(source, cluster, id);
     const audited = await auditStatements(source, cluster, key, verifyOptions(flags, context));
-    const { findings, isPartial } = audited;
+    const { findings, isPartial, earlier: relied } = audited;
     const transcript = transcriptWith(audited.transcripts, id);
     const skr = file && compareSkr(transcript, file);
     const { files, commands } = evidenceOf(transcript);
-    const value = { version: 1, ...transcript, skr, findings, isPartial, commands };
+    const value = {
+      version: 1,
+      ...transcript,
+      skr,
+      findings,
+      isPartial,
+      earlier: relied,
+      commands,
+    };
     const summary = [
       ...summaryLines(transcript),
       "",

@@ -15,7 +15,7 @@ import {
 } from "../../audit/index.js";
 import { HsmError } from "../../base/errors.js";
 import { command, type Row } from "../row.js";
-import { jobsFlag, openLog, sourceFlags, verifyOptions } from "./source.js";
+import { jobsFlag, openLog, relianceLines, sourceFlags, verifyOptions } from "./source.js";
 
 export const auditExplain: Row = command({
   description: "show who requested a signature and which nodes produced it, and verify it",
@@ -49,7 +49,7 @@ Examples:
     const questions = await questionsOf(flags.what, flags.zone);
     const { source, cluster } = await openLog(flags, context);
     context.progress("searching the audit log");
-    const { stories, otherFindings, unknown } = await explainSignings(
+    const { stories, otherFindings, unknown, earlier } = await explainSignings(
       source,
       cluster,
       questions,
@@ -67,9 +67,9 @@ Examples:
     );
     const isKnown = stories.length > 0 && unknown.every(isForeign);
     return {
-      value: { version: 1, stories, otherFindings, unknown },
+      value: { version: 1, stories, otherFindings, unknown, earlier },
       text: [...stories.map(formatStory), ...unknownLines].join("\n\n"),
-      notes: otherFindings.map(formatFinding),
+      notes: [...otherFindings.map(formatFinding), ...relianceLines(earlier)],
       ending: stories.length === 0 ? "not found in the audit log" : "explained",
       isClean: isKnown && isValidTrace && otherFindings.length === 0,
     };

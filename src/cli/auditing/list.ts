@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { formatFinding, formatSigningLine, listSignings } from "../../audit/index.js";
+import { formatFinding, formatSigningLine, listSignings, narrowed } from "../../audit/index.js";
 import { printMessage } from "../../base/process/terminal.js";
 import { withKeyId } from "../../admin/auditing/key-scope.js";
 import {
@@ -12,6 +12,7 @@ import {
   warnOfUnknownMembers,
   jobsFlag,
   openLog,
+  relianceLines,
   scopeFlags,
   sourceFlags,
 } from "./source.js";
@@ -42,15 +43,17 @@ Examples:
   async run(flags, context) {
     const { client, node, failures } = flags;
     const filter = omitUndefined({ client, node, failures });
-    const scope = scopeOf(flags);
-    const { source, cluster } = await openLog(flags, context);
+    const asked = scopeOf(flags);
+    const { source: whole, cluster } = await openLog(flags, context);
+    const scope = await withKeyId(asked, whole);
+    const source = await narrowed(whole, { ...scope, client });
     // The lines are the progress, so only the ending is shown.
     context.progress("");
     let lines = 0;
     let findings = 0;
     const items = listSignings(source, cluster, {
       ...filter,
-      scope: await withKeyId(scope, source),
+      scope,
       recombine: false,
       threads: jobsOf(flags.jobs),
     });
@@ -64,6 +67,10 @@ Examples:
       }
     }
     if (lines === 0) warnOfUnknownMembers(cluster, filter);
-    return { ending: `${lines} requests, ${findings} findings`, isClean: findings === 0 };
+    return {
+      notes: relianceLines(source.earlier),
+      ending: `${lines} requests, ${findings} findings`,
+      isClean: findings === 0,
+    };
   },
 });

@@ -15,6 +15,7 @@ import {
   judgeAudit,
   openLog,
   recombineFlag,
+  relianceLines,
   scopeFlags,
   sourceFlags,
   verifyOptions,
@@ -73,6 +74,7 @@ Examples:
     return {
       value: { ...auditReport(summary, findings), statistics, operations, exposures, transcripts },
       text: `wrote ${flags.html}: ${summary.findings} findings, ${summary.notes} notes`,
+      notes: relianceLines(summary.earlier),
       ...judgeAudit(summary),
     };
   },

@@ -3,7 +3,13 @@
  *
  * @module
  */
-import type { AuditScope, VerifyProgress, OpenHistory } from "../../audit/index.js";
+import {
+  formatReliance,
+  type AuditScope,
+  type AuditSummary,
+  type VerifyProgress,
+  type OpenHistory,
+} from "../../audit/index.js";
 import { HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { printWarning } from "../../base/process/terminal.js";
@@ -107,6 +113,11 @@ export function verifyOptions(
     threads: jobsOf(jobs),
     onProgress: ({ done, total }) => progress(`verified ${done} of ${total} messages`),
   };
+}
+
+/** States what an answer takes from an earlier audit, if anything. */
+export function relianceLines(earlier: AuditSummary["earlier"]): string[] {
+  return earlier ? [formatReliance(earlier)] : [];
 }
 
 /** The part of a result that follows from a whole audit. */

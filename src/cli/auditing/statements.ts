@@ -4,6 +4,7 @@ import { oneLine } from "../../base/util/one-line.js";
 import { alignColumns } from "../../base/util/columns.js";
 import { counted } from "../../base/util/format.js";
 import { factsOf, titleOf } from "../../admin/auditing/views/transcript-text.js";
+import { relianceLines } from "./source.js";
 import type { Result } from "../row.js";
 
 export function summaryLines(transcript: Transcript): string[] {
@@ -13,10 +14,11 @@ export function summaryLines(transcript: Transcript): string[] {
   ];
 }
 
-export function auditLines({ findings, open, isPartial }: AuditedStatements): string[] {
+export function auditLines({ findings, open, isPartial, earlier }: AuditedStatements): string[] {
   return [
     ...findings.map(formatFinding),
     `The audit of this key has ${counted(open, "finding")}.`,
+    ...relianceLines(earlier),
     ...(isPartial
       ? ["Older requests were not read, so RRSIGs may be missing: add --archive or --with."]
       : []),

@@ -5,7 +5,14 @@ import { wrapError } from "../../base/errors.js";
 import { withKeyId } from "../../admin/auditing/key-scope.js";
 import { oneLine } from "../../base/util/one-line.js";
 
-import { requireMatch, scopeOf, openLog, scopeFlags, sourceFlags } from "./source.js";
+import {
+  requireMatch,
+  scopeOf,
+  openLog,
+  relianceLines,
+  scopeFlags,
+  sourceFlags,
+} from "./source.js";
 import { command, type Row } from "../row.js";
 
 const shownRequests = 5;
@@ -50,7 +57,12 @@ Examples:
     });
     requireMatch(report.requested + report.missingEntries);
     const faults = report.unexplained + report.missingEntries + report.rrsigs.invalid;
-    return { value: report, text: linesOf(report).map(oneLine), isClean: faults === 0 };
+    return {
+      value: report,
+      text: linesOf(report).map(oneLine),
+      notes: relianceLines(report.earlier),
+      isClean: faults === 0,
+    };
   },
 });
 

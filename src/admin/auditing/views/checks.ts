@@ -72,7 +72,7 @@ export function checksSection(report: Report): Html {
   const filtered =
     scope.length === 0
       ? ""
-      : ` Messages, keys, sessions, requests and results are counted in the whole audit log. The outcomes omit what the filters exclude: ${count(summary.outOfScope)} of the findings and notes.`;
+      : ` Messages, keys, sessions, requests and results are counted in ${summary.earlier ? "the entries that were read" : "the whole audit log"}. The outcomes omit what the filters exclude: ${count(summary.outOfScope)} of the findings and notes.`;
   return section("checks", "What was checked", [
     table(
       `The properties that the audit checks.${filtered}`,

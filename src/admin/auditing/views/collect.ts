@@ -6,6 +6,7 @@
 import {
   consumeAudit,
   KeyOperations,
+  narrowed,
   replayHistory,
   Statistics,
   Transcripts,
@@ -56,7 +57,11 @@ export async function collectReport(
     note: new Set<string>(),
     acknowledged: new Set<string>(),
   };
-  const run = replayHistory(source, cluster, { ...options, events: true, signings: true });
+  const run = replayHistory(await narrowed(source, options.scope ?? {}, true), cluster, {
+    ...options,
+    events: true,
+    signings: true,
+  });
   const summary = await consumeAudit(run, (item) => {
     if (item.type === "event") operations.add(item.event);
     transcripts.add(item);

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { adviceFor, severities, type FindingCode } from "../../../audit/index.js";
+import { adviceFor, formatReliance, severities, type FindingCode } from "../../../audit/index.js";
 import { count, counted } from "../../../base/util/format.js";
 import { markup, type Content, type Html } from "../../../base/html/markup.js";
 import { code, verdictBox } from "../../../base/html/parts.js";
@@ -33,7 +33,7 @@ export function verdict({ summary, statistics, isRecombined }: Report): Html {
   return verdictBox(
     isClean ? "good" : "bad",
     title,
-    `The audit checked ${counted(statistics.signatures, "signature")}, the records of who requested them and which nodes took part, and the history of each key.${made}`,
+    `The audit checked ${counted(statistics.signatures, "signature")}, the records of who requested them and which nodes took part, and the history of each key.${made}${summary.earlier ? ` ${formatReliance(summary.earlier)}` : ""}`,
     left.length === 0 ? "" : `Not verified: ${left.join(", ")}.`,
   );
 }

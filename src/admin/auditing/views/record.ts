@@ -69,7 +69,7 @@ export function streamsSection({ summary, statistics }: Report): Html {
     "streams",
     "Streams",
     table(
-      "Growth of the whole audit log, by the NATS server's clock. Sizes count message payloads only.",
+      `Growth of ${summary.earlier ? "the entries that were read" : "the whole audit log"}, by the NATS server's clock. Sizes count message payloads only.`,
       ["Stream", "#Messages", "#Entries", "#Size", "#Per message", "Growth"],
       keptStreams.map((stream) => {
         const { messages, first, last } = summary.streams[stream];
