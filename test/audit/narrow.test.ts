@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { gunzipSync, gzipSync } from "node:zlib";
 import { expect } from "chai";
+import { importExport } from "../../src/audit/archive/append.js";
 import { writeAcknowledgement } from "../../src/audit/history/acknowledgements.js";
 import { byStream } from "../../src/audit/history/sources.js";
 import {
@@ -12,6 +13,7 @@ import {
   listSignings,
   narrowed,
   openHistory,
+  writeHistory,
   type AuditScope,
   type Explanation,
   type HistorySource,
@@ -165,6 +167,73 @@ describe("a narrow question to an audited archive", function () {
     expect([stories.length, earlier?.segment]).to.deep.equal([3, 4]);
   });
 
+  it("reads a request for several keys with all its keys and results", async () => {
+    const keys = [history.key, otherKey];
+    history.key = otherKey;
+    history.makeKey(session, { label: "other", id: "02" });
+    const { client, id } = session;
+    const { epoch, algorithm, scheme, encoding, hash = "", inputs, parties } = firsts[0]!.body;
+    const parts = keys.map((key) => ({
+      key,
+      rid: history.id(),
+      epoch,
+      algorithm,
+      scheme,
+      encoding,
+      hash,
+      inputs,
+    }));
+    const common = { version: 2, client, session: id };
+    const asked = {
+      kind: "sign",
+      seq: ++session.requests,
+      parties,
+      attempt: 1,
+      expires: history.time(60_000),
+    };
+    const spot = { client, session: id, seat: 0 };
+    const stored = history.store(
+      client,
+      "THSM_REQ",
+      { kind: "request", ...spot },
+      { ...common, ...asked, parts },
+    );
+    for (const party of parties) {
+      const [node, shares] = [history.nodes[party - 1]!, history.shares(party, firsts[0]!.body)];
+      const answers = parts.map(({ key, rid }, part) => ({
+        kind: "shares",
+        key,
+        rid,
+        epoch,
+        party,
+        part,
+        shares,
+      }));
+      const body = {
+        ...common,
+        node,
+        request: stored.hash,
+        reqSeq: stored.seq,
+        time: history.time(),
+        parts: answers,
+      };
+      history.storeChained(node, "THSM_SHARE", { kind: "share", node, ...spot }, body);
+    }
+    for (const part of parts)
+      history.result({ ...stored, body: { ...firsts[0]!.body, ...part } }, parties);
+    await append();
+    expect((await archive.audit()).findings).to.deep.equal([]);
+    const part = await narrowed(await open(), {
+      key: keys[0]!,
+      sinceMs: Date.parse(asked.expires) - 1,
+    });
+    const one = await narrowed(await open(), { requests: new Set([parts[0]!.rid]) });
+    for (const source of [part, one]) {
+      const { codes, summary } = await auditedSource(source, history.cluster);
+      expect([codes, summary.keys, summary.earlier?.segment]).to.deep.equal([[], 2, 4]);
+    }
+  });
+
   it("keeps the findings of earlier audits, with today's acknowledgements", async () => {
     const asked = history.request(session);
     history.answer(1, asked);
@@ -303,6 +372,28 @@ describe("a narrow question to an audited archive", function () {
     await rm(join(archive.directory, "last-audit.json"));
     await archive.audit();
     expect((await explainDay(1)).earlier).to.include({ segment: 4 });
+  });
+
+  it("follows imports, and the history that has superseded another", async () => {
+    await archive.audit();
+    await writeHistory(memoryHistory(history.streams), join(dir, "export"));
+    await importExport(archive.directory, join(dir, "export"));
+    expect(await explainDay(2)).not.to.have.property("earlier");
+    await rm(join(archive.directory, "last-audit.json"));
+    await archive.audit();
+    expect((await explainDay(2)).earlier).to.include({ segment: 3 });
+
+    history = new HistoryBuilder();
+    session = history.openSession();
+    history.makeKey(session);
+    const { rid } = history.signed(session, { inputs: [history.digest("new")] }).body;
+    await archive.append(memoryHistory(history.streams), true);
+    await archive.audit();
+    const answer = await explain({ rid });
+    expect([codesOf(answer), answer.earlier?.segment]).to.deep.equal([
+      ["AUDIT_ARCHIVE_DIVERGED"],
+      4,
+    ]);
   });
 
   it("lists the same requests of a period, key, session or client", async () => {

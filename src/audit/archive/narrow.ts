@@ -11,7 +11,7 @@ import { byStream, type HistorySource, type Selection } from "../history/sources
 import type { Archive } from "./archive.js";
 import { readRecord } from "./audit-record.js";
 import {
-  allKeys,
+  overview,
   always,
   digestOf,
   readBlock,
@@ -39,7 +39,7 @@ export async function narrowHistory(
     whole.entries(stream, Math.max(from, earlier.bounds[stream].last + 1));
   const { requests = [], session, keys = [] } = selection;
   const wanted = new Set([always, ...requests, ...keys, session ?? always]);
-  if (selection.allKeys === true) wanted.add(allKeys);
+  if (selection.allKeys === true) wanted.add(overview);
   // The later entries can only be checked with the requests, sessions and keys to which they refer.
   for (const stream of keptStreams)
     for await (const entry of later(stream))

@@ -22,8 +22,8 @@ const memberHeader = Buffer.from("1f8b0800000000000203", "hex");
 
 /** The name of the entries that every question needs: rosters, reports against nodes, and the like. */
 export const always = "*";
-/** A second name of every key's events. */
-export const allKeys = "keys";
+/** The name of every key's events, and of the nodes' starts. */
+export const overview = "overview";
 
 /** Bytes of a stream's file that can be read without the others. */
 export interface Block extends ByteRange {
@@ -91,23 +91,28 @@ export async function writeIndex(
 
 /** The rows to which an entry belongs, with its ids, times and signatures added. Nothing is verified here. */
 export function* rowsOf(stream: KeptStream, entry: Entry, rows: Map<string, Row>): Generator<Row> {
-  const rowOf = (names: string[], needs = names.slice(0, 1), client?: string): Row =>
-    rows.getOrInsert(`${names.length} ${needs.join()} ${client}`, {
-      names,
-      needs,
-      client,
-      entries: [],
-    });
-  const parts = "message" in entry && unlessRefused(() => readParts(stream, entry.message));
-  // No question needs such an entry once it is settled. A row for each would be too many.
-  const unnamed = (): Row =>
-    rows.getOrInsert(`${stream} ${entry.seq >> 4}`, { names: [], needs: [], entries: [] });
-  if (!parts) yield unnamed();
-  for (const part of parts || []) {
+  const rowOf = (names: string[], needs: string[] = [], client?: string): Row => {
+    // Entries without a name are read only while they are unsettled, so neighbours can share a row.
+    const id =
+      names.length === 0
+        ? `${stream} ${entry.seq >> 4}`
+        : `${names.join()} ${needs.join()} ${client}`;
+    return rows.getOrInsert(id, { names, needs, client, entries: [] });
+  };
+  const parts = ("message" in entry && unlessRefused(() => readParts(stream, entry.message))) || [];
+  if (parts.length === 0) yield rowOf([]);
+  // A request for several keys can only be checked with all of them.
+  const rids = parts.flatMap((part) => (part.kind === "request" ? part.body.rid : []));
+  if (rids.length > 1) yield rowOf(rids, rids);
+  for (const part of parts) {
     const { body = {}, message } = part;
     const { rid, of, session, key, client, time, expires, signatures = [] } = body as Fields;
     const names = namesOf(part);
-    if (names !== undefined) yield names.length > 0 ? rowOf(names) : unnamed();
+    if (names !== undefined)
+      yield rowOf(
+        names,
+        names.filter((one) => one !== overview),
+      );
     if (rid === undefined) continue;
     const ids = of === undefined ? [rid] : [rid, of];
     const row = rowOf(ids, [...ids, ...[session, key].filter((one) => one !== undefined)], client);
@@ -128,11 +133,12 @@ type Fields = Partial<
 /** Undefined for a message that is only about a request. Checkpoints and receipts are left to the audit. */
 function namesOf({ kind, body }: Admitted): string[] | undefined {
   if (kind === "request" || kind === "share") return undefined;
-  if (kind === "key") return [body.key, allKeys];
+  if (kind === "key") return [body.key, overview];
   if (kind === "object") return [body.object];
   if (body?.type === "result" || body?.type === "failure") return undefined;
   if (body?.type === "session-opened" || body?.type === "session-closed") return [body.session];
-  return /^(?:checkpoint|archived)/.test(body?.type ?? "") ? [] : [always];
+  if (body?.type === "node-started") return [overview];
+  return /^(?:checkpoint|archived|ignored)/.test(body?.type ?? "") ? [] : [always];
 }
 
 /** Parses only the lines that may be among the `wanted` entries. */

@@ -32,7 +32,7 @@ export async function auditStatements(
   const operations = new KeyOperations(cluster);
   const transcripts = new Transcripts(operations);
   const findings: Finding[] = [];
-  const part = await narrowed(source, { key });
+  const part = await narrowed(source, { key }, true);
   const run = replayHistory(part, cluster, {
     ...options,
     scope: { key },

@@ -199,7 +199,9 @@ export class Audit {
         : this.#chains.add(
             link,
             message,
-            stream !== "THSM_KEY" && isNew && entry.seq > this.#trimming.archived(stream),
+            stream !== "THSM_KEY" &&
+              entry.seq >
+                (this.#source.earlier ? this.#audited(stream) : this.#trimming.archived(stream)),
           ) === "repeat";
     if (isRepeat) this.#repeats++;
     else {

@@ -69,11 +69,10 @@ interface KeyTerms {
 export class Sessions {
   readonly #report: Reporter;
   readonly #sessions = new Map<string, Session>();
-
   readonly #audited: HistoryBounds | undefined;
   readonly #mayLackOpenings: boolean;
 
-  /** `audited`: only some of the entries within these bounds are read, among them each opening that is stored. */
+  /** `audited`: only some of the entries within these bounds are read, among them the opening of each session, unless it was lost. */
   constructor(report: Reporter, audited?: HistoryBounds, mayLackOpenings: boolean = false) {
     this.#audited = audited;
     this.#mayLackOpenings = mayLackOpenings;

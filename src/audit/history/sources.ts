@@ -75,7 +75,7 @@ export interface Selection extends Omit<AuditScope, "key"> {
   readonly signatures?: readonly string[];
   readonly keys?: readonly string[] | undefined;
   readonly client?: string | undefined;
-  /** Whether it also needs the events of the keys that these requests do not use. */
+  /** Whether it also needs the events of the keys that these requests do not use, and the nodes' starts. */
   readonly allKeys?: boolean;
 }
 

@@ -169,6 +169,24 @@ describe("the daily audit of an archive", function () {
     }
   });
 
+  step("lets a narrow question skip the audited entries, but not the later ones", async () => {
+    const { length: newest } = await segments();
+    await signAndAwaitCheckpoints();
+    const list = async (...flags: string[]) => {
+      const { stdout, text } = await succeedThsm([
+        "audit",
+        "list",
+        ...flags,
+        "--as",
+        rig.auditorFile,
+      ]);
+      return { lines: stdout.toString().split("\n").toSorted(), notes: text };
+    };
+    const { lines, notes } = await list("--key", rig.signingKey.keyId);
+    expect(notes).to.contain(`all entries after segment ${newest}.`);
+    expect(lines).to.deep.equal((await list()).lines);
+  });
+
   step("repeats a finding until it is acknowledged, however old its entry is", async () => {
     const client = await rig.hosts.connect("alice");
     const subject = `thsm.v1.audit.client.alice.${"A".repeat(22)}`;

@@ -218,6 +218,11 @@ describe("the auditor, when it is disrupted,", function () {
     "continues after the recovery of a lost NATS store, and receipts from before the recovery do not justify deleting new entries",
     async () => {
       const { hosts } = rig;
+      const reliesOnAudit = async (): Promise<boolean> =>
+        (
+          await runThsm(["audit", "list", "--client", "alice", "--as", rig.auditorFile])
+        ).text.includes("The rest was not read");
+      expect(await reliesOnAudit()).to.equal(true);
       for (const node of rig.nodes.values()) await node.kill();
       await hosts.stop("s1");
       await rm(hosts.path("s1", "store"), { recursive: true });
@@ -238,6 +243,7 @@ describe("the auditor, when it is disrupted,", function () {
         ...logs,
       );
       expect(code, text).to.equal(0);
+      expect(await reliesOnAudit()).to.equal(false);
       const { receipt, audit } = await archive();
       expect(receipt).to.equal("stored");
       expect(audit?.summary.byCode.AUDIT_ARCHIVE_DIVERGED).to.equal(1);
