@@ -220,7 +220,7 @@ describe("a narrow question to an audited archive", function () {
       history.storeChained(node, "THSM_SHARE", { kind: "share", node, ...spot }, body);
     }
     for (const part of parts)
-      history.result({ ...stored, body: { ...firsts[0]!.body, ...part } }, parties);
+      history.result({ ...stored, body: Object.assign({}, firsts[0]!.body, part) }, parties);
     await append();
     expect((await archive.audit()).findings).to.deep.equal([]);
     const part = await narrowed(await open(), {
@@ -418,7 +418,9 @@ describe("a narrow question to an audited archive", function () {
           )
         ).filter((item) => item.type === "signing" || item.finding.severity === "finding");
       const part = await narrowed(await open(), { ...scope, client });
-      expect(await list(part)).to.have.deep.members(await list(await open())).and.not.to.be.empty;
+      expect(await list(part))
+        .to.have.deep.members(await list(await open()))
+        .and.not.to.have.length(0);
       expect((await Array.fromAsync(part.entries("THSM_REQ"))).length).to.be.below(12);
     }
   });

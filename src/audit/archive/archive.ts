@@ -10,7 +10,6 @@ import { isMissing } from "../../identity/secret-file.js";
 import { chainStart } from "../../streams/wire/envelope.js";
 import type { Entry } from "../../streams/access/read.js";
 import type { Receipts } from "../../streams/topics/receipts.js";
-import type { EarlierAudit } from "../checks/earlier.js";
 import { keptStreams, type KeptStream } from "../../streams/wire/subjects.js";
 import { lastEvicted } from "../history/evictions.js";
 import { manifestDigest } from "../history/export.js";
@@ -18,6 +17,7 @@ import { exportedHistory, readBounds, unreadable } from "../history/ndjson.js";
 import {
   byStream,
   type Damage,
+  type EarlierAudit,
   type HistorySource,
   type SavedCheckpoint,
 } from "../history/sources.js";

@@ -4,10 +4,14 @@
  */
 import type { Entry } from "../../streams/access/read.js";
 import { keptStreams, type KeptStream } from "../../streams/wire/subjects.js";
-import type { EarlierAudit } from "../checks/earlier.js";
 import { longestRequestMs } from "../checks/scope.js";
 import type { Bookkeeper } from "../history/signed-line.js";
-import { byStream, type HistorySource, type Selection } from "../history/sources.js";
+import {
+  byStream,
+  type EarlierAudit,
+  type HistorySource,
+  type Selection,
+} from "../history/sources.js";
 import type { Archive } from "./archive.js";
 import { readRecord } from "./audit-record.js";
 import {
@@ -49,9 +53,8 @@ export async function narrowHistory(
   if (places === undefined) return undefined;
   for (const place of new Set(keptStreams.flatMap((stream) => [...places[stream].values()])))
     if ((await digestOf(place.directory, place).catch(() => "")) !== place.sha256) return undefined;
-  const { narrow: _, ...source } = whole;
   return {
-    ...source,
+    ...whole,
     earlier,
     async *entries(stream, from = 1) {
       yield* readPlaces([...places[stream]].filter(([seq]) => seq >= from));

@@ -16,7 +16,8 @@ export function findingId({ code, stream, seq, text, basis = text }: FindingFact
 }
 
 /** A finding as it was before `Acknowledged.apply`. */
-export function unacknowledged({ severity: _, acknowledged, ...facts }: Finding): FindingFacts {
+export function unacknowledged(finding: Finding): FindingFacts {
+  const { severity: _, acknowledged, ...facts } = finding;
   if (acknowledged === undefined) return facts;
   return {
     ...facts,

@@ -6,7 +6,6 @@ import type { TokenObjectEvent } from "../../streams/wire/objects.js";
 import type { SignRequest } from "../../streams/wire/requests.js";
 import type { ShareMessage } from "../../streams/wire/shares.js";
 import type { ChainEnd } from "./chain.js";
-import type { Reliance } from "./earlier.js";
 import type { Finding, FindingCode } from "./findings.js";
 import type { SigningAssessment } from "../../keys/evidence/recombine.js";
 import type { Signing } from "./signing-record.js";
@@ -51,6 +50,12 @@ export interface VerifyProgress {
 /** Where a node's chain ends. */
 export interface ChainHead extends ChainEnd {
   readonly node: string;
+}
+
+/** The audit of an archive on which an answer relies, and the last segment that it read. */
+export interface Reliance {
+  readonly time: string;
+  readonly segment: number;
 }
 
 /** The totals of an audit. */

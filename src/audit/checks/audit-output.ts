@@ -3,7 +3,7 @@
  * by code.
  */
 import { findingId, type Acknowledged } from "./acknowledged.js";
-import { isSettledIn, type EarlierAudit } from "./earlier.js";
+import { isSettledIn } from "./earlier.js";
 import type { AuditItem, AuditSummary } from "./audit-items.js";
 import {
   isAbsence,
@@ -18,7 +18,7 @@ import { isInScope, type AuditScope } from "./scope.js";
 import type { Admitted } from "./admit.js";
 import { Recent } from "./recent.js";
 import type { SequenceCheck } from "./sequence.js";
-import type { HistoryBounds } from "../history/sources.js";
+import type { EarlierAudit, HistoryBounds } from "../history/sources.js";
 import type { KeptStream } from "../../streams/wire/subjects.js";
 
 /** More messages than this are never in flight at once. */

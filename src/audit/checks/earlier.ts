@@ -1,27 +1,8 @@
 /** @module What a narrow question takes from the audit of an archive, instead of reading every archived entry. */
 import type { KeptStream } from "../../streams/wire/subjects.js";
 import type { HistoryBounds, HistorySource } from "../history/sources.js";
-import type { ChainHead } from "./audit-items.js";
+import type { Reliance } from "./audit-items.js";
 import type { FindingFacts } from "./findings.js";
-
-export interface EarlierAudit {
-  readonly time: string;
-  /** The last segment that it read, and that segment's bounds. */
-  readonly segment: number;
-  readonly bounds: HistoryBounds;
-  /** The Merkle tree of the settled requests, from which later checkpoints are computed. */
-  readonly tree: {
-    readonly skipped: number;
-    readonly size: number;
-    readonly subtrees: readonly string[];
-  };
-  readonly chainHeads: readonly ChainHead[];
-  /** All of them, as they were before any acknowledgement. */
-  readonly findings: readonly FindingFacts[];
-}
-
-/** The audit on which an answer relies. */
-export type Reliance = Pick<EarlierAudit, "time" | "segment">;
 
 export function relianceOf({ earlier }: HistorySource): { earlier?: Reliance } {
   return earlier ? { earlier: { time: earlier.time, segment: earlier.segment } } : {};

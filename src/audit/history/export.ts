@@ -32,6 +32,7 @@ import { keptStreams, type KeptStream } from "../../streams/wire/subjects.js";
 import { Equals, IsInt, IsObject, Matches, Min } from "../../base/validation/validators.js";
 
 const memberBytes = 1 << 20;
+const pack = (bytes: Buffer): Promise<Buffer> => promisify(gzip)(bytes, { level: 9 });
 
 /** The manifest's entry for one stream. */
 class StreamDigest {
@@ -208,7 +209,6 @@ async function writeStream(job: StreamJob, onSeq: (seq: number) => void): Promis
 
 /** Compresses whole lines into separate gzip members, so that a reader with an index can unpack only some. */
 async function* inMembers(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
-  const pack = (bytes: Buffer): Promise<Buffer> => promisify(gzip)(bytes, { level: 9 });
   let rest = Buffer.alloc(0);
   for await (const chunk of chunks) {
     const end = rest.lastIndexOf(0x0a) + 1;

@@ -16,7 +16,7 @@ import {
   type KeptStream,
 } from "../../streams/wire/subjects.js";
 import type { Acknowledgement } from "../checks/acknowledged.js";
-import type { EarlierAudit } from "../checks/earlier.js";
+import type { ChainHead, Reliance } from "../checks/audit-items.js";
 import type { AuditScope } from "../checks/scope.js";
 import type { FindingFacts } from "../checks/findings.js";
 import type { Eviction } from "./evictions.js";
@@ -66,7 +66,21 @@ export interface HistorySource {
   /** Set if the entries that this audit has settled are left out, except those that a question needs. */
   readonly earlier?: EarlierAudit;
   /** The part of the history that a question needs. Undefined if it must read everything. */
-  narrow?(selection: Selection): Promise<HistorySource | undefined>;
+  readonly narrow?: (selection: Selection) => Promise<HistorySource | undefined>;
+}
+
+export interface EarlierAudit extends Reliance {
+  /** Those of its last segment. */
+  readonly bounds: HistoryBounds;
+  /** The Merkle tree of the settled requests, from which later checkpoints are computed. */
+  readonly tree: {
+    readonly skipped: number;
+    readonly size: number;
+    readonly subtrees: readonly string[];
+  };
+  readonly chainHeads: readonly ChainHead[];
+  /** All of them, as they were before any acknowledgement. */
+  readonly findings: readonly FindingFacts[];
 }
 
 /** The requests that a question is about: those with `requests` or `signatures`, or else those that fit all other fields. */
@@ -83,11 +97,11 @@ export interface Selection extends Omit<AuditScope, "key"> {
 export async function narrowed(
   source: HistorySource,
   { key, ...scope }: AuditScope & Pick<Selection, "client">,
-  allKeys: boolean = false,
+  needsAllKeys: boolean = false,
 ): Promise<HistorySource> {
   const selection = { ...scope, keys: key === undefined ? undefined : [key] };
   if (Object.values(selection).every((one) => one === undefined)) return source;
-  return (await source.narrow?.({ ...selection, allKeys })) ?? source;
+  return (await source.narrow?.({ ...selection, allKeys: needsAllKeys })) ?? source;
 }
 
 /** A source that has all key events, and may lack most others. */

@@ -3,12 +3,12 @@
  * findings.
  */
 import type { Cluster } from "../../identity/cluster.js";
-import type { AuditedEvent } from "../checks/audit-items.js";
+import type { AuditedEvent, Reliance } from "../checks/audit-items.js";
 import type { Finding } from "../checks/findings.js";
 import { findTargets, type Target, type Unrecorded } from "./find.js";
 import { namedText } from "../../keys/evidence/named.js";
 import { isForeign, type Question } from "./question.js";
-import { relianceOf, type Reliance } from "../checks/earlier.js";
+import { relianceOf } from "../checks/earlier.js";
 import type { HistorySource } from "../history/sources.js";
 import { replayHistory, type VerifyOptions } from "../checks/verify.js";
 import { NameIndex } from "./name-index.js";

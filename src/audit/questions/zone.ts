@@ -6,7 +6,7 @@ import { hash } from "node:crypto";
 import { HsmError, unlessRefused } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { oneLine } from "../../base/util/one-line.js";
-import type { AuditItem } from "../checks/audit-items.js";
+import type { AuditItem, Reliance } from "../checks/audit-items.js";
 import { algorithmName } from "../../dns/names.js";
 import {
   isSupportedAlgorithm,
@@ -22,7 +22,7 @@ import { omitUndefined } from "../../base/util/defined-fields.js";
 import { isDealing } from "../../keys/dealing.js";
 import { dnskeyNameOf } from "../../keys/group-key.js";
 import { readKeyEvent } from "../../streams/wire/open.js";
-import { formatReliance, relianceOf, type Reliance } from "../checks/earlier.js";
+import { formatReliance, relianceOf } from "../checks/earlier.js";
 import { withKeyEvents, type HistorySource } from "../history/sources.js";
 import { replayHistory, type VerifyOptions } from "../checks/verify.js";
 import { NameIndex } from "./name-index.js";

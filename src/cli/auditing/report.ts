@@ -44,6 +44,7 @@ ceremony. It is a single printable file that needs no network access.
 
 With --key, the report omits the other keys, and the sessions that did not use
 this key. Findings that concern no single key, such as a gap, remain.
+With any filter, it relies on the archive's latest audit for the other entries.
 
 With --json, the same data is printed as one object, and --html is optional.
 
