@@ -14,6 +14,7 @@ import { Machines } from "../../support/joined-cluster.js";
 import { needs, releasedBuild, slow } from "../../support/needs.js";
 import {
   expectSigning,
+  allowLargeRequests,
   finishUpgrade,
   rehearseRestore,
   startAll,
@@ -99,7 +100,7 @@ function opens(suite: Mocha.Suite, release: string): void {
       expect((await upgradeOn(machines, "n2", ...flags)).code).to.equal(3);
       expect(await read("n2/node.toml")).to.include("destroyDelayDays = 0");
     }
-    await finishUpgrade(machines, release === "0.6.0");
+    await finishUpgrade(machines, true);
     await untilNoneRepublishes(machines);
     expect(await read("n2/node.toml")).to.include("destroyDelayDays = 7");
     const { nats } = JSON.parse(await read("admin/cluster.bundle")) as { nats: object };
@@ -153,4 +154,7 @@ function opens(suite: Mocha.Suite, release: string): void {
       }
     },
   );
+
+  it("gives a new ECDSA key large requests once the nodes have approved that", () =>
+    allowLargeRequests(machines));
 }

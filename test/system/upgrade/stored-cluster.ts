@@ -55,7 +55,7 @@ export function upgradeOn(machines: Machines, host: string, ...flags: string[]):
   return machines.thsm("cluster", "upgrade", "--dir", machines.at(host), ...flags);
 }
 
-async function allowLargeRequests(machines: Machines): Promise<void> {
+export async function allowLargeRequests(machines: Machines): Promise<void> {
   // No timer sends the machines' reports here, so the operator checks their releases.
   const blocked = await upgradeOn(machines, "admin", "--yes");
   expect(blocked.text).to.match(/--large-requests \(status does not show release 0.7.0 on .*ns/);
