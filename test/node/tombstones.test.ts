@@ -254,6 +254,16 @@ describe("the first start after an upgrade that changes the state of keys", () =
     expect(stateOf(directory)).to.deep.equal(state);
   });
 
+  it("does not continue from a state that a comparison has rejected", async () => {
+    const stream: (StoredMessage | undefined)[] = history();
+    await run(stream);
+    const reader = readerOf(stream.with(8, undefined));
+    const { snapshots } = openNode(reader);
+    await snapshots.resume();
+    await snapshots.check();
+    expect(await snapshots.reopen(reader)).to.equal(false);
+  });
+
   it("takes nothing from a later release, and only tombstones from one with other event types", async () => {
     const stream = history();
     await run(stream);

@@ -108,6 +108,8 @@ export class Snapshots<State = unknown> {
   #writing: Promise<void> | undefined;
   #timer: NodeJS.Timeout | undefined;
   #isStopped = false;
+  /** The state differs from the stream. */
+  #isRejected = false;
   #hasWarned = false;
 
   constructor(options: SnapshotsOptions<State>) {
@@ -224,6 +226,7 @@ export class Snapshots<State = unknown> {
       { event: "snapshot-differs-from-stream", path: file?.path },
       "THSM_KEY differs from what this process read earlier, or the node's key log is damaged: run thsm audit verify, then restart this process",
     );
+    this.#isRejected = true;
     await this.close();
     await file?.remove();
   }
@@ -240,6 +243,7 @@ export class Snapshots<State = unknown> {
    * @throws HsmError `ERR_BROKER_UNREACHABLE`
    */
   async reopen(reader: StreamReader): Promise<boolean> {
+    if (this.#isRejected) return false;
     [this.#options, this.#isStopped] = [{ ...this.#options, reader }, false];
     if (this.#position.seq === 0 || !(await this.#isCurrent(this.#position, this.#checkedAt)))
       return false;
