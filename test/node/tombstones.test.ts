@@ -356,6 +356,22 @@ describe("the first start after an upgrade that changes the state of keys", () =
         expect([read.length, tracker.get(erasedKey)?.state]).to.deep.equal([4, "destroyed"]);
       });
 
+      for (const [when, misses, hours] of [
+        ["at the next status", 1, 0],
+        ["after an hour, if NATS skips it again", 2, 1],
+      ] as const) {
+        it(`reads an event that NATS has skipped ${when}`, async () => {
+          const skipping = readerOf(stream.map((one) => (one === stream.at(-4) ? undefined : one)));
+          const first = await status(skipping);
+          expect(first.tracker.get(erasedKey)?.state).to.equal("active");
+          if (misses > 1) expect((await status(skipping)).tracker).to.equal(first.tracker);
+          const now = Date.now;
+          Date.now = () => now() + hours * 3_600_000;
+          const { tracker } = await status(readerOf(stream)).finally(() => (Date.now = now));
+          expect(tracker.get(erasedKey)?.state).to.equal("destroyed");
+        });
+      }
+
       it("keeps its state through an outage, but not after a rollback or a change of members", async () => {
         const { tracker } = await status(readerOf(stream));
         const lastSeq = () => Promise.reject(new HsmError("ERR_BROKER_UNREACHABLE", "it is down"));

@@ -102,6 +102,8 @@ export class Snapshots<State = unknown> {
   /** What remains to be applied after the tombstones of an earlier release. */
   #replay: Replay | undefined;
   #checkedAt = Date.now();
+  /** How many of the numbers without a message `reopen` has read again. */
+  #gapsRead = 0;
   #saved = { seq: 0, bytes: 0, checkedAt: this.#checkedAt };
   /** The file that `#saved` describes. */
   #source: Source<State> | undefined;
@@ -216,12 +218,17 @@ export class Snapshots<State = unknown> {
    * @throws HsmError `ERR_BROKER_UNREACHABLE`
    */
   async check(): Promise<void> {
-    const { file, projection, log } = this.#options;
-    if (this.#saved.seq === 0) return;
-    if (await this.#agrees(this.#position, blocksPerCheck, projection)) {
+    if (this.#saved.seq > 0) await this.#compare();
+  }
+
+  async #compare(): Promise<void> {
+    if (await this.#agrees(this.#position, blocksPerCheck, this.#options.projection))
       this.#checkedAt = Date.now();
-      return;
-    }
+    else await this.#reject();
+  }
+
+  async #reject(): Promise<void> {
+    const { file, log } = this.#options;
     log.error(
       { event: "snapshot-differs-from-stream", path: file?.path },
       "THSM_KEY differs from what this process read earlier, or the node's key log is damaged: run thsm audit verify, then restart this process",
@@ -239,7 +246,7 @@ export class Snapshots<State = unknown> {
   }
 
   /**
-   * After `close`, continues on another connection, with the checks of a start. Returns false if they fail.
+   * After `close`, continues on another connection, with the checks of a start and a comparison that is due. Returns false if they fail.
    * @throws HsmError `ERR_BROKER_UNREACHABLE`
    */
   async reopen(reader: StreamReader): Promise<boolean> {
@@ -248,7 +255,12 @@ export class Snapshots<State = unknown> {
     if (this.#position.seq === 0 || !(await this.#isCurrent(this.#position, this.#checkedAt)))
       return false;
     if (!isRecent(this.#checkedAt)) this.#checkedAt = Date.now();
-    return true;
+    const { seqs = [] } = this.#position.trails.get("") ?? {};
+    const gaps = seqs.slice(this.#gapsRead, this.#gapsRead + eventsPerBlock);
+    if ((await readAt(gaps, reader)).length > 0) await this.#reject();
+    else if (Date.now() >= this.#checkedAt + checkEveryMs) await this.#compare();
+    this.#gapsRead += gaps.length;
+    return !this.#isRejected;
   }
 
   async #isCurrent(position: Position, checkedAt: number): Promise<boolean> {
