@@ -24,6 +24,7 @@ import { cluster, clusterWith, keyOf } from "../keys/members.js";
 import { event, keyId as erasedKey, refreshedKey } from "../keys/refreshed-key.js";
 import { makeEarlier } from "../support/earlier-snapshot.js";
 import { failure } from "../support/errors.js";
+import { adoption, advance, rosterCluster, stepOf } from "../support/rosters.js";
 
 const [olderKey, delayedKey] = ["a".repeat(32), "b".repeat(32)];
 
@@ -371,6 +372,20 @@ describe("the first start after an upgrade that changes the state of keys", () =
           expect(tracker.get(erasedKey)?.state).to.equal("destroyed");
         });
       }
+
+      it("passes a new roster on to each caller, unless it was made by hand", async () => {
+        const own = rosterCluster();
+        const longer = readerOf(numbered([stream[0]!, adoption(stepOf(own.roster!, {}))]));
+        const { tracker } = await status(readerOf(stream.slice(0, 1)), own);
+        for (const caller of [rosterCluster(), rosterCluster()]) {
+          expect((await status(longer, caller)).tracker).to.equal(tracker);
+          expect(caller.roster?.version).to.equal(2);
+        }
+        advance(own, { byHand: true });
+        const caller = rosterCluster();
+        await status(longer, caller);
+        expect(caller.roster?.version).to.equal(2);
+      });
 
       it("keeps its state through an outage, but not after a rollback or a change of members", async () => {
         const { tracker } = await status(readerOf(stream));

@@ -53,14 +53,15 @@ export async function readKeys(
   dataDir?: string,
 ): Promise<KeysRead> {
   const path = await snapshotPath(`status.${name}`, cluster, stateDirectory);
-  const hasSameMembers = (one: OpenKeys): boolean => membersOf(one.cluster) === membersOf(cluster);
   const read = async (last: OpenKeys | undefined): Promise<OpenKeys> => {
-    const isContinued =
-      last !== undefined &&
-      hasSameMembers(last) &&
-      (await advance(last, (one) => one.reopen(reader)));
-    // The caller's cluster must also adopt a roster that has just arrived.
-    if (isContinued && hasSameMembers(last)) return last;
+    if (last !== undefined && missingRosters(cluster, last.cluster) !== undefined) {
+      const isContinued = await advance(last, (one) => one.reopen(reader));
+      const missing = missingRosters(cluster, last.cluster);
+      if (isContinued && missing !== undefined) {
+        for (const roster of missing) cluster.adopt(roster);
+        return last;
+      }
+    }
     const file =
       path === undefined ? undefined : new SnapshotFile<Snapshot<State>>(path, cluster, "status");
     const borrowed =
@@ -79,6 +80,14 @@ export async function readKeys(
   );
   const { tracker } = await reading;
   return { tracker, history: tracker.times };
+}
+
+/** The approved rosters that lead from the members of `cluster` to those of `later`. Undefined if none do. */
+function missingRosters(cluster: Cluster, later: Cluster): Cluster["rosters"] | undefined {
+  if (membersOf(cluster) === membersOf(later)) return [];
+  const at = later.rosters.findIndex(({ hash }) => hash === cluster.roster?.hash);
+  const missing = later.rosters.slice(at + 1);
+  return at < 0 || missing.some(({ change }) => change?.byHand === true) ? undefined : missing;
 }
 
 function openKeys(
