@@ -265,6 +265,21 @@ describe("the first start after an upgrade that changes the state of keys", () =
     expect(await snapshots.reopen(reader)).to.equal(false);
   });
 
+  it("gives up if an event stays changed, and replays the whole stream at the next start", async () => {
+    const stream = history();
+    await run(stream);
+    await makeEarlier(file());
+    const changed = stream.with(8, { ...stream[0]!, seq: 9 });
+    let readings = 0;
+    const reader = readerOf(stream);
+    reader.replay = (name, from, to) =>
+      readerOf(from === 1 && readings++ > 0 ? changed : stream).replay(name, from, to);
+    const { snapshots } = openNode(reader);
+    for (let i = 0; i < 2; i++) await failure(() => snapshots.resume(), "ERR_BROKER_UNREACHABLE");
+    await failure(() => snapshots.resume(), "ERR_BROKER");
+    expect((await run(changed)).resumedAt).to.equal(0);
+  });
+
   it("takes nothing from a later release, and only tombstones from one with other event types", async () => {
     const stream = history();
     await run(stream);

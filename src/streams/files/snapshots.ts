@@ -120,7 +120,7 @@ export class Snapshots<State = unknown> {
 
   /**
    * Restores the newest snapshot if the stream still has its last event. Returns that event's sequence number, or else 0.
-   * @throws HsmError `ERR_BROKER_UNREACHABLE`; it may then be called again
+   * @throws HsmError `ERR_BROKER_UNREACHABLE`, after which it may be called again; `ERR_BROKER` if only a restart helps
    */
   async resume(): Promise<number> {
     const { file, borrowed, projection, log } = this.#options;

@@ -11,10 +11,15 @@ import { streamNames } from "../wire/subjects.js";
 /** By subject: the sequence numbers, and a hash chain over the messages. The empty subject has the numbers without a message. */
 export type Trails = Map<string, { readonly seqs: number[]; digest: string }>;
 
-/** Passes on the messages in stream order. @throws HsmError `ERR_BROKER_UNREACHABLE`; a further call then continues */
+/**
+ * Passes on the messages in stream order.
+ * @throws HsmError `ERR_BROKER_UNREACHABLE`, after which a further call continues; `ERR_BROKER` if the stream stays changed
+ */
 export type Replay = (apply: (message: StoredMessage) => void) => Promise<void>;
 
 const batchSize = 256;
+/** After this many differing readings of a batch, the cause is no longer taken for a lagging replica. */
+const mostMisses = 3;
 
 export function chained(digest: string, message: StoredMessage): string {
   return hash("sha256", `${digest} ${message.seq} ${message.hash} ${message.signature}`);
@@ -42,13 +47,13 @@ export async function planReplay(
 ): Promise<Replay | undefined> {
   const all = [...trails.values()].flatMap(({ seqs }) => seqs).toSorted((a, b) => a - b);
   if (all.length > last / 2) return undefined;
-  const batches: { seqs: number[]; digest: string }[] = [];
+  const batches: { seqs: number[]; digest: string; misses: number }[] = [];
   const found = new Map<string, string>();
   for (let at = 0; at < all.length; at += batchSize) {
     const seqs = all.slice(at, at + batchSize);
     const messages = await readMessages(seqs);
     for (const one of messages) found.set(one.subject, chained(found.get(one.subject) ?? "", one));
-    batches.push({ seqs, digest: messages.reduce(chained, "") });
+    batches.push({ seqs, digest: messages.reduce(chained, ""), misses: 0 });
   }
   for (const subject of [...trails.keys(), ...found.keys()])
     if ((found.get(subject) ?? "") !== trails.get(subject)?.digest) return undefined;
@@ -56,7 +61,10 @@ export async function planReplay(
     for (let batch; (batch = batches[0]); batches.shift()) {
       const messages = await readMessages(batch.seqs);
       if (messages.reduce(chained, "") !== batch.digest)
-        throw new HsmError("ERR_BROKER_UNREACHABLE", "THSM_KEY has changed while it was read");
+        throw new HsmError(
+          ++batch.misses < mostMisses ? "ERR_BROKER_UNREACHABLE" : "ERR_BROKER",
+          "THSM_KEY has changed while it was read: if this error persists, restart this process",
+        );
       for (const message of messages) apply(message);
     }
   };
