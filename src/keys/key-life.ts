@@ -21,7 +21,7 @@ import {
 } from "./key-record.js";
 import { limitsFault } from "./limits.js";
 import { policyFault } from "./policy.js";
-import { pruneRecord } from "./pruning.js";
+import { isErasedKey, pruneRecord } from "./pruning.js";
 import { conflict, isRefusal, unauthorised, unknownProposal } from "./refusal.js";
 import { deliverStatement, enforceGuard, recordReceipt, recordSkr } from "./guard.js";
 import { requiresGuard } from "./guard-record.js";
@@ -52,6 +52,8 @@ export function advanceKey(
   if (!members.mayUse(event.client, token))
     return unauthorised(`${event.client} may not use token ${token}`);
   if (isStep(event, "deliver")) return deliverStatement(members, before, event, hash);
+  // A member that has only the key's tombstone cannot recognise a repeated event.
+  if (event.type === "skr-expected" && isErasedKey(before)) return before;
   if (isStep(event, "report-skr")) return recordSkr(before, event);
   if (event.type === "destroyed") return destroy(before, event, hash);
   return event.type === "revived" ? revive(before, event, hash) : setAttribute(before, event, hash);

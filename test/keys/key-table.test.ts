@@ -99,6 +99,22 @@ describe("a member's in-memory table of key records", () => {
     for (const view of [resultOf, exposuresOf]) expect(view(shrunk)).to.deep.equal(view(kept));
   });
 
+  it("keeps the pruned dealings of tombstones, and of no other key, across releases", () => {
+    const tracker = new KeyTracker(members);
+    for (const message of refreshedKey(19)) tracker.apply(message);
+    const upgraded = () => {
+      const later = new KeyTracker(members);
+      later.restore(structuredClone(tracker.snapshot()!), true);
+      return later.snapshot()!.forgotten;
+    };
+    expect(upgraded().size).to.equal(0);
+    const { hash: proposal, dealing } = tracker.get(keyId)!;
+    tracker.apply(event("alice", "destroyed", { proposal }));
+    for (const party of [1, 2, 3])
+      tracker.apply(event(`n${party}`, "refreshed-erased", { proposal: dealing.hash, party }));
+    expect(upgraded()).to.deep.equal(tracker.snapshot()!.forgotten).and.have.keys(keyId);
+  });
+
   it("does not change the contents of its snapshots unless stateVersion is increased", () => {
     const states = recordedStreams.map(({ cluster, entries }) => {
       const tracker = new KeyTracker(cluster, { shrinksErased: true });
@@ -114,6 +130,6 @@ describe("a member's in-memory table of key records", () => {
       value instanceof Map || value instanceof Set ? [...value] : (value ?? null),
     );
     // If this fails, increase stateVersion, and then record the new digest.
-    expect(`${stateVersion} ${hash("sha256", text).slice(0, 16)}`).to.equal("18 9ce90412b0988f37");
+    expect(`${stateVersion} ${hash("sha256", text).slice(0, 16)}`).to.equal("19 9ce90412b0988f37");
   });
 });

@@ -280,6 +280,21 @@ describe("the first start after an upgrade that changes the state of keys", () =
     expect((await run(changed)).resumedAt).to.equal(0);
   });
 
+  it("does not count an expected SKR of an erased key twice", async () => {
+    const report = event("alice", "destroyed", {
+      type: "skr-expected",
+      proposal,
+      statement: proposal,
+      reason: undefined,
+    });
+    const stream = history({ early: [report] });
+    await run(stream);
+    const longer = numbered([...stream, report]);
+    const { resumedAt, state } = await upgrade(longer);
+    await file().remove();
+    expect([resumedAt, state]).to.deep.equal([stream.length, (await run(longer)).state]);
+  });
+
   it("takes nothing from a later release, and only tombstones from one with other event types", async () => {
     const stream = history();
     await run(stream);
