@@ -1,6 +1,7 @@
 /** @module When keys were backed up and deleted, and the latest grave events. THSM_KEY has the times, but no key record does. Pure. */
 import type { Cluster } from "../identity/cluster.js";
 import { describeChange } from "../identity/roster-text.js";
+import type { StoredMessage } from "../streams/wire/envelope.js";
 import type { KeyEvent } from "../streams/wire/keys.js";
 import { presentBackup } from "./backups.js";
 import { exposuresOf } from "./exposure.js";
@@ -20,6 +21,9 @@ export interface RecentEvent {
   readonly text: string;
 }
 
+/** Where and when NATS has stored an event. */
+export type Stored = Pick<StoredMessage, "seq" | "time">;
+
 export interface KeyTimes {
   /** By key: the present backup, the client that has recorded it, and when the key was first seen active with it. */
   readonly backups: Map<string, { hash: string; client: string; time: string; activeAt?: string }>;
@@ -27,7 +31,8 @@ export interface KeyTimes {
   readonly deleted: Map<string, string>;
   /** By key: the client that last cancelled that deletion. */
   keepers?: Map<string, string>;
-  readonly events: RecentEvent[];
+  /** In stream order. Those of state version 18 lack `seq`. */
+  readonly events: (RecentEvent & { readonly seq?: number })[];
   /** The newest roster that the stream has shown. */
   roster: number;
 }
@@ -43,13 +48,13 @@ export function timesOfKeys(times: KeyTimes, test: (keyId: string) => boolean): 
   return { ...newTimes(), backups: only(times.backups), deleted: only(times.deleted), events };
 }
 
-/** Notes what an event has changed. `time` is when NATS stored it. */
+/** Notes what an event has changed. */
 export function noteKeyEvent(
   times: KeyTimes,
   event: KeyEvent,
   before: KeySummary | undefined,
   record: KeyRecord,
-  time: string,
+  { seq, time }: Stored,
 ): void {
   const { keyId, label, state } = record;
   const client = "client" in event ? event.client : "";
@@ -59,18 +64,25 @@ export function noteKeyEvent(
     times.keepers?.delete(keyId);
   }
   if (isDestroyed && !record.wasBound)
-    addEvent(times, { kind: "destruction", time, keyId, label, text: `by client ${client}` });
+    addEvent(times, { kind: "destruction", seq, time, keyId, label, text: `by client ${client}` });
   const isRevived = state === "active" && before?.state === "destroyed";
   // Each daemon that uses the key cancels its deletion once. `keepKey` does so twice.
   const isKept = event.type === "kept" && times.deleted.has(keyId);
   if (isRevived || (isKept && times.keepers?.get(keyId) === client)) times.deleted.delete(keyId);
   else if (isKept) (times.keepers ??= new Map()).set(keyId, client);
   if (isRevived)
-    addEvent(times, { kind: "revival", time, keyId, label, text: `by client ${client}` });
+    addEvent(times, { kind: "revival", seq, time, keyId, label, text: `by client ${client}` });
   if (before !== undefined && before.dealings[0] !== record.dealing.hash) {
     const last = exposuresOf(record).at(-1);
     if (last?.kind === "restored" && last.time === record.proposal.time)
-      addEvent(times, { kind: "restore", time, keyId, label, text: `by client ${last.client}` });
+      addEvent(times, {
+        kind: "restore",
+        seq,
+        time,
+        keyId,
+        label,
+        text: `by client ${last.client}`,
+      });
   }
   noteBackup(times, record, client, time);
 }
@@ -87,7 +99,7 @@ export function noteRoster(
   times: KeyTimes,
   inForce: Cluster["roster"],
   rosters: Cluster["rosters"],
-  time: string,
+  { seq, time }: Stored,
 ): void {
   const before = rosters.find(({ version }) => version === times.roster);
   if (inForce === undefined || before === undefined || inForce.version <= times.roster) return;
@@ -95,14 +107,15 @@ export function noteRoster(
   const changes = describeChange(before, inForce).map((line) => line.replaceAll(/ +/g, " "));
   addEvent(times, {
     kind: "roster",
+    seq,
     time,
     text: `roster ${inForce.version}: ${changes.join("; ")}`,
   });
 }
 
-function addEvent({ events }: KeyTimes, event: RecentEvent): void {
+function addEvent({ events }: KeyTimes, event: RecentEvent & Stored): void {
   // The events of tombstones are there before a replay adds the older ones of other keys.
-  const later = events.findIndex(({ time }) => Date.parse(time) > Date.parse(event.time));
+  const later = events.findIndex(({ seq = 0 }) => seq > event.seq);
   events.splice(later < 0 ? events.length : later, 0, event);
   const same = events.filter(({ kind }) => kind === event.kind);
   if (same.length > mostEvents)

@@ -165,7 +165,18 @@ describe("the first start after an upgrade that changes the state of keys", () =
     const stream = await Array.fromAsync(readKeyLog(join(dir, keyLogName)));
     const { resumedAt, state } = await upgrade(stream);
     await file().remove();
-    expect([resumedAt, state]).to.deep.equal([stream.length, (await run(stream)).state]);
+    const replayed = (await run(stream)).state;
+    // Version 18 has no sequence numbers in its recent events, so they count as the oldest.
+    for (const one of [state, replayed]) {
+      const [, , { events }] = one as [
+        unknown,
+        unknown,
+        { events: { time: string; seq?: number }[] },
+      ];
+      for (const recent of events) delete recent.seq;
+      events.sort((a, b) => a.time.localeCompare(b.time));
+    }
+    expect([resumedAt, state]).to.deep.equal([stream.length, replayed]);
   });
 
   const proposal = refreshedKey(0)[4]!.hash;
@@ -293,6 +304,14 @@ describe("the first start after an upgrade that changes the state of keys", () =
     const { resumedAt, state } = await upgrade(longer);
     await file().remove();
     expect([resumedAt, state]).to.deep.equal([stream.length, (await run(longer)).state]);
+  });
+
+  it("lists recent events in stream order, even if the clock of NATS goes back", async () => {
+    const stream = history();
+    for (const one of stream) Object.assign(one, { time: new Date(1e9 - one.seq).toISOString() });
+    const { state } = await run(stream);
+    expect(state).to.have.nested.property("[2].events[1].keyId", erasedKey);
+    expect(await upgrade(stream)).to.deep.include({ resumedAt: stream.length, state });
   });
 
   it("takes nothing from a later release, and only tombstones from one with other event types", async () => {

@@ -52,7 +52,7 @@ export function judge(view: View): ClusterStatus {
     ...(cluster.dealers && { dealers: cluster.dealers }),
     deadlines: listDeadlines(view),
     proposals: describeProposals(view),
-    events: history.events.toReversed().map((event) => {
+    events: history.events.toReversed().map(({ seq: _seq, ...event }) => {
       const name = names.get(event.keyId ?? "");
       return name ? Object.assign({ name }, event) : event;
     }),
