@@ -22,6 +22,7 @@ export type TableState = (readonly [
   KeyGroup,
   packed: Uint8Array,
   isTombstone: boolean,
+  wasTombstone: boolean,
 ])[];
 
 export interface StoredKey {
@@ -44,6 +45,8 @@ class Row implements StoredKey {
   packed: Uint8Array | undefined;
   unpacked: KeyRecord | undefined;
   isTombstone = false;
+  /** It has changed since it became a tombstone, so the snapshot does not list its earlier messages. */
+  wasTombstone = false;
   readonly #load: (row: Row) => KeyRecord;
 
   constructor(summary: KeySummary, group: KeyGroup, load: (row: Row) => KeyRecord) {
@@ -91,21 +94,32 @@ export class KeyTable {
         awaits.length === 0 &&
         !isDoubted(keyId) &&
         isErasedKey(row.record);
-      return [row.summary, row.group, row.pack(), row.isTombstone];
+      return [row.summary, row.group, row.pack(), row.isTombstone, row.wasTombstone];
     });
   }
 
-  /** If `isEarlier`, it takes only the tombstones. A release that changes their format must convert them here, or in `unpack`. */
-  restore(state: TableState, isEarlier: boolean): void {
-    for (const [summary, group, packed, isTombstone] of state) {
+  /**
+   * If `isEarlier`, it takes only the tombstones. A release that changes their format must convert them here, or in `unpack`.
+   * Returns false, and takes nothing, if a key needs a replay of the whole stream.
+   */
+  restore(state: TableState, isEarlier: boolean): boolean {
+    if (
+      isEarlier &&
+      state.some(([, , , isTombstone, wasTombstone]) => wasTombstone && !isTombstone)
+    )
+      return false;
+    for (const [summary, group, packed, isTombstone, wasTombstone] of state) {
       if (isEarlier && !isTombstone) {
         this.#rows.set(summary.keyId, undefined);
         group.keyIds.delete(summary.keyId);
         continue;
       }
       this.#groups.set(group.shape, group);
-      this.#index(Object.assign(new Row(summary, group, this.#load), { packed, isTombstone }));
+      this.#index(
+        Object.assign(new Row(summary, group, this.#load), { packed, isTombstone, wasTombstone }),
+      );
     }
+    return true;
   }
 
   get(keyId: string): StoredKey | undefined {
@@ -163,7 +177,8 @@ export class KeyTable {
     if (known !== undefined && known.group !== group) known.group.keyIds.delete(record.keyId);
     if (known?.group.keyIds.size === 0) this.#groups.delete(known.group.shape);
     const row = known ?? new Row(summary, group, this.#load);
-    this.#index(Object.assign(row, { summary, group, packed: undefined }));
+    row.wasTombstone ||= row.isTombstone;
+    this.#index(Object.assign(row, { summary, group, packed: undefined, isTombstone: false }));
     this.#keepUnpacked(row, record);
     for (const listener of this.#listeners) listener(summary);
   }

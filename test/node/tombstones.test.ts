@@ -8,6 +8,7 @@ import { HsmError } from "../../src/base/errors.js";
 import { silentLogger as log } from "../../src/base/log.js";
 import { KeyRecords } from "../../src/client/keys/key-records.js";
 import { keepKeyState, readKeys } from "../../src/health/cluster/key-state.js";
+import { KeyTable } from "../../src/keys/key-table.js";
 import type { KeyTracker } from "../../src/keys/key-tracker.js";
 import { KeyDirectory } from "../../src/node/keys/key-directory.js";
 import { nodeProjection, type NodeKeyState } from "../../src/node/keys/key-follower.js";
@@ -312,6 +313,31 @@ describe("the first start after an upgrade that changes the state of keys", () =
     const { state } = await run(stream);
     expect(state).to.have.nested.property("[2].events[1].keyId", erasedKey);
     expect(await upgrade(stream)).to.deep.include({ resumedAt: stream.length, state });
+  });
+
+  it("replays the whole stream if a tombstone has changed and no longer qualifies", async () => {
+    await run(history());
+    const table = new KeyTable();
+    table.restore((await file().read())!.content.state.directory.keys.records, false);
+    const { record } = table.get(erasedKey)!;
+    table.set({ ...record, label: "changed" });
+    const doubted = table.snapshot(() => true);
+    expect(table.get(erasedKey)?.isTombstone).to.equal(false);
+    const restarted = new KeyTable();
+    expect(restarted.restore(doubted, true)).to.equal(false);
+    expect(restarted.restore(doubted, false)).to.equal(true);
+    expect(
+      new KeyTable().restore(
+        restarted.snapshot(() => true),
+        true,
+      ),
+    ).to.equal(false);
+    expect(
+      new KeyTable().restore(
+        restarted.snapshot(() => false),
+        true,
+      ),
+    ).to.equal(true);
   });
 
   it("takes nothing from a later release, and only tombstones from one with other event types", async () => {
