@@ -295,6 +295,17 @@ describe("a narrow question to an audited archive", function () {
     });
   }
 
+  it("reports a request in a session that was closed before the audit", async () => {
+    history.closeSession(session);
+    await append();
+    await archive.audit();
+    const { rid } = history.request(session).body;
+    await append();
+    const answer = await explain({ rid });
+    expect(codesOf(answer)).to.include("AUDIT_SESSION_GAP");
+    expect(answer.earlier).to.include({ segment: 4 });
+  });
+
   it("verifies everything before it answers that there is no such signing", async () => {
     await archive.audit();
     await truncate(archive.path(2, "THSM_SHARE.ndjson.gz"), 100);

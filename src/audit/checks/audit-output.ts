@@ -78,7 +78,7 @@ export class AuditOutput {
   }
 
   readonly report = (facts: FindingFacts, lack?: Lack): void => {
-    const needsOthers = lack !== undefined || mayBeDueToRotation(facts.code);
+    const needsOthers = lack ? lack.streams.length > 0 : mayBeDueToRotation(facts.code);
     // The earlier audit has read the entries that this one leaves out, so its verdict stands.
     if (needsOthers && severities[facts.code] === "finding" && isSettledIn(this.#earlier, facts))
       return;
