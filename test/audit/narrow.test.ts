@@ -306,6 +306,20 @@ describe("a narrow question to an audited archive", function () {
     expect(answer.earlier).to.include({ segment: 4 });
   });
 
+  it("reports once that a session was never opened, although a daily audit cannot tell", async () => {
+    await archive.audit();
+    const unopened = { ...session, id: history.id(), requests: 0 };
+    const [first, second] = [history.signed(unopened), history.signed(unopened)];
+    await append();
+    expect(await archive.audit()).to.include({ fromSegment: 3 });
+    expect(codesOf(await explain({ rid: first.body.rid }))).to.deep.equal([
+      "AUDIT_SESSION_NOT_OPENED",
+    ]);
+    await rm(join(archive.directory, "last-audit.json"));
+    await archive.audit();
+    expect(codesOf(await explain({ rid: second.body.rid }))).to.have.length(1);
+  });
+
   it("verifies everything before it answers that there is no such signing", async () => {
     await archive.audit();
     await truncate(archive.path(2, "THSM_SHARE.ndjson.gz"), 100);

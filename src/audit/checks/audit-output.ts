@@ -80,8 +80,12 @@ export class AuditOutput {
   readonly report = (facts: FindingFacts, lack?: Lack): void => {
     const needsOthers = lack ? lack.streams.length > 0 : mayBeDueToRotation(facts.code);
     // The earlier audit has read the entries that this one leaves out, so its verdict stands.
-    if (needsOthers && severities[facts.code] === "finding" && isSettledIn(this.#earlier, facts))
-      return;
+    // A daily audit has none on a session's opening, which a narrow question always reads.
+    const isJudged =
+      facts.code === "AUDIT_SESSION_NOT_OPENED"
+        ? this.#earlier?.findings.some(({ text }) => text === facts.text)
+        : needsOthers && severities[facts.code] === "finding" && isSettledIn(this.#earlier, facts);
+    if (isJudged === true) return;
     if (lack !== undefined && this.#isEvicted(lack)) {
       this.#notJudged++;
       return;
