@@ -20,6 +20,7 @@ import {
   type Question,
 } from "../../src/audit/index.js";
 import { dayMs } from "../../src/base/util/durations.js";
+import { chainStart } from "../../src/streams/wire/envelope.js";
 import { runThsm } from "../support/commands.js";
 import { ArchivedHistory } from "./archived.js";
 import { auditedSource, memoryHistory } from "./audited.js";
@@ -319,6 +320,24 @@ describe("a narrow question to an audited archive", function () {
     await archive.audit();
     expect(codesOf(await explain({ rid: second.body.rid }))).to.have.length(1);
   });
+
+  const chainFaults = { AUDIT_CHAIN_FORK: 0, AUDIT_CHAIN_BROKEN: 1, AUDIT_CHAIN_GAP: 2 };
+  for (const [code, step] of Object.entries(chainFaults)) {
+    it(`reports ${code} where a node's chain continues after the audit`, async () => {
+      const { node, n, hash } = (await archive.audit()).summary.chainHeads[0]!;
+      const prev = step === 0 ? hash : chainStart;
+      const body = { version: 1, type: "node-started", node, boot: history.id(), prev };
+      history.store(
+        node,
+        "THSM_AUDIT",
+        { kind: "node-audit", node },
+        { ...body, time: history.time(), n: n + step },
+      );
+      await append();
+      const answer = await explainDay(1);
+      expect([codesOf(answer), answer.earlier?.segment]).to.deep.equal([[code], 3]);
+    });
+  }
 
   it("verifies everything before it answers that there is no such signing", async () => {
     await archive.audit();

@@ -84,11 +84,7 @@ export class Chain {
     const { before, after } = this.#runs.around(n);
     if (before !== undefined && n < before.end) {
       if (before.isAt(n, message.hash)) return "repeat";
-      this.#reportFinding(
-        "AUDIT_CHAIN_FORK",
-        message,
-        `signed two different messages with the chain number ${n}`,
-      );
+      this.#fork(n, message);
       return "fork";
     }
     if (n < 1) {
@@ -108,11 +104,17 @@ export class Chain {
     return "new";
   }
 
-  /** Reports what is missing after message `from`. Undefined when nothing was added. */
-  finish(from: number = 0): ChainEnd | undefined {
+  /** Reports what is missing after message `from`. Undefined when nothing was added. `audited` is where an earlier audit left the chain. */
+  finish(from: number = 0, audited?: ChainEnd): ChainEnd | undefined {
     let expected = 1;
     let newest: Segment | undefined;
     for (const run of this.#runs) {
+      if (audited !== undefined && expected <= audited.n && audited.n < run.end) {
+        const { n, hash } = audited;
+        expected = n + 1;
+        if (run.first === expected) this.#link(run.prev, hash, expected, run.message);
+        else if (run.first <= n && !run.isAt(n, hash)) this.#fork(n, run.message);
+      }
       if (run.first > Math.max(expected, from)) {
         const last = run.first - 1;
         const which =
@@ -154,6 +156,11 @@ export class Chain {
     if (after.count > run.count) return;
     this.#runs.remove(after);
     run.join(after);
+  }
+
+  #fork(n: number, message: Segment["message"]): void {
+    const what = `signed two different messages with the chain number ${n}`;
+    this.#reportFinding("AUDIT_CHAIN_FORK", message, what);
   }
 
   #link(

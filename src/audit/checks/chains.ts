@@ -37,8 +37,9 @@ export class Chains {
     const heads = [...(earlier ?? [])];
     for (const { owner, chain, firstUnarchived } of this.#chains.values()) {
       const node = "node" in owner.whose ? owner.whose.node : undefined;
-      const audited = node && earlier && (earlier.find((one) => one.node === node)?.n ?? 0) + 1;
-      const end = chain.finish(audited || (isTrimmed ? firstUnarchived : 0));
+      const head = earlier?.find((one) => one.node === node);
+      const audited = node && earlier && (head?.n ?? 0) + 1;
+      const end = chain.finish(audited || (isTrimmed ? firstUnarchived : 0), head);
       if (end !== undefined && node !== undefined) heads.push({ node, ...end });
     }
     return newestHeads(heads);
