@@ -407,6 +407,16 @@ describe("a narrow question to an audited archive", function () {
     });
   }
 
+  it("does not rely on a record that lacks the findings of a later audit", async () => {
+    await archive.audit();
+    const [record] = await indexes();
+    const before = await readFile(record!);
+    await truncate(archive.path(3, "THSM_SHARE.ndjson.gz"), 100);
+    await archive.audit();
+    await writeFile(record!, before);
+    expect(codesOf(await explainDay(1))).to.include("AUDIT_ARCHIVE_DAMAGED");
+  });
+
   it("reads an archive of an earlier release whole, until the next audit of everything", async () => {
     await archive.audit();
     await rm(join(archive.directory, "index"), { recursive: true });

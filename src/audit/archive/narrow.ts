@@ -13,6 +13,7 @@ import {
   type Selection,
 } from "../history/sources.js";
 import type { Archive } from "./archive.js";
+import { readLastAudit } from "./archive-audit.js";
 import { readRecord } from "./audit-record.js";
 import {
   overview,
@@ -38,7 +39,10 @@ export async function narrowHistory(
   selection: Selection,
 ): Promise<HistorySource | undefined> {
   const earlier = await readRecord(archive, owner);
-  if (earlier === undefined || !(await archive.isContinuedAfter(earlier))) return undefined;
+  // A record that could not be replaced lacks the findings of the last audit.
+  const last = await readLastAudit(archive.directory).catch(() => undefined);
+  if (earlier === undefined || earlier.time !== last?.time) return undefined;
+  if (!(await archive.isContinuedAfter(earlier))) return undefined;
   const later = (stream: KeptStream, from = 1): AsyncIterable<Entry> =>
     whole.entries(stream, Math.max(from, earlier.bounds[stream].last + 1));
   const { requests = [], session, keys = [] } = selection;
