@@ -450,6 +450,15 @@ describe("a narrow question to an audited archive", function () {
     ]);
   });
 
+  it("reads everything if the bounds of an import have changed", async () => {
+    await writeHistory(memoryHistory(history.streams), join(dir, "export"));
+    await importExport(archive.directory, join(dir, "export"));
+    await archive.audit();
+    const name = (await readdir(archive.directory)).find((one) => one.startsWith("import-"))!;
+    await edit(join(archive.directory, name, "bounds.json"), /"last": \d+/g, '"last": 1');
+    expect(await narrowed(await open(), { client: "knot" })).not.to.have.property("earlier");
+  });
+
   it("lists the same requests of a period, key, session or client", async () => {
     const other = history.openSession("bind", "other");
     history.signed(other, { key: otherKey });

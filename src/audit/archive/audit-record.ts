@@ -26,16 +26,10 @@ function recordFile({ directory }: Archive): string {
   return indexFile(directory, "audit");
 }
 
+/** It includes the bounds, because nothing else protects those of an import. */
 function digestOfParts(archive: Archive, upTo: number): string {
-  return hash(
-    "sha256",
-    JSON.stringify(
-      archive
-        .partsUpTo(upTo)
-        .map((one) => one.manifest)
-        .toSorted(),
-    ),
-  );
+  const parts = archive.partsUpTo(upTo).map((one) => JSON.stringify([one.manifest, one.bounds]));
+  return hash("sha256", parts.toSorted().join());
 }
 
 /** Undefined unless this auditor has signed a record of exactly the parts that the archive now has up to its segment. */
