@@ -1,10 +1,12 @@
 /** @module A narrow question to an audited archive reads little, and has the answer that the whole audit log gives. */
+import { rejects } from "node:assert/strict";
 import { copyFile, mkdtemp, readdir, readFile, rm, truncate, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { gunzipSync, gzipSync } from "node:zlib";
 import { expect } from "chai";
 import { importExport } from "../../src/audit/archive/append.js";
+import { writeIndex } from "../../src/audit/archive/part-index.js";
 import { writeAcknowledgement } from "../../src/audit/history/acknowledgements.js";
 import { byStream } from "../../src/audit/history/sources.js";
 import {
@@ -426,6 +428,14 @@ describe("a narrow question to an audited archive", function () {
     await rm(join(archive.directory, "last-audit.json"));
     await archive.audit();
     expect((await explainDay(1)).earlier).to.include({ segment: 4 });
+  });
+
+  it("gives up an index that would need too much memory", async () => {
+    const bounds = await (await open()).bounds();
+    const part = { directory: archive.path(1), manifest: "large", bounds };
+    const lines = Array.from({ length: 250_001 }, (_, i) => `{"seq":${16 * i + 1},"junk":""}\n`);
+    await writeFile(archive.path(1, "THSM_KEY.ndjson"), lines.join(""));
+    await rejects(writeIndex(archive.directory, part, history.identity("eva")), RangeError);
   });
 
   it("follows imports, and the history that has superseded another", async () => {

@@ -19,6 +19,8 @@ import type { ArchivePart } from "./segment.js";
 const domain = "thsm/v1 index\0";
 /** The header of each gzip member that `writeHistory` writes. A file of release 0.6.0 or earlier has only one. */
 const memberHeader = Buffer.from("1f8b0800000000000203", "hex");
+/** A row takes about 2 KB until the index is written. Exhausting the heap would lose the audit's outcome. */
+const maxRows = 250_000;
 
 /** The name of the entries that every question needs: rosters, reports against nodes, and the like. */
 export const always = "*";
@@ -80,8 +82,10 @@ export async function writeIndex(
   for (const stream of keptStreams) {
     for (const range of await membersOf(storedFile(directory, stream))) {
       const block = { stream, ...range, sha256: await digestOf(directory, { stream, ...range }) };
-      for await (const entry of readBlock(directory, block))
+      for await (const entry of readBlock(directory, block)) {
         for (const row of rowsOf(stream, entry, rows)) row.entries.push([blocks.length, entry.seq]);
+        if (rows.size > maxRows) throw new RangeError("the part is too large for an index");
+      }
       blocks.push(block);
     }
   }
