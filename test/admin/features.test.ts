@@ -107,7 +107,10 @@ describe("the management of a cluster's optional features and NATS server settin
 
   it("allows large requests only if every server and member is known to run this release", async () => {
     const [{ plan }, { servers, roster }] = [await openWorkstation(at("admin")), await members()];
-    const older = { servers, roster: { ...roster, largeRequests: false } } as never;
+    const older = {
+      servers,
+      roster: { members: roster!.members, backupCopies: true, custodians: {} },
+    } as never;
     const obstacle = (changes: Record<string, object> = {}, heartbeat = "0.7.0"): unknown => {
       const machines = hosts.map(([name, role]) => {
         return { name, role, state: "reporting", software: "0.7.0-dev", ...changes[name] };
@@ -122,7 +125,10 @@ describe("the management of a cluster's optional features and NATS server settin
     const stale = { ...quiet, findings: [{ code: "restart-needed" }] } as never;
     expect(workstationSteps(plan, older, stale)[0]?.obstacle).to.include("restart");
     const replaced = { name: "n0", role: "node", retired: true, loginUntil: "2999-01-01" };
-    const handing = { servers, roster: { ...roster, largeRequests: false, members: [replaced] } };
+    const handing = {
+      servers,
+      roster: { members: [replaced], backupCopies: true, custodians: {} },
+    };
     expect(workstationSteps(plan, handing as never, quiet)[0]?.obstacle).to.include("on n0.");
     expect(obstacle({}, "0.6.0")).to.include("on n2.");
     for (const [name] of hosts.filter(([one]) => one !== "n2")) {

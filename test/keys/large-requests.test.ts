@@ -65,10 +65,7 @@ describe("large requests", () => {
         hashes: ["sha256"],
         maxInputs: 256,
       };
-      return policyViolation(
-        request as never,
-        { proposal, dealing: { proposal, epoch: 0 } } as never,
-      );
+      return policyViolation(request, { proposal, dealing: { proposal, epoch: 0 } } as never);
     });
     const refusal = "expected at most 64 inputs, got 65";
     expect(violations).to.deep.equal([undefined, refusal, refusal]);

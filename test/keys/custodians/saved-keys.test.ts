@@ -62,7 +62,7 @@ describe("the choice of what to restore from a directory of backups and key stat
 
   it("get a limit of inputs that release 0.6.0 accepts on a custodian's machine", () => {
     const record = recordWith([]);
-    const large = { ...record, proposal: { ...record.proposal, maxInputs: 256 } } as KeyRecord;
+    const large = { ...record, proposal: Object.assign({}, record.proposal, { maxInputs: 256 }) };
     expect(describeSubject(large).maxInputs).to.equal(64);
   });
 
