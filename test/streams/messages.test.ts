@@ -78,6 +78,7 @@ const readBody = ({ subject }: Example, body: object): unknown =>
   read(raw(subject, JSON.stringify(body)));
 
 /** Whatever is put in the place of a field that is a number, a text, a list … */
+const overUsualLimit = Array.from({ length: 65 }, () => "AQAB");
 const hostile: readonly unknown[] = [
   null,
   true,
@@ -95,7 +96,8 @@ const hostile: readonly unknown[] = [
   [null],
   [{}],
   ["A B"],
-  Array.from({ length: 70 }, () => "AQAB"),
+  overUsualLimit,
+  Array.from({ length: 257 }, () => "AQAB"),
   { length: 1 },
   { length: { toString: 1 } },
   { toString: 1 },
@@ -170,6 +172,7 @@ describe("the cluster's protocol messages", () => {
           if (!mayLack) await refused(rest);
           for (const value of hostile) {
             if (free.has(field) && typeof value === "string" && value.length < 200) continue;
+            if (value === overUsualLimit && ["shares", "signatures"].includes(field)) continue;
             if (value === "" && empty[name]?.includes(field) === true) continue;
             const mayBeEmpty =
               ["members", "unrecorded", "holds"].includes(field) ||

@@ -20,6 +20,7 @@ import {
   IsText,
   IsTime,
   IsVersion,
+  maxInputs,
   MayBeAbsent,
 } from "./fields.js";
 
@@ -74,7 +75,7 @@ export class SigningResult extends SessionEvent {
   /** Indices of the parties whose shares were combined. The same for every input. */
   @IsPartyList() readonly quorum!: number[];
   /** One signature per input, base64url. */
-  @IsNumberList() readonly signatures!: string[];
+  @IsNumberList(maxInputs) readonly signatures!: string[];
   /**
    * Nodes that the client blamed for this request or its escalations: culprits with proof, suspects without.
    */

@@ -15,6 +15,7 @@ import {
   IsVersion,
   maxInputs,
   MayBeAbsent,
+  usualMaxInputs,
 } from "./fields.js";
 import { maxParties } from "../../base/util/threshold.js";
 import { IsIn, Matches } from "../../base/validation/validators.js";
@@ -43,7 +44,7 @@ export class ShareMessage {
   /** For a scheme with a round: one receipt per party, for the round messages that the shares depend on. */
   @MayBeAbsent() @IsList(receiptForm, 1, maxParties, 109) readonly heard?: string[];
   /** Serialized share proofs, base64url, one per share. */
-  @MayBeAbsent() @IsList(canonical, 1, maxInputs, 4096) readonly proofs?: string[];
+  @MayBeAbsent() @IsList(canonical, 1, usualMaxInputs, 4096) readonly proofs?: string[];
   /** A refusal's stable error code and its message. */
   @MayBeAbsent() @Matches(/^ERR_[A-Z_]{1,60}$/) readonly code?: string;
   @MayBeAbsent() @IsReason() readonly reason?: string;
