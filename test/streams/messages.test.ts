@@ -77,8 +77,8 @@ const raw = (subject: string, text: string | Uint8Array): SignedMessage => ({
 const readBody = ({ subject }: Example, body: object): unknown =>
   read(raw(subject, JSON.stringify(body)));
 
-/** Whatever is put in the place of a field that is a number, a text, a list … */
 const overUsualLimit = Array.from({ length: 65 }, () => "AQAB");
+/** Whatever is put in the place of a field that is a number, a text, a list … */
 const hostile: readonly unknown[] = [
   null,
   true,

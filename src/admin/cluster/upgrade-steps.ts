@@ -12,8 +12,7 @@ export const effects = {
   roster: "members change without restarts, and the audit log is archived",
   rosterCustodians: "no host can miss a change of the custodians",
   backupCopies: "the archiving auditors keep a copy of every backup",
-  largeRequests:
-    "new ECDSA keys sign a large zone twice as fast, and no member can return to 0.6.0",
+  largeRequests: "new ECDSA keys sign a large zone faster, and no member can return to 0.6.0",
   serverSettings: "a new or replaced NATS server gets the settings of the present ones",
   refuse: "a full stream stops signing, instead of dropping entries of the audit log",
   syncAlways: "a power failure loses no acknowledged message",
