@@ -430,7 +430,8 @@ describe("joint dealing on real nodes", function () {
       const made =
         (await client.keys("other")).find((one) => one.keyId === keyId) ?? expect.fail("no key");
       expect(publicKeyObject(made).equals(publicKeyObject(key))).to.equal(true);
-      expect(made).to.deep.include({ label: key.label, policy: key.policy });
+      // A backup records at most 64 inputs per request.
+      expect(made).to.deep.include({ label: key.label, policy: { ...key.policy, maxInputs: 64 } });
       return made;
     }
 
