@@ -50,7 +50,9 @@ async function generateUntagged(
   const folder = cluster.path(label);
   await cp(join(cluster.dir, "client"), folder, { recursive: true });
   const file = join(folder, "cluster.toml");
-  await writeFile(file, (await readFile(file, "utf8")).replace("roundTags = true\n", ""));
+  const text = await readFile(file, "utf8");
+  // That release does not know the second field.
+  await writeFile(file, text.replaceAll(/^(roundTags|largeRequests) = true\n/gm, ""));
   const program = join(packageFolder, ".tools/released", previous, "dist/programs/thsm.js");
   const words = ["--json", "key", "generate", "--algorithm", algorithm, "--label", label, ...flags];
   const env = { ...cluster.env, THSM_CONFIG: join(folder, "client.toml") };
