@@ -78,9 +78,9 @@ describe("a redeal or restore of many keys", () => {
       await exchange.ask("restore", requests, "");
       const sign = (bytes: Uint8Array): string =>
         Buffer.from(identity.sign(bytes)).toString("base64url");
-      const parts = hashes.map((wish) => ({
-        wish,
-        signature: sign(custodianApprovalBytes(wish)),
+      const parts = hashes.map((hash) => ({
+        wish: hash,
+        signature: sign(custodianApprovalBytes(hash)),
         enc: "A".repeat(43),
         ciphertext: "AAAA",
       }));

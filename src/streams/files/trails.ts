@@ -1,6 +1,6 @@
 /**
  * @module Lists the messages of THSM_KEY for which a snapshot has no tombstone, so that a later release reads only those again.
- * They must be the ones that the snapshot's writer has read, because its comparisons and its key log vouch for no others.
+ * They must be the ones that the snapshot's writer has read, because its comparisons and its key log cover no others.
  */
 import { hash } from "node:crypto";
 import { HsmError } from "../../base/errors.js";

@@ -82,7 +82,7 @@ export class Proposal {
   /** How many parties must accept before activation: threshold…parties. */
   @IsParty() readonly minimum!: number;
   @IsShoupNumber(IsNumber()) readonly verificationBase?: string;
-  @IsShoupNumber(IsNumberList(64)) readonly verificationKeys?: string[];
+  @IsShoupNumber(IsNumberList(usualMaxInputs)) readonly verificationKeys?: string[];
   /** The public values of other schemes, or a reshared RSA key's bounds, in the scheme's encoding, base64url. */
   @MayBeAbsent() @Matches(canonical) @MaxLength(65536) readonly public?: string;
   /** Marks an imported elliptic-curve key. */
