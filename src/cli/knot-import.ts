@@ -1,9 +1,9 @@
 /** @module `thsm knot import`: imports the key files of all of Knot's zones, and reports whether Knot can use the token. */
 import { dnskeyOf, publicKeyObject, type KeyInfo } from "../client/index.js";
-import { keyTagOf, rsaHashes } from "../dns/dnskey.js";
+import { rsaHashes } from "../dns/dnskey.js";
 import { codeOf, reasonOf } from "../base/errors.js";
 import { Control } from "../knot/control.js";
-import { openKeyFiles, type KnotKey } from "../knot/key-files.js";
+import { isSameKey, openKeyFiles, type OpenKey } from "../knot/key-files.js";
 import { chooseToken } from "../admin/key/choose-key.js";
 import { noteUncopiedBackup } from "../admin/backup/copy-notice.js";
 import { policyOf } from "../admin/key/policy.js";
@@ -51,7 +51,7 @@ Example:
       );
     const isClean = problems.length === 0;
     const verdict = isClean
-      ? `The token has all ${keys.length} keys, so you can switch the keystore. Until you destroy the key files, anyone who reads them can sign.`
+      ? `The token has all ${keys.length} keys, so you can switch the keystore. Until you run thsm knot shred, anyone who reads the key files can sign.`
       : "Do not switch the keystore yet. Correct these problems, and repeat the command.";
     const value = { version: 1, keys: keys.length, problems };
     return { value, text: [...problems.map(oneLine), verdict], isClean };
@@ -61,7 +61,7 @@ Example:
 /** Returns a line for each key that the token still lacks. */
 async function importAll(
   context: Context,
-  keys: readonly KnotKey[],
+  keys: readonly OpenKey[],
   wanted: string | undefined,
   allowShort: boolean,
 ): Promise<string[]> {
@@ -72,16 +72,11 @@ async function importAll(
   const warned = new Set<string>();
   const [imported, problems]: [KeyInfo[], string[]] = [[], []];
 
-  const importKey = async ({
-    id,
-    path,
-    file,
-    tag,
-    algorithm,
-  }: KnotKey): Promise<string | undefined> => {
+  const importKey = async (wantedKey: OpenKey): Promise<string | undefined> => {
+    const { id, path, file, tag, algorithm } = wantedKey;
     const same = held.get(id);
     if (same !== undefined)
-      return same.every((one) => tagsOf(one, algorithm).includes(tag))
+      return same.every((one) => isSameKey(wantedKey, dnskeyOf(publicKeyObject(one), []).key))
         ? undefined
         : `the token has another key with the id ${id}`;
     if (file === undefined) return `${path} does not exist`;
@@ -112,7 +107,7 @@ async function importAll(
         if (keyErrors.test(codeOf(error))) return reasonOf(error);
         throw error;
       });
-      if (reason !== undefined) problems.push(`${key.zone} key ${key.tag}: ${reason}`);
+      if (reason !== undefined) problems.push(`${key.zones[0]} key ${key.tag}: ${reason}`);
     }
   };
   // Every import must end before the client closes, or its proposal would block the next run.
@@ -124,10 +119,4 @@ async function importAll(
   if (imported.some(({ backup }) => backup)) noteUncopiedBackup(client);
   for (const one of ended) if (one.status === "rejected") throw one.reason;
   return problems;
-}
-
-/** The token stores no flags. These are a ZSK's and a KSK's, also after a revocation. */
-function tagsOf(held: KeyInfo, algorithm: number): number[] {
-  const { key } = dnskeyOf(publicKeyObject(held), []);
-  return [256, 257, 384, 385].map((flags) => keyTagOf({ flags, algorithm, key }));
 }

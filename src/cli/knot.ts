@@ -2,9 +2,11 @@
 import { lstatSync, statSync } from "node:fs";
 import { dirname } from "node:path";
 import { HsmError, reasonOf } from "../base/errors.js";
-import type { TokenKey } from "../knot/fit.js";
+import type { SavedKey } from "../knot/fit.js";
 import { Failover } from "../knot/failover.js";
 import { hasProblem, readReport, watchUnit } from "../knot/report.js";
+import { shredKeyFiles } from "../knot/shred.js";
+import { Control } from "../knot/control.js";
 import { Signer, type KnotPaths } from "../knot/signer.js";
 import { Takeover, type TakeoverResult } from "../knot/takeover.js";
 import { Watch } from "../knot/watch.js";
@@ -125,13 +127,39 @@ Example:
   },
 });
 
+const shred = command({
+  description: "destroy the key files that the cluster has replaced",
+  flags: socketFlag,
+  help: `
+A file is destroyed only if Knot signs its zone through the token, every node
+has a share of its key, and the key has a backup. A KSK's backup must have
+passed a rehearsal. You cannot undo this.
+
+Example:
+  thsm knot shred`,
+  exitCodes: { 3: "a key file remains" },
+  async run({ socket }, context) {
+    const token = await tokenKeys(context);
+    becomeKnot({ socket });
+    const { destroyed, kept } = await shredKeyFiles(Control.atSocket(socket), token);
+    const reasons = Array.from(
+      groupKeys(kept, ({ reason }) => reason),
+      ([reason, same]) =>
+        `kept ${listText([...new Set(same.map(({ name }) => name))], 5)}: ${reason}`,
+    );
+    const verdict = `Destroyed ${counted(destroyed, "key file")}. Anyone who has a copy, such as a backup of this host, can still sign.`;
+    const text = [...reasons.map(oneLine), verdict];
+    return { value: { version: 1, destroyed, kept }, text, isClean: kept.length === 0 };
+  },
+});
+
 export const knotGroup: Group = {
   description: "set up Knot as a signer, and switch between two signers",
-  commands: { setup: knotSetup, takeover, status, watch, import: knotImport },
+  commands: { setup: knotSetup, takeover, status, watch, import: knotImport, shred },
 };
 
 /** Another process becomes the client's user, because this one must still become Knot's. */
-async function tokenKeys(options: GlobalOptions): Promise<TokenKey[]> {
+async function tokenKeys(options: GlobalOptions): Promise<SavedKey[]> {
   const { readTokenKeys } = await import("../health/jobs/jobs.js");
   const { runJob } = await import("../health/jobs/run-job.js");
   const configFile = chosenConfig(options);
@@ -192,7 +220,7 @@ async function readStatus(flags: KnotPaths): Promise<Result> {
 }
 
 /** keymgr would leave files that Knot cannot open, and loads the modules that Knot's configuration names. */
-function becomeKnot({ socket }: KnotPaths): void {
+function becomeKnot({ socket }: Pick<KnotPaths, "socket">): void {
   if (process.geteuid?.() !== 0) return;
   let owner;
   try {

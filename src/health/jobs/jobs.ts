@@ -1,6 +1,6 @@
 /** @module Everything that root does with another user's rights. Inputs and results are plain data, apart from functions in an input. */
 import { asHsmError, describeError, isDenial, type HsmError } from "../../base/errors.js";
-import type { TokenKey } from "../../knot/fit.js";
+import type { SavedKey } from "../../knot/fit.js";
 import { statusWith, UnseenStatusError, type LocalStatusOptions } from "../cluster/status.js";
 import type { ClusterStatus, Standing } from "../cluster/types.js";
 import type { PartName } from "../faults.js";
@@ -32,7 +32,7 @@ export function readStatus(
 }
 
 /** The other jobs start faster without the client. */
-export async function readTokenKeys(configFile: string): Promise<TokenKey[]> {
+export async function readTokenKeys(configFile: string): Promise<SavedKey[]> {
   return await (await import("./token-keys.js")).listTokenKeys(configFile);
 }
 

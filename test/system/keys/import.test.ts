@@ -26,6 +26,10 @@ import { writeSmallZone } from "../../support/small-zone.js";
 import { fixture, procedure } from "../../support/steps.js";
 import { installed, needs } from "../../support/needs.js";
 import { findProgram } from "../../../src/base/process/find-program.js";
+import { listTokenKeys } from "../../../src/health/jobs/token-keys.js";
+import { Control } from "../../../src/knot/control.js";
+import type { SavedKey } from "../../../src/knot/fit.js";
+import { shredKeyFiles } from "../../../src/knot/shred.js";
 import { dsRecord } from "../../../src/admin/key/ksk.js";
 
 const zone = "threshold.example";
@@ -264,14 +268,14 @@ describe("importing keys", function () {
     const held = async (): Promise<string[]> =>
       (await listed()).filter(({ keyId }) => !earlier.includes(keyId)).map(({ id }) => id);
 
-    async function configure(policy: string): Promise<void> {
+    async function configure(policy: string, token = "dns"): Promise<void> {
       await writeFile(
         path("knot.conf"),
         `server:\n  rundir: ${path("")}\ndatabase:\n  storage: ${path("")}
 keystore:
   - id: hsm
     backend: pkcs11
-    config: "pkcs11:token=dns;pin-value=${cluster.pin} ${cluster.module}"
+    config: "pkcs11:token=${token};pin-value=${cluster.pin} ${cluster.module}"
 policy:\n  - id: own\n    ${policy}
 template:
   - id: signed
@@ -356,22 +360,54 @@ zone:
       await tool("keymgr", "a.test", "delete", taken);
     });
 
-    step(
-      "imports only the rest when it is repeated, and Knot then signs through the token",
-      async () => {
-        const { code, text } = await moveIn("--allow-short");
-        expect(code, text).to.equal(0);
-        expect(await held()).to.have.length(10);
-        const client = await cluster.client();
-        const keys = await client.keys("dns").finally(() => client.close());
-        expect(keys.filter(({ policy }) => policy.hashes.includes("sha1"))).to.have.length(1);
-        await configure("manual: on\n    keystore: hsm");
-        await rm(path("keys/keys"), { recursive: true });
-        await tool("knotc", "-b", "reload");
-        await tool("knotc", "-b", "zone-sign", "listed.test", "a.test");
-        expect((await moveIn()).code).to.equal(0);
-      },
-    );
+    step("imports only the rest when it is repeated", async () => {
+      const { code, text } = await moveIn("--allow-short");
+      expect(code, text).to.equal(0);
+      expect(await held()).to.have.length(10);
+      const client = await cluster.client();
+      const keys = await client.keys("dns").finally(() => client.close());
+      expect(keys.filter(({ policy }) => policy.hashes.includes("sha1"))).to.have.length(1);
+    });
+
+    const files = (): string[] => readdirSync(path("keys/keys")).toSorted();
+    /** This cluster has no custodians. test/system/install/ansible-path has real backups and a rehearsal. */
+    async function shred(change: (key: SavedKey) => Partial<SavedKey>): Promise<string[]> {
+      const token = await listTokenKeys(cluster.env["THSM_CONFIG"]!);
+      const saved = token.map((key) => ({
+        ...key,
+        isSafe: true,
+        isRehearsed: true,
+        ...change(key),
+      }));
+      const { kept } = await shredKeyFiles(Control.atSocket(path("knot.sock")), saved);
+      return [...new Set(kept.map(({ reason }) => reason))];
+    }
+
+    step("destroys no key file that Knot uses, or whose key has no backup", async () => {
+      const before = files();
+      expect((await shred(() => ({}))).join()).to.match(/^Knot does not sign/);
+      await configure("manual: on\n    keystore: hsm", "wrong-token");
+      await tool("knotc", "reload");
+      expect((await shred(() => ({}))).join()).to.match(/^Knot does not sign/);
+      await configure("manual: on\n    keystore: hsm");
+      await tool("knotc", "-b", "reload");
+      const { code, text } = await cluster.thsm("knot", "shred", "--socket", path("knot.sock"));
+      expect([code, text]).to.match(/^3,kept .*lacks a share or a backup[^]*Destroyed 0 key files/);
+      expect((await shred(() => ({ id: "00" }))).join()).to.match(/^the token lacks/);
+      expect((await shred(() => ({ key: "AAAA" }))).join()).to.match(/^the token lacks/);
+      expect(files()).to.deep.equal(before);
+    });
+
+    step("destroys a KSK's file only after a rehearsal, and never an unknown file", async () => {
+      await writeFile(path("keys/keys/other.pem"), "");
+      expect((await shred(() => ({ isRehearsed: false }))).join()).to.include("no rehearsal");
+      // Each zone has a KSK, and two of them share another.
+      expect(files()).to.have.length(5);
+      expect((await shred(() => ({}))).join()).to.match(/^no zone has this key/);
+      expect(files()).to.deep.equal(["other.pem"]);
+      await tool("knotc", "-b", "zone-sign", "listed.test", "a.test");
+      expect((await moveIn()).code).to.equal(0);
+    });
 
     step("fails if Knot's key database is gone", async () => {
       await rm(path("keys"), { recursive: true });

@@ -474,8 +474,7 @@ UsePAM no
             const publishedKeys = `knotc zone-read ${zone} @ DNSKEY`;
             const before = await sh(publishedKeys);
             await sh(`sed -i '/algorithm:/a\\  manual: on' ${conf}; knotc reload`);
-            const move = guide("move", { "runuser -u knot -- ": "" });
-            await move.follow("Keep the same Knot");
+            await sh(`THSM_PIN='${cluster.pin}' thsm knot import`);
             await sh(`sed -i 's/manual: on/keystore: hsm/' ${conf}; knotc reload`);
             expect(await sh(`knotc conf-read 'policy[${zone}].keystore'`)).to.contain("= hsm");
             // "Undo the move": without the keystore, Knot signs with its key files again.
@@ -486,9 +485,7 @@ UsePAM no
             await sh(`knotc -b -t 120 zone-sign ${zone}`);
             expect(await requests()).to.equal(signedBefore);
             await sh(`sed -i 's/manual: off/keystore: hsm/' ${conf}; knotc -b reload`);
-            await sh("touch /var/lib/knot/keys/keys/other.pem");
-            await move.follow("Remove Knot's key files");
-            expect(await sh("ls /var/lib/knot/keys/keys")).to.equal("other.pem\n");
+            await sh("rm /var/lib/knot/keys/keys/*.pem");
             await sh(`knotc -b -t 120 zone-sign ${zone}`);
             const verify = guide("knot", { "example.com": zone });
             expect(await verify.follow("Verify the signed zone")).to.contain("Zone fully signed");

@@ -121,10 +121,9 @@ async function askKnot(
       waiting.set(name, isFirstCeremony(list) ? "KNOT_NO_SKR" : "KNOT_ZONE");
   }
   reportWaiting(run, waiting);
-  // The note has no command, because a file is the only copy of a key whose import has failed.
   if (withFiles.length > 0) {
     run.note(
-      `Knot still has private key files of ${run.facts.named(withFiles)} in ${keyFiles}, and anyone who reads them can sign. Complete the checks in docs/guides/move.md, “Remove Knot's key files”, before you destroy them`,
+      `Knot still has private key files of ${run.facts.named(withFiles)} in ${keyFiles}, and anyone who reads them can sign. Run thsm knot shred`,
     );
   }
   const idle = ours.filter(
