@@ -359,6 +359,7 @@ export const faultTable = {
     meaning: "A key's backup has other custodians than the cluster.",
     remedy: "redealHelp",
   },
+  "rehearsal-due": { meaning: "The custodians have opened no backup for a year." },
   "custodians-unapproved": { meaning: "A node has missed a change of the custodians." },
   unchecked: {
     meaning: "A check could not run or finish.",

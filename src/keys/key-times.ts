@@ -4,7 +4,7 @@ import { describeChange } from "../identity/roster-text.js";
 import type { StoredMessage } from "../streams/wire/envelope.js";
 import type { KeyEvent } from "../streams/wire/keys.js";
 import { presentBackup } from "./backups.js";
-import { exposuresOf } from "./exposure.js";
+import { exposuresOf, rehearsedReason } from "./exposure.js";
 import type { KeyRecord } from "./key-record.js";
 import type { KeySummary } from "./key-summary.js";
 
@@ -12,7 +12,7 @@ import type { KeySummary } from "./key-summary.js";
 const mostEvents = 10;
 
 export interface RecentEvent {
-  readonly kind: "restore" | "destruction" | "revival" | "roster";
+  readonly kind: "restore" | "rehearsal" | "destruction" | "revival" | "roster";
   /** By the clock of NATS. */
   readonly time: string;
   readonly keyId?: string;
@@ -83,6 +83,11 @@ export function noteKeyEvent(
         label,
         text: `by client ${last.client}`,
       });
+  }
+  if ("reason" in event && event.reason === rehearsedReason) {
+    const isRehearsed = exposuresOf(record).at(-1)?.kind === "rehearsed";
+    if (isRehearsed)
+      addEvent(times, { kind: "rehearsal", seq, time, keyId, label, text: `by client ${client}` });
   }
   noteBackup(times, record, client, time);
 }

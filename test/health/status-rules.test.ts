@@ -7,7 +7,7 @@ import { problemsOf } from "../../src/health/cluster/problems.js";
 import type { Archive } from "../../src/health/cluster/view.js";
 import { trimmingAgeOf } from "../../src/deployment/agent-config.js";
 import { summarizeKey } from "../../src/keys/key-summary.js";
-import { newTimes } from "../../src/keys/key-times.js";
+import { newTimes, type RecentEvent } from "../../src/keys/key-times.js";
 import { copyMark, type MachineReport } from "../../src/streams/channels/machine-report.js";
 import { dayMs, hourMs } from "../../src/base/util/durations.js";
 import { advance, entryOf } from "../support/rosters.js";
@@ -690,6 +690,24 @@ table("the copies of a backup", [
     copies({ ns: has, aud: lacks }, { ...keeping, history: newRoster }),
     "",
   ],
+]);
+
+const daysAgo = (days: number): string => ago(86_400 * days);
+/** The first backup, of a key that has since been destroyed, has this age. */
+const aged = (days: number, ...events: [kind: RecentEvent["kind"], days: number][]): Planted => {
+  const history = newTimes();
+  history.backups.set("gone", { hash, client: "ns", time: daysAgo(days) });
+  history.events.push(...events.map(([kind, age]) => ({ kind, time: daysAgo(age), text: "" })));
+  return copies({ ns: has, ns2: has }, { history });
+};
+
+table("the custodians' rehearsal", [
+  ["in the first year", aged(364), ""],
+  ["after a year without one", aged(366, ["destruction", 1]), "rehearsal-due"],
+  ["a year after the last one", aged(800, ["rehearsal", 366]), "rehearsal-due"],
+  ["after a recent one", aged(800, ["rehearsal", 700], ["rehearsal", 364]), ""],
+  ["after a recent restore", aged(800, ["restore", 364]), ""],
+  ["if no active key has a backup", { ...aged(366), backups: [] }, ""],
 ]);
 
 describe("the copies of a backup in thsm status", () => {

@@ -130,6 +130,6 @@ describe("a member's in-memory table of key records", () => {
       value instanceof Map || value instanceof Set ? [...value] : (value ?? null),
     );
     // If this fails, increase stateVersion, and then record the new digest.
-    expect(`${stateVersion} ${hash("sha256", text).slice(0, 16)}`).to.equal("19 9ce90412b0988f37");
+    expect(`${stateVersion} ${hash("sha256", text).slice(0, 16)}`).to.equal("20 9ce90412b0988f37");
   });
 });

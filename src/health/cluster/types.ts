@@ -233,7 +233,7 @@ export interface ClusterStatus {
   readonly deadlines?: readonly Deadline[];
   /** The changes of the roster that await approval. */
   readonly proposals?: readonly string[];
-  /** The last ten restores, destructions, revivals and changes of the roster each, the newest first. */
+  /** The last ten restores, rehearsals, destructions, revivals and changes of the roster each, the newest first. */
   readonly events?: readonly RecentEvent[];
   readonly blames: readonly BlameStatus[];
   /** The number of keys in each state. */

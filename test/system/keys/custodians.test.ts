@@ -322,6 +322,9 @@ describe("keys with a custodian backup", function () {
       one.includes("it was a rehearsal: the backup opens the key"),
     );
     expect(tried).to.have.length(before.length);
+    const { stdout } = await cluster.thsm("status", "--json");
+    const { events } = JSON.parse(stdout.toString()) as { events: { kind: string }[] };
+    expect(events.filter(({ kind }) => kind === "rehearsal")).to.have.length(before.length);
   });
 
   step("are listed in the audit report with every import, restore and destruction", async () => {

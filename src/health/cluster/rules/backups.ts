@@ -14,6 +14,7 @@ import {
 } from "../../../keys/other-custodians.js";
 import { isExpired } from "../../../keys/redeal.js";
 import { mayHaveOtherCustodians } from "../../../streams/wire/cluster-digest.js";
+import { dayMs } from "../../../base/util/durations.js";
 import { keysText, keyText, listText, titleOf } from "../../../base/util/key-groups.js";
 import { locateBackups } from "../backup-copies.js";
 import { listMargins } from "../reserves.js";
@@ -34,6 +35,7 @@ export const backupRules: readonly Rule[] = [
   checkUnsaved,
   checkCustodians,
   checkRestores,
+  checkRehearsal,
   eachKey("backup-missing", describeMissing),
   eachKey("backup-not-copied", describeUncopied),
   noteSingleCopies,
@@ -121,6 +123,16 @@ function* checkRestores(view: View): Findings {
       yield { code: "restore-in-progress", text };
     }
   }
+}
+
+/** Custodians lose their key files and passphrases unnoticed. Only a rehearsal or a restore shows that they have not. */
+function* checkRehearsal({ history, backups, nowMs }: View): Findings {
+  const isOld = ({ time }: { time: string }): boolean => Date.parse(time) < nowMs - 365 * dayMs;
+  const proofs = history.events.filter(({ kind }) => kind === "rehearsal" || kind === "restore");
+  if (backups.length === 0 || !history.backups.values().some(isOld) || !proofs.every(isOld)) return;
+  const text =
+    "the custodians have opened no backup for a year, so their key files or passphrases may be lost. See docs/keys/backup.md, “Check your backups”";
+  yield { code: "rehearsal-due", text };
 }
 
 function describeMissing(key: KeyRecord, view: View): KeyText {
