@@ -8,9 +8,12 @@ import {
   type Finding,
 } from "../../audit/index.js";
 import { HsmError } from "../../base/errors.js";
+import { printMessage, prompted } from "../../base/process/terminal.js";
 import { auditorOf } from "../../admin/auditing/history.js";
 import { jobsOf, openLog, sourceFlags } from "./source.js";
 import { command, type Row } from "../row.js";
+
+const question = "To acknowledge this list, type a reason. To cancel, press Enter: ";
 
 export const auditAcknowledge: Row = command({
   description: "sign a list of findings, so that this auditor's audits report them as notes",
@@ -18,7 +21,8 @@ export const auditAcknowledge: Row = command({
   flags: {
     ...sourceFlags,
     "--reason <text>": "why these findings need no further action",
-    "--confirm <code>": "sign the list with this code (default: print it, and exit with 3)",
+    "--confirm <code>":
+      "sign the list with this code (default: ask on a terminal, or else print it)",
   },
   exitCodes: { 3: "the list is not confirmed" },
   async run({ selection, reason = "", confirm, ...flags }, context) {
@@ -41,9 +45,13 @@ export const auditAcknowledge: Row = command({
     const code = hash("sha256", findings.map(findingId).toSorted().join()).slice(0, 32);
     if (confirm !== undefined && confirm !== code)
       throw new HsmError("ERR_CONFLICT", "the list has changed: repeat without --confirm");
-    const file = confirm && (await history.acknowledge({ reason, findings }));
+    const lines = findings.map((one) => `${shortId(one)} ${formatFinding(one)}`);
+    const isAsked = confirm === undefined && process.stdin.isTTY && process.stdout.isTTY;
+    if (isAsked) printMessage(lines.splice(0).join("\n"));
+    const given = isAsked ? (await prompted(question)).trim() : confirm && reason;
+    const file = given ? await history.acknowledge({ reason: given, findings }) : undefined;
     const text = [
-      ...findings.map((one) => `${shortId(one)} ${formatFinding(one)}`),
+      ...lines,
       file === undefined
         ? `To acknowledge this list, repeat the command with --confirm ${code} --reason TEXT`
         : `Wrote ${file}${needsAudit ? ". If this auditor archives, run thsm audit archive --now" : ""}`,
