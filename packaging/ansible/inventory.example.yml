@@ -1,23 +1,23 @@
-# The small layout, for one team. roles/threshold_hsm/defaults/main.yml describes all variables.
+# The cluster of docs/start/production.md. roles/threshold_hsm/defaults/main.yml describes all variables.
 all:
   vars:
-    thsm_repository: https://packages.example.org/thsm
-    thsm_repository_key: "{{ inventory_dir }}/threshold-hsm.asc"
     thsm_cluster_name: zones
-    thsm_cluster_flags: [--storage, 20GiB]
+    # Each NATS server needs twice the storage as free disk space.
+    thsm_cluster_flags: [--storage, 20GiB, --zones, 100]
     thsm_custodians:
       - "{{ inventory_dir }}/anna.custodian.toml"
       - "{{ inventory_dir }}/bert.custodian.toml"
       - "{{ inventory_dir }}/carla.custodian.toml"
-    # Uncomment this to configure Knot on two name servers, as the active signer and its standby.
+    # For a pair of signers, uncomment this, and add both hosts to thsm_clients.
     # thsm_standby:
     #   signers:
-    #     - { host: ns1.example.net, address: 192.0.2.11 }
-    #     - { host: ns2.example.net, address: 192.0.2.12 }
+    #     - { host: signer1.example.net, address: 192.0.2.11 }
+    #     - { host: signer2.example.net, address: 192.0.2.12 }
     #   source: 192.0.2.10
     #   secondaries: [198.51.100.1, 198.51.100.2]
-    #   parents: [203.0.113.1]
+    #   parents: [203.0.113.1] # a validating resolver
     #   catalogs: [catalog.invalid] # or zones: [example.com]
+    #   policy: [] # what differs from P-256 with NSEC, such as algorithm=rsasha256 or nsec3=on
   children:
     thsm_nodes:
       hosts:
@@ -25,12 +25,13 @@ all:
     thsm_servers:
       hosts:
         n[1:3].example.net:
-    thsm_clients:
-      hosts:
-        ns[1:2].example.net:
     thsm_auditors:
       hosts:
-        aud.example.net:
+        n4.example.net:
+    thsm_clients:
+      hosts:
+        ns1.example.net:
     thsm_workstation:
       hosts:
-        admin.example.net:
+        localhost:
+          ansible_connection: local

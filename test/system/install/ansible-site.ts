@@ -1,4 +1,4 @@
-/** @module The machines of the example inventory as simulated hosts, with a controller that also has the repository and a resolver. */
+/** @module Eight simulated hosts, among them an auditor and a workstation of their own. The controller also has an apt repository and a resolver. */
 import { succeed } from "../../support/run.js";
 import { Hosts, startKnot } from "../../support/hosts.js";
 
@@ -65,7 +65,9 @@ export class AnsibleSite extends Hosts {
       printf '[defaults]\\nlog_path=ansible.log\\ninterpreter_python=/usr/bin/python3\\nroles_path=packaging/ansible/roles\\npipelining=true\\n' >ansible.cfg
       echo '[{hosts: all, become: true, roles: [threshold_hsm]}]' >packaging/ansible/own.yml
       systemd-run python3 -m http.server -d /packages 80; cp /packages/thsm/threshold-hsm.asc .
-      sed 's,https://packages.example.org,http://ctl,; s/20GiB/2GiB/' packaging/ansible/inventory.example.yml >inventory.yml
+      sed -e 's/20GiB/2GiB/; s/ n4[.]/ aud./; s/ ns1[.]/ ns[1:2]./; s/signer\\([12]\\)/ns\\1/; s/localhost/admin.example.net/; /ansible_connection/d' \\
+        -e 's,^  vars:,&\\n    thsm_repository: http://ctl/thsm\\n    thsm_repository_key: /root/threshold-hsm.asc,' \\
+        packaging/ansible/inventory.example.yml >inventory.yml
       for name in anna bert carla; do thsm custodian create --name $name --out $name; mv $name/*.toml .; done`,
     );
     await this.add(...hosts);

@@ -1,8 +1,9 @@
-# Required: the URL of your apt repository, and its threshold-hsm.asc on the controller.
-thsm_repository: ""
+# The directory on the controller that has the packages, or else the URL of your apt repository.
+thsm_repository: "{{ role_path }}/../../../../dist/release"
+# Only for a URL: the repository's threshold-hsm.asc on the controller.
 thsm_repository_key: ""
 
-# This host's name as a node, client or auditor.
+# This host's name as a node, client or auditor. An auditor on a node's host has the prefix audit-.
 thsm_name: "{{ inventory_hostname_short }}"
 # Its name as a NATS server, and the host names or addresses at which the members reach that server.
 thsm_server_name: "nats-{{ thsm_name }}"

@@ -4,7 +4,7 @@ argument_specs:
     short_description: Install the hosts that have not joined yet
     options:
       thsm_repository: &repository
-        description: The URL of your apt repository.
+        description: The controller's directory with the packages, or the URL of your apt repository.
       thsm_repository_key: &repository_key
         description: The repository's public key on the controller.
       thsm_name:
@@ -80,6 +80,10 @@ argument_specs:
             elements: str
           catalogs:
             description: The source's catalog zones, whose members are signed too.
+            type: list
+            elements: str
+          policy:
+            description: Settings of Knot's policy, each as ITEM=VALUE.
             type: list
             elements: str
   update:

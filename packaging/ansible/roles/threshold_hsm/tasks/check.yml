@@ -6,7 +6,7 @@
       - thsm_all_names.split() | select('==', item) | list | length == 1
     fail_msg: >-
       The name {{ item }} is invalid, is reserved, or occurs twice in the inventory. Give this host its own thsm_name,
-      of at most 64 letters, digits, hyphens and underscores. A host can be only one of a node, a name server and an auditor.
+      of at most 64 letters, digits, hyphens and underscores. A name server can be neither a node nor an auditor.
     quiet: true
   vars:
     # A host outside --limit has not collected its names.
@@ -67,17 +67,3 @@
         thsm_dns: "{{ thsm_fixed.standby }}"
         thsm_dns_names: "{{ thsm_dns.zones + thsm_dns.catalogs }}"
         thsm_dns_addresses: "{{ thsm_dns.signers | map(attribute='address') | list + [thsm_dns.source] + thsm_dns.secondaries + thsm_dns.parents }}"
-
-    - name: Look for Knot
-      ansible.builtin.stat:
-        path: /usr/sbin/keymgr
-        get_checksum: false
-      register: thsm_knot
-      when: thsm_fixed.host in thsm_signers
-
-    - name: Require Knot
-      ansible.builtin.assert:
-        that: thsm_knot.stat.exists
-        fail_msg: Install the package knot on this signer.
-        quiet: true
-      when: thsm_fixed.host in thsm_signers

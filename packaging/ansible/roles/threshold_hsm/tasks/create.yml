@@ -20,8 +20,6 @@
          + ['--name', thsm_cluster_name, '--out', thsm_cluster_dir, '--token', thsm_token ~ '=' ~ thsm_client_names]
          + thsm_cluster_flags | map('string') | list }}
     chdir: /var/lib/thsm-custodians
-  vars:
-    thsm_client_names: "{{ groups.get('thsm_clients', []) | sort | map('extract', hostvars, ['thsm_fixed', 'name']) | join(',') }}"
   register: thsm_created
   changed_when: thsm_created.rc == 0 and (thsm_created.stdout | from_json).changed
 
@@ -57,16 +55,7 @@
     enabled: true
     state: started
 
-# As its owner, who could make it a link to one of root's files.
-- name: Read the bundle, which has no secrets
-  ansible.builtin.command:
-    argv:
-      [runuser, -u, "{{ thsm_admin }}", --, base64, -w0, "{{ thsm_cluster_dir }}/cluster.bundle"]
-  register: thsm_read
-  changed_when: false
-
 - name: Offer the bundle to the hosts
-  ansible.builtin.set_fact:
-    thsm_offer:
-      bundle: "{{ thsm_read.stdout }}"
-      code: "{{ (thsm_created.stdout | from_json).code }}"
+  ansible.builtin.import_tasks: offer.yml
+  vars:
+    thsm_offered_code: "{{ (thsm_created.stdout | from_json).code }}"

@@ -19,6 +19,18 @@
 - name: Configure apt
   ansible.builtin.import_tasks: repository.yml
 
+# A new machine has no lists of Debian's packages. One that cannot fetch them may have the dependencies already.
+- name: Read Debian's repositories
+  ansible.builtin.command: apt update
+  changed_when: false
+  failed_when: false
+  when: thsm_is_new or thsm_roles == []
+
+- name: Install Knot on a new signer
+  ansible.builtin.apt:
+    name: knot
+  when: thsm_fixed.host in thsm_signers
+
 # Only update.yml upgrades, because it takes one machine at a time.
 - name: Install the packages
   ansible.builtin.apt:
@@ -36,9 +48,23 @@
     - thsm_fixed.creates | bool
     - thsm_members | map('extract', hostvars) | map(attribute='thsm_lines', default=[]) | reject | list == []
 
+# The nodes approve without a person. Only the controller may propose that, because it has root on them anyway.
+- name: Add new name servers to the cluster
+  ansible.builtin.import_tasks: grow.yml
+  when:
+    - thsm_lead.creates | default(false) | bool and thsm_lead.is_controller | bool
+    - thsm_newcomers != [] and thsm_newcomers != thsm_members
+    - thsm_newcomers | reject('in', groups.get('thsm_clients', [])) | list == []
+    - thsm_newcomers | select('in', groups.get('thsm_servers', [])) | list == []
+    - thsm_members | difference(ansible_play_hosts) == []
+
 - name: Join the cluster
   ansible.builtin.import_tasks: join.yml
   when: thsm_roles != [] and not ansible_check_mode
+
+- name: Let Knot use the token
+  ansible.builtin.import_tasks: knot.yml
+  when: "'thsm_clients' in group_names and not ansible_check_mode"
 
 # An import would print its skipped tasks after the message NOT JOINED.
 - name: Set up the signers

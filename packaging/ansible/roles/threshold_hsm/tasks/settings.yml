@@ -23,22 +23,18 @@
       host: "{{ inventory_hostname }}"
       name: "{{ thsm_name }}"
       server_hosts: "{{ thsm_server_hosts }}"
+      repository: "{{ thsm_repository }}"
       repository_key: "{{ thsm_repository_key }}"
       creates: "{{ thsm_cluster_name != '' and inventory_hostname in groups.get('thsm_workstation', [])[:1] }}"
+      is_controller: "{{ ansible_connection | default('') == 'local' }}"
       custodians: "{{ thsm_custodians }}"
       lines_file: "{{ thsm_lines_file }}"
       recovery_dir: "{{ thsm_recovery_dir }}"
       bundle: "{{ thsm_bundle }}"
-      standby: "{{ thsm_standby and {'zones': [], 'catalogs': []} | combine(thsm_standby) }}"
+      standby: "{{ thsm_standby and {'zones': [], 'catalogs': [], 'policy': []} | combine(thsm_standby) }}"
     # Other hosts read these.
     thsm_names: "{{ thsm_all_roles | selectattr('group', 'in', group_names) | map(attribute='enroll.1') | map('string') | list }}"
     thsm_is_new: false
     thsm_lines: []
     thsm_offer: {}
     thsm_tsig: {}
-
-- name: Require a repository
-  ansible.builtin.assert:
-    that: thsm_repository != '' and thsm_repository_key != ''
-    fail_msg: Set thsm_repository and thsm_repository_key. See docs/install/ansible.md.
-    quiet: true

@@ -29,29 +29,6 @@
       stdout: "{{ (thsm_both | map(attribute='secondaries') | sort(attribute='rc') | first).stdout }}"
   no_log: true
 
-# Earlier releases kept it in the other two files.
-- name: Put the PIN where Knot expects it
-  ansible.builtin.shell:
-    cmd: |
-      for pin in /etc/knot/thsm.pin {{ thsm_pin_file | quote }} /root/thsm.pin; do
-        [ ! -s "$pin" ] || exec install -m 600 "$pin" /var/lib/thsm.pin
-      done
-      echo "write the PIN to /var/lib/thsm.pin" >&2; exit 1
-    creates: /var/lib/thsm.pin
-
-- name: Let Knot read the PIN
-  ansible.builtin.file:
-    path: /var/lib/thsm.pin
-    group: knot
-    mode: "0640"
-
-# thsm join does this only if Knot was installed before.
-- name: Let Knot reach the daemon
-  ansible.builtin.user:
-    name: knot
-    groups: thsm
-    append: true
-
 - name: Set up the signer, unless an operator has configured Knot
   ansible.builtin.shell:
     cmd: |
