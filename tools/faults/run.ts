@@ -103,7 +103,7 @@ async function suffer(world: World, fault: Fault): Promise<Course> {
   const { unreachable, note = "", heal, outages, unnamed: missed = [] } = await fault.inject(world);
   const isToAsk = seconds >= 2 * (askMs / 1000);
   const asked = isToAsk ? askStatus(cluster, fault, unreachable) : Promise.resolve([]);
-  await sleep(begin + seconds * 1000 - Date.now());
+  await sleep(Math.max(0, begin + seconds * 1000 - Date.now()));
   if (fault.lastsUntilSigning === true && !(await cluster.signsAgain(Date.now()))) {
     throw new Error(`${fault.name}: not every caller signs while the fault lasts`);
   }
