@@ -1,0 +1,171 @@
+/** @module docs/start/production.md from its first command to its last, while a caching resolver validates every zone. */
+import { expect } from "chai";
+import { bootableHosts } from "../../support/hosts.js";
+import { Manual } from "../../support/manual.js";
+import { installed, needs } from "../../support/needs.js";
+import { procedure } from "../../support/steps.js";
+import { Terminal, type Replies } from "../procedures/terminal.js";
+import { PresentSite } from "./present-site.js";
+
+needs(bootableHosts(), installed("go")).describe("the short path to production", function () {
+  this.timeout(2_400_000);
+  const step = procedure();
+  const manual = new Manual();
+  const section = (title: string) => manual.section("start/production", title);
+  const passphrases = new Map<string, string>();
+  let site: PresentSite;
+  before(async () => {
+    site = new PresentSite();
+    await site.boot();
+    await site.startQueries();
+  });
+  after(() => site.close());
+
+  const type = (host: string, command: string, replies: Replies = []): Promise<string> =>
+    new Terminal(site, host, command, replies).ends();
+  const play = (): Promise<string> =>
+    site.on(
+      "ctl",
+      `set -o pipefail; cd clone; ${section("Install the cluster").command("ansible-playbook")} </dev/null 2>&1 | cat`,
+    );
+  const editKnot = (host: string, script: string): Promise<string> =>
+    site.on(host, `sed -i '${script}' /etc/knot/knot.conf`);
+  /** A report takes up to 80 s, and the accounting follows it. */
+  async function isHealthy(): Promise<void> {
+    const check = (): Promise<void> => site.until("n4", "thsm status || ! sleep 5");
+    await check()
+      .catch(check)
+      .catch(async () => expect.fail(await site.on("n4", "thsm status || :")));
+  }
+  async function update(name: string): Promise<void> {
+    const [zone] = site.zones;
+    await site.on(
+      "ns1",
+      `knotc zone-begin ${zone}; knotc zone-set ${zone} ${name} 60 TXT new; knotc -b zone-commit ${zone}`,
+    );
+    await site.until("sec", `knotc zone-read ${zone} ${name} RRSIG`);
+  }
+
+  step("installs a cluster on four machines", async () => {
+    const install = section("Build the packages").command("sudo apt install");
+    await site.on("ctl", `cd clone; ${install} -y`);
+    for (const name of ["anna", "bert", "carla"]) {
+      const create = section("Create three custodians").command("thsm custodian", { anna: name });
+      const screen = await type("ctl", `${create} && cp /media/${name}/*.toml clone`);
+      passphrases.set(name, /^passphrase.*: (.*)/m.exec(screen)![1]!);
+    }
+    await site.on(
+      "ctl",
+      "cd clone; sed s/20GiB/2GiB/ packaging/ansible/inventory.example.yml >inventory.yml",
+    );
+    await play();
+    await isHealthy();
+  });
+
+  step("moves the zones in", async () => {
+    const move = section("Move the zones in");
+    await editKnot("ns1", String.raw`s/algorithm: .*/&\n    manual: on/`);
+    await site.on("ns1", move.command("systemctl restart"));
+    await site.on("ns1", move.command("THSM_PIN=", { THSM_PIN: "THSM_PIN" }));
+    const [settings] = /^server:[^]*delete-delay.*/m.exec(move.script({ YOURS: "own" }))!;
+    await editKnot("ns1", "/^policy:/,/manual: on/d");
+    await site.on(
+      "ns1",
+      `cd /etc/knot; cat - knot.conf >new <<'END'\n${settings}\nEND\ncat new >knot.conf; ${move.command("systemctl restart")}`,
+    );
+    await update("moved");
+    await site.until("n4", `thsm audit ksk | grep -w '${2 * site.zones.length} keys' || ! sleep 5`);
+    await type("n4", move.command("thsm audit", { AUDIT_KSK: "AUDIT_KSK" }), [
+      [/press Enter: $/, "our move"],
+    ]);
+    await isHealthy();
+  });
+
+  step("destroys the KSKs' files only after a rehearsal", async () => {
+    const destroy = section("Destroy the key files");
+    const files = (): Promise<string> => site.on("ns1", "ls /var/lib/knot/keys/keys | wc -l");
+    const shred = destroy.command("thsm knot shred");
+    expect(await site.on("ns1", `${shred} || echo $?`)).to.match(/no rehearsal[^]*3$/);
+    expect(await files()).to.equal(`${site.zones.length}`);
+
+    const pin = [/PIN: $/, await site.on("ns1", "cat /var/lib/thsm.pin")] as const;
+    const rehearsal = new Terminal(site, "ns1", destroy.command("thsm backup restore"), [pin]);
+    const request = await rehearsal.shows(/request for the custodians: \/tmp\/rehearsal\/(.*)\n/);
+    const fingerprint = await rehearsal.shows(/custodians: .*\n +fingerprint (.*)\n/);
+    await site.tool("copy", `ns1:/tmp/rehearsal/${request}`, "ctl:");
+    for (const name of ["anna", "carla"]) {
+      const approve = destroy.command("thsm custodian", { anna: name, FILE: request });
+      const screen = await type("ctl", approve, [
+        [/passphrase for .*: $/, passphrases.get(name)!],
+        [/their screen show\? $/, fingerprint],
+      ]);
+      await site.tool("copy", `ctl:${/^answer: (.*)/m.exec(screen)![1]}`, "ns1:/tmp/rehearsal");
+    }
+    await rehearsal.ends();
+    await site.on("ns1", shred);
+    expect(await files()).to.equal("0");
+    await update("shredded");
+  });
+
+  step("adds a pair of signers", async () => {
+    await site.add("signer1", "signer2");
+    const examples = {
+      "192.0.2.11": "signer1",
+      "192.0.2.12": "signer2",
+      "192.0.2.10": "ns1",
+      "198.51.100.1, 198.51.100.2": "sec",
+      "203.0.113.1": "ctl",
+    };
+    let edits = String.raw`/# thsm_standby/,/policy:/s/# //; s/ ns1.example.net:/&\n        signer[1:2].example.net:/`;
+    for (const [example, host] of Object.entries(examples))
+      edits += `; s/${example}/${await site.addressOf(host)}/; t`;
+    await site.on("ctl", `sed -i '${edits}' clone/inventory.yml`);
+    const output = await play();
+    const printed = (name: string): string =>
+      (
+        JSON.parse(new RegExp(`"${name}": (\\[\\n[^]*?\\n +\\])`).exec(output)![1]!) as string[]
+      ).join("\n");
+    for (const [host, key] of Object.entries({ ns1: "source", sec: "secondaries" })) {
+      await site.tool("copy", `signer1:/etc/knot/${key}.tsig`, `${host}:/etc/knot`);
+      await site.on(host, "chgrp knot /etc/knot/*.tsig; chmod 640 /etc/knot/*.tsig");
+    }
+    await editKnot(
+      "ns1",
+      String.raw`s/keystore: hsm/&\n    manual: on/; s/\[sec/&, signer1, signer2/`,
+    );
+    await site.on(
+      "ns1",
+      `cd /etc/knot; cat - knot.conf >new <<'END'\n${printed("source").split("template:")[0]}\nEND\ncat new >knot.conf; knotc reload`,
+    );
+    await site.on(
+      "sec",
+      `sed -i '/^remote:/,$d' /etc/knot/knot.conf; cat >>/etc/knot/knot.conf <<'END'\n${printed("secondary")}\nEND\nknotc reload`,
+    );
+    const takeover = section("Add a pair of signers").command("thsm knot takeover");
+    await site.until("signer1", `knotc zone-status ${site.zones.at(-1)}`);
+    await site.on("signer1", takeover);
+    await editKnot("ns1", "/dnssec-/d");
+    await site.on("ns1", "knotc reload");
+    await update("paired");
+    await isHealthy();
+  });
+
+  step("signs a new zone, and survives the active signer and then a node", async () => {
+    await site.addZones(["new.test"]);
+    await site.tool("kill", "signer1");
+    await site.on(
+      "signer2",
+      "for _ in $(seq 120); do thsm knot status | grep -q 'new.test. *active' && exit; sleep 5; done; false",
+    );
+    await update("standby");
+    await site.tool("kill", "n1");
+    await update("three");
+  });
+
+  step("never gave the resolver a bogus answer, and has no other command", async () => {
+    const answers = await site.answers();
+    expect(answers.length).to.be.above(300);
+    expect(answers.filter((one) => one !== "valid")).to.deep.equal([]);
+    expect(manual.omitted).to.deep.equal([]);
+  });
+});
