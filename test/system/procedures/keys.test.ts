@@ -47,7 +47,7 @@ describeSite("the manual's procedures for keys", (step) => {
     await site.run("alice", listing.command("thsm key show ksk"));
     await checkBackups(site, ["anna", "bert", "carla"]);
     const section = site.section("keys/backup", "Check your backups");
-    section.skip("thsm backup verify", "thsm custodian check");
+    section.skip("thsm custodian check");
     await site.run("alice", section.command("thsm key generate"));
     const FILE = await backupOf(site, "rehearsal");
     await restore(site, section.command("thsm backup restore", { FILE }), ["anna", "carla"]);
@@ -214,7 +214,7 @@ describeSite("the manual's procedures for keys", (step) => {
   step("restore the keys after two of three nodes are lost", async (site) => {
     const section = site
       .section("keys/backup", "Restore a key")
-      .skip("thsm key redeal", "thsm node erase");
+      .skip("thsm key redeal");
     await site.hosts.tool("kill", "n2", "n3");
     await addHosts(site, ["n4", "n5"]);
     const add = site.section("install/install", "Create the cluster");

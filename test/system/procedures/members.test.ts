@@ -111,9 +111,7 @@ describeSite("the manual's procedures for members", (step) => {
   });
 
   step("add a ceremony host", async (site) => {
-    const section = site
-      .section("keys/ceremony", "Add the ceremony host")
-      .skip("thsm node approve");
+    const section = site.section("keys/ceremony", "Add the ceremony host");
     await addHosts(site, ["ceremony"]);
     const LINE = await enroll(site, "ceremony", section.command("thsm enroll"));
     const commands = {
