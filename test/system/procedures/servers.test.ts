@@ -24,7 +24,7 @@ describeSite("the manual's procedures for NATS servers", (step) => {
   step("recover from a lost store", async (site) => {
     const section = site
       .section("repair/recovery", "Recovery steps")
-      .skip("thsm cluster recover", "thsm node erase");
+      .skip("thsm node erase");
     const daemon = `${section.command("thsm-pkcs11d.socket")} ${section.command("thsm-pkcs11d.service")}`;
     await site.run("nats1", "systemctl stop thsm-nats && rm -r /var/lib/nats/jetstream");
     await site.runOn(nodes, `systemctl stop ${section.command("thsm-node@node")}`);
