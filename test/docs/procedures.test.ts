@@ -7,29 +7,21 @@ import { Section, sectionsIn } from "../support/manual.js";
 const pages: Readonly<Record<string, readonly string[]>> = {
   "install/install": ["Check the result"],
   "install/upgrade": [],
-  "keys/backup": ["Other files to back up"],
-  "keys/keys": ["Choose an operation"],
+  "keys/backup": [],
+  "keys/keys": [],
   "operate/credentials": ["Warnings"],
   "operate/members": ["Reboot or patch a machine"],
   "operate/sealing": [],
   "operate/servers": [],
-  "operate/storage": [
-    "When a stream is full",
-    "Stream capacity",
-    "Size the key stream",
-    "Delete old journal files",
-  ],
+  "operate/storage": ["When a stream is full", "Size the key stream", "Delete old journal files"],
   "repair/incidents": ["A KSK has signed something unknown", "List the unexplained signatures"],
   "repair/recovery": ["If the command refuses"],
   "repair/troubleshooting": [
     "First steps",
-    "Errors in applications",
     "A NATS server does not sync",
-    "An agent is down or behind",
     "A node refuses to sign",
     "A full stream",
     "A full disk",
-    "A node without checkpoints",
   ],
 };
 

@@ -212,9 +212,7 @@ describeSite("the manual's procedures for keys", (step) => {
   });
 
   step("restore the keys after two of three nodes are lost", async (site) => {
-    const section = site
-      .section("keys/backup", "Restore a key")
-      .skip("thsm key redeal");
+    const section = site.section("keys/backup", "Restore a key").skip("thsm key redeal");
     await site.hosts.tool("kill", "n2", "n3");
     await addHosts(site, ["n4", "n5"]);
     const add = site.section("install/install", "Create the cluster");

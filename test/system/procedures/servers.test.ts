@@ -22,9 +22,7 @@ describeSite("the manual's procedures for NATS servers", (step) => {
   step("install a cluster with one server", (site) => install(site, nodes));
 
   step("recover from a lost store", async (site) => {
-    const section = site
-      .section("repair/recovery", "Recovery steps")
-      .skip("thsm node erase");
+    const section = site.section("repair/recovery", "Recovery steps").skip("thsm node erase");
     const daemon = `${section.command("thsm-pkcs11d.socket")} ${section.command("thsm-pkcs11d.service")}`;
     await site.run("nats1", "systemctl stop thsm-nats && rm -r /var/lib/nats/jetstream");
     await site.runOn(nodes, `systemctl stop ${section.command("thsm-node@node")}`);
