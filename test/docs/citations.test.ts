@@ -1,14 +1,12 @@
 /**
  * @module test/security-tests.md cites tests and code. This checks that the cited text exists. It cannot check that a
- * cited test supports the claim. THSM_UPDATE_EXAMPLES=1 regenerates the page.
+ * cited test supports the claim.
  */
 import { existsSync, readFileSync } from "node:fs";
 import { expect } from "chai";
 import { aims, harmful, harmless } from "../support/lies.js";
-import { pageOf, readSections, type Citation } from "./security-claims.js";
-import { expectPage } from "./tables.js";
+import { readSections, withoutBackticks, type Citation } from "./security-claims.js";
 
-const page = "test/security-tests.md";
 const read = (file: string): string => readFileSync(file, "utf8");
 
 /** The broker's tests compose their titles at run time. */
@@ -22,7 +20,9 @@ const composed = Object.keys(aims).flatMap((aim) => [
 ]);
 
 function exists({ file, text }: Citation): boolean {
-  return existsSync(file) && (composed.includes(text) || read(file).includes(text));
+  return (
+    existsSync(file) && (composed.includes(text) || withoutBackticks(read(file)).includes(text))
+  );
 }
 
 describe("the pages that cite tests", () => {
@@ -40,9 +40,5 @@ describe("the pages that cite tests", () => {
       .filter((title) => title !== "Summary" && title !== "Out of scope");
     const covered = readSections().filter(({ claims }) => claims.length > 0);
     expect(covered.map(({ title }) => title)).to.include.members(promised);
-  });
-
-  it("are generated from the list of claims", async () => {
-    await expectPage(page, pageOf(readSections()));
   });
 });

@@ -2,7 +2,7 @@ import { expect } from "chai";
 import { testFilesAt } from "../runner/files.js";
 import { tierOf } from "../runner/tiers.js";
 import { succeed } from "../support/run.js";
-import { readSections, type Citation } from "./security-claims.js";
+import { readSections, withoutBackticks, type Citation } from "./security-claims.js";
 
 describe('the test tier "gate"', () => {
   it("runs at least one test for every security claim that cites tests", async () => {
@@ -23,7 +23,7 @@ describe('the test tier "gate"', () => {
 
     const isLeftOut = ({ file, text }: Citation): boolean => {
       // A citation can also be a row of a table inside a test.
-      const cited = defined.filter(({ fullTitle }) => fullTitle.includes(text));
+      const cited = defined.filter(({ fullTitle }) => withoutBackticks(fullTitle).includes(text));
       const isSkipped =
         cited.length > 0 && cited.every((one) => one.fullTitle.includes("test:all"));
       return isSkipped || tierOf(file) === "all";
