@@ -1,4 +1,5 @@
-/** @module The field tables of docs/reference/formats.md are made from the classes that validate the messages. */
+/** @module The field lists of docs/reference/formats.md are made from the classes that validate the messages. */
+import { readFileSync } from "node:fs";
 import { expect } from "chai";
 import { TokenEntry } from "../../src/identity/membership.js";
 import { memberName } from "../../src/identity/names.js";
@@ -20,13 +21,19 @@ import { ShareMessage } from "../../src/streams/wire/shares.js";
 import * as tags from "../../src/streams/wire/tags-event.js";
 import * as tls from "../../src/streams/wire/tls-event.js";
 import { getMetadataStorage } from "../../src/base/validation/validators.js";
-import { expectTables, tableOf } from "./tables.js";
+import { expectPage } from "./tables.js";
 
 type Schema = new () => object;
 type Schemas = Readonly<Record<string, Schema>>;
 
+interface Field {
+  readonly name: string;
+  readonly isOptional: boolean;
+  readonly form: string;
+}
+
 const page = "docs/reference/formats.md";
-const code = (text: unknown): string => `\`${String(text).replaceAll("|", "\\|")}\``;
+const code = (text: unknown): string => `\`${String(text)}\``;
 
 /** The page defines these names. */
 const patterns: Readonly<Record<string, string>> = {
@@ -65,8 +72,19 @@ const phrases: Readonly<Record<string, (first: unknown, second: unknown) => stri
   isRecipientKey: () => "not of low order",
 };
 
-/** The name and the value of each field but `type`. */
-function fieldsOf(schema: Schema): string[][] {
+/** Uses the forms that the page defines, and drops the limits that they include. */
+const shortened = (form: string): string =>
+  form
+    .replace(/\b(name|hash), up to 64 characters/, "$1")
+    .replace("32 hex digits, up to 32 characters", "32 hex digits")
+    .replace(/\binteger, from 0\b/, "integer")
+    .replace(/\binteger, from 1, up to 32\b/, "small integer")
+    .replace("base64url, up to 683 characters", "cryptographic value")
+    .replace(/list, at least (\d+), at most /, "list of $1 to ")
+    .replace(/of (\d+) to \1\b/, "of $1");
+
+/** Each field but `type`. */
+function fieldsOf(schema: Schema): Field[] {
   const all = getMetadataStorage().getTargetValidationMetadatas(schema, "", false, false);
   const fields = Object.entries(new schema()).filter(([field]) => field !== "type");
   return fields.map(([field, byDefault]: [string, unknown]) => {
@@ -92,13 +110,14 @@ function fieldsOf(schema: Schema): string[][] {
       hasDefault ? `default ${code(JSON.stringify(byDefault))}` : "",
     ];
     const isOptional = hasDefault || checks.length < own.length;
-    return [code(field + (isOptional ? "?" : "")), value.filter((text) => text !== "").join("; ")];
+    const form = shortened(value.filter((text) => text !== "").join("; "));
+    return { name: field, isOptional, form };
   });
 }
 
 const parentOf = (schema: Schema): Schema => Object.getPrototypeOf(schema) as Schema;
 
-/** A schema that extends one of these gets a row for it, instead of repeating its fields. */
+/** A schema that extends one of these names it, instead of repeating its fields. */
 const groups: Schemas = {
   record: Proposal,
   "client's key event": ClientEvent,
@@ -109,29 +128,63 @@ const groups: Schemas = {
   "object event": parentOf(objectEvents["object-removed"]),
 };
 
-function rowsOf(schema: Schema): string[][] {
-  const group = Object.entries(groups).find(([, base]) => schema.prototype instanceof base);
-  if (group === undefined) return fieldsOf(schema);
-  const inherited = new Set(fieldsOf(group[1]).map((row) => row.join()));
-  const own = fieldsOf(schema).filter((row) => !inherited.has(row.join()));
-  return [["…", `the fields of: ${group[0]}`], ...own];
+function ownFieldsOf(schema: Schema): { group?: string; fields: Field[] } {
+  const [group, base] =
+    Object.entries(groups).find(([, one]) => schema.prototype instanceof one) ?? [];
+  if (group === undefined || base === undefined) return { fields: fieldsOf(schema) };
+  const inherited = new Set(fieldsOf(base).map((field) => JSON.stringify(field)));
+  return {
+    group,
+    fields: fieldsOf(schema).filter((field) => !inherited.has(JSON.stringify(field))),
+  };
 }
 
-function rendered(title: string, schemas: Schemas, label = (name: string) => name): string {
-  const rows = Object.entries(schemas).flatMap(([name, schema]) =>
-    rowsOf(schema).map((row, index) => [index === 0 ? label(name) : ""].concat(row)),
+/** The most frequent form of each field's name, if several messages have that form. */
+function usualForms(schemas: readonly Schema[]): Map<string, string> {
+  const all = schemas.flatMap((schema) => ownFieldsOf(schema).fields);
+  const alike = [...Map.groupBy(all, ({ name, form }) => `${name} ${form}`).values()];
+  return new Map(
+    alike
+      .filter((fields) => fields.length > 1)
+      .toSorted((a, b) => a.length - b.length)
+      .flat()
+      .map(({ name, form }) => [name, form]),
   );
-  return tableOf([title, "Field", "Value"], rows);
 }
 
-const events = (schemas: Schemas): string => rendered("`type`", schemas, code);
+function formList(usual: ReadonlyMap<string, string>): string {
+  const sorted = [...usual].toSorted(([a], [b]) => (a < b ? -1 : 1));
+  return listOf(sorted.map(([name, form]) => [code(name), form]));
+}
+
+function fieldList(schemas: Schemas, usual: ReadonlyMap<string, string>): string {
+  const shown = ({ name, isOptional, form }: Field): string =>
+    code(name + (isOptional ? "?" : "")) + (usual.get(name) === form ? "" : ` (${form})`);
+  return listOf(
+    Object.entries(schemas).map(([label, schema]) => {
+      const { group, fields } = ownFieldsOf(schema);
+      const shared = group === undefined ? [] : [`_${group}_`];
+      return [`**${label}**`, [...shared, ...fields.map(shown)].join(", ")];
+    }),
+  );
+}
+
+/** Labels with the same text share an item. */
+function listOf(items: readonly (readonly [label: string, text: string])[]): string {
+  return [...Map.groupBy(items, ([, text]) => text)]
+    .map(([text, alike]) => `- ${alike.map(([label]) => label).join(", ")}: ${text}`)
+    .join("\n");
+}
+
+const events = (schemas: Schemas): Schemas =>
+  Object.fromEntries(Object.entries(schemas).map(([type, schema]) => [code(type), schema]));
 
 describe(page, () => {
   it("documents the fields of every message", async () => {
     const formats = { ...rosters, ...receipts, ...tls, ...tags };
     const keyTypes = Object.keys(keyEventTypes).filter(isKeyEventType);
-    await expectTables(page, {
-      "fields of messages": rendered("Message", {
+    const sections: Record<string, Schemas> = {
+      "fields of messages": {
         request: SignRequest,
         answer: ShareMessage,
         "round message": RoundMessageBody,
@@ -140,8 +193,8 @@ describe(page, () => {
         report: NodeReport,
         "unusable share": UnusableShare,
         finding: ReportedFinding,
-      }),
-      "fields that events share": rendered("Group", groups),
+      },
+      "fields that events share": groups,
       "fields of audit events": events(auditEvents),
       "fields of key events": events(
         Object.fromEntries(keyTypes.map((type) => [type, keyEventClass(type)])),
@@ -152,12 +205,25 @@ describe(page, () => {
           Object.entries(clusterEventTypes).map(([type, [, , name]]) => [type, formats[name]]),
         ),
       ),
-      "fields of a roster change": rendered("Object", {
+      "fields of a roster change": {
         change: RosterChange,
         "entry of `add`": AddedMember,
         "entry of `tokens`": TokenEntry,
         "`settings`": StartingSettings,
-      }),
-    });
+      },
+    };
+    const usual = usualForms(Object.values(sections).flatMap((schemas) => Object.values(schemas)));
+    const lists = Object.entries(sections).map(([name, schemas]) => [
+      name,
+      fieldList(schemas, usual),
+    ]);
+
+    let text = readFileSync(page, "utf8");
+    for (const [name, list] of [["usual forms", formList(usual)], ...lists]) {
+      const marked = new RegExp(`<!-- ${name} -->\\n+(- .*\\n)*`);
+      expect(text).to.match(marked);
+      text = text.replace(marked, () => `<!-- ${name} -->\n\n${list}\n\n`);
+    }
+    await expectPage(page, text);
   });
 });
