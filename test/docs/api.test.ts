@@ -12,20 +12,20 @@ import { expectPage } from "./tables.js";
 
 const page = "docs/reference/api.md";
 const sources = fileURLToPath(new URL("../../src/", import.meta.url));
-const generated = /^(<!-- (declarations|signatures|other names):?(.*) -->)\n[^]*?^<!-- end -->$/gm;
+const generated =
+  /^(<!-- (declarations|summaries|signatures|other names):?(.*) -->)\n[^]*?^<!-- end -->$/gm;
 
 /** The purposes of the names that the page does not show in full, by source file. The first match counts. */
 const purposes: readonly (readonly [files: RegExp, purpose: string])[] = [
-  [/^client\/status/, "Cluster status"],
+  [/^health\//, "Cluster status"],
   [/^keys\/evidence\//, "Evidence of misbehaviour"],
   [/^(streams\/checkpoint|audit\/checkpoints)\//, "Checkpoints and their proofs"],
   [/^audit\/checks\//, "Verifying the audit log"],
   [/^audit\/questions\//, "Querying the audit log"],
   [/^(audit|streams)\/(?!members)/, "Reading, exporting and recovering the audit log"],
-  [/^(keys|scheme)\/(?!custodians|ceremony)/, "Keys and digests"],
-  [/^(client|identity)\//, "Configuration and identity"],
+  [/^(client|keys|scheme|identity)\//, "Keys and the client's calls"],
   [/^base\/errors/, "Errors"],
-  [/^/, "Utilities"],
+  [/^/, "Others"],
 ];
 
 function codeBlock(code: string): string {
@@ -49,6 +49,18 @@ function documented(name: string, declaration: Declaration): string {
   const [, bases] = / extends (.+) \{\n/.exec(code) ?? [];
   const inherited = bases === undefined ? [] : [`Extends \`${bases}\`.`];
   return [...head, ...inherited, membersOf(declaration).map(listItem).join("\n")].join("\n\n");
+}
+
+/** Cuts the comments of a declaration and its members to their first sentences. */
+function summarised({ file, comment, code }: Declaration): Declaration {
+  const short = code.replaceAll(/\/\*\*([^]*?)\*\//g, (_, text: string) => {
+    return `/** ${firstSentence(text.replaceAll(/^ *\*/gm, ""))} */`;
+  });
+  return { file, comment: firstSentence(comment), code: short };
+}
+
+function firstSentence(text: string): string {
+  return text.trim().replaceAll(/\s+/g, " ").replace(/\. .*/, ".");
 }
 
 function signature({ code }: Declaration): string {
@@ -78,6 +90,8 @@ function rendered(text: string, all: ReadonlyMap<string, Declaration>): string {
   const body = (kind: string, names: readonly string[]): string => {
     if (kind === "signatures") return codeBlock(names.map(show).map(signature).join("\n"));
     if (kind === "declarations") return names.map((one) => documented(one, show(one))).join("\n\n");
+    if (kind === "summaries")
+      return names.map((one) => documented(one, summarised(show(one)))).join("\n\n");
     return nameList([...all].filter(([name]) => !shown.has(name)));
   };
   return text.replaceAll(
