@@ -16,10 +16,7 @@ export const clusterBundle: Row = command({
   },
   help: `
 Run this on the admin workstation if a host's certificate has expired, or if a
-host lacks a roster. Then run 'thsm join' on that host.
-
-Example:
-  thsm cluster bundle`,
+host lacks a roster. Then run 'thsm join' on that host.`,
   async run(flags) {
     const value = await refreshBundle(actingOnWorkstation(flags.dir), flags.public, flags.for);
     return { value, text: describeResult(value) };
@@ -47,9 +44,9 @@ The command creates new CAs, a new provisioner and a new operator, and retires
 the old workstation's operator in a change by hand. Every machine must then run
 'thsm join', and signing stops meanwhile.
 
-The roster in --cluster decides who is a member. The command names the members
-for which it has no certificate request. Add those with 'thsm cluster bundle',
-or retire them. See docs/operate/members.md.
+The roster in --cluster decides who is a member. Add a member whose certificate
+request is missing with 'thsm cluster bundle', or retire it. See
+docs/operate/members.md.
 
 Example:
   thsm cluster rebuild --out ./cluster --cluster n1/cluster.toml \\

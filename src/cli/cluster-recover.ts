@@ -51,7 +51,7 @@ Example:
   scp n1.example.net:/var/lib/thsm/${keyLogName} n1.ndjson
   thsm cluster recover --as /etc/thsm/operator.toml \\
     n1.ndjson n2.ndjson n3.ndjson`,
-  exitCodes: { 2: "refused or failed", 3: "success with warnings" },
+  exitCodes: { 3: "success with warnings" },
   async run({ sources, ...flags }, { progress }) {
     if (flags.dir !== undefined && flags.as !== undefined && !isDevelopmentCluster(flags.dir))
       warnOfUnusedFlag("--dir", "with --as, except for a development cluster");

@@ -48,7 +48,7 @@ See docs/install/upgrade.md.
 Examples:
   thsm cluster upgrade --dry-run
   thsm cluster upgrade --yes --accept automaticBackups`,
-  exitCodes: { 0: "this host has no step left", 3: "steps remain" },
+  exitCodes: { 3: "steps remain" },
   run: upgrade,
 });
 

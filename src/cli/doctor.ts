@@ -36,23 +36,17 @@ export const doctorCommand: Row = command({
 Tries what each service on this machine has to do, as that service's user: read
 its files, write its directories, and log in to each NATS server. On a name
 server, it logs in to the token as Knot or OpenDNSSEC does, queries the zones,
-and verifies their RRSIGs. If a service is not running, it shows the service's
-last error. For each server, it measures packet loss. Where a client, an
-operator or an auditor is configured, it also reports every warning of
-'thsm status'.
+and verifies their RRSIGs. For each server, it measures packet loss. Where a
+client, an operator or an auditor is configured, it also reports every warning
+of 'thsm status'.
 
-Each finding has a code, a description and a suggested command: see
-docs/reference/errors.md, “Doctor findings”. A note names a check that was
+See docs/reference/errors.md, “Doctor findings”. A note names a check that was
 skipped, or an unexplained error that a service logged in the last five minutes.
 
 Run it as root. It repairs nothing, and connects only to the cluster's own
 servers, this host's DNS server, and its zones' servers. A wrong PIN is not
 counted if the client's files are on this machine.
-A configuration that another user can modify is checked as that user.
-
-Examples:
-  thsm doctor
-  thsm doctor --pin-source pin.txt --sign example.org /etc/thsm/client.toml`,
+A configuration that another user can modify is checked as that user.`,
   exitCodes: {
     0: "no findings; only notes go to standard output",
     2: "no Threshold HSM configuration was found",

@@ -32,10 +32,7 @@ export const knotImport: Row = command({
     "--allow-short": "also accept RSA keys below 2048 bits",
   },
   help: `
-See docs/guides/move.md.
-
-Example:
-  thsm knot import`,
+See docs/guides/move.md.`,
   exitCodes: { 3: "do not switch the keystore yet" },
   async run({ socket, token, allowShort = false }, context) {
     // Root opens the files as Knot's user, and then becomes the client's. Only the dealer processes read them.

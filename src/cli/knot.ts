@@ -61,11 +61,7 @@ const takeover = command({
 Run it as root on the signer that is to become active. It compares this signer's
 keys with those at the secondaries and the parent, raises the serials, and lets
 the secondaries transfer the zones. The other signer may be running or dead, and
-becomes the standby by itself. See docs/guides/standby.md.
-
-Examples:
-  thsm knot takeover --dry-run
-  thsm knot takeover --without secondary2`,
+becomes the standby by itself. See docs/guides/standby.md.`,
   exitCodes: {
     0: "the secondaries serve this signer's zones, or the dry run found no obstacle",
     3: "the takeover was refused, or is not complete yet",
@@ -85,10 +81,7 @@ const status = command({
   flags: pathFlags,
   help: `
 Shows the last round of ${watchUnit}. docs/guides/standby.md
-explains the roles.
-
-Example:
-  thsm knot status`,
+explains the roles.`,
   exitCodes: { 3: "that round found a problem, or later ones keep failing" },
   config: "unused",
   run: readStatus,

@@ -19,10 +19,7 @@ another node. They run this command too, and read you their node's state code.
 If both nodes see the same keys, guards, vetoes and roster, your node rebuilds
 its records and resumes. The audit reports this.
 
-Warning: never confirm a copy of a node while the original still exists.
-
-Example:
-  thsm node confirm`,
+Warning: never confirm a copy of a node while the original still exists.`,
   run: ({ code }, context) =>
     onConsole(context, async (site) => {
       if (code !== undefined)

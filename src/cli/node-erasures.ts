@@ -20,10 +20,7 @@ DO NOT ERASE. The key may depend on that share. Unless the key was destroyed,
 the command erases it only without --yes, and only if the key has no other
 unused share.
 
-Warning: an erasure cannot be undone.
-
-Example:
-  thsm node erase KEYID`,
+Warning: an erasure cannot be undone.`,
   run: ({ key, yes }, context) => order(context, "erase", key, yes),
 });
 
@@ -35,10 +32,7 @@ Run this on the node's own machine if 'thsm key keep' cannot reach the node, or
 if a key was destroyed or restored without your consent. Afterwards, no
 destruction or restore erases this node's share of the key; only
 'thsm node erase' does. To let a destroyed key sign again, run 'thsm key keep'
-on a client.
-
-Example:
-  thsm node keep KEYID`,
+on a client.`,
   run: ({ key }, context) => order(context, "keep", key),
 });
 

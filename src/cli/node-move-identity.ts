@@ -14,10 +14,7 @@ it again. Without systemd, stop the node yourself. If the command is
 interrupted, repeat it.
 
 Earlier copies of the node's configuration directory stay valid until you
-replace the node. See docs/install/upgrade.md.
-
-Example:
-  thsm node move-identity`,
+replace the node. See docs/install/upgrade.md.`,
   run: (_, { config }) =>
     withSealer(config, async (sealer) => {
       await sealer.unlock();

@@ -28,11 +28,7 @@ after that. Update each application's PIN file at once. See
 docs/operate/credentials.md.
 
 A file given to this command must have mode 0600, and must belong to the user
-who runs the command.
-
-Examples:
-  thsm pin change
-  thsm pin change --pin-source old-pin.txt --new-pin-source new-pin.txt`,
+who runs the command.`,
   async run({ pinSource, newPinSource }, context) {
     const lock = await openLock(context);
     const otherwise = "the PIN is needed: specify --pin-source, or run this on a terminal";
@@ -83,9 +79,6 @@ Examples:
 
 const status = command({
   description: "show the number of wrong PINs and of remaining attempts",
-  help: `
-Example:
-  thsm pin status --json`,
   async run(_, context) {
     const state = await (await openLock(context)).pinState();
     const left =

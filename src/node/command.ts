@@ -23,12 +23,11 @@ import { softwareVersion } from "../base/package.js";
 import { serveMetrics } from "../base/metrics/endpoint.js";
 import { arithmeticFor } from "../scheme/index.js";
 import type { Metric } from "../base/metrics/open-metrics.js";
-import { optionalSettings } from "../base/validation/setting.js";
 import { expiringFiles, expiriesOf } from "../streams/connection/certificates.js";
 import { actingFor } from "../base/process/service-user.js";
 import { mkdir } from "../base/process/files.js";
 import { checkShares, checkStateFiles } from "./check-files.js";
-import { identityPlaceOf, NodeFile, readNodeConfig, type NodeConfig } from "./config.js";
+import { identityPlaceOf, readNodeConfig, type NodeConfig } from "./config.js";
 import { retryOnFullDisk } from "./storage/full-disk.js";
 import { acceptHistory } from "./storage/history-check.js";
 import { verifyJournal } from "./storage/journal.js";
@@ -40,17 +39,11 @@ import { listSegments } from "../streams/files/journal-segments.js";
 import { reportFailure } from "../base/process/last-failure.js";
 import { NodeIdentity, requireArithmetic, Vault, type IdentityPlace } from "./vault/index.js";
 
-const help =
-  (): string => `thsm-node: a signing node of Threshold HSM. It holds one share of each key and signs with it.
+const help = `thsm-node: a signing node of Threshold HSM. It holds one share of each key and signs with it.
 
 usage: thsm-node --config FILE [--check | --check-files | --accept-history]
 
-  --config FILE  path of node.toml. Paths in the file are relative to it. Required settings:
-                   version = 1
-                   name = "n1"                      the node's name in cluster.toml
-                   cluster = "cluster.toml"         servers, members and tokens; the same on every machine
-                   loginFile = "data/login.nk"      NKey seed for logging in to NATS
-                   dataDir = "data"                 journal, shares and identity; never copy it to a second machine
+  --config FILE  path of node.toml: see man thsm-node.toml, or docs/reference/configuration.md
   --check        check the node's files, decrypt its shares, verify its journal, then exit.
                  This takes about a minute for a few million messages
   --check-files  like --check, but skip the journal, unsealing and the expiry of certificates
@@ -58,13 +51,10 @@ usage: thsm-node --config FILE [--check | --check-files | --accept-history]
   --accept-history
                  discard the node's record of the streams, then exit. Use this if the node refuses to sign
                  with ERR_AUDIT_MISMATCH and you have confirmed that the streams are correct. Stop the node
-                 first (docs/repair/incidents.md, “The audit log was altered”). Example:
-                   thsm-node --config /etc/thsm/node.toml --accept-history
+                 first (docs/repair/incidents.md, “The audit log was altered”)
   --version      show the version and commit
   --help         show this help
 
-Optional settings in node.toml, with their defaults:
-${optionalSettings(NodeFile)}
 On SIGTERM or SIGINT, the node finishes the requests in progress and exits. It logs JSON lines to stderr.
 exit status: 0 stopped normally or check passed, 1 usage error, 2 other error (printed to stderr with its code).
 `;
@@ -109,7 +99,7 @@ async function main(): Promise<number> {
     return usage(describeError(error));
   }
   if (values.help || values.version) {
-    process.stdout.write(values.help ? help() : `${softwareVersion}\n`);
+    process.stdout.write(values.help ? help : `${softwareVersion}\n`);
     return 0;
   }
   if (values.config === undefined) return usage("--config FILE is required");
@@ -368,6 +358,6 @@ async function serve(
 }
 
 function usage(problem: string): number {
-  process.stderr.write(`thsm-node: ${problem}\n\n${help()}`);
+  process.stderr.write(`thsm-node: ${problem}\n\n${help}`);
   return 1;
 }

@@ -5,10 +5,9 @@ import { connect } from "../client/index.js";
 import { limitHeapGrowth } from "../base/process/heap.js";
 import { createLogger } from "../base/log.js";
 import { softwareVersion } from "../base/package.js";
-import { optionalSettings } from "../base/validation/setting.js";
 import { actingFor, pathsIn } from "../base/process/service-user.js";
 import { checkDaemon, type CheckResult } from "./check.js";
-import { DaemonConfig, readDaemonConfig } from "./config.js";
+import { readDaemonConfig } from "./config.js";
 import { runDaemon } from "./daemon.js";
 import { SavedObjects } from "./saved-objects.js";
 import { inheritedSocket } from "./service-manager.js";
@@ -22,12 +21,8 @@ interface Options {
   readonly stayUnlocked?: boolean;
 }
 
-const help = (): string => `
-Configuration file (the first three settings are required; the others show their defaults):
-  version = 1
-  client = "client.toml"              path of the client's configuration, relative to this file
-  socket = "/run/thsm/pkcs11d.sock"   must match socket in the module's /etc/thsm/pkcs11.conf
-${optionalSettings(DaemonConfig)}
+const help = `
+For the settings, see man thsm-pkcs11d.toml, or docs/reference/configuration.md.
 With systemd socket activation, the daemon uses the socket unit's socket, with its path and mode.
 The daemon logs JSON lines to stderr. On SIGTERM or SIGINT, it finishes the calls in progress and exits.
 

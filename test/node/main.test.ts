@@ -17,7 +17,7 @@ describe("thsm-node", function () {
   it("prints its help", async () => {
     const node = spawnNode("x", "--help");
     expect(await node.ended()).to.equal(0);
-    expect(node.output()).to.contain("usage: thsm-node").and.to.contain("clockToleranceMs");
+    expect(node.output()).to.contain("usage: thsm-node").and.to.contain("--check-files");
   });
 
   it("exits with 1 for wrong usage", async () => {

@@ -1,6 +1,6 @@
 /**
- * @module Attaches a one-sentence description to each configuration setting. `--help` and
- * docs/reference/configuration.md are generated from these.
+ * @module Attaches a one-sentence description to each configuration setting.
+ * docs/reference/configuration.md is generated from these.
  */
 import { getMetadataStorage } from "./validators.js";
 
@@ -52,24 +52,6 @@ export function settingsOf(type: new () => object): readonly SettingText[] {
   const rank = ({ name, byDefault }: SettingText): number =>
     name === "version" ? 0 : name === "name" ? 1 : byDefault === undefined ? 2 : 3;
   return settings.toSorted((a, b) => rank(a) - rank(b));
-}
-
-const helpColumns = 100;
-
-/** The optional settings with their defaults and descriptions, for `--help`. */
-export function optionalSettings(type: new () => object): string {
-  const entries = settingsOf(type).flatMap(({ name, byDefault, sentence, range }) => {
-    if (byDefault === undefined) return [];
-    const text = range === undefined ? sentence : `${sentence}; ${range}`;
-    return [[/^["\d[tf]/.test(byDefault) ? `${name} = ${byDefault}` : name, text] as const];
-  });
-  const width = Math.max(...entries.map(([setting]) => setting.length));
-  const line = new RegExp(`\\S.{0,${Math.max(39, helpColumns - width - 5)}}(?= |$)|\\S+`, "g");
-  const wrapped = (text: string): string =>
-    text.match(line)?.join(`\n${" ".repeat(width + 4)}`) ?? "";
-  return entries
-    .map(([setting, text]) => `  ${setting.padEnd(width)}  ${wrapped(text)}\n`)
-    .join("");
 }
 
 function descriptionOf(prototype: object, name: string): Description {

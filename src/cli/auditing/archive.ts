@@ -55,11 +55,7 @@ If the roster turns backup copies on, each run also asks the clients for the key
 backups that this auditor lacks, and stores them in its backupDirectory.
 
 The command does nothing unless the roster marks this auditor as archiving. If
-it is interrupted, run it again. See docs/operate/storage.md.
-
-Examples:
-  thsm audit archive --as /etc/thsm-auditor/auditor.toml --now
-  thsm audit archive --import /archive/2026-05 /archive/2026-11`,
+it is interrupted, run it again. See docs/operate/storage.md.`,
   exitCodes: {
     0: "the archive is up to date, and its latest audit was clean",
     2: "archiving or copying failed, or no agent stored the receipt",

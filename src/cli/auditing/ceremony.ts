@@ -30,14 +30,9 @@ export const ceremonyAudit: Row = command({
   },
   help: `
 Audits the statement's key. Writes the statement, its guard, the approvals and
-vetoes, and each RRSIG with its request and nodes. Prints the ssh-keygen
-commands that verify the approvals without thsm.
-
-Example:
-  thsm ceremony audit 3fa94c07d1e2 --skr q1.skr --out q1-transcript`,
+vetoes, and each RRSIG with its request and nodes. ssh-keygen can verify the
+approvals without thsm.`,
   exitCodes: {
-    0: "no findings and no differences",
-    2: "no such statement, or a file or the audit log is not accessible",
     3: "at least one finding or difference",
   },
   config: "unused",

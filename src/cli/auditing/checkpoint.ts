@@ -42,12 +42,8 @@ every request that it covers is still present.
 --threshold needs client.toml and a key that was generated with
 thsm key generate --encoding checkpoint --hash sha256. A node contributes its
 share only to a checkpoint that it has computed itself, so fewer nodes than the
-threshold cannot forge the signature.
-
-Example:
-  thsm audit checkpoint --out 2026-03-01.checkpoint`,
+threshold cannot forge the signature.`,
   exitCodes: {
-    0: "the checkpoint was printed or written",
     2: "too few nodes have signed a checkpoint, or another error occurred",
   },
   async run({ out, threshold, witnesses, ...flags }, context) {

@@ -29,20 +29,17 @@ export const auditExplain: Row = command({
     },
   },
   help: `
-Prints the request, each node's answer and the result. The command verifies the
-signature of each message, that the shares combine to the signature, and that
-the signature is valid under the public key. The times come from the NATS server
-and are not authenticated.
+The command verifies the signature of each message, that the shares combine to
+the signature, and that the signature is valid under the public key. The times
+come from the NATS server and are not authenticated.
 
 Examples:
   thsm audit explain --zone example.org.zone www A
   thsm audit explain --zone example.org.zone example.org. DNSKEY 12345
   thsm audit explain "$(dig +dnssec +noall +answer example.org A | grep RRSIG)"
-  thsm audit explain "$(base64 -w0 file.sig)"
-  thsm audit explain vD1mR1mPZ7Yt8Jq0K3xw5A`,
+  thsm audit explain "$(base64 -w0 file.sig)"`,
   exitCodes: {
     0: "the request was found, and there are no findings",
-    2: "the input or the audit log could not be read",
     3: "no client requested the signature, or there are findings",
   },
   async run(flags, context) {

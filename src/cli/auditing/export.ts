@@ -24,7 +24,6 @@ command again. manifest.json is written last and marks the export as complete.
 Example:
   thsm audit export --compress /var/tmp/audit-2026-11-22
   thsm audit verify --offline /var/tmp/audit-2026-11-22`,
-  exitCodes: { 0: "the export is complete", 2: "the export failed" },
   async run({ target, compress = false, ...flags }, context) {
     const { source } = await openLog(flags, context);
     let next = 0;
@@ -52,15 +51,7 @@ export const auditImport: Row = command({
   },
   help: `
 The manifest detects only accidental damage, such as an incomplete copy. To
-detect tampering, run thsm audit verify. The cluster is not changed.
-
-Example:
-  thsm audit import /archive/2026-11-22 /tmp/history
-  thsm audit verify --offline /tmp/history`,
-  exitCodes: {
-    0: "the export was copied",
-    2: "the export is incomplete or damaged, or could not be copied",
-  },
+detect tampering, run thsm audit verify. The cluster is not changed.`,
   async run({ export: directory, target }) {
     const streams = await importHistory(directory, target);
     const entries = Object.values(streams).reduce((sum, one) => sum + one.entries, 0);
@@ -91,7 +82,6 @@ Example:
   thsm audit replay /archive/2026-11-22 --into nats://127.0.0.1:4333
   thsm audit verify --server nats://127.0.0.1:4333
   nats -s nats://127.0.0.1:4333 stream view THSM_REQ`,
-  exitCodes: { 0: "the export was replayed", 2: "the replay failed" },
   async run({ export: directory, into, force = false }, { progress }) {
     await replayExport(directory, into, {
       force,

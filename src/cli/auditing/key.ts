@@ -44,15 +44,13 @@ the signatures of retired nodes no longer count.
 The certificate covers only the generation. thsm audit report lists later
 resharings, backups and restores.
 
-With --guards, the command reads the audit log instead, and audits the key.
+--guards audits the key in the audit log instead.
 
 Examples:
   keymgr example.com dnskey > ksk.dnskey
-  thsm audit key ksk.certificate --dnskey ksk.dnskey --cluster cluster.toml
-  thsm audit key 0123456789abcdef0123456789abcdef --guards`,
+  thsm audit key ksk.certificate --dnskey ksk.dnskey --cluster cluster.toml`,
   exitCodes: {
     0: "the nodes generated this key; with --guards, no findings",
-    2: "a file, the DNSKEY record or the audit log could not be read",
     3: "the certificate is invalid, or does not match; with --guards, a finding",
   },
   async run({ certificate: named, ...flags }, context) {

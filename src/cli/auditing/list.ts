@@ -31,15 +31,13 @@ export const auditList: Row = command({
     ...jobsFlag,
   },
   help: `
-Prints one line per request, or one JSON object per line with --json. Messages
-and signatures are verified as they are listed. Findings go to standard error.
+--json prints one object per line. Messages and signatures are verified as they
+are listed. Findings go to standard error.
 
 Examples:
-  thsm audit list --since 2026-03-01T00:00:00Z \\
-    --key 0123456789abcdef0123456789abcdef
   thsm audit list --failures --client knot
   thsm audit list --json | jq -r 'select(.elapsedMs > 500) | .rid'`,
-  exitCodes: { 0: "no findings", 2: "the audit log could not be read", 3: "at least one finding" },
+  exitCodes: { 3: "at least one finding" },
   async run(flags, context) {
     const { client, node, failures } = flags;
     const filter = omitUndefined({ client, node, failures });

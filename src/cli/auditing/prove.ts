@@ -20,8 +20,6 @@ import { command, type Group, type Result, type Row } from "../row.js";
 import { clusterFileFlag, openLog, sourceFlags } from "./source.js";
 
 const exitCodes = {
-  0: "the proof was created",
-  2: "an argument is invalid, or the audit log or a file could not be read",
   3: "the audit log does not match the checkpoint",
 };
 
@@ -43,10 +41,7 @@ const inclusion = command({
   help: `
 The proof contains the checkpoint, the signed request and a Merkle path. It
 reveals no other entry of THSM_REQ, but a request for several keys is one entry.
-Verify it with thsm audit check-proof.
-
-Example:
-  thsm audit prove inclusion 4711 --checkpoint today.checkpoint --out 4711.proof`,
+Verify it with thsm audit check-proof.`,
   exitCodes,
   async run(flags, context) {
     const note = await readCheckpoint(flags.checkpoint);
@@ -71,11 +66,7 @@ const consistency = command({
   },
   help: `
 The proof shows that no request was removed or changed between the two
-checkpoints. Verify it with thsm audit check-proof.
-
-Example:
-  thsm audit prove consistency monday.checkpoint friday.checkpoint \\
-    --out week.proof`,
+checkpoints. Verify it with thsm audit check-proof.`,
   exitCodes,
   async run(flags, context) {
     const older = await readCheckpoint(flags.older);
@@ -96,13 +87,8 @@ export const auditCheckProof: Row = command({
   flags: { ...clusterFileFlag, ...witnessesFlag },
   help: `
 A proof applies only to the checkpoints that it contains. Compare these with the
-checkpoints that you saved.
-
-Example:
-  thsm audit check-proof --cluster /etc/thsm/cluster.toml 4711.proof`,
+checkpoints that you saved.`,
   exitCodes: {
-    0: "the proof holds",
-    2: "a file could not be read",
     3: "the proof does not hold, or too few nodes signed its checkpoints",
   },
   async run(flags) {

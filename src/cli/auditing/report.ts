@@ -37,10 +37,8 @@ export const auditHtmlReport: Row = command({
   },
   help: `
 Runs the same checks as thsm audit verify, and writes the report whether or not
-there are findings. The report shows who signed with which key. It lists every
-import, backup, redeal, restore and destruction of a key, and has statistics by
-hour, node, key and application. It ends with the transcript of each guard and
-ceremony. It is a single printable file that needs no network access.
+there are findings. The report is one file. It shows who signed with which key,
+each key's history, and the transcripts of guards and ceremonies.
 
 With --key, the report omits the other keys, and the sessions that did not use
 this key. Findings that concern no single key, such as a gap, remain.
@@ -48,13 +46,10 @@ With any filter, it relies on the archive's latest audit for the other entries.
 
 With --json, the same data is printed as one object, and --html is optional.
 
-Examples:
-  thsm audit report --as /etc/thsm/auditor.toml --html report.html
+Example:
   thsm audit report --html march.html \\
     --since 2026-03-01T00:00:00Z --until 2026-04-01T00:00:00Z`,
   exitCodes: {
-    0: "no findings",
-    2: "the audit log could not be read, or the report could not be written",
     3: "at least one finding",
   },
   async run(flags, context) {

@@ -44,9 +44,8 @@ export const auditTail: Row = command({
     "--failures": "show only failures, refusals and misbehaviour",
   },
   help: `
-Prints one line per message, or one JSON object per line with --json. The
-filters also apply to the messages that --last selects. The command runs until
-you press Ctrl-C, and resumes automatically after a NATS outage.
+--json prints one object per line. The filters also apply to the messages that
+--last selects. The command resumes after a NATS outage.
 
 With --cursor-file, a restart misses no message, and --last applies only to the
 first start. The position is saved after the output is written, about once a
@@ -61,14 +60,9 @@ Messages are not checked against each other, and the threshold signatures in
 them are not verified: use thsm audit verify for that.
 
 Examples:
-  thsm audit tail --failures
   thsm audit tail --last 0 --client knot --json |
     jq -r 'select(.type == "result") | .rid'
   thsm audit tail --json --cursor-file tail.cursor >>audit.ndjson`,
-  exitCodes: {
-    0: "stopped with Ctrl-C",
-    2: "NATS was unreachable at the start, or a file cannot be used",
-  },
   async run(flags, context) {
     const { as: _as, dir: _dir, last, cursorFile, ...filter } = flags;
     if (cursorFile !== undefined && context.quiet === true) {

@@ -29,7 +29,7 @@ export const auditUnexplained: Row = command({
   help: `
 Verifies the RRSIGs in the files, and compares them with the requests for all
 keys. A request is explained if its RRSIG is in a file, or if it signed data
-that the zone had at that time. The rest are listed by client and session.
+that the zone had at that time.
 
 Specify the journals of all signers, and start the period where they start. One
 file may have many zones. A whole version of each zone must precede its changes.
@@ -42,7 +42,6 @@ Examples:
   thsm audit unexplained --since 2026-03-01 signer1.journal signer2.journal
   thsm audit unexplained --key KEYID archive/*.zone`,
   exitCodes: {
-    0: "every request is explained",
     2: "a file or the audit log could not be read, or no request matches",
     3: "a request is unexplained or missing, or an RRSIG does not verify",
   },

@@ -29,20 +29,14 @@ verified. RRSIGs of other algorithms are only counted.
 The file may be the output of dig or kdig for a complete zone transfer. It may
 have any size, but each record is limited to 1 MiB.
 
-For each key, the command also counts failed requests, and recorded signatures
-that are not in the zone, such as those that have since been replaced.
-
 The command does not check that an RRSIG matches the RRset in the zone. Use a
 DNSSEC validator for that.
 
 Examples:
   knotc zone-flush example.org +outdir /tmp/zones
-  thsm audit zone /tmp/zones/example.org.zone
-  thsm audit zone --foreign-keys Kexample.org.+013+12345.key example.org.zone
-  thsm audit zone --offline /archive/2026-11-22 example.org.signed --json`,
+  thsm audit zone /tmp/zones/example.org.zone`,
   exitCodes: {
     0: "every signature is recorded and valid; 'thsm audit verify' judges the log",
-    2: "the zone file or the audit log could not be read",
     3: "a signature is not recorded or is invalid",
   },
   async run(flags, context) {

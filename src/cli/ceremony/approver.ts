@@ -61,10 +61,7 @@ export const ceremonyVeto: Row = command({
   help: `
 A veto is final, and also works after you have approved. It takes effect when a
 client of the key's token delivers it with "thsm ceremony submit". Signatures
-that the KSK has already made stay valid.
-
-Example:
-  thsm ceremony veto q1 --key ~/.ssh/id_thsm`,
+that the KSK has already made stay valid.`,
   config: "unused",
   run: (input) => decide("veto", input),
 });

@@ -26,10 +26,7 @@ export const ceremonyDigests: Row = command({
   args: { "<ksr>": "the key signing request of Knot or BIND" },
   help: `
 Run this where you created the KSR. It needs no cluster. Send the output to the
-approvers directly, so that they notice a key that is added or replaced later.
-
-Example:
-  thsm ceremony digests q1.ksr > q1-digests.txt`,
+approvers directly, so that they notice a key that is added or replaced later.`,
   config: "unused",
   async run({ ksr }) {
     const request = await readKeyFile(ksr, "KeySigningRequest");
@@ -137,9 +134,9 @@ export const ceremonySign: Row = command({
     ...tokenFlag,
   },
   help: `
-The command skips expired key sets, and stops at the guard's look-ahead. It then
-prints when to run it again, which needs no new approvals. A KSK without a guard
-needs no approvals at all. If a signature fails, no file is written.
+The command skips expired key sets, and stops at the guard's look-ahead. A later
+run needs no new approvals. A KSK without a guard needs no approvals at all. If
+a signature fails, no file is written.
 
 Example:
   thsm ceremony sign q1 -o q1.skr

@@ -50,9 +50,9 @@ export const ceremonyGuard: Row = command({
     "--recover": "ask the node administrators instead of the present approvers",
   },
   help: `
-The command only writes a statement, and prints the next steps. A first guard
-needs --zone, --approvers and --quorum. A later one keeps what you do not
-specify. Times have the unit s, m, h, d or w.
+The command only writes a statement. A first guard needs --zone, --approvers and
+--quorum. A later one keeps what you do not specify. Times have the unit s, m,
+h, d or w.
 
 Warning: a guard can never be removed. A guarded key signs only in a ceremony,
 so do not guard a ZSK, a CSK, or a KSK that a name server uses online. See

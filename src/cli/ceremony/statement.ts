@@ -21,9 +21,6 @@ import { untilInterrupted } from "../run.js";
 export const ceremonyList: Row = command({
   description: "list the statements that are pending or in force, and incomplete vetoes",
   flags: { "--all": "also list those that have ended" },
-  help: `
-Example:
-  thsm ceremony list`,
   async run({ all = false }, context) {
     const shown = (await readStatements(context)).filter(
       ({ state, awaits }) => all || state === "in-force" || awaits !== undefined,
@@ -115,11 +112,8 @@ Signatures count in files of any name, but not in archives or subdirectories.
 If a file may be a damaged veto, the command delivers only the valid vetoes.
 
 The nodes' wait goes on without this command. Stop it with Ctrl-C or use
---wait 0, and repeat it until it succeeds. See docs/keys/guards.md.
-
-Example:
-  thsm ceremony submit g1`,
-  exitCodes: { 0: "complete", 3: "delivered but not complete" },
+--wait 0, and repeat it until it succeeds. See docs/keys/guards.md.`,
+  exitCodes: { 3: "delivered but not complete" },
   async run({ dir, veto = false, wait }, context) {
     const { statements, doubts } = await readDeliverable(dir, veto);
     const client = await openUnlockedClient(context);

@@ -59,8 +59,7 @@ See docs/operate/monitoring.md, “Dashboard”.
 
 Examples:
   thsm dashboard
-  ssh -L 8053:127.0.0.1:8053 ns1.example.net thsm dashboard
-  thsm dashboard --out status.html`,
+  ssh -L 8053:127.0.0.1:8053 ns1.example.net thsm dashboard`,
   exitCodes: { 3: "the file shows warnings" },
   async run({ listen, port, out }, context) {
     const file = viewerOf(context, undefined);

@@ -61,23 +61,17 @@ export const joinCommand: Row = command({
   args: { "<bundle>": "cluster.bundle from the admin workstation, or - to paste or pipe it" },
   flags: joinFlags,
   help: `
-Run this as root, after 'thsm enroll'. The command checks that the
-bundle has this host's own keys, and shows the members and a code. At an
-installation, all administrators compare that code. On a host that joins later,
-read the code to the node administrators. Never pass it through the workstation.
+Run this as root, after 'thsm enroll'. At an installation, all administrators
+compare the code that the command shows. On a host that joins later, read the
+code to the node administrators. Never pass it through the workstation.
 
-The command then writes the configuration, sets its owner, starts the units and
-runs the doctor. You can repeat it at any time. On an installed host, it keeps
-the local settings, never returns to an earlier roster, and asks before it
-accepts anything that the nodes have not approved. It restarts the service if a
-change needs that, so run it on one machine at a time.
+You can repeat the command at any time. On an installed host, it keeps the local
+settings, never returns to an earlier roster, and asks before it accepts
+anything that the nodes have not approved. It restarts the service if a change
+needs that, so run it on one machine at a time.
 
 The command writes a missing configuration file again, with the defaults of a
-new host, and names it. You must then restore your own settings in that file.
-
-Examples:
-  thsm join cluster.bundle
-  thsm join -    # then paste the bundle`,
+new host, and names it. You must then restore your own settings in that file.`,
   exitCodes: { 3: "the doctor found problems" },
   config: "unused",
   async run({ bundle: source, ...given }, context) {

@@ -19,10 +19,7 @@ export const keyCertificate: Row = command({
   help: `
 The certificate contains the nodes' signed messages, and no secret. Verify it
 with thsm audit key on another machine before you publish the key's DS record.
-RSA keys, imported keys and other dealt keys have no certificate.
-
-Example:
-  thsm key certificate ksk --out ksk.certificate`,
+RSA keys, imported keys and other dealt keys have no certificate.`,
   async run({ key, token, out }, context) {
     const { keyId } = await withClient(context, (client) => chooseKey(client, token, key));
     // The other commands of the group start faster without the audit.

@@ -39,10 +39,7 @@ revives the key. A node that is down starts its delay when it returns.
 
 The command never waits for the delay to end. To see which nodes have erased
 their shares, repeat it with the key's full id. If the key was restored with
---as-new, 'thsm status' lists any nodes that still have its earlier shares.
-
-Example:
-  thsm key destroy old-zsk --wait 1h`,
+--as-new, 'thsm status' lists any nodes that still have its earlier shares.`,
   exitCodes: { 0: "the destruction is recorded" },
   async run({ key, token, zone, yes, force, wait }, context) {
     if (zone !== undefined) {
@@ -135,10 +132,7 @@ After that period, or after 'thsm key destroy', the nodes keep their shares for
 their deletion delay, and 'thsm key list --destroyed' shows the key.
 
 This command works during both periods. Every node that has a share must
-confirm. If a node is down, the command fails: start the node and repeat it.
-
-Example:
-  thsm key keep old-ksk`,
+confirm. If a node is down, the command fails: start the node and repeat it.`,
   async run({ key, token }, context) {
     const client = await openUnlockedClient(context);
     const destroyed = await chooseDestroyed(client, token, key);

@@ -63,9 +63,8 @@ rollover ends that.
 The command writes a request to the --exchange directory, and waits until enough
 custodians have answered it with 'thsm custodian approve'. It then writes each
 named key as a pair of BIND's K*.key and K*.private files, which only you can
-read. It prints the DS record of each KSK, and the keymgr commands that import
-the files into Knot. --out must be outside the --exchange directory and the
-backup directories that you name. The export needs no configuration or network.
+read. --out must be outside the --exchange directory and the backup directories
+that you name.
 
 RSA and ECDSA keys can be exported. An Ed25519 key cannot, because its key file
 needs a seed that the cluster never keeps. See docs/repair/everything-lost.md.

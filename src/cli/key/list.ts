@@ -21,21 +21,17 @@ export const keyList: Row = command({
     "--zone <name>": { ...zoneFlag("list only the keys of this zone"), conflicts: ["destroyed"] },
   },
   help: `
-On a terminal, the list has a header and shows each key's DNSKEY key tags. A key
-tag depends on the DNSKEY's flags and algorithm, which the token does not store.
-The list therefore shows the tag as a KSK (flags 257) and as a ZSK (flags 256),
-for the algorithm in the DNSSEC column. For RSA, that is 10 (RSASHA512) if the
-key allows only SHA-512, and 8 (RSASHA256) otherwise.
+A key tag depends on the DNSKEY's flags and algorithm, which the token does not
+store. The list therefore shows the tag as a KSK (flags 257) and as a ZSK (flags
+256), for the algorithm in the DNSSEC column. For RSA, that is 10 (RSASHA512) if
+the key allows only SHA-512, and 8 (RSASHA256) otherwise.
 
 EXPOSED TO lists the clients that have held the whole key, with "?" if that is
 uncertain. 'thsm key show' and --json give each occasion.
 
 If the output is not a terminal, there is no header, and the columns are: id,
 token, type, threshold, creation time, label. Remarks follow the label in
-parentheses. Scripts should prefer --json.
-
-Example:
-  thsm key list --token dns`,
+parentheses. Scripts should prefer --json.`,
   async run({ token, zone, destroyed }, context) {
     const client = await openClient(context);
     if (destroyed === true) return await listDestroyed(client, token);

@@ -71,8 +71,7 @@ last ZSK keeps signing. The zone's policy needs "manual: on".
 The labels have the form ZONE:BATCH:zsk1. If you repeat the command, it deals
 only the missing keys of the batch, and prints the script again.
 
-A key is dealt again if another key of its zone has the same key tag. The
-command stops if so many nodes are down that a key would have no spare share.
+A key is dealt again if another key of its zone has the same key tag.
 
 An intruder on the name server can sign with future keys, and this host can
 destroy them. See docs/keys/rsa-in-advance.md.

@@ -39,23 +39,6 @@ import { openUnlockedClient } from "../login.js";
 import { untilInterrupted } from "../run.js";
 import { omitUndefined } from "../../base/util/defined-fields.js";
 
-const procedureHelp = `
-The administrators of k nodes that currently hold a key must approve, each by
-running 'thsm node approve' on their own node. All of them must approve a lower
-threshold. Read them the fingerprint that this command shows: they must type it.
-
-The nodes then reshare the key among themselves, and no machine reconstructs it.
-With --dealer, a short-lived process on this machine reconstructs the key and
-deals new shares. --dealer is refused for a key that the nodes generated.
-
-A guarded key never has a dealer, and its approvers must agree to other nodes,
-custodians or another threshold. The command writes a statement for them, prints
-the next steps, and continues with the other keys.
-
-Signing continues, and the public key does not change. The old shares stay in
-use until every new share is stored, so you can repeat the command after a
-crash. Ctrl-C cancels the request.`;
-
 const exitCodes = { 2: "at least one key was not redealt" };
 
 export const nodesFlag: { "--nodes <names>": Parsed<string[]> } = {
@@ -114,18 +97,28 @@ export const keyRedeal: Row = command({
   description: "give keys new shares, to change their nodes, threshold, clients or custodians",
   args: { "[keys...]": "the keys' labels, ids, id prefixes or CKA_IDs" },
   flags: redealFlags,
-  help: `${procedureHelp}
+  help: `
+The administrators of k nodes that currently hold a key must approve, each by
+running 'thsm node approve' on their own node. All of them must approve a lower
+threshold. Read them the fingerprint that this command shows: they must type it.
+
+The nodes then reshare the key among themselves, and no machine reconstructs it.
+With --dealer, a short-lived process on this machine reconstructs the key and
+deals new shares. --dealer is refused for a key that the nodes generated.
+
+A guarded key never has a dealer, and its approvers must agree to other nodes,
+custodians or another threshold. The command writes a statement for them.
+
+Signing continues, and the public key does not change. The old shares stay in
+use until every new share is stored, so you can repeat the command after a
+crash. Ctrl-C cancels the request.
 
 All administrators must also approve --client and --custodians.
 
-A client can redeal only the keys of its own tokens. With --all, the command
-ends by naming the other keys, and the clients on which to redeal them.
+A client can redeal only the keys of its own tokens.
 
 Examples:
-  # Redeal all keys to all current nodes
-  thsm key redeal --all
   thsm key redeal zsk --nodes n1,n2,n3 --threshold 2
-  thsm key redeal zsk --repair n2
   thsm key redeal ksk --custodians *.custodian.toml \\
     --backup /var/lib/thsm-pkcs11d/backup`,
   exitCodes,
@@ -151,17 +144,15 @@ export const keyMove: Row = command({
   description: "move the shares that a replaced node still holds to its successor",
   args: { "<old>": "the replaced node", "<new>": "the node that takes its place" },
   flags: { "--lost": "the old node is permanently gone, with its shares", ...moveFlags },
-  help: `${procedureHelp}
+  help: `
+A move is a redeal, with the same approvals and risks: see
+'thsm key redeal --help'.
 
 First replace the node with 'thsm cluster change --replace'. The daemons then
 move most keys by themselves, and 'thsm status' names those that need this
 command. A node whose login has ended counts as lost. Otherwise the old node
-must be running, so that it can erase its shares.
-Only the keys of this client's tokens are redealt. The command names the others
-that the old node holds. See docs/operate/members.md, “Replace a node”.
-
-Example:
-  thsm key move n2 n6`,
+must be running, so that it can erase its shares. Only the keys of this client's
+tokens are redealt. See docs/operate/members.md, “Replace a node”.`,
   exitCodes,
   async run({ old, new: next, ...flags }, context) {
     const { token, threshold, reason = `${next} in place of ${old}` } = flags;
