@@ -100,8 +100,8 @@ markdown.core.ruler.push("site", ({ tokens, env }) => {
   collectPassages(tokens, page);
   env["outline"] = page;
 });
-markdown.renderer.rules["table_open"] = () => '<div class="table" tabindex="0"><table>';
-// On a narrow screen, a table scrolls before its sentences have one word per line.
+markdown.renderer.rules["table_open"] = () => '<div class="table"><table>';
+// On a narrow screen, a table is stacked before its sentences have one word per line.
 markdown.renderer.rules["td_open"] = (tokens, at, options, _env, renderer) => {
   if (textOf(tokens[at + 1]).length > 60) tokens[at]!.attrSet("class", "prose");
   return renderer.renderToken(tokens, at, options);

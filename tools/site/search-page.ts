@@ -47,6 +47,23 @@ function show(): void {
     input.value.trim() === "" ? "Enter words, a question or an error code." : count;
 }
 
+/** The arrow keys move through the field and the results. Escape returns to the field, and then empties it. */
+function onKey(event: KeyboardEvent): void {
+  const stops = [input, ...document.querySelectorAll<HTMLElement>("#results a")];
+  const at = stops.indexOf(event.target as HTMLElement);
+  const next = { ArrowDown: at + 1, ArrowUp: at - 1, Escape: 0 }[event.key];
+  const isModified = event.altKey || event.ctrlKey || event.metaKey || event.shiftKey;
+  if (at < 0 || next === undefined || isModified || event.isComposing) return;
+  event.preventDefault();
+  if (event.key === "Escape" && at === 0) {
+    input.value = "";
+    show();
+  }
+  stops[next]?.focus();
+  if (next > 0) stops[next]?.parentElement!.scrollIntoView({ block: "nearest" });
+}
+
+document.addEventListener("keydown", onKey);
 input.value = new URLSearchParams(location.search).get("q") ?? "";
 input.addEventListener("input", show);
 // The browser's back button then returns to these results.
