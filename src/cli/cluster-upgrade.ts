@@ -43,11 +43,7 @@ export const clusterUpgrade: Row = command({
 Once all machines run this release, run this on the admin workstation, and then
 as root on every other host. The command restarts nothing, and you can repeat
 it. --quorum and --archiving apply only to a cluster that gets its first roster.
-See docs/install/upgrade.md.
-
-Examples:
-  thsm cluster upgrade --dry-run
-  thsm cluster upgrade --yes --accept automaticBackups`,
+See docs/install/upgrade.md.`,
   exitCodes: { 3: "steps remain" },
   run: upgrade,
 });

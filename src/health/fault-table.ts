@@ -436,14 +436,12 @@ export const faultTable = {
   FILE_OWNER: {
     meaning:
       "A secret or a directory does not belong to the user that runs the program, or several users can modify a configuration.",
-    advice: "Change its owner with `chown`.",
     blocksRestart: true,
     remote: "a file of {} has the wrong owner",
   },
   FILE_MODE: {
     meaning:
       "A program's user lacks access to a file, or other users can read a secret or write a configuration file.",
-    advice: "Correct its mode with `chmod`.",
     blocksRestart: true,
     remote: "a file of {} has the wrong mode",
   },
@@ -457,7 +455,6 @@ export const faultTable = {
   },
   SETTING_WRONG: {
     meaning: "A program rejects its configuration file, or a setting keeps it from working.",
-    advice: "Correct the setting: see docs/reference/configuration.md.",
     blocksRestart: true,
     remote: "a setting of {} is wrong",
   },
@@ -486,7 +483,6 @@ export const faultTable = {
   },
   DISK_READ_ONLY: {
     meaning: "A directory that a service must write is read-only.",
-    advice: "Remount the disk, or add `ReadWritePaths` to the systemd unit.",
     blocksRestart: true,
     explains: ["node-away", "node-files", "node-stalled", "cannot-publish", "server-stopped"],
     remote: "the disk is read-only for {}",
@@ -505,13 +501,11 @@ export const faultTable = {
   },
   SWAP: {
     meaning: "Memory that holds secrets may be swapped to disk.",
-    advice: "Set `MemorySwapMax=0` in the systemd unit, or disable swap.",
     isRisk: true,
     remote: "secrets of {} may be swapped to disk",
   },
   CORE_DUMPS: {
     meaning: "A crash may write memory that holds secrets to disk.",
-    advice: "Set `LimitCORE=0` in the systemd unit.",
     isRisk: true,
     remote: "a crash of {} may write secrets to disk",
   },
@@ -571,16 +565,13 @@ export const faultTable = {
   },
   PERMISSION_MISSING: {
     meaning: "NATS does not allow a member to publish or subscribe to a subject that it needs.",
-    advice: "Run `thsm doctor` on each NATS server.",
   },
   PERMISSION_LEFT: {
     meaning: "A temporary permission to change streams is still in `server.conf`.",
-    advice: "Run `thsm agent set --lock` on that server.",
     isRisk: true,
   },
   JETSTREAM_OFF: {
     meaning: "NATS answers, but JetStream is disabled or has no leader.",
-    advice: "Run `thsm doctor` on each NATS server.",
   },
   STREAM_MISSING: {
     meaning: "A stream was never created, or NATS runs on an empty or foreign store.",
@@ -634,38 +625,31 @@ export const faultTable = {
   },
   KSK_FINDING: {
     meaning: "The auditor cannot account for a use of a KSK, or its accounting has stopped.",
-    advice: "Run `thsm audit ksk` on the auditor, and follow its advice.",
     warning: "ksk-finding",
     isRisk: true,
   },
   SOCKET_WRONG: {
     meaning: "`pkcs11.conf` names a different socket than the one that the daemon listens on.",
-    advice: "Correct `socket` in `pkcs11.conf`.",
     blocksRestart: true,
   },
   SOCKET_CLOSED: {
     meaning: "An application's user may not connect to the daemon's socket.",
-    advice:
-      "Give the socket mode 660 in its configuration, add the user to its group, and restart the daemon and the application.",
     blocksRestart: true,
     warning: "socket-closed",
   },
   TOKEN_WRONG: {
     meaning: "The application, `pkcs11.conf` and `cluster.toml` do not name the same token.",
-    advice: "Correct the token's name.",
     replaces: ["client-without-token"],
     blocksRestart: true,
   },
   DAEMON: {
     meaning:
       "The daemon is not running or does not answer, or `thsm-pkcs11d --check` found another problem.",
-    advice: "Correct the error that the finding shows, and restart the daemon.",
     blocksRestart: true,
     remote: "the daemon does not work",
   },
   MODULE: {
     meaning: "Applications cannot load the PKCS#11 module, or p11-kit does not list it.",
-    advice: "Reinstall the package `threshold-hsm-module`.",
     blocksRestart: true,
     explains: ["restart-needed"],
     remote: "applications cannot load the PKCS#11 module",
@@ -677,7 +661,6 @@ export const faultTable = {
   },
   PIN_LOCKED: {
     meaning: "The PIN is locked after too many wrong attempts.",
-    advice: "Run `thsm pin unlock`: see docs/operate/credentials.md.",
     blocksRestart: true,
   },
   BACKUP_DAMAGED: {
@@ -687,12 +670,10 @@ export const faultTable = {
   KNOT_ZONE: {
     meaning:
       "Knot is not running, has not loaded a signed zone, has stopped signing it, or needs a key that the token lacks.",
-    advice: "Correct the other findings, follow the finding's text, and read Knot's log.",
   },
   ZONE: {
     meaning:
       "A zone that the token signs does not validate, or its RRSIGs are not being renewed. For Knot's zones, the code is `KNOT_ZONE`.",
-    advice: "Correct the other findings, and read the signer's log.",
   },
   KNOT_KEYS: {
     meaning:
@@ -708,17 +689,14 @@ export const faultTable = {
   UNIT: {
     meaning:
       "A systemd unit has failed, is disabled or stopped, or its timer has not started it for three days.",
-    advice: "Read its journal, correct the cause, and enable or restart it.",
     isRisk: true,
     warning: "unit-fault",
   },
   SIGNING: {
     meaning: "The test signature for `--sign` failed.",
-    advice: "Look up the error code in the finding, and run `thsm status`.",
   },
   STATUS: {
     meaning: "`thsm status` has a warning that no other code covers.",
-    advice: "Follow the warning: see docs/operate/monitoring.md.",
   },
   UNCHECKED: {
     meaning: "A check could not run or finish, so its result is unknown.",

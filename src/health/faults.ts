@@ -39,7 +39,8 @@ interface StatusFault extends Fault {
 }
 
 interface HostFault extends Fault {
-  readonly advice: string;
+  /** For the manual, where the command that the doctor prints is not enough. */
+  readonly advice?: string;
   /** Default: that of the part which has the fault. */
   readonly warning?: WarningCode;
   /** The text for other hosts, with `{}` for the part's name. Default: the first sentence of `meaning`. */

@@ -52,22 +52,30 @@ function moduleSettings(): readonly SettingText[] {
   });
 }
 
-function rendered(settings: readonly SettingText[]): string {
+/** The files after client.toml refer to it for the long descriptions that they share. */
+function rendered(file: string, settings: readonly SettingText[]): string {
+  const shared = file === "client.toml" ? [] : settingsOf(ClientConfig).map((one) => one.sentence);
   const code = (text: string): string =>
     /^["\d[]|^(true|false)$/.test(text) ? `\`${text}\`` : text;
   const rows = settings.map(({ name, sentence, byDefault, range = "" }) => {
     expect(sentence, `@Setting of ${name}`).to.not.equal("");
     const value = byDefault === undefined ? "**required**" : code(byDefault);
-    return [`\`${name}\``, sentence, value, range];
+    const isShared = sentence.length > 60 && shared.includes(sentence);
+    return [`\`${name}\``, isShared ? "as in [client.toml](#clienttoml)" : sentence, value, range];
   });
-  return tableOf(["Setting", "Description", "Default", "Range"], rows);
+  const columns = settings.some(({ range }) => range !== undefined) ? 4 : 3;
+  const titles = ["Setting", "Description", "Default", "Range"].slice(0, columns);
+  return tableOf(
+    titles,
+    rows.map((row) => row.slice(0, columns)),
+  );
 }
 
 describe(page, () => {
   it("documents the settings of every file", async () => {
     const all = Object.entries(tables).map(([name, settings]) => [
       `settings of ${name}`,
-      rendered(settings()),
+      rendered(name, settings()),
     ]);
     await expectTables(page, Object.fromEntries(all) as Record<string, string>);
   });

@@ -3,9 +3,8 @@ import type { Advice } from "../../src/audit/checks/advice.js";
 import type { ZoneFinding } from "../../src/audit/questions/zone.js";
 import type { HsmErrorCode } from "../../src/base/errors.js";
 
-export const usualCauses: Readonly<Record<HsmErrorCode, string>> = {
-  ERR_INVALID_ARGUMENT:
-    "A mistyped flag, a label that matches several keys, a digest of the wrong length, or an unreadable input file.",
+/** A code whose meaning states its cause has no entry. */
+export const usualCauses: Readonly<Partial<Record<HsmErrorCode, string>>> = {
   ERR_INVALID_CONFIG:
     "A wrong path or setting, an outdated `cluster.toml`, or an identity that does not match `cluster.toml`.",
   ERR_UNTRUSTED_FILE:
@@ -18,7 +17,6 @@ export const usualCauses: Readonly<Record<HsmErrorCode, string>> = {
   ERR_INVALID_KEY_SHARE: "A share file or backup is damaged, or a dealer sent an invalid share.",
   ERR_INVALID_SIGNATURE_SHARE:
     "The node has faulty hardware or a damaged key share, or it is compromised.",
-  ERR_COMBINE_FAILED: "Too many nodes sent invalid shares.",
   ERR_QUORUM_NOT_REACHED:
     "Nodes are down, unreachable, overloaded or refusing, or `THSM_SHARE` is full.",
   ERR_ROUND_FAILED:
@@ -33,7 +31,6 @@ export const usualCauses: Readonly<Record<HsmErrorCode, string>> = {
   ERR_KEY_ABANDONED: "A node was down, did not answer in time, or rejected its share.",
   ERR_REFUSED_BY_POLICY:
     "The key does not allow this hash, encoding, client, zone, record type or validity, or a node holds too many keys of the token. A client that is not listed as a dealer cannot generate RSA keys, import or restore.",
-  ERR_RATE_LIMITED: "More signatures were requested than the key's `--rate` allows.",
   ERR_UNSUPPORTED_MECHANISM:
     "The mechanism does not fit the key's algorithm, or a member runs a version that lacks the algorithm.",
   ERR_DECRYPT_FAILED: "The wrong key, padding, hash or OAEP label, or a damaged ciphertext.",
@@ -41,9 +38,7 @@ export const usualCauses: Readonly<Record<HsmErrorCode, string>> = {
     "The clocks of two machines differ by more than `clockToleranceMs`, or the request was delayed by an outage.",
   ERR_CONFLICT:
     "An id or file already exists, another process uses the data directory, or another client is changing the key.",
-  ERR_NOT_LOGGED_IN:
-    "The application has not logged in. A login also ends when the daemon restarts after a PIN change.",
-  ERR_WRONG_PIN: "The PIN was changed, and an application still has the old one.",
+  ERR_NOT_LOGGED_IN: "A login ends when the daemon restarts after a PIN change.",
   ERR_PIN_LOCKED: "There were `pinAttemptsMax` different wrong PINs in a row.",
   ERR_BROKER_UNREACHABLE:
     "nats-server is down, a firewall blocks its port, TLS or the login fails, or JetStream has no quorum or no disk space.",

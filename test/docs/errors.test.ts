@@ -48,10 +48,20 @@ function linked(text: string): string {
   );
 }
 
-function adviceTable(entries: readonly (readonly [string, Advice])[]): string {
+/** The page states these once. */
+const generalAdvice =
+  /^No action is needed\.$| If there is no explanation, replace the (node|client's identity and review what it signed)\./;
+
+function adviceTable(
+  entries: readonly (readonly [string, Pick<Advice, "meaning"> & Partial<Advice>])[],
+): string {
   const rows = entries
     .toSorted(([one], [other]) => (one < other ? -1 : 1))
-    .map(([code, { meaning, advice }]) => [quoted(code), meaning, linked(advice)]);
+    .map(([code, { meaning, advice = "" }]) => [
+      quoted(code),
+      meaning,
+      linked(advice.replace(generalAdvice, "")),
+    ]);
   return tableOf(["code", "meaning", "what to do"], rows);
 }
 
@@ -71,7 +81,7 @@ describe(page, () => {
   it("documents every error code with its meaning, causes and remedy", async () => {
     const rows = errorCodes.map((code) => {
       const { meaning, advice } = errorAdvice[code];
-      return [quoted(code), meaning, usualCauses[code], linked(advice)];
+      return [quoted(code), meaning, usualCauses[code] ?? "", linked(advice)];
     });
     await expectTables(page, {
       "error codes": tableOf(["code", "meaning", "usual causes", "what to do"], rows),
@@ -94,7 +104,10 @@ describe(page, () => {
         ]),
     );
     // One function can use several ops.
-    const distinct = [...new Map(exceptions.map((row) => [row.join(), row])).values()];
+    const groups = Map.groupBy(exceptions, ([code, , value]) => `${code} ${value}`);
+    const distinct = [...groups.values()].map((rows) =>
+      rows[0]!.with(1, [...new Set(rows.map(([, name]) => name))].join(", ")),
+    );
     await expectTables(page, {
       "return values": tableOf(["return value", "error codes"], defaults),
       "return values by function": tableOf(["error code", "function", "return value"], distinct),

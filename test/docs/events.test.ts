@@ -72,21 +72,32 @@ function eventsIn(path: string, by: string, all: Map<string, Event>): void {
   }
 }
 
+/** Whether the message has no word of substance that the event's name lacks. */
+function repeats(name: string, text: string): boolean {
+  const stems = (words: string): string[] =>
+    (words.toLowerCase().match(/[a-z]+/g) ?? [])
+      .filter((word) => !/^(an?|the|this|s|is|was|has|of|to|for|from|in|with|its)$/.test(word))
+      .map((word) => word.slice(0, 4));
+  return stems(text).every((stem) => stems(name).includes(stem));
+}
+
 describe(page, () => {
   it("documents every event with its fields", async () => {
     const all = new Map<string, Event>();
     for (const [path, by] of Object.entries(speakers)) eventsIn(join("src", path), by, all);
     expect(all.size).to.be.above(50);
-    const rows = [...all]
-      .toSorted(([one], [other]) => (one < other ? -1 : 1))
-      .map(([name, { text, level, by, fields }]) => [
-        `\`${name}\``,
-        level,
-        by.size > 1 ? "both" : [...by].join(),
-        [...fields].map((field) => `\`${field}\``).join(" "),
-        text,
-      ]);
-    const titles = ["Event", "Level", "Logged by", "Fields", "Message"];
-    await expectTables(page, { "events of node and daemon": tableOf(titles, rows) });
+    const events = [...all].toSorted(([one], [other]) => (one < other ? -1 : 1));
+    const tables = [...new Set(Object.values(speakers))].map((speaker) => {
+      const rows = events
+        .filter(([, { by }]) => (by.size > 1 ? "both" : [...by].join()) === speaker)
+        .map(([name, { text, level, fields }]) => [
+          `\`${name}\``,
+          level,
+          [...fields].map((field) => `\`${field}\``).join(" "),
+          repeats(name, text) ? "" : text,
+        ]);
+      return [`events of ${speaker}`, tableOf(["Event", "Level", "Fields", "Message"], rows)];
+    });
+    await expectTables(page, Object.fromEntries(tables) as Record<string, string>);
   });
 });

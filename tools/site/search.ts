@@ -56,7 +56,9 @@ const synonyms = [
   "domain: zone",
   "registrar: parent ds",
 ].map((line) => {
-  const [typed = [], found = typed] = line.split(": ").map((words) => words.split(" ").map(stemmer));
+  const [typed = [], found = typed] = line
+    .split(": ")
+    .map((words) => words.split(" ").map(stemmer));
   return { typed, found };
 });
 /** The word that the reader typed counts for more. */

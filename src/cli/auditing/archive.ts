@@ -57,7 +57,6 @@ backups that this auditor lacks, and stores them in its backupDirectory.
 The command does nothing unless the roster marks this auditor as archiving. If
 it is interrupted, run it again. See docs/operate/storage.md.`,
   exitCodes: {
-    0: "the archive is up to date, and its latest audit was clean",
     2: "archiving or copying failed, or no agent stored the receipt",
     3: "the latest audit of the archive had findings",
   },

@@ -29,17 +29,14 @@ export const auditExplain: Row = command({
     },
   },
   help: `
-The command verifies the signature of each message, that the shares combine to
-the signature, and that the signature is valid under the public key. The times
-come from the NATS server and are not authenticated.
+The command verifies the messages, the shares and the signature. The times come
+from the NATS server and are not authenticated.
 
 Examples:
   thsm audit explain --zone example.org.zone www A
-  thsm audit explain --zone example.org.zone example.org. DNSKEY 12345
   thsm audit explain "$(dig +dnssec +noall +answer example.org A | grep RRSIG)"
   thsm audit explain "$(base64 -w0 file.sig)"`,
   exitCodes: {
-    0: "the request was found, and there are no findings",
     3: "no client requested the signature, or there are findings",
   },
   async run(flags, context) {

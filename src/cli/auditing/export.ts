@@ -19,11 +19,7 @@ export const auditExport: Row = command({
   help: `
 Writes one file per stream, with one JSON object per line. The same audit log
 always produces the same bytes. To resume an interrupted export, run the same
-command again. manifest.json is written last and marks the export as complete.
-
-Example:
-  thsm audit export --compress /var/tmp/audit-2026-11-22
-  thsm audit verify --offline /var/tmp/audit-2026-11-22`,
+command again. manifest.json is written last and marks the export as complete.`,
   async run({ target, compress = false, ...flags }, context) {
     const { source } = await openLog(flags, context);
     let next = 0;

@@ -30,7 +30,7 @@ export const auditKey: Row = command({
     ...clusterFileFlag,
     "--backup <file>": "also check that this is the backup that the nodes made of the new key",
     "--guards": {
-      help: "list the key's guards, ceremonies and vetoes; the options below apply only to this",
+      help: "list the key's guards, ceremonies and vetoes; only this reads the audit log",
       conflicts: ["dnskey", "cluster", "backup"],
     },
     ...sourceFlags,
@@ -50,7 +50,6 @@ Examples:
   keymgr example.com dnskey > ksk.dnskey
   thsm audit key ksk.certificate --dnskey ksk.dnskey --cluster cluster.toml`,
   exitCodes: {
-    0: "the nodes generated this key; with --guards, no findings",
     3: "the certificate is invalid, or does not match; with --guards, a finding",
   },
   async run({ certificate: named, ...flags }, context) {

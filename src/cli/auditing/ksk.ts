@@ -21,7 +21,6 @@ Examples:
   thsm audit ksk
   thsm audit acknowledge 3fa94c07d1e2`,
   exitCodes: {
-    0: "every use is explained or acknowledged",
     2: "the service has never run, or its state could not be read",
     3: "there is a finding, or the last check is more than five minutes old",
   },

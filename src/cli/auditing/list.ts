@@ -34,8 +34,7 @@ export const auditList: Row = command({
 --json prints one object per line. Messages and signatures are verified as they
 are listed. Findings go to standard error.
 
-Examples:
-  thsm audit list --failures --client knot
+Example:
   thsm audit list --json | jq -r 'select(.elapsedMs > 500) | .rid'`,
   exitCodes: { 3: "at least one finding" },
   async run(flags, context) {

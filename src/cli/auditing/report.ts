@@ -36,19 +36,15 @@ export const auditHtmlReport: Row = command({
     "--html <file>": { help: "write the report to this file", writes: "file" },
   },
   help: `
-Runs the same checks as thsm audit verify, and writes the report whether or not
-there are findings. The report is one file. It shows who signed with which key,
-each key's history, and the transcripts of guards and ceremonies.
+The checks are those of thsm audit verify. The report is one file. It shows who
+signed with which key, each key's history, and the transcripts of guards and
+ceremonies.
 
 With --key, the report omits the other keys, and the sessions that did not use
 this key. Findings that concern no single key, such as a gap, remain.
 With any filter, it relies on the archive's latest audit for the other entries.
 
-With --json, the same data is printed as one object, and --html is optional.
-
-Example:
-  thsm audit report --html march.html \\
-    --since 2026-03-01T00:00:00Z --until 2026-04-01T00:00:00Z`,
+With --json, the same data is printed as one object, and --html is optional.`,
   exitCodes: {
     3: "at least one finding",
   },

@@ -38,9 +38,8 @@ The command does not find a false record that was published in the zone, and
 does not verify the audit log.
 See docs/repair/incidents.md, “Account for the signatures”.
 
-Examples:
-  thsm audit unexplained --since 2026-03-01 signer1.journal signer2.journal
-  thsm audit unexplained --key KEYID archive/*.zone`,
+Example:
+  thsm audit unexplained --since 2026-03-01 signer1.journal signer2.journal`,
   exitCodes: {
     2: "a file or the audit log could not be read, or no request matches",
     3: "a request is unexplained or missing, or an RRSIG does not verify",

@@ -46,10 +46,7 @@ Then send back the one file that this command writes.
 Your key must be of type ed25519, ecdsa (256 bits), ed25519-sk or ecdsa-sk. Use
 it for nothing else: a forwarded SSH agent lets the remote host approve for you.
 To show what has changed, the command keeps the statements that you approve in
-$XDG_STATE_HOME/thsm/approved (default: ~/.local/state/thsm/approved).
-
-Example:
-  thsm ceremony approve q1 --key ~/.ssh/id_thsm`,
+$XDG_STATE_HOME/thsm/approved (default: ~/.local/state/thsm/approved).`,
   config: "unused",
   run: (input) => decide("approve", input),
 });

@@ -57,8 +57,7 @@ this command. On an auditor, it also accounts for the KSKs' signatures: see
 'thsm audit ksk'.
 See docs/operate/monitoring.md, “Dashboard”.
 
-Examples:
-  thsm dashboard
+Example:
   ssh -L 8053:127.0.0.1:8053 ns1.example.net thsm dashboard`,
   exitCodes: { 3: "the file shows warnings" },
   async run({ listen, port, out }, context) {

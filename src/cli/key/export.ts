@@ -69,11 +69,9 @@ that you name.
 RSA and ECDSA keys can be exported. An Ed25519 key cannot, because its key file
 needs a seed that the cluster never keeps. See docs/repair/everything-lost.md.
 
-Examples:
+Example:
   thsm backup export --dnskeys dnskeys.txt --exchange /media/stick \\
-    --out keys thsm-backup
-  thsm backup export --zone example.com --ksk 12345 --zsk 23456 \\
-    --exchange /media/stick --out keys thsm-backup`,
+    --out keys thsm-backup`,
   exitCodes: { 2: "at least one key was not exported" },
   config: "unused",
   async run(flags) {

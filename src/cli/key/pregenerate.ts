@@ -76,9 +76,8 @@ A key is dealt again if another key of its zone has the same key tag.
 An intruder on the name server can sign with future keys, and this host can
 destroy them. See docs/keys/rsa-in-advance.md.
 
-Examples:
-  thsm key pregenerate example.com --token dns --batch 2027 >keys.sh
-  thsm key pregenerate example.com example.org --batch 2027 --manual >keys.sh`,
+Example:
+  thsm key pregenerate example.com --token dns --batch 2027 >keys.sh`,
   async run(flags, context) {
     const schedule = scheduleOf(flags);
     const backup = await backupIn(flags);

@@ -117,8 +117,7 @@ All administrators must also approve --client and --custodians.
 
 A client can redeal only the keys of its own tokens.
 
-Examples:
-  thsm key redeal zsk --nodes n1,n2,n3 --threshold 2
+Example:
   thsm key redeal ksk --custodians *.custodian.toml \\
     --backup /var/lib/thsm-pkcs11d/backup`,
   exitCodes,

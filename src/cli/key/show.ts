@@ -39,11 +39,7 @@ export const keyShow: Row = command({
   help: `
 The DS record is for a DNSKEY with flags 257. The token does not store the
 DNSSEC algorithm. If an RSA key's policy allows several, specify --algorithm.
-Without it, a script gets RSASHA256 for a generated key, with a warning.
-
-Examples:
-  thsm key show ksk --ds example.com --algorithm RSASHA256
-  thsm key show ksk --pem > ksk.pem`,
+Without it, a script gets RSASHA256 for a generated key, with a warning.`,
   async run({ key, token, zone, pem, ds: dsZone, dnskey: dnskeyZone, algorithm }, context) {
     if ((key === undefined) === (zone === undefined))
       throw new UsageError("specify either a key or --zone");
