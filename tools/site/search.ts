@@ -99,14 +99,16 @@ export const indexOptions: Options<Entry> = {
 /** The entries that have the word or a synonym. Only the best of these counts, however many an entry has. */
 function matchesOf(index: MiniSearch<Entry>, word: string): Result[] {
   const others = synonyms.flatMap(({ typed, found }) => (typed.includes(word) ? found : []));
-  const find = (term: string, options: SearchOptions = {}): Result[] =>
-    index.search(term, {
+  const find = (term: string, options: SearchOptions = {}): Result[] => {
+    const results = index.search(term, {
       processTerm: (asIs) => asIs,
       boost: { title: 2.5, parents: 0.7 },
       boostDocument: (_id, _term, stored) =>
         (stored?.["weight"] as number) * (term === word ? 1 : synonymWeight),
       ...options,
     }) as unknown as Result[];
+    return results;
+  };
   const all = [...new Set([word, ...others])].flatMap((term) => find(term));
   // An unknown word is unfinished or mistyped.
   if (all.length === 0) return find(word, { prefix: true, fuzzy: 0.25 });

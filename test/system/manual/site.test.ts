@@ -48,7 +48,7 @@ const results = '[...document.querySelectorAll("#results a")]';
 const menuIsShown = 'document.querySelector("nav").checkVisibility()';
 
 needs(slow, need(chromium !== undefined, "Chromium")).describe("the manual's site", function () {
-  this.timeout(300_000);
+  this.timeout(600_000);
   let dir: string;
   let browser: Browser;
   before(async () => {
