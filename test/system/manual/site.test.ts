@@ -72,7 +72,8 @@ needs(slow, need(chromium !== undefined, "Chromium")).describe("the manual's sit
 
   async function open(page: string, width = desktop): Promise<void> {
     await resize(width);
-    await browser.evaluate("window.isOld = true");
+    // With another query, even a link to the same page loads it again.
+    await browser.evaluate('window.isOld = true; history.replaceState(null, "", "?old")');
     await browser.open(`${pathToFileURL(dir).href}/${page}`);
     await browser.until('!window.isOld && document.readyState === "complete"');
   }
