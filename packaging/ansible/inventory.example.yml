@@ -17,7 +17,7 @@ all:
     #   secondaries: [198.51.100.1, 198.51.100.2]
     #   parents: [203.0.113.1] # a validating resolver
     #   catalogs: [catalog.invalid] # or zones: [example.com]
-    #   policy: [] # what differs from P-256 with NSEC, such as algorithm=rsasha256 or nsec3=on
+    #   policy: [] # such as [algorithm=rsasha256, nsec3=on]
   children:
     thsm_nodes:
       hosts:

@@ -124,8 +124,8 @@ const shred = command({
   description: "destroy the key files that the cluster has replaced",
   flags: socketFlag,
   help: `
-A file is destroyed only if Knot signs its zone through the token, every node
-has a share of its key, and the key has a backup. A KSK's backup must have
+A file is destroyed only if Knot loads its zone's keys from the token, every
+node has a share of its key, and the key has a backup. A KSK's backup must have
 passed a rehearsal. You cannot undo this.
 
 Example:

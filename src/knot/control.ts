@@ -139,7 +139,8 @@ function quoted(word: string): string {
 
 const busy = "Knot is busy with a reload: try again later";
 
-function unlessDropped(text: string): string {
+/** @throws HsmError `ERR_NAME_SERVER` if the answer is empty */
+export function unlessDropped(text: string): string {
   if (text.trim() !== "") return text;
   throw new HsmError("ERR_NAME_SERVER", busy);
 }

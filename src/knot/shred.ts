@@ -3,7 +3,7 @@ import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { HsmError } from "../base/errors.js";
 import { explainExit, runProgram } from "../base/process/run-program.js";
-import { signingSeconds, textOf, zoneIn, type Control } from "./control.js";
+import { signingSeconds, textOf, unlessDropped, zoneIn, type Control } from "./control.js";
 import type { SavedKey } from "./fit.js";
 import { isSameKey, listKnotKeys, type KnotKey } from "./key-files.js";
 
@@ -41,8 +41,9 @@ export async function shredKeyFiles(
 /** After a reload, Knot keeps serving a zone even if it cannot log in to the token. */
 async function selectWorking(control: Control, zones: readonly string[]): Promise<Set<string>> {
   if (zones.length === 0) return new Set();
-  const { errors } = await control.complete(signingSeconds, "zone-keys-load", ...zones);
-  textOf("knotc zone-keys-load", { text: "", errors: errors.filter((one) => !zoneIn(one)) });
+  const { text, errors } = await control.complete(signingSeconds, "zone-keys-load", ...zones);
+  textOf("knotc zone-keys-load", { text, errors: errors.filter((one) => !zoneIn(one)) });
+  if (errors.length === 0) unlessDropped(text);
   return new Set(zones).difference(new Set(errors.map(zoneIn)));
 }
 
@@ -58,6 +59,6 @@ function findReasonToKeep(
   if (!held.some(({ isSafe }) => isSafe))
     return "a key lacks a share or a backup, or is being deleted. Run thsm status";
   if (key.isKsk && !held.some(({ isSafe, isRehearsed }) => isSafe && isRehearsed))
-    return "the KSK's backup has had no rehearsal. Run thsm backup restore --rehearse";
+    return "the KSK's backup has had no rehearsal. Run thsm backup restore --rehearse --imported";
   return undefined;
 }

@@ -49,6 +49,7 @@ export function judge(view: View): ClusterStatus {
       roster: { version: cluster.roster.version, fingerprint: rosterFingerprint(cluster.roster) },
       machines: listMachines(view),
     }),
+    tokens: cluster.tokens.map(({ name, clients }) => ({ name, clients })),
     ...(cluster.dealers && { dealers: cluster.dealers }),
     deadlines: listDeadlines(view),
     proposals: describeProposals(view),

@@ -244,6 +244,7 @@ export interface ClusterStatus {
   readonly clusterDigest: string;
   /** This host's newest roster. */
   readonly roster?: { readonly version: number; readonly fingerprint: string };
+  readonly tokens?: readonly { readonly name: string; readonly clients: readonly string[] }[];
   /** The clients that may deal keys. Absent if all may. */
   readonly dealers?: readonly string[];
   /** Remaining shares of earlier dealings. Any k shares of one dealing reveal the key. */

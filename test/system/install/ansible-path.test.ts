@@ -30,6 +30,11 @@ needs(bootableHosts(), installed("go")).describe("the short path to production",
     );
   const editKnot = (host: string, script: string): Promise<string> =>
     site.on(host, `sed -i '${script}' /etc/knot/knot.conf`);
+  const prependToKnot = (settings: string): Promise<string> =>
+    site.on(
+      "ns1",
+      `cd /etc/knot; cat - knot.conf >new <<'END'\n${settings}\nEND\ncat new >knot.conf`,
+    );
   /** A report takes up to 80 s, and the accounting follows it. */
   async function isHealthy(): Promise<void> {
     const check = (): Promise<void> => site.until("n4", "thsm status || ! sleep 5");
@@ -64,17 +69,20 @@ needs(bootableHosts(), installed("go")).describe("the short path to production",
 
   step("moves the zones in", async () => {
     const move = section("Move the zones in");
+    const page = move.script();
+    const [server] = /^server:[^]*config: .*/m.exec(page)!;
+    const [policy] = /^keystore: hsm[^]*delete-delay.*/m.exec(page)!;
     await editKnot("ns1", String.raw`s/algorithm: .*/&\n    manual: on/`);
+    await prependToKnot(server);
     await site.on("ns1", move.command("systemctl restart"));
     await site.on("ns1", move.command("THSM_PIN=", { THSM_PIN: "THSM_PIN" }));
-    const [settings] = /^server:[^]*delete-delay.*/m.exec(move.script({ YOURS: "own" }))!;
-    await editKnot("ns1", "/^policy:/,/manual: on/d");
-    await site.on(
-      "ns1",
-      `cd /etc/knot; cat - knot.conf >new <<'END'\n${settings}\nEND\ncat new >knot.conf; ${move.command("systemctl restart")}`,
-    );
+    await editKnot("ns1", `s/manual: on/${policy.replaceAll("\n", String.raw`\n    `)}/`);
+    await site.on("ns1", move.command("knotc reload"));
     await update("moved");
-    await site.until("n4", `thsm audit ksk | grep -w '${2 * site.zones.length} keys' || ! sleep 5`);
+    await site.until(
+      "n4",
+      `[ $(thsm audit ksk | grep -c 'is not expected') = ${2 * site.zones.length} ] || ! sleep 5`,
+    );
     await type("n4", move.command("thsm audit", { AUDIT_KSK: "AUDIT_KSK" }), [
       [/press Enter: $/, "our move"],
     ]);
@@ -133,10 +141,8 @@ needs(bootableHosts(), installed("go")).describe("the short path to production",
       "ns1",
       String.raw`s/keystore: hsm/&\n    manual: on/; s/\[sec/&, signer1, signer2/`,
     );
-    await site.on(
-      "ns1",
-      `cd /etc/knot; cat - knot.conf >new <<'END'\n${printed("source").split("template:")[0]}\nEND\ncat new >knot.conf; knotc reload`,
-    );
+    await prependToKnot(printed("source").split("template:")[0]!);
+    await site.on("ns1", "knotc reload");
     await site.on(
       "sec",
       `sed -i '/^remote:/,$d' /etc/knot/knot.conf; cat >>/etc/knot/knot.conf <<'END'\n${printed("secondary")}\nEND\nknotc reload`,
@@ -147,6 +153,16 @@ needs(bootableHosts(), installed("go")).describe("the short path to production",
     await editKnot("ns1", "/dnssec-/d");
     await site.on("ns1", "knotc reload");
     await update("paired");
+  });
+
+  step("retires the former primary", async () => {
+    const retire = "runuser -u thsm-admin -- thsm --json cluster change --retire ns1 --wait 0";
+    const { code } = JSON.parse(await site.on("ctl", `cd /; ${retire}`)) as { code: string };
+    for (const node of ["n1", "n2", "n3"])
+      await site.until(node, `thsm node approve --code '${code}' --confirm`);
+    await editKnot("ns1", "/^keystore:/,/config:/d; /keystore: hsm/d");
+    await site.on("ns1", "apt-get purge -y 'threshold-hsm*'; systemctl restart knot");
+    await update("retired");
     await isHealthy();
   });
 

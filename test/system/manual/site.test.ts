@@ -19,7 +19,7 @@ const questions = {
   "How do I get my KSK's DS record?": "keys.html#list-keys-and-get-a-ds-record",
   "What does ERR_BROKER_UNREACHABLE mean?": "errors.html#row-err_broker_unreachable",
   "disk full": "troubleshooting.html#a-full-disk",
-  "Can I use IPv6?": "planning.html#platforms-and-network",
+  "Can I use IPv6?": "planning.html#sizing",
   "emergancy stop": "incidents.html#stop-all-signing-in-an-emergency",
 };
 

@@ -131,7 +131,7 @@ function* checkRehearsal({ history, backups, nowMs }: View): Findings {
   const proofs = history.events.filter(({ kind }) => kind === "rehearsal" || kind === "restore");
   if (backups.length === 0 || !history.backups.values().some(isOld) || !proofs.every(isOld)) return;
   const text =
-    "the custodians have opened no backup for a year, so their key files or passphrases may be lost. See docs/keys/backup.md, “Check your backups”";
+    "the custodians have opened no backup for a year, so their key files or passphrases may be lost. Rehearse with a throwaway key: see docs/keys/backup.md, “Check your backups”";
   yield { code: "rehearsal-due", text };
 }
 

@@ -20,6 +20,8 @@
          + ['--name', thsm_cluster_name, '--out', thsm_cluster_dir, '--token', thsm_token ~ '=' ~ thsm_client_names]
          + thsm_cluster_flags | map('string') | list }}
     chdir: /var/lib/thsm-custodians
+  vars:
+    thsm_client_names: "{{ groups.get('thsm_clients', []) | sort | map('extract', hostvars, ['thsm_fixed', 'name']) | join(',') }}"
   register: thsm_created
   changed_when: thsm_created.rc == 0 and (thsm_created.stdout | from_json).changed
 

@@ -2,32 +2,25 @@
   when: thsm_fixed.creates | bool
   vars:
     thsm_as_admin: [runuser, -u, "{{ thsm_admin }}", --, thsm, --json]
-    thsm_status_command: "{{ thsm_as_admin + ['status', '--as', thsm_cluster_dir ~ '/operator/operator.toml'] }}"
+    thsm_status_command: "{{ thsm_as_admin + ['status', '--as', thsm_cluster_dir ~ '/workstation/operator.toml'] }}"
     thsm_new_names: "{{ thsm_newcomers | map('extract', hostvars, ['thsm_fixed', 'name']) | list }}"
   block:
-    - name: Read the cluster's members
+    - name: Read the token's clients
       ansible.builtin.command:
         argv: "{{ thsm_status_command }}"
       register: thsm_before
       changed_when: false
       failed_when: thsm_before.rc not in [0, 3]
 
-    # The change sets the whole list of the token's clients, so a client that the inventory lacks would stop signing.
-    - name: Require all name servers in the inventory
-      ansible.builtin.assert:
-        that: thsm_present | union(thsm_new_names) | sort == thsm_client_names.split(',') | sort
-        fail_msg: >-
-          The cluster has the clients {{ thsm_present | join(', ') }}, which differ from the inventory.
-          Correct thsm_clients, or see "Install one administrator's hosts" in docs/install/ansible.md.
-        quiet: true
-      vars:
-        thsm_present: "{{ (thsm_before.stdout | from_json).machines | selectattr('role', '==', 'client') | map(attribute='name') | list }}"
-
+    # The change sets the whole list of the token's clients, and the inventory may lack one, or have one without that token.
     - name: Propose the roster
       ansible.builtin.command:
         argv: >-
-          {{ thsm_as_admin + ['cluster', 'change', '--dir', thsm_cluster_dir, '--wait', '0', '--token', thsm_token ~ '=' ~ thsm_client_names]
+          {{ thsm_as_admin + ['cluster', 'change', '--dir', thsm_cluster_dir, '--wait', '0', '--token', thsm_token ~ '=' ~ thsm_sharing | join(',')]
              + thsm_newcomers | map('extract', hostvars, 'thsm_lines') | flatten }}
+      vars:
+        thsm_present: "{{ (thsm_before.stdout | from_json).tokens | selectattr('name', '==', thsm_token) | first }}"
+        thsm_sharing: "{{ (thsm_present.clients + thsm_new_names) | unique }}"
       register: thsm_proposed
       changed_when: true
 
@@ -38,18 +31,19 @@
       changed_when: false
       failed_when: thsm_after.rc not in [0, 3]
 
-    # A new host supplies the code, so it must have no other proposal to choose.
+    # A new host supplies the code, so it must have no other proposal to choose. After an interrupted run, ours may be in force.
     - name: Require one proposal, which adds only those name servers
       ansible.builtin.assert:
         that:
           - thsm_added | map(attribute='name') | sort == thsm_new_names | sort
           - thsm_added | rejectattr('role', '==', 'client') | list == []
-          - (thsm_after.stdout | from_json).proposals | default([]) | length < 2
+          - thsm_seen.proposals | length == (0 if thsm_new_names[0] in thsm_seen.machines | map(attribute='name') else 1)
         fail_msg: >-
           Another proposal is open, or a new host has returned the line of another role. Nothing was approved.
           Run thsm node approve on the nodes, and reject what you do not expect.
         quiet: true
       vars:
+        thsm_seen: "{{ thsm_after.stdout | from_json }}"
         thsm_added: "{{ (thsm_proposed.stdout | from_json).added }}"
 
     - name: Offer the bundle to the hosts

@@ -28,7 +28,6 @@ thsm_pending: /var/lib/thsm-ansible
 thsm_newcomers: "{{ thsm_members | zip(thsm_members | map('extract', hostvars) | map(attribute='thsm_lines', default=[])) | selectattr('1') | map('first') | list }}"
 thsm_workstation: "{{ groups.get('thsm_workstation', []) | first | default('') }}"
 thsm_lead: "{{ hostvars[thsm_workstation].thsm_fixed | default({}) if thsm_workstation else {} }}"
-thsm_client_names: "{{ groups.get('thsm_clients', []) | sort | map('extract', hostvars, ['thsm_fixed', 'name']) | join(',') }}"
 thsm_is_local: "{{ '://' not in thsm_fixed.repository and not thsm_fixed.repository.startswith('file:') }}"
 thsm_signers: "{{ (thsm_fixed.standby or {}).signers | default([]) | map(attribute='host') | list }}"
 thsm_setup_flags: >-
