@@ -117,16 +117,13 @@ needs(bootableHosts(), installed("go")).describe("the short path to production",
 
   step("adds a pair of signers", async () => {
     await site.add("signer1", "signer2");
-    const examples = {
-      "192.0.2.11": "signer1",
-      "192.0.2.12": "signer2",
-      "192.0.2.10": "ns1",
-      "198.51.100.1, 198.51.100.2": "sec",
-      "203.0.113.1": "ctl",
-    };
-    let edits = String.raw`/# thsm_standby/,/policy:/s/# //; s/ ns1.example.net:/&\n        signer[1:2].example.net:/`;
-    for (const [example, host] of Object.entries(examples))
-      edits += `; s/${example}/${await site.addressOf(host)}/; t`;
+    const [ns1, first, second, sec, ctl] = await Promise.all(
+      ["ns1", "signer1", "signer2", "sec", "ctl"].map((host) => site.addressOf(host)),
+    );
+    const edits = String.raw`/# thsm_standby/,/policy:/s/# //
+      s/ ns1.example.net:/&\n        signer[1:2].example.net:/
+      s/\(signer1.*address: \)[0-9.]*/\1${first}/; s/\(signer2.*address: \)[0-9.]*/\1${second}/
+      s/source: .*/source: ${ns1}/; s/secondaries: .*/secondaries: [${sec}]/; s/parents: .*/parents: [${ctl}]/`;
     await site.on("ctl", `sed -i '${edits}' clone/inventory.yml`);
     const output = await play();
     const printed = (name: string): string =>

@@ -57,7 +57,11 @@
     enabled: true
     state: started
 
+- name: Read the bundle
+  ansible.builtin.import_tasks: bundle.yml
+
 - name: Offer the bundle to the hosts
-  ansible.builtin.import_tasks: offer.yml
-  vars:
-    thsm_offered_code: "{{ (thsm_created.stdout | from_json).code }}"
+  ansible.builtin.set_fact:
+    thsm_offer:
+      bundle: "{{ thsm_read.stdout }}"
+      code: "{{ (thsm_created.stdout | from_json).code }}"

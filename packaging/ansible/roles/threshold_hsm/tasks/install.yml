@@ -50,10 +50,19 @@
 
 # The nodes approve without a person. Only the controller may propose that, because it has root on them anyway.
 - name: Add new name servers to the cluster
-  ansible.builtin.import_tasks: grow.yml
+  ansible.builtin.include_tasks:
+    file: grow.yml
+    apply:
+      any_errors_fatal: true
+  loop: "{{ thsm_newcomers }}"
+  loop_control:
+    loop_var: thsm_newcomer
+  vars:
+    thsm_new_name: "{{ hostvars[thsm_newcomer].thsm_fixed.name }}"
+    thsm_as_admin: [runuser, -u, "{{ thsm_admin }}", --, thsm, --json]
   when:
     - thsm_lead.creates | default(false) | bool and thsm_lead.is_controller | bool
-    - thsm_newcomers != [] and thsm_newcomers != thsm_members
+    - thsm_newcomers != thsm_members
     - thsm_newcomers | reject('in', groups.get('thsm_clients', [])) | list == []
     - thsm_newcomers | select('in', groups.get('thsm_servers', [])) | list == []
     - thsm_members | difference(ansible_play_hosts) == []

@@ -3,7 +3,7 @@
   when: thsm_is_new
   vars:
     thsm_offers: >-
-      {{ groups.get('thsm_workstation', []) | map('extract', hostvars) | map(attribute='thsm_offer', default={}) | select | list }}
+      {{ ([thsm_fixed.host] + groups.get('thsm_workstation', [])) | map('extract', hostvars) | map(attribute='thsm_offer', default={}) | select | list }}
   block:
     - name: Create the directory for the bundle
       ansible.builtin.file:

@@ -37,4 +37,5 @@
     thsm_is_new: false
     thsm_lines: []
     thsm_offer: {}
+    thsm_proposal: {}
     thsm_tsig: {}

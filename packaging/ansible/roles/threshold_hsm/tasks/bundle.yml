@@ -5,9 +5,3 @@
       [runuser, -u, "{{ thsm_admin }}", --, base64, -w0, "{{ thsm_cluster_dir }}/cluster.bundle"]
   register: thsm_read
   changed_when: false
-
-- name: Offer the bundle to the hosts
-  ansible.builtin.set_fact:
-    thsm_offer:
-      bundle: "{{ thsm_read.stdout }}"
-      code: "{{ thsm_offered_code }}"
