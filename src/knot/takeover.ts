@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { absolute } from "../dns/names.js";
 import { codeOf, HsmError, reasonOf } from "../base/errors.js";
 import { dsRecordsOf } from "./additions.js";
-import { signingSeconds, textOf, zoneIn } from "./control.js";
+import { signingSeconds, textOf, unlessDropped, zoneIn } from "./control.js";
 import { adoptedKeys, isAuthentic, type TokenKey } from "./fit.js";
 import { follow } from "./follow.js";
 import { isSame } from "./key-lists.js";
@@ -296,14 +296,8 @@ export class Takeover {
   }
 
   /** The stored claims are the decision. If this process dies afterwards, the service completes the takeover. */
-  async #claim({
-    setup,
-    state,
-    served,
-    published,
-    copies,
-    transactions,
-  }: Survey): Promise<boolean> {
+  async #claim(survey: Survey): Promise<boolean> {
+    const { setup, state, served, published, copies, transactions } = survey;
     const claims = new Map<string, number>();
     for (const { name: zone, isFed } of this.#zones) {
       const [own, claim] = [served.get(zone), state.claims.get(zone)];
@@ -328,6 +322,17 @@ export class Takeover {
       await transactions.raiseSerials(claims, (done) =>
         this.#options.onProgress?.(`raising the serials: ${done} of ${claims.size} zones`),
       );
+      const clashing = this.#zones.filter(
+        (zone) => claims.has(zone.name) && mayClash(survey, zone),
+      );
+      if (clashing.length > 0) {
+        this.#options.onProgress?.(
+          "signing the zones again, so that the secondaries transfer them whole",
+        );
+        const names = clashing.map(({ name }) => name);
+        const output = await survey.control.complete(signingSeconds, "zone-retransfer", ...names);
+        unlessDropped(textOf("knotc zone-retransfer", output));
+      }
     } catch (error) {
       this.#obstacles.push({ reason: reasonOf(error), remedy: readLog });
       return false;
@@ -386,6 +391,20 @@ export class Takeover {
       await sleep(pauseMs);
     }
   }
+}
+
+/**
+ * Whether a secondary may have another signer's version under a serial that is also in this signer's journal. It would apply
+ * the journal's changes to that version, and keep the other signer's records. A new transfer from the source empties the journal.
+ * The two signers of a pair never share a serial.
+ */
+function mayClash({ state, served, published }: Survey, { name, sources }: Zone): boolean {
+  const [own, { versions, silent }] = [served.get(name), published(name)];
+  if (!own || sources.length === 0 || state.lists.has(name) || state.claims.has(name)) return false;
+  return versions.some(
+    ({ serial, digest }) =>
+      digest !== own.digest && (silent.length > 0 || !isAfter(serial, own.serial)),
+  );
 }
 
 function isAlike(own: Version, published: Version): boolean {

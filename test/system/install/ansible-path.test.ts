@@ -150,6 +150,11 @@ needs(bootableHosts(), installed("go")).describe("the short path to production",
     await editKnot("ns1", "/dnssec-/d");
     await site.on("ns1", "knotc reload");
     await update("paired");
+    // The signer's first serials are also those that ns1 has published.
+    const [signed, served] = await Promise.all(
+      ["signer1", "sec"].map((host) => site.on(host, `knotc zone-read ${site.zones.at(-1)}`)),
+    );
+    expect(served).to.equal(signed);
   });
 
   step("retires the former primary", async () => {

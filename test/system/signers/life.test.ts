@@ -169,6 +169,21 @@ needs(newerKnot).describe(
       );
     });
 
+    describe("if the old signer has the same serials", () => {
+      after(() => dns?.close());
+
+      it("reaches the secondaries whole at the switch", async () => {
+        await startShadow("serial-modulo: 0/2\n    zonefile-load: none\n    journal-content: all");
+        await switchOver();
+        const read = (server: Server): Promise<string> =>
+          server.shell("knotc zone-read example.com");
+        for (const secondary of dns.secondaries) {
+          expect(await secondary.log()).not.to.match(/IXFR, incoming.*(failed|fallback)/);
+          expect(await read(secondary)).to.equal(await read(dns.active));
+        }
+      });
+    });
+
     needs(slow).describe("when a required wait is skipped (negative control)", () => {
       afterEach(() => dns?.close());
 
@@ -209,8 +224,8 @@ needs(newerKnot).describe(
       await dns.inStep();
     }
 
-    /** The old signer is a Knot with key files, whose serials are dates. */
-    async function startShadow(): Promise<void> {
+    /** The old signer is a Knot with key files. */
+    async function startShadow(serials = "serial-policy: dateserial"): Promise<void> {
       dns = await Reference.create(cluster);
       const { old, source, signer1 } = dns.servers;
       await old.shell(`cat >/etc/knot/knot.conf <<END
@@ -221,7 +236,7 @@ remote:\n  - id: source\n    address: 127.0.0.1@${source.port}\n    key: source
 acl:\n  - id: signed\n    key: secondaries\n    action: transfer\n  - id: plain\n    action: transfer
 policy:\n  - id: old\n    cds-cdnskey-publish: none
 zone:\n  - domain: example.com\n    storage: /var/lib/knot\n    acl: [signed, plain]\n    master: source
-    serial-policy: dateserial\n    dnssec-signing: on\n    dnssec-policy: old
+    ${serials}\n    dnssec-signing: on\n    dnssec-policy: old
 END`);
       await dns.configureSecondaries({ "192.0.2.11": `127.0.0.1@${old.port}` });
       for (const server of [source, old, ...dns.secondaries]) await server.start();
