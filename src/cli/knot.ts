@@ -159,7 +159,7 @@ async function tokenKeys(options: GlobalOptions): Promise<SavedKey[]> {
   return await runJob(actingUser(configFile), readTokenKeys, configFile);
 }
 
-function linesOf({ outcome, zones, adopted, obstacles }: TakeoverResult): string[] {
+function linesOf({ outcome, zones, adopted, doubtful = [], obstacles }: TakeoverResult): string[] {
   const all = counted(zones.length, "zone");
   const headline = {
     refused: "The takeover was refused. The secondaries are not affected.",
@@ -168,9 +168,11 @@ function linesOf({ outcome, zones, adopted, obstacles }: TakeoverResult): string
     complete: `This signer is active, and the secondaries serve its ${all}.`,
   }[outcome];
   const adoption = `This signer has adopted the published keys of ${listText(adopted, 5)}`;
+  const doubt = `A secondary may keep the former signer's records of ${listText(doubtful, 5)}. Run knotc zone-retransfer on each secondary.`;
   return [
     headline,
     ...(adopted.length > 0 ? [adoption] : []),
+    ...(doubtful.length > 0 ? [doubt] : []),
     ...[...groupKeys(obstacles, ({ remedy }) => remedy)].flatMap(([remedy, some]) => [
       "",
       ...Array.from(

@@ -91,6 +91,19 @@ export class Control {
     return runTool("knotc", [...this.#flags, "-b", "--", ...command], seconds);
   }
 
+  /**
+   * Waits until Knot has run the command for these zones, and returns those for which it has failed. knotc also prints OK
+   * if Knot has dropped the command during a reload, so only the error for an absent zone proves that it ran.
+   * @throws HsmError `ERR_NAME_SERVER`
+   */
+  async completeFor(command: string, zones: readonly string[]): Promise<Set<string>> {
+    const { errors } = await this.complete(signingSeconds, command, ...zones, absentZone);
+    textOf(`knotc ${command}`, { text: "", errors: errors.filter((one) => !zoneIn(one)) });
+    const failed = new Set(errors.flatMap((one) => zoneIn(one) ?? []));
+    if (!failed.delete(absentZone)) throw new HsmError("ERR_NAME_SERVER", busy);
+    return failed;
+  }
+
   /** @throws HsmError `ERR_NAME_SERVER` */
   async run(...command: string[]): Promise<string> {
     return textOf(`knotc ${command[0]}`, await this.attempt(...command));
@@ -137,10 +150,10 @@ function quoted(word: string): string {
   return `'${word.replaceAll("'", String.raw`'\''`)}'`;
 }
 
+const absentZone = "thsm-probe.invalid.";
 const busy = "Knot is busy with a reload: try again later";
 
-/** @throws HsmError `ERR_NAME_SERVER` if the answer is empty */
-export function unlessDropped(text: string): string {
+function unlessDropped(text: string): string {
   if (text.trim() !== "") return text;
   throw new HsmError("ERR_NAME_SERVER", busy);
 }

@@ -1,6 +1,7 @@
 /** @module The text of a signer's configuration, and of what its source and its secondaries need. Pure. */
 import { join } from "node:path";
 import { membersFile } from "./catalog.js";
+import { signingSeconds } from "./control.js";
 import { marks, secondariesGroup } from "./marks.js";
 import { directoryIn, keyZones } from "./setup.js";
 
@@ -67,6 +68,8 @@ export function signerConfig(layout: Layout, knot: number, former: string = ""):
         "remote-retry-delay": "30000",
       }),
     }),
+    // From 3.6 on, this also ends a command that waits while Knot signs.
+    section("control", { timeout: knot >= 30_600 && `${signingSeconds}` }),
     section("database", { storage: `"${storage}"` }),
     section("keystore", [{ id: "hsm", backend: "pkcs11", config: `"${layout.keystore}"` }]),
     section("remote", [

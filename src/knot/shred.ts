@@ -3,7 +3,7 @@ import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { HsmError } from "../base/errors.js";
 import { explainExit, runProgram } from "../base/process/run-program.js";
-import { signingSeconds, textOf, unlessDropped, zoneIn, type Control } from "./control.js";
+import { signingSeconds, type Control } from "./control.js";
 import type { SavedKey } from "./fit.js";
 import { isSameKey, listKnotKeys, type KnotKey } from "./key-files.js";
 
@@ -19,7 +19,8 @@ export async function shredKeyFiles(
   token: readonly SavedKey[],
 ): Promise<Shredding> {
   const { keys, directory, onToken } = await listKnotKeys(control);
-  const moved = await selectWorking(control, onToken);
+  // After a reload, Knot keeps serving a zone even if it cannot log in to the token.
+  const moved = new Set(onToken).difference(await control.completeFor("zone-keys-load", onToken));
   const byPath = new Map(keys.map((key) => [key.path, key]));
   const byId = Map.groupBy(token, ({ id }) => id);
   const [spent, kept] = [[] as string[], [] as Shredding["kept"][number][]];
@@ -36,15 +37,6 @@ export async function shredKeyFiles(
   const failure = explainExit(await runProgram("xargs", ["-0r", "shred", "-uf", "--"], options));
   if (failure !== undefined) throw new HsmError("ERR_NAME_SERVER", `shred failed: ${failure}`);
   return { destroyed: spent.length, kept };
-}
-
-/** After a reload, Knot keeps serving a zone even if it cannot log in to the token. */
-async function selectWorking(control: Control, zones: readonly string[]): Promise<Set<string>> {
-  if (zones.length === 0) return new Set();
-  const { text, errors } = await control.complete(signingSeconds, "zone-keys-load", ...zones);
-  textOf("knotc zone-keys-load", { text, errors: errors.filter((one) => !zoneIn(one)) });
-  if (errors.length === 0) unlessDropped(text);
-  return new Set(zones).difference(new Set(errors.map(zoneIn)));
 }
 
 function findReasonToKeep(

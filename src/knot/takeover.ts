@@ -4,7 +4,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { absolute } from "../dns/names.js";
 import { codeOf, HsmError, reasonOf } from "../base/errors.js";
 import { dsRecordsOf } from "./additions.js";
-import { signingSeconds, textOf, unlessDropped, zoneIn } from "./control.js";
+import { signingSeconds, textOf, zoneIn } from "./control.js";
 import { adoptedKeys, isAuthentic, type TokenKey } from "./fit.js";
 import { follow } from "./follow.js";
 import { isSame } from "./key-lists.js";
@@ -12,6 +12,7 @@ import { force, keyObstacle, readLog, unloadedObstacle, type Obstacle } from "./
 import { readReport, watchUnit, writeReport } from "./report.js";
 import { Roles } from "./roles.js";
 import { isAfter, isFarAfter, latestOf, serialAfter, takeoverLead } from "./serials.js";
+import type { Remote } from "./settings.js";
 import type { Setup, Zone } from "./setup.js";
 import { Signer, type KnotPaths, type Survey } from "./signer.js";
 import { delegationsOf, newestOf, serialsOf, type Delegation, type Version } from "./versions.js";
@@ -37,6 +38,8 @@ export interface TakeoverResult {
   readonly zones: readonly string[];
   /** The zones whose keys were replaced by the published ones. */
   readonly adopted: readonly string[];
+  /** The zones in which a secondary may keep records of a foreign signer. */
+  readonly doubtful?: readonly string[];
   readonly obstacles: readonly Obstacle[];
 }
 
@@ -45,6 +48,7 @@ export class Takeover {
   readonly #signer: Signer;
   #roles: Roles;
   readonly #adopted: string[] = [];
+  readonly #doubtful: string[] = [];
   #obstacles: Obstacle[] = [];
   #forced: readonly string[] = [];
   #zones: readonly Zone[] = [];
@@ -69,7 +73,13 @@ export class Takeover {
         return "incomplete" as const;
       }));
     const zones = this.#zones.map(({ name }) => name);
-    return { outcome, zones, adopted: this.#adopted, obstacles: this.#obstacles };
+    return {
+      outcome,
+      zones,
+      adopted: this.#adopted,
+      doubtful: this.#doubtful,
+      obstacles: this.#obstacles,
+    };
   }
 
   async #begin(): Promise<"refused" | "possible" | undefined> {
@@ -322,26 +332,37 @@ export class Takeover {
       await transactions.raiseSerials(claims, (done) =>
         this.#options.onProgress?.(`raising the serials: ${done} of ${claims.size} zones`),
       );
-      const clashing = this.#zones.filter(
-        (zone) => claims.has(zone.name) && mayClash(survey, zone),
-      );
-      if (clashing.length > 0) {
-        this.#options.onProgress?.(
-          "signing the zones again, so that the secondaries transfer them whole",
-        );
-        const names = clashing.map(({ name }) => name);
-        const output = await survey.control.complete(signingSeconds, "zone-retransfer", ...names);
-        unlessDropped(textOf("knotc zone-retransfer", output));
-      }
+      await this.#emptyJournals(survey, claims);
     } catch (error) {
       this.#obstacles.push({ reason: reasonOf(error), remedy: readLog });
       return false;
     }
+    if (this.#obstacles.length > 0) return false;
     for (const [zone, serial] of claims) state.claims.set(zone, serial);
     if (this.#options.isAutomatic) state.tookOverMs = Date.now();
     state.isActive = true;
     await state.save();
     return true;
+  }
+
+  /** A new transfer from the source empties a zone's journal, so that the secondaries transfer the zone whole. */
+  async #emptyJournals(survey: Survey, claims: ReadonlyMap<string, number>): Promise<void> {
+    const { without, onProgress } = this.#options;
+    const isLeftOut = ({ id }: Remote): boolean => without.includes(id);
+    const isAnyUnseen = survey.setup.secondaries.some(isLeftOut);
+    const due: string[] = [];
+    for (const { name, sources } of this.#zones) {
+      if (!claims.has(name) || !mayClash(survey, name, isAnyUnseen)) continue;
+      // Knot would take the data of any source, even if it is outdated.
+      const hasSource = survey.sourceSerials.has(name) && !sources.some(isLeftOut);
+      (hasSource ? due : this.#doubtful).push(name);
+    }
+    while (due.length > 0) {
+      onProgress?.(`signing again for a whole transfer: ${due.length} zones left`);
+      const reason = "Knot cannot transfer and sign the zone again";
+      for (const zone of await survey.control.completeFor("zone-retransfer", due.splice(0, 50)))
+        this.#obstacles.push({ zone, reason, remedy: readLog });
+    }
   }
 
   async #awaitSecondaries(): Promise<"incomplete" | "complete"> {
@@ -394,16 +415,21 @@ export class Takeover {
 }
 
 /**
- * Whether a secondary may have another signer's version under a serial that is also in this signer's journal. It would apply
- * the journal's changes to that version, and keep the other signer's records. A new transfer from the source empties the journal.
- * The two signers of a pair never share a serial.
+ * Whether a secondary may have a foreign signer's version under a serial that is also in this signer's journal. It would apply
+ * the journal's changes to that version, and keep the foreign records. The margin covers the updates since the survey.
  */
-function mayClash({ state, served, published }: Survey, { name, sources }: Zone): boolean {
-  const [own, { versions, silent }] = [served.get(name), published(name)];
-  if (!own || sources.length === 0 || state.lists.has(name) || state.claims.has(name)) return false;
-  return versions.some(
-    ({ serial, digest }) =>
-      digest !== own.digest && (silent.length > 0 || !isAfter(serial, own.serial)),
+function mayClash(
+  { state, served, published }: Survey,
+  zone: string,
+  isAnyUnseen: boolean,
+): boolean {
+  const [own, keys] = [served.get(zone), state.lists.get(zone)?.keys ?? []];
+  return published(zone).versions.some(
+    (one) =>
+      own !== undefined &&
+      one.digest !== own.digest &&
+      !isAuthentic(one, keys) &&
+      (isAnyUnseen || !isAfter(one.serial, own.serial + takeoverLead / 10)),
   );
 }
 

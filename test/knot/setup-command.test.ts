@@ -191,10 +191,12 @@ needs(installed("keymgr")).describe("thsm knot setup", () => {
 
     it("avoids the known defects of each release", async () => {
       const settings: Record<string, string> = {};
-      for (const release of ["3.3.1", "3.3.2", "3.4.9", "3.4.10", "3.5.3", "3.5.4"]) {
+      for (const release of ["3.3.1", "3.3.2", "3.4.9", "3.4.10", "3.5.3", "3.5.4", "3.6.0"]) {
         await pretendRelease(release);
         await setUp(single);
-        settings[release] = (await own()).match(/background-workers|signing-threads/g)!.join();
+        settings[release] = (await own())
+          .match(/background-workers|timeout: 7200|signing-threads/g)!
+          .join();
       }
       expect(settings).to.deep.equal({
         "3.3.1": "background-workers",
@@ -203,6 +205,7 @@ needs(installed("keymgr")).describe("thsm knot setup", () => {
         "3.4.10": "signing-threads",
         "3.5.3": "background-workers,signing-threads",
         "3.5.4": "signing-threads",
+        "3.6.0": "timeout: 7200,signing-threads",
       });
       for (const release of ["3.3.9", "3.5.7"]) {
         await pretendRelease(release);

@@ -63,6 +63,8 @@ export interface RosterResult {
   readonly bundle: string;
   /** Absent if it must come from a new host. */
   readonly code?: string | undefined;
+  /** The hash of a proposal that is still open. Its first 40 digits are the code. */
+  readonly proposal?: string;
   readonly warnings: readonly string[];
 }
 
@@ -204,7 +206,8 @@ async function propose(
         operator: name,
         proposal: next.step?.proposal ?? "",
       });
-      if (minutes === 0) return { ...result, code, steps: [...approvals, ...steps] };
+      if (minutes === 0)
+        return { ...result, code, proposal: next.hash, steps: [...approvals, ...steps] };
       printMessage(approvals.map((step, index) => `${index + 1}. ${step}`).join("\n"));
       printMessage("The proposal stays open if you interrupt this command.");
     }

@@ -47,7 +47,8 @@ async function restore(
   });
   const chosen = wanted.filter(({ backup: { path }, record }) => {
     if (isAsNew || keyIds === undefined || keyIds.has(record?.keyId ?? "")) return true;
-    onRemark?.(`${path}: skipped, because key ${record?.label} needs no restore`);
+    const why = options.isRehearsal === true ? "is not selected" : "needs no restore";
+    onRemark?.(`${path}: skipped, because key ${record?.label} ${why}`);
     return false;
   });
   if (chosen.length === 0 && wanted.length > 0) {

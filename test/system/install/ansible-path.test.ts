@@ -83,6 +83,7 @@ needs(bootableHosts(), installed("go")).describe("the short path to production",
       "n4",
       `[ $(thsm audit ksk | grep -c 'is not expected') = ${2 * site.zones.length} ] || ! sleep 5`,
     );
+    await site.until("n4", "thsm audit ksk | grep AUDIT_KSK_UNKNOWN_KEY || ! sleep 5");
     await type("n4", move.command("thsm audit", { AUDIT_KSK: "AUDIT_KSK" }), [
       [/press Enter: $/, "our move"],
     ]);

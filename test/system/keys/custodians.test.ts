@@ -327,6 +327,14 @@ describe("keys with a custodian backup", function () {
     expect(events.filter(({ kind }) => kind === "rehearsal")).to.have.length(before.length);
   });
 
+  step("can be rehearsed without revealing a key that was not imported", async () => {
+    const exchange = exchangeIn("imported");
+    const flags = ["--rehearse", "--imported", "--exchange", exchange];
+    const text = await answer(["backup", "restore", ...flags, backups], exchange);
+    expect(text.match(/can be restored; nothing was changed/g)).to.have.length(1);
+    expect(text).to.include("key ec is not selected").and.not.include("key imported is not");
+  });
+
   step("are listed in the audit report with every import, restore and destruction", async () => {
     const { operations } = await cluster.thsmJson<{ operations: KeyOperation[] }>(
       "audit",

@@ -20,6 +20,7 @@ import type { ImportKeyOptions } from "../../../src/client/index.js";
 import type { HsmError } from "../../../src/base/errors.js";
 import { succeed, type Outcome } from "../../support/run.js";
 import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
+import { rejection } from "../../support/errors.js";
 import { until } from "../../support/until.js";
 import { auditAndClose } from "../../support/final-audit.js";
 import { writeSmallZone } from "../../support/small-zone.js";
@@ -395,6 +396,14 @@ zone:
       expect([code, text]).to.match(/^3,kept .*lacks a share or a backup[^]*Destroyed 0 key files/);
       expect((await shred(() => ({ id: "00" }))).join()).to.match(/^the token lacks/);
       expect((await shred(() => ({ key: "AAAA" }))).join()).to.match(/^the token lacks/);
+      expect(files()).to.deep.equal(before);
+    });
+
+    step("destroys no key file if Knot drops the command that proves its login", async () => {
+      const [before, control] = [files(), Control.atSocket(path("knot.sock"))];
+      // knotc prints this while a reload holds Knot's lock.
+      control.complete = () => Promise.resolve({ text: "OK\n", errors: [] });
+      expect((await rejection(shredKeyFiles(control, []), Error)).message).to.include("busy");
       expect(files()).to.deep.equal(before);
     });
 

@@ -23,21 +23,10 @@
       register: thsm_proposed
       changed_when: true
 
-    - name: Read the open proposals
-      ansible.builtin.command: *status
-      register: thsm_after
-      changed_when: false
-      failed_when: thsm_after.rc not in [0, 3]
-
-    # The new host supplies the code, so it must have no other proposal to choose.
-    - name: Require one proposal, which adds only a client
+    - name: Require the line of a client
       ansible.builtin.assert:
-        that:
-          - (thsm_proposed.stdout | from_json).added | map(attribute='role') | list == ['client']
-          - (thsm_after.stdout | from_json).proposals | length == 1
-        fail_msg: >-
-          Another proposal is open, or {{ thsm_newcomer }} has returned the line of another role. Nothing was approved.
-          Run thsm node approve on the nodes, and reject what you do not expect.
+        that: (thsm_proposed.stdout | from_json).added | map(attribute='role') | list == ['client']
+        fail_msg: "{{ thsm_newcomer }} has returned the line of another role. It may be compromised. Nothing was approved."
         quiet: true
       when: thsm_is_due
 
@@ -48,9 +37,10 @@
       ansible.builtin.set_fact:
         thsm_proposal:
           bundle: "{{ thsm_read.stdout }}"
-          is_open: "{{ thsm_is_due }}"
+          code: "{{ (thsm_proposed.stdout | from_json).proposal[:40] if thsm_is_due else '' }}"
 
-- name: Ask the new host for the code
+# Only this host uses the code that it returns. The nodes get theirs from the controller.
+- name: Prepare the new host to join
   when: thsm_fixed.host == thsm_newcomer
   block:
     - name: Review the bundle
@@ -69,11 +59,12 @@
 # Once the roster is in force, the remaining nodes have nothing to approve. The next task fails if too few have approved.
 - name: Approve the roster
   ansible.builtin.command:
-    argv: [thsm, node, approve, --confirm, "--code={{ hostvars[thsm_newcomer].thsm_offer.code }}"]
+    argv:
+      [thsm, node, approve, --confirm, "--code={{ hostvars[thsm_workstation].thsm_proposal.code }}"]
   register: thsm_approved
   changed_when: thsm_approved.rc == 0
   failed_when: false
-  when: "'thsm_nodes' in group_names and hostvars[thsm_workstation].thsm_proposal.is_open | bool"
+  when: "'thsm_nodes' in group_names and hostvars[thsm_workstation].thsm_proposal.code != ''"
 
 - name: Wait until the roster is in force
   ansible.builtin.command: *status
