@@ -38,7 +38,8 @@ export class DealingProcess {
     }
     this.#child.setMaxListeners(0);
     // If the child cannot be started or reached, #answer reports that to the pending requests.
-    this.#child.on("error", () => this.#child.kill("SIGKILL"));
+    // A failed kill() emits this event too.
+    this.#child.on("error", () => undefined).once("error", () => this.#child.kill("SIGKILL"));
   }
 
   get isAlive(): boolean {

@@ -75,9 +75,12 @@ function start(credentials: string): Worker {
     detached: true,
   });
   const peer = new Peer((message) => child.send(message));
+  // If this process has since become another user, kill() fails and emits "error". The child then ends at the disconnect.
   const end = (): void => {
-    if (workers.get(credentials)?.peer === peer) workers.delete(credentials);
+    if (workers.get(credentials)?.peer !== peer) return;
+    workers.delete(credentials);
     child.kill("SIGKILL");
+    if (child.connected) child.disconnect();
     peer.end(new HsmError("ERR_DEADLINE", "its process was killed, or gave no result in time"));
   };
   child.on("message", (message: Message) => peer.receive(message));
