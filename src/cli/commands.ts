@@ -6,6 +6,7 @@
 import { inspect } from "node:util";
 import { describeError, ErrorWithLog, HsmError, codeOf, withPath } from "../base/errors.js";
 import { oneLine, printable } from "../base/util/one-line.js";
+import { limitHeapGrowth } from "../base/process/heap.js";
 import { withUserHint } from "../base/process/service-user.js";
 import { withFileAdvice } from "../base/process/file-errors.js";
 import { withDashedValues } from "./parse.js";
@@ -33,6 +34,7 @@ export async function runCommand(): Promise<void> {
     const argv = withDashedValues(process.argv);
     const [name] = program.parseOptions(argv.slice(2)).operands;
     await addCommands(program, name, asksForOverview(argv.slice(2)));
+    limitHeapGrowth();
     await program.parseAsync(argv);
   } catch (cause) {
     const code = report(cause);

@@ -6,6 +6,7 @@ import type { AuditSummary } from "../../src/audit/checks/audit-items.js";
 import { exportedHistory } from "../../src/audit/history/ndjson.js";
 import type { Mark } from "../../src/audit/history/positions.js";
 import { verifyHistory } from "../../src/audit/checks/verify.js";
+import { limitHeapGrowth, resetSemiSpaceFlag } from "../../src/base/process/heap.js";
 import { HistoryBuilder } from "../../test/audit/history.js";
 import { auditedKey } from "./audited-key.js";
 import { processorMs } from "./measure.js";
@@ -40,6 +41,10 @@ export interface AuditRun {
   readonly signaturesValid: number;
   readonly findings: number;
 }
+
+// As `thsm` does.
+resetSemiSpaceFlag();
+limitHeapGrowth();
 
 const {
   directory,

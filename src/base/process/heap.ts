@@ -1,5 +1,5 @@
 /**
- * @module V8's heap settings for the programs that keep running. Node.js uses the precompiled code of its own modules only
+ * @module V8's heap settings for our programs. Node.js uses the precompiled code of its own modules only
  * while every V8 flag has its default, so the programs change flags after they have loaded. That saves a tenth of a start.
  * A V8 that no longer knows one of these flags prints a warning and continues.
  */

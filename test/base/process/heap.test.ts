@@ -39,15 +39,23 @@ describe("the V8 heap settings of a node", () => {
     expect(text).to.match(/^Code cache of tls .*is accepted/m);
   });
 
-  needs(precompiled).it(
-    "and of an agent both let Node.js load its built-in modules precompiled",
-    async () => {
-      const agent = asInstalled(nodeProgram.replace(/node\.js$/, "agent.js"));
-      const env = { ...process.env, NODE_DEBUG_NATIVE: "CODE_CACHE" };
-      const { text } = await run(process.execPath, [...agent, "--config", "/nonexistent"], { env });
-      expect(text).to.match(/^Code cache of tls .*is accepted/m);
-    },
-  );
+  for (const program of ["thsm-agent", "thsm"]) {
+    needs(precompiled).it(
+      `and of ${program} both let Node.js load its built-in modules precompiled`,
+      async () => {
+        const start = asInstalled(nodeProgram.replace(/thsm-node\.js$/, `${program}.js`));
+        const words = [
+          ...start,
+          "--config",
+          "/nonexistent",
+          ...(program === "thsm" ? ["status"] : []),
+        ];
+        const env = { ...process.env, NODE_DEBUG_NATIVE: "CODE_CACHE" };
+        const { text } = await run(process.execPath, words, { env });
+        expect(text).to.match(/^Code cache of tls .*is accepted/m);
+      },
+    );
+  }
 
   it("do not override a worker thread's young generation size", async () => {
     const options = "{ eval: true, resourceLimits: { maxYoungGenerationSizeMb: 4 } }";
