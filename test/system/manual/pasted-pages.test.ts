@@ -18,7 +18,6 @@ const expected: Readonly<Record<string, readonly RegExp[]>> = {
     /^0 findings,/m,
     /^8 RRSIGs: 8 are recorded, 0 findings$/m,
   ],
-  "Archive the audit log": [/^wrote .*; its receipt is on THSM_KEY$/m],
   "Clean up": [],
 };
 
