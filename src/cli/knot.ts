@@ -159,7 +159,7 @@ async function tokenKeys(options: GlobalOptions): Promise<SavedKey[]> {
   return await runJob(actingUser(configFile), readTokenKeys, configFile);
 }
 
-function linesOf({ outcome, zones, adopted, doubtful = [], obstacles }: TakeoverResult): string[] {
+function linesOf({ outcome, zones, adopted, doubtful, obstacles }: TakeoverResult): string[] {
   const all = counted(zones.length, "zone");
   const headline = {
     refused: "The takeover was refused. The secondaries are not affected.",

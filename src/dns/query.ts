@@ -42,7 +42,7 @@ export interface Server {
   readonly source?: string | undefined;
 }
 
-export const queryTypes = { ns: 2, soa: 6, txt: 16, ds: 43, dnskey: 48 } as const;
+export const queryTypes = { ns: 2, soa: 6, txt: 16, ds: 43, dnskey: 48, nsec3param: 51 } as const;
 export const rcodes = { noError: 0, servfail: 2, nxdomain: 3 } as const;
 
 const headerBytes = 12;

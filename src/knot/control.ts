@@ -97,6 +97,7 @@ export class Control {
    * @throws HsmError `ERR_NAME_SERVER`
    */
   async completeFor(command: string, zones: readonly string[]): Promise<Set<string>> {
+    if (zones.length === 0) return new Set();
     const { errors } = await this.complete(signingSeconds, command, ...zones, absentZone);
     textOf(`knotc ${command}`, { text: "", errors: errors.filter((one) => !zoneIn(one)) });
     const failed = new Set(errors.flatMap((one) => zoneIn(one) ?? []));
@@ -151,7 +152,7 @@ function quoted(word: string): string {
 }
 
 const absentZone = "thsm-probe.invalid.";
-const busy = "Knot is busy with a reload: try again later";
+const busy = "Knot is busy with a reload, or has not loaded the zone: try again later";
 
 function unlessDropped(text: string): string {
   if (text.trim() !== "") return text;

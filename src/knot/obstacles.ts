@@ -23,6 +23,11 @@ const adopt = {
   flag: "--adopt-keys",
 };
 
+export const nsec3Obstacle: Obstacle = {
+  reason: "the zone uses NSEC3, but this signer's policy would let anyone list its names",
+  remedy: "Add nsec3=on to the policy of both signers. You can change it after the takeover.",
+};
+
 /** Only a zone that nobody serves or validates yet may lack keys. */
 export function unloadedObstacle(
   keys: readonly ListedKey[],

@@ -12,6 +12,7 @@ export interface Policy {
   readonly id: string;
   readonly isAutomatic: boolean;
   readonly isSingleType: boolean;
+  readonly hasNsec3: boolean;
   readonly propagationSeconds: number;
   /** A day, unless the policy sets them. */
   readonly ttls: { readonly dnskey: number; readonly longest: number };
@@ -144,6 +145,7 @@ function policyIn(settings: KnotSettings, id: string): Policy {
     id,
     isAutomatic: get("comment") === marks.automatic,
     isSingleType: get("single-type-signing") === "on",
+    hasNsec3: get("nsec3") === "on",
     propagationSeconds: Number(get("propagation-delay") ?? 3600),
     ttls: {
       dnskey: Number(get("dnskey-ttl") ?? 86_400),

@@ -4,18 +4,32 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { absolute } from "../dns/names.js";
 import { codeOf, HsmError, reasonOf } from "../base/errors.js";
 import { dsRecordsOf } from "./additions.js";
-import { signingSeconds, textOf, zoneIn } from "./control.js";
+import { signingSeconds } from "./control.js";
 import { adoptedKeys, isAuthentic, type TokenKey } from "./fit.js";
 import { follow } from "./follow.js";
 import { isSame } from "./key-lists.js";
-import { force, keyObstacle, readLog, unloadedObstacle, type Obstacle } from "./obstacles.js";
+import {
+  force,
+  keyObstacle,
+  nsec3Obstacle,
+  readLog,
+  unloadedObstacle,
+  type Obstacle,
+} from "./obstacles.js";
 import { readReport, watchUnit, writeReport } from "./report.js";
 import { Roles } from "./roles.js";
 import { isAfter, isFarAfter, latestOf, serialAfter, takeoverLead } from "./serials.js";
 import type { Remote } from "./settings.js";
 import type { Setup, Zone } from "./setup.js";
 import { Signer, type KnotPaths, type Survey } from "./signer.js";
-import { delegationsOf, newestOf, serialsOf, type Delegation, type Version } from "./versions.js";
+import {
+  delegationsOf,
+  mayUseNsec3,
+  newestOf,
+  serialsOf,
+  type Delegation,
+  type Version,
+} from "./versions.js";
 
 interface TakeoverOptions extends KnotPaths {
   readonly dryRun?: boolean;
@@ -39,7 +53,7 @@ export interface TakeoverResult {
   /** The zones whose keys were replaced by the published ones. */
   readonly adopted: readonly string[];
   /** The zones in which a secondary may keep records of a foreign signer. */
-  readonly doubtful?: readonly string[];
+  readonly doubtful: readonly string[];
   readonly obstacles: readonly Obstacle[];
 }
 
@@ -184,28 +198,21 @@ export class Takeover {
   }
 
   /** Has Knot load its keys and the source's latest data. Returns what has failed, by zone. */
-  async #updateZones({ served, sourceSerials }: Survey): Promise<Map<string, Obstacle>> {
+  async #updateZones({ control, served, sourceSerials }: Survey): Promise<Map<string, Obstacle>> {
     const { onProgress } = this.#options;
     const failures = new Map<string, Obstacle>();
-    const failing = async (command: string, zones: readonly Zone[]): Promise<Zone[]> => {
-      if (zones.length === 0) return [];
-      const names = zones.map(({ name }) => name);
-      const { errors } = await this.#signer.control.complete(signingSeconds, command, ...names);
-      textOf(`knotc ${command}`, { text: "", errors: errors.filter((one) => !zoneIn(one)) });
-      const failed = new Set(errors.map(zoneIn));
-      return zones.filter(({ name }) => failed.has(name));
-    };
+    const names = this.#zones.map(({ name }) => name);
     onProgress?.("waiting for Knot to check its signatures");
     // Without the source, only the journal has the zone.
-    await failing(
+    await control.completeFor(
       "zone-reload",
-      this.#zones.filter(({ name }) => !served.has(name) && !sourceSerials.has(name)),
+      names.filter((name) => !served.has(name) && !sourceSerials.has(name)),
     );
-    for (const { name: zone } of await failing("zone-keys-load", this.#zones))
+    for (const zone of await control.completeFor("zone-keys-load", names))
       failures.set(zone, { zone, reason: "Knot cannot sign the zone", remedy: readLog });
     onProgress?.("fetching the latest updates from the source");
-    const asked = this.#zones.filter(({ name }) => !failures.has(name) && sourceSerials.has(name));
-    for (const { name: zone } of await failing("zone-refresh", asked))
+    const asked = names.filter((name) => !failures.has(name) && sourceSerials.has(name));
+    for (const zone of await control.completeFor("zone-refresh", asked))
       failures.set(zone, {
         zone,
         reason: "Knot cannot transfer or sign the source's updates",
@@ -244,6 +251,17 @@ export class Takeover {
       }
     };
     await Promise.all(Array.from({ length: availableParallelism() + 1 }, fill));
+    // A zone has no list of keys before its first takeover, which replaces another signer.
+    const exposed = await mayUseNsec3(
+      this.#zones.filter(
+        ({ name, policy }) =>
+          !policy.hasNsec3 &&
+          !survey.state.lists.has(name) &&
+          !this.#forced.includes(name) &&
+          survey.published(name).versions.length > 0,
+      ),
+      survey.setup.secondaries.filter(({ id }) => !this.#options.without.includes(id)),
+    );
     for (const entry of this.#zones) {
       const { name: zone } = entry;
       if (this.#obstacles.some((one) => one.zone === zone)) continue;
@@ -269,7 +287,10 @@ export class Takeover {
           ? unloadedObstacle(keys, versions, ds)
           : !this.#forced.includes(zone) && keyObstacle(entry, served, keys, versions, ds);
       const obstacle =
-        misfit || (await this.#sourceObstacle(survey, entry)) || (served && failures.get(zone));
+        misfit ||
+        (exposed.has(zone) && nsec3Obstacle) ||
+        (await this.#sourceObstacle(survey, entry)) ||
+        (served && failures.get(zone));
       if (obstacle) this.#obstacles.push({ flag: `--except ${zone}`, ...obstacle, zone });
     }
   }

@@ -132,6 +132,22 @@ export async function serialsOf(
   return serials;
 }
 
+/** Those of the zones that no server has shown to use plain NSEC. */
+export async function mayUseNsec3(
+  zones: readonly Zone[],
+  servers: readonly Remote[],
+): Promise<Set<string>> {
+  const names = new Set<string>();
+  // A single signer without secondaries publishes its own version.
+  if (servers.length === 0) return names;
+  for (const [zone, replies] of await askEach(zones, () => servers, queryTypes.nsec3param)) {
+    const found = Array.from(replies.values(), (reply) => readApex(absolute(zone, "."), reply));
+    if (!found.some((one) => Array.isArray(one) && one.every(({ type }) => type !== "NSEC3PARAM")))
+      names.add(zone);
+  }
+  return names;
+}
+
 /** A zone's DS records, by the parent's server. Undefined for a server without an answer. */
 export type Delegation = ReadonlyMap<string, readonly Buffer[] | undefined>;
 

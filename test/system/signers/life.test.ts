@@ -184,6 +184,21 @@ needs(newerKnot).describe(
       });
     });
 
+    describe("if the old signer uses NSEC3", () => {
+      after(() => dns?.close());
+
+      it("is not taken over with a policy that would reveal its names", async () => {
+        await startShadow(undefined, "nsec3: on");
+        await prepareSwitch();
+        const { signer1 } = dns.servers;
+        expect(await refusal(signer1)).to.include("the zone uses NSEC3");
+        await signer1.shell(String.raw`sed -i 's/manual: on/&\n    nsec3: on/' /etc/knot/*.conf
+          knotc reload`);
+        await dns.follow("shadow", "Switch");
+        expect(await dig(dns.secondaries[0]!.port, "none.example.com A")).to.include("NSEC3");
+      });
+    });
+
     needs(slow).describe("when a required wait is skipped (negative control)", () => {
       afterEach(() => dns?.close());
 
@@ -225,7 +240,7 @@ needs(newerKnot).describe(
     }
 
     /** The old signer is a Knot with key files. */
-    async function startShadow(serials = "serial-policy: dateserial"): Promise<void> {
+    async function startShadow(serials = "serial-policy: dateserial", policy = ""): Promise<void> {
       dns = await Reference.create(cluster);
       const { old, source, signer1 } = dns.servers;
       await old.shell(`cat >/etc/knot/knot.conf <<END
@@ -234,7 +249,7 @@ server:\n  rundir: /run/knot\n  listen: 127.0.0.1@${old.port}
 database:\n  storage: /var/lib/knot
 remote:\n  - id: source\n    address: 127.0.0.1@${source.port}\n    key: source
 acl:\n  - id: signed\n    key: secondaries\n    action: transfer\n  - id: plain\n    action: transfer
-policy:\n  - id: old\n    cds-cdnskey-publish: none
+policy:\n  - id: old\n    cds-cdnskey-publish: none\n    ${policy}
 zone:\n  - domain: example.com\n    storage: /var/lib/knot\n    acl: [signed, plain]\n    master: source
     ${serials}\n    dnssec-signing: on\n    dnssec-policy: old
 END`);
@@ -252,6 +267,11 @@ END`);
     }
 
     async function switchOver(changes: Changes = {}): Promise<void> {
+      await prepareSwitch(changes);
+      await dns.follow("shadow", "Switch");
+    }
+
+    async function prepareSwitch(changes: Changes = {}): Promise<void> {
       const { old, signer1 } = dns.servers;
       const guide = signer1.guide("shadow");
       await guide.follow("Exchange the public keys");
@@ -264,7 +284,6 @@ END`);
       await dns.follow("shadow", "Wait for the caches", changes);
       await dns.configureSecondaries();
       dns.active = signer1;
-      await dns.follow("shadow", "Switch");
     }
 
     async function replaceKsk(changes: Changes = {}): Promise<void> {
