@@ -49,7 +49,7 @@ export class Validator {
   /** `ALGORITHM.TAG` of each key that resolvers may use. */
   readonly published: readonly string[];
   /** A hash of each signature that has verified, with its key and its RRset. */
-  readonly proofs: Set<string> = new Set<string>();
+  readonly proofs: Set<string> = new Set();
   readonly #usable: readonly Buffer[];
   readonly #nowMs: number;
   readonly #proven: readonly string[];

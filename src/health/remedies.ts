@@ -76,7 +76,6 @@ const remedies = {
   listStatements: "thsm ceremony list    # on the ceremony host",
   planCeremony: "thsm ceremony plan --help    # on the ceremony host",
   unlockPin: "thsm pin unlock",
-  restartDaemon: "systemctl restart thsm-pkcs11d.socket thsm-pkcs11d",
   enableSocket: "systemctl enable --now thsm-pkcs11d.socket",
   reinstall: "apt-get install --reinstall threshold-hsm",
   reinstallModule: "apt-get install --reinstall threshold-hsm-module",

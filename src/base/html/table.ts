@@ -6,16 +6,14 @@
 import { count } from "../util/format.js";
 import { markup, untrusted, type Content, type Html } from "./markup.js";
 
-/** A column's title. A leading `#` marks a numeric column, which is right-aligned. */
-export type Title = string;
-
 /**
  * The first cell of each row is its header. Renders nothing if there are no rows.
  * A cell that is a string counts as untrusted text, and a number gets thousands separators.
+ * A leading `#` in a title marks a numeric column, which is right-aligned.
  */
 export function table(
   caption: Content,
-  titles: readonly Title[],
+  titles: readonly string[],
   rows: readonly (readonly Content[])[],
 ): Html {
   const isNumber = (column: number): boolean => titles[column]?.startsWith("#") === true;

@@ -37,7 +37,7 @@ export function hostsOf(status: ClusterStatus): Host[] {
         roleOrder.indexOf(a.role) - roleOrder.indexOf(b.role) || order.compare(a.name, b.name),
     );
   return groupKeys(residents, (one) => one.host ?? residentText(one)).map(([, same]) => ({
-    name: same[0]?.host,
+    name: same[0].host,
     residents: same,
     isDown: isHostDown(same, status),
     time: same

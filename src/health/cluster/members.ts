@@ -53,7 +53,7 @@ export function exclusionOf(
     const text = `client ${client} is retired in cluster.toml and cannot sign: add this host as a new client with thsm cluster change`;
     return { code, text };
   }
-  const active = records.flatMap((one) => (one.state === "active" ? [one] : []));
+  const active = records.filter(({ state }) => state === "active");
   const remedy = "add it with thsm cluster change --token";
   if (cluster.tokensOf(client).length === 0) {
     return { code, text: `client ${client} belongs to no token in cluster.toml: ${remedy}` };

@@ -59,15 +59,15 @@ const speakers: readonly Resident["role"][] = ["client", "node", "auditor", "ope
 export class HostFacts {
   readonly residents: Resident[] = [];
   /** The units that must start at boot, and the code of the finding if one does not. */
-  readonly units: Map<string, DoctorCode> = new Map<string, DoctorCode>();
+  readonly units: Map<string, DoctorCode> = new Map();
   readonly deadlines: Moment[] = [];
   /** The mount points of the directories that services write. */
-  readonly disks: Set<string> = new Set<string>();
+  readonly disks: Set<string> = new Set();
   readonly jobs: Moment[] = [];
   /** The most urgent first. */
   zones: readonly CheckedZone[] = [];
   /** By member: the backup files that it has read. */
-  readonly copies: Map<string, Listing> = new Map<string, Listing>();
+  readonly copies: Map<string, Listing> = new Map();
   /** Errors from the services' logs. They become notes only if no finding explains them. */
   readonly logged: string[] = [];
   /** An application is set up to use the token, unlike on a ceremony host. */

@@ -239,10 +239,10 @@ export function kskMetrics({
     gauge(
       "thsm_ksk_findings",
       "Unacknowledged findings of the accounting for KSKs, by code and by the client that made the request.",
-      groups.map(([, same]) => {
-        const labels = { code: same[0]?.code ?? "", client: same[0]?.client ?? "" };
-        return { labels, value: same.length };
-      }),
+      groups.map(([, same]) => ({
+        labels: { code: same[0].code, client: same[0].client ?? "" },
+        value: same.length,
+      })),
     ),
     gauge(
       "thsm_ksk_checked_timestamp_seconds",

@@ -37,14 +37,15 @@ export async function checkPair(
   if (report === undefined) {
     const text = publicly`${watchUnit} on ${signer} is not running, or has not finished a round for ten minutes. Without it, no key rolls, no standby takes over, and a reload of Knot ends the transfers to the secondaries`;
     run.reportRisk("KNOT_ZONE", text, `systemctl status ${watchUnit}`);
+    return new Map();
   }
-  if (report !== undefined) reportTakeover(run, report, signer);
+  reportTakeover(run, report, signer);
   // A fault in the setup does not pass by itself.
-  const lasting = report?.troubles?.filter(
+  const lasting = report.troubles?.filter(
     ({ cause, sinceMs }) => cause === "setup" || Date.now() - sinceMs >= patienceMs,
   );
   for (const [, same] of groupKeys(lasting ?? [], ({ cause }) => cause)) {
-    const words = pairCauses[same[0]?.cause ?? "failed"].replaceAll("this signer", signer);
+    const words = pairCauses[same[0].cause].replaceAll("this signer", signer);
     const zones = same.flatMap(({ zone }) => zone ?? []);
     const scope = zones.length > 0 ? ` (${run.facts.named(zones)})` : "";
     run.facts.checked.add(words).add(scope);
@@ -52,14 +53,14 @@ export async function checkPair(
     run.reportRisk("KNOT_ZONE", text, "thsm knot status");
   }
   // Knot starts the rollover by itself, and only its log asks for the DS record.
-  const waiting = report?.zones.flatMap(({ zone, awaitedSinceMs = Infinity }) =>
+  const waiting = report.zones.flatMap(({ zone, awaitedSinceMs = Infinity }) =>
     report.timeMs - awaitedSinceMs >= dayMs ? zone : [],
   );
-  if (waiting?.length) {
+  if (waiting.length > 0) {
     const text = publicly`the KSK rollover of ${run.facts.named(waiting)} has waited a day or more for the parent's new DS record, which thsm knot status prints on ${signer}: see docs/guides/knot.md, “Confirm the new DS record”`;
     run.reportAs("ds-awaited", "KNOT_ZONE", text, "thsm knot status");
   }
-  return new Map(report?.zones.map((one) => [absolute(one.zone, "."), one]));
+  return new Map(report.zones.map((one) => [absolute(one.zone, "."), one]));
 }
 
 function reportTakeover(

@@ -56,11 +56,8 @@ function startOf(key: KeyLine, isManual: boolean): number | undefined {
 }
 
 /** The first time at which a ZSK signs that the key set of that time lacks. `skr` is the output of `keymgr show-offline`. */
-export function skrEndOf(
-  list: string,
-  skr: string = "",
-  now: number = Date.now() / 1000,
-): number | undefined {
+export function skrEndOf(list: string, skr: string = ""): number | undefined {
+  const now = Date.now() / 1000;
   // Knot keeps the last key set indefinitely.
   const sets = skr.split(";; Offline records for ").slice(1);
   const ends = keyLinesIn(list).flatMap(({ ksk, tag, active, retire, post_active, remove }) => {

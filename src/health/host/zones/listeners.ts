@@ -21,9 +21,8 @@ export function ownAddresses(): string[] {
 }
 
 /** Each as `ADDRESS@PORT`. Undefined if this user may not inspect the process. A control channel has no UDP socket. */
-export async function listenersOf(running: Running | undefined): Promise<string[] | undefined> {
-  if (running === undefined) return undefined;
-  const directory = `/proc/${running.pid}/fd`;
+export async function listenersOf({ pid }: Running): Promise<string[] | undefined> {
+  const directory = `/proc/${pid}/fd`;
   const names = await readdir(directory).catch(() => []);
   const links = await Promise.all(
     names.map((fd) => readlink(`${directory}/${fd}`).catch(() => [])),
@@ -32,7 +31,7 @@ export async function listenersOf(running: Running | undefined): Promise<string[
   if (files.size === 0) return undefined;
   const boundTo = async (protocol: "tcp" | "udp"): Promise<string[]> => {
     const tables = await Promise.all(
-      ["", "6"].map((six) => readProc(running.pid, `net/${protocol}${six}`)),
+      ["", "6"].map((six) => readProc(pid, `net/${protocol}${six}`)),
     );
     return tables
       .join("")

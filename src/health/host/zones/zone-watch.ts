@@ -272,8 +272,8 @@ function reportFaults(run: DoctorRun, entries: readonly Entry[]): void {
   );
   for (const [, group] of groups) {
     const [first] = group;
-    const cause = first?.verdict.cause;
-    if (first === undefined || cause === undefined || zoneCauses[cause][0] === "pending") continue;
+    const cause = first.verdict.cause;
+    if (cause === undefined || zoneCauses[cause][0] === "pending") continue;
     const { watched } = first;
     const [state] = zoneCauses[cause];
     const names = run.facts.named(group.map((one) => one.watched.zone));

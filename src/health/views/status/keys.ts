@@ -24,7 +24,7 @@ export function keyTable({ margins }: ClusterStatus): Table {
   );
   const rows = groupKeys(sorted, (key) =>
     margins.length <= mostRows ? key.keyId : stateOf(key),
-  ).flatMap(([, keys]) => (keys[0] ? { ...keys[0], keys } : []));
+  ).map(([, keys]) => ({ ...keys[0], keys }));
   return {
     id: "keys",
     heading: "Keys",
