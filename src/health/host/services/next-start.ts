@@ -9,15 +9,15 @@ import type { DoctorRun } from "../doctor-run.js";
 import { restartUnits, shellQuote } from "../fix-commands.js";
 import { runToEnd } from "../../../base/process/run-program.js";
 import { changedSince } from "./service.js";
+import type { Unit } from "./unit-properties.js";
 
 /** V8 raises SIGTRAP if it is denied memory, and a filter of system calls sends SIGSYS. */
 const sandboxCrash = /^(signal|core-dump) (5|31)$/;
 
-/** `unit` has the properties from `systemctl show`. */
 export async function checkNextStart(
   run: DoctorRun,
   name: string,
-  unit: ReadonlyMap<string, string>,
+  unit: Unit,
   startedMs: number,
 ): Promise<void> {
   const fail = (fault: string, command: string): void =>
@@ -27,8 +27,7 @@ export async function checkNextStart(
       fix: command,
       blocksRestart: true,
     });
-  const [, program] =
-    /path=(\/\S+\/(?:thsm-[\w-]+|nats-server)) /.exec(unit.get("ExecStart") ?? "") ?? [];
+  const [, program] = /path=(\/\S+\/(?:thsm-[\w-]+|nats-server)) /.exec(unit.ExecStart ?? "") ?? [];
   // A light run has just started from the same package and Node.js.
   const isTried = run.isLight && program?.includes("/thsm-") === true && existsSync(program);
   if (program !== undefined && !isTried && authorsOf(program).length === 0) {
@@ -45,7 +44,7 @@ export async function checkNextStart(
     ["User", "passwd"],
     ["Group", "group"],
   ] as const) {
-    const wanted = unit.get(kind);
+    const wanted = unit[kind];
     if (!wanted || getent === undefined || (await runToEnd(getent, [database, wanted])).code !== 2)
       continue;
     fail(
@@ -54,17 +53,14 @@ export async function checkNextStart(
     );
   }
   const quoted = shellQuote(name);
-  if (unit.get("MemoryDenyWriteExecute") === "yes" && name !== "thsm-nats.service") {
+  if (unit.MemoryDenyWriteExecute === "yes" && name !== "thsm-nats.service") {
     const text = publicly`${name} cannot start with MemoryDenyWriteExecute, because Node.js compiles code at run time`;
     const fix = `systemctl edit ${quoted}    # under [Service], set MemoryDenyWriteExecute=no`;
     return run.reportAs("unit-fault", "SETTING_WRONG", text, fix);
   }
   const overrides = await overridesOf(name, unit);
-  if (unit.get("ActiveState") !== "active") {
-    if (
-      overrides.length === 0 ||
-      !sandboxCrash.test(`${unit.get("Result")} ${unit.get("ExecMainStatus")}`)
-    )
+  if (unit.ActiveState !== "active") {
+    if (overrides.length === 0 || !sandboxCrash.test(`${unit.Result} ${unit.ExecMainStatus}`))
       return;
     const text = publicly`${name} crashes with unit settings that are not the package's (${overrides.join(", ")})`;
     const fix = `systemctl cat ${quoted}    # remove the added restrictions, and start it again`;
@@ -78,8 +74,8 @@ export async function checkNextStart(
 }
 
 /** Includes the files that systemd has not loaded yet. */
-async function overridesOf(name: string, unit: ReadonlyMap<string, string>): Promise<string[]> {
-  const files = `${unit.get("FragmentPath")} ${unit.get("DropInPaths")}`.split(" ");
+async function overridesOf(name: string, unit: Unit): Promise<string[]> {
+  const files = `${unit.FragmentPath} ${unit.DropInPaths}`.split(" ");
   for (const one of [name, name.replace(/@.*\./, "@.")]) {
     const path = `/etc/systemd/system/${one}`;
     const entries = await readdir(`${path}.d`).catch(() => []);

@@ -8,11 +8,12 @@ import type { DoctorRun } from "../doctor-run.js";
 import { restartUnits } from "../fix-commands.js";
 import { publicly } from "../public-text.js";
 import { startMarginMs } from "./service.js";
+import type { Unit } from "./unit-properties.js";
 
 /** Only root can see these files. `root` is the directory that stands for `/`. */
 export function checkSeal(
   run: DoctorRun,
-  units: ReadonlyMap<string, ReadonlyMap<string, string>>,
+  units: ReadonlyMap<string, Unit>,
   { instance, startedMs }: { readonly instance: string; readonly startedMs: number },
   root: string = "",
 ): void {
@@ -24,11 +25,10 @@ export function checkSeal(
     statOf(root + sealCredential(instance)),
     units.get(`${name}.service`),
   ];
-  const hasFailed = test?.get("ActiveState") === "failed";
+  const hasFailed = test?.ActiveState === "failed";
   const fix = `thsm node seal --check && systemctl restart ${name}.timer    # see docs/operate/sealing.md`;
   // systemd-creds exits with 1. Any other end is systemd's, which could not run it or has ended it.
-  const isRefused =
-    hasFailed && `${test.get("Result")} ${test.get("ExecMainStatus")}` === "exit-code 1";
+  const isRefused = hasFailed && `${test.Result} ${test.ExecMainStatus}` === "exit-code 1";
   if (!isLoaded || credential === undefined || isRefused) {
     const text = isRefused
       ? publicly`${node} would not start again, because the TPM does not decrypt its sealing key. Do not restart it`
@@ -37,7 +37,7 @@ export function checkSeal(
   } else if (credential.mtimeMs > startedMs + startMarginMs) {
     const text = publicly`could not check whether ${node} could unseal its secret: its credential has changed since it started. Run thsm node seal --check, and restart it`;
     run.report("UNCHECKED", text, restartUnits([node], "thsm node seal --check"));
-  } else if (hasFailed || units.get(`${name}.timer`)?.get("ActiveState") !== "active") {
+  } else if (hasFailed || units.get(`${name}.timer`)?.ActiveState !== "active") {
     const text = publicly`could not check whether ${node} could unseal its secret: the unit thsm-seal-check does not run or finish`;
     run.report("UNCHECKED", text, fix);
   }

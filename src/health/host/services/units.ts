@@ -13,11 +13,8 @@ import { checkNextStart } from "./next-start.js";
 import { publicly, type Wording } from "../public-text.js";
 import { statfs } from "node:fs/promises";
 import { failureLineOf } from "./service-log.js";
+import { properties, type Unit } from "./unit-properties.js";
 
-export type Unit = ReadonlyMap<string, string>;
-
-const properties =
-  "Id,InvocationID,MainPID,ExecMainStatus,ExecStart,User,Group,MemoryDenyWriteExecute,NextElapseUSecRealtime,DropInPaths,FragmentPath,LoadState,ActiveState,UnitFileState,Result,Unit,ExecMainExitTimestampMonotonic,ActiveEnterTimestampMonotonic";
 /** The longest period of a timer is a day. */
 const overdueMs = 3 * dayMs;
 const tmpfsMagic = 0x01_02_19_94;
@@ -43,7 +40,7 @@ export async function checkUnits(run: DoctorRun): Promise<void> {
     "show",
     "--all",
     "-p",
-    properties,
+    properties.join(),
     "--",
     "thsm-*",
     ...signers,
@@ -64,8 +61,8 @@ export async function checkServices(
   nowMs: number,
 ): Promise<void> {
   for (const [name, unit] of units) {
-    const [state, pid] = [unit.get("ActiveState"), Number(unit.get("MainPID") ?? 0)];
-    const startedMs = Date.now() - nowMs + Number(unit.get("ActiveEnterTimestampMonotonic")) / 1000;
+    const [state, pid] = [unit.ActiveState, Number(unit.MainPID ?? 0)];
+    const startedMs = Date.now() - nowMs + Number(unit.ActiveEnterTimestampMonotonic) / 1000;
     const [, instance] = /^thsm-node@([\w-]+)\.service$/.exec(name) ?? [];
     if (instance !== undefined && state === "active" && process.geteuid?.() === 0)
       checkSeal(run, units, { instance, startedMs });
@@ -79,12 +76,12 @@ export async function checkServices(
     if (state === "active" && pid > 0)
       await checkReplaced(run, { name, pid, startedMs, restart, isForeign });
     if (state !== "failed" || isForeign || name.startsWith("thsm-seal-check@")) continue;
-    const line = await failureLineOf(unit.get("InvocationID") ?? "");
-    run.facts.checked.add(unit.get("Result") ?? "");
-    const hasFindings = name === "thsm-archive.service" && unit.get("ExecMainStatus") === "3";
+    const line = await failureLineOf(unit.InvocationID ?? "");
+    run.facts.checked.add(unit.Result ?? "");
+    const hasFindings = name === "thsm-archive.service" && unit.ExecMainStatus === "3";
     const text = hasFindings
       ? publicly`${name} has failed, because the audit of the archive has findings, as after the loss of its volume; it logged: ${line ?? "no error"}`
-      : publicly`${name} has failed (${unit.get("Result")}); it logged: ${line ?? "no error"}`;
+      : publicly`${name} has failed (${unit.Result}); it logged: ${line ?? "no error"}`;
     run.report(
       "UNIT",
       text,
@@ -116,20 +113,19 @@ function checkRenewedDirectory(run: DoctorRun, unit: string, dir: string): void 
 export function parseUnits(text: string): Map<string, Unit> {
   const units = text
     .split("\n\n")
-    .map(
-      (block): Unit =>
-        new Map(
-          Array.from(block.matchAll(/^(\w+)=(.*)$/gm), ([, key = "", value = ""]) => [key, value]),
-        ),
+    .map((block): Unit =>
+      Object.fromEntries(
+        Array.from(block.matchAll(/^(\w+)=(.*)$/gm), ([, key, value]) => [key, value]),
+      ),
     );
-  return new Map(units.map((unit) => [unit.get("Id") ?? "", unit]));
+  return new Map(units.map((unit) => [unit.Id ?? "", unit]));
 }
 
 /** `nowMs` is by the monotonic clock, which stands still while a workstation is suspended. */
 export function judgeUnits(run: DoctorRun, units: ReadonlyMap<string, Unit>, nowMs: number): void {
   for (const [name, code] of run.facts.units) {
     const [unit, quoted] = [units.get(name), shellQuote(name)];
-    const [boot, load] = [unit?.get("UnitFileState"), unit?.get("LoadState")];
+    const [boot, load] = [unit?.UnitFileState, unit?.LoadState];
     // A restart of a masked unit fails.
     const blocksRestart = load === "masked" && watched.test(name.replace(".socket", ".service"));
     const report = (text: Wording, command: string): void =>
@@ -147,19 +143,21 @@ export function judgeUnits(run: DoctorRun, units: ReadonlyMap<string, Unit>, now
         publicly`${name} cannot be loaded (${load}), so it will not start again`,
         `systemctl status ${quoted}; systemctl cat ${quoted}`,
       );
-    } else if (!name.endsWith(".service") && unit.get("ActiveState") === "inactive") {
+    } else if (!name.endsWith(".service") && unit.ActiveState === "inactive") {
       report(publicly`${name} is stopped`, `systemctl start ${quoted}`);
     } else if (name.endsWith(".timer") && name !== reportTimer) {
-      judgeJob(run, unit, units.get(unit.get("Unit") ?? ""), nowMs);
+      judgeJob(run, unit, units.get(unit.Unit ?? ""), nowMs);
     }
   }
 }
 
+function msOf(microseconds: string = "0"): number {
+  return Number(microseconds) / 1000;
+}
+
 function judgeJob(run: DoctorRun, timer: Unit, service: Unit | undefined, nowMs: number): void {
-  const name = timer.get("Unit") ?? "";
-  const timeOf = (unit: Unit | undefined, field: string): number =>
-    Number(unit?.get(`${field}TimestampMonotonic`) ?? 0) / 1000;
-  if (service?.get("LoadState") === "masked") {
+  const name = timer.Unit ?? "";
+  if (service?.LoadState === "masked") {
     run.report(
       "UNIT",
       `${name} is masked, so its timer cannot start it`,
@@ -167,17 +165,17 @@ function judgeJob(run: DoctorRun, timer: Unit, service: Unit | undefined, nowMs:
       name,
     );
   }
-  const [next] = /\d{4}-\d\d-\d\d/.exec(timer.get("NextElapseUSecRealtime") ?? "") ?? [];
+  const [next] = /\d{4}-\d\d-\d\d/.exec(timer.NextElapseUSecRealtime ?? "") ?? [];
   if (Date.parse(next ?? "") - Date.now() > overdueMs) {
     const text = `${name} must run at least daily, but its timer starts it next on ${next}`;
-    run.report("UNIT", text, `systemctl cat ${shellQuote(timer.get("Id") ?? "")}`, name);
+    run.report("UNIT", text, `systemctl cat ${shellQuote(timer.Id ?? "")}`, name);
   }
   // A failure has a finding of its own.
-  if (service?.get("ActiveState") !== "inactive") return;
-  const endedMs = timeOf(service, "ExecMainExit");
+  if (service?.ActiveState !== "inactive") return;
+  const endedMs = msOf(service.ExecMainExitTimestampMonotonic);
   if (endedMs > 0)
     run.facts.jobs.push({ kind: "unit", subject: name, timeMs: Date.now() - (nowMs - endedMs) });
-  const idleMs = nowMs - Math.max(endedMs, timeOf(timer, "ActiveEnter"));
+  const idleMs = nowMs - Math.max(endedMs, msOf(timer.ActiveEnterTimestampMonotonic));
   if (idleMs <= overdueMs) return;
   const text = `${name} has not run for ${Math.floor(idleMs / dayMs)} days, although its timer is active`;
   run.report(
