@@ -87,9 +87,8 @@ const typeBitmap: Field = (tokens) => {
   const windows = new Map<number, number[]>();
   const types = tokens.splice(0).map((one) => typeNumber(one) ?? invalid());
   for (const type of types.toSorted((a, b) => a - b)) {
-    const [bits, at] = [windows.get(type >> 8) ?? [], (type & 0xff) >> 3];
+    const [bits, at] = [windows.getOrInsert(type >> 8, []), (type & 0xff) >> 3];
     bits[at] = (bits[at] ?? 0) | (0x80 >> (type & 7));
-    windows.set(type >> 8, bits);
   }
   return Buffer.concat(
     [...windows].flatMap(([at, bits]) => [Buffer.of(at), counted(Buffer.from(bits))]),
@@ -106,18 +105,17 @@ function serviceKey(key: string): number {
 
 function serviceValue(key: string, value: Buffer): Uint8Array {
   const list = value.toString("latin1").match(/(?:[^,\\]|\\[^])+/g) ?? [];
-  const each = (encode: (item: string) => Buffer): Buffer[] => list.map((one) => encode(one));
   if (key === "mandatory")
     return Buffer.concat(
-      each((one) => unsigned(serviceKey(one), 2)).toSorted((a, b) => a.compare(b)),
+      list.map((one) => unsigned(serviceKey(one), 2)).toSorted((a, b) => a.compare(b)),
     );
   if (key === "alpn")
     return Buffer.concat(
-      each((one) => counted(Buffer.from(one.replaceAll(/\\([^])/g, "$1"), "latin1"))),
+      list.map((one) => counted(Buffer.from(one.replaceAll(/\\([^])/g, "$1"), "latin1"))),
     );
   if (key === "port") return unsigned(Number(list[0]), 2);
   if (key === "ipv4hint" || key === "ipv6hint")
-    return Buffer.concat(each(key === "ipv4hint" ? ipv4 : ipv6));
+    return Buffer.concat(list.map(key === "ipv4hint" ? ipv4 : ipv6));
   return key === "ech" ? Buffer.from(value.toString(), "base64") : value;
 }
 

@@ -53,7 +53,7 @@ export class Validator {
   readonly #usable: readonly Buffer[];
   readonly #nowMs: number;
   readonly #proven: readonly string[];
-  readonly #publicKeys = new Map<ApexKey, KeyObject | undefined>();
+  readonly #publicKeys = new Map<Buffer, KeyObject | undefined>();
 
   /** `proven` are the `proofs` of an earlier validator, which save the arithmetic. */
   constructor(
@@ -94,14 +94,13 @@ export class Validator {
     });
     const verified = rrsigs.flatMap(({ key, validity }) => (key === undefined ? [] : validity));
     const [validity] = verified.toSorted((a, b) => b.endMs - a.endMs);
-    const signers = rrsigs
-      .filter(
-        (one) => isCurrent(one.validity, nowMs) && (one.key || one.isOpaque || !one.isPublished),
-      )
+    const current = rrsigs.filter((one) => isCurrent(one.validity, nowMs));
+    const signers = current
+      .filter((one) => one.key || one.isOpaque || !one.isPublished)
       .map(({ name }) => name);
     const ttl = records.find((one) => one.owner === owner && one.type === type)?.ttl ?? Infinity;
     const ttlMs = validity ? Math.min(1000 * ttl, validity.ttlMs, validity.endMs - nowMs) : 0;
-    const opaque = rrsigs.filter((one) => one.isOpaque && isCurrent(one.validity, nowMs));
+    const opaque = current.filter((one) => one.isOpaque);
     const unverified = this.#usable.filter((_, i) =>
       opaque.some(({ name }) => name === this.published[i]),
     );
@@ -112,13 +111,9 @@ export class Validator {
       ttlMs,
     };
     // BIND gives up after one RRSIG that fails, even if another would verify.
-    if (
-      rrsigs.some(
-        (one) => one.isPublished && !one.isOpaque && !one.key && isCurrent(one.validity, nowMs),
-      )
-    )
+    if (current.some((one) => one.isPublished && !one.isOpaque && !one.key))
       return { ...found, fault: "bogus" };
-    if (verified.some((one) => isCurrent(one, nowMs))) return { ...found, fault: undefined };
+    if (current.some((one) => one.key)) return { ...found, fault: undefined };
     if (validity && opaque.length === 0)
       return { ...found, fault: validity.endMs < nowMs ? "expired" : "premature" };
     if (rrsigs.some(({ isOpaque }) => isOpaque)) return { ...found, fault: "unchecked" };
@@ -138,17 +133,13 @@ export class Validator {
     const proof = hash("sha256", `${parts.join()} ${owner}`, "base64url").slice(0, 22);
     if (!this.proofs.has(proof) && !this.#proven.includes(proof)) {
       const head = Buffer.concat([rrsig.subarray(0, headBytes), wireOf(this.zone)]);
-      const [publicKey, signature] = [this.#publicKeyOf(key), rrsig.subarray(head.length)];
+      const publicKey = this.#publicKeys.getOrInsertComputed(key.data, publicKeyIn);
+      const signature = rrsig.subarray(head.length);
       if (!publicKey || !isRrsetSignatureBy(publicKey, signature, { head, owner, rdatas }))
         return false;
     }
     this.proofs.add(proof);
     return true;
-  }
-
-  #publicKeyOf(key: ApexKey): KeyObject | undefined {
-    if (!this.#publicKeys.has(key)) this.#publicKeys.set(key, publicKeyIn(key.data));
-    return this.#publicKeys.get(key);
   }
 }
 

@@ -64,10 +64,8 @@ export class KeyNames {
 
   /** Of a client's rows for one id, the first counts. */
   constructor(rows: Iterable<Row> = []) {
-    for (const [id, name, by] of rows) {
-      const known = this.#names.get(id) ?? new Map<string, string>();
-      if (!known.has(by)) this.#names.set(id, known.set(by, name));
-    }
+    for (const [id, name, by] of rows)
+      this.#names.getOrInsertComputed(id, () => new Map()).getOrInsert(by, name);
   }
 
   /** A key that several zones share is named after the first. */
@@ -104,18 +102,17 @@ export class KeyNames {
 
   /** `id` is CKA_ID in hex. Knot also uses that as the label. */
   get(id: string | undefined, isUser: KeyFacts["isUser"] = () => true): AssertedName | undefined {
-    const found = [...(this.#names.get(id?.slice(0, idDigits) ?? "") ?? [])].find(([by]) =>
-      isUser(by),
-    );
-    return found && { by: found[0], name: found[1] };
+    return this.#claimsOn(id).find(({ by }) => isUser(by));
   }
 
   /** For a key whose label is its id, as Knot's are. An approver must not mistake the name for a fact. */
   claimOf(label: string | undefined): string {
-    const claims = [...(this.#names.get(label?.slice(0, idDigits) ?? "") ?? [])].map(
-      ([by, name]) => `client ${by} calls it ${name}`,
-    );
+    const claims = this.#claimsOn(label).map(({ by, name }) => `client ${by} calls it ${name}`);
     return claims.length === 0 ? "" : ` (unverified: ${claims.join("; ")})`;
+  }
+
+  #claimsOn(id: string = ""): AssertedName[] {
+    return Array.from(this.#names.get(id.slice(0, idDigits)) ?? [], ([by, name]) => ({ by, name }));
   }
 
   get isEmpty(): boolean {

@@ -1,4 +1,5 @@
 /** @module What the agents' heartbeats tell about the NATS servers. */
+import { atMost } from "../../client/deadline.js";
 import type { NatsConnection } from "nats";
 import type { Cluster } from "../../identity/cluster.js";
 import {
@@ -32,18 +33,13 @@ export async function observeAgents(
   const servers = serversIn(greeted);
   const isCurrent = (beat?: AgentBeat): boolean => beat?.roster === rosterMark(cluster);
   const beats = new Map<string, AgentBeat>();
-  await new Promise<void>((resolve) => {
-    const end = (): void => {
-      clearTimeout(timer);
-      if (!subscription.isClosed()) subscription.unsubscribe();
-      resolve();
-    };
-    const subscription = onAgentBeat(connection, (beat) => {
-      if (servers.has(beat.server)) beats.set(beat.server, beat);
-      if ([...servers.keys()].every((name) => isCurrent(beats.get(name)))) end();
-    });
-    const timer = setTimeout(end, listenMs);
+  const { promise: areAllCurrent, resolve } = Promise.withResolvers<void>();
+  const subscription = onAgentBeat(connection, (beat) => {
+    if (servers.has(beat.server)) beats.set(beat.server, beat);
+    if (servers.keys().every((name) => isCurrent(beats.get(name)))) resolve();
   });
+  await atMost(listenMs, [areAllCurrent]);
+  if (!subscription.isClosed()) subscription.unsubscribe();
   return beats;
 }
 

@@ -64,7 +64,7 @@ export async function connectViewer(
   servers: readonly string[],
   timeoutMs: number,
   isPassive: boolean = false,
-): Promise<Viewer> {
+): Promise<Viewer & AsyncDisposable> {
   const { config, cluster, role, login, tls } = machine;
   const connection =
     config === undefined || role === "node" || isPassive
@@ -77,7 +77,7 @@ export async function connectViewer(
           probe: leaderProbe(login.name, role === "client"),
         })
       : await connectMember({ config, cluster }, silentLogger, { servers, timeoutMs });
-  return { ...machine, connection };
+  return { ...machine, connection, [Symbol.asyncDispose]: () => connection.close() };
 }
 
 export async function authoritiesOf({ tls }: Machine): Promise<X509Certificate[]> {

@@ -25,29 +25,25 @@ export async function publishOwnReport({
   readonly report: MachineReport;
 }): Promise<PeerView | undefined> {
   const machine = await readMachine(configFile);
-  const viewer = await connectViewer(machine, machine.servers, connectMs, true);
+  await using viewer = await connectViewer(machine, machine.servers, connectMs, true);
   const { connection, cluster, name, role, login, tls, dir } = viewer;
-  try {
-    const isStandby = report.zones.some((zone) => zone.role === "standby");
-    const relayed = await fetchReports(viewer, isStandby ? machine.servers.length : 1);
-    const reader = new StreamReader(connection);
-    const answers = (role === "client" ? cluster.parties : []).map(async ({ name: node }) => {
-      const ms = await latencyOf(viewer, reader, node);
-      return ms === undefined || ms < 0 ? [] : [{ node, ms }];
-    });
-    const latencies = (await Promise.all(answers)).flat();
-    const full = Object.assign(report, { latencies });
-    // Only the server's own certificate names its host.
-    const files = tls && { ...tls, certFile: join(dir, "tls", "server.crt") };
-    publishReport(
-      connection,
-      reportSubjects(name).report,
-      await signReport(full, { ...login, tls: files }),
-    );
-    await connection.flush();
-    await KeyNames.of([report, ...relayed.reports]).update(dir);
-    return viewPeer(report, new View(cluster, relayed));
-  } finally {
-    await connection.close();
-  }
+  const isStandby = report.zones.some((zone) => zone.role === "standby");
+  const relayed = await fetchReports(viewer, isStandby ? machine.servers.length : 1);
+  const reader = new StreamReader(connection);
+  const answers = (role === "client" ? cluster.parties : []).map(async ({ name: node }) => {
+    const ms = await latencyOf(viewer, reader, node);
+    return ms === undefined || ms < 0 ? [] : [{ node, ms }];
+  });
+  const latencies = (await Promise.all(answers)).flat();
+  Object.assign(report, { latencies });
+  // Only the server's own certificate names its host.
+  const files = tls && { ...tls, certFile: join(dir, "tls", "server.crt") };
+  publishReport(
+    connection,
+    reportSubjects(name).report,
+    await signReport(report, { ...login, tls: files }),
+  );
+  await connection.flush();
+  await KeyNames.of([report, ...relayed.reports]).update(dir);
+  return viewPeer(report, new View(cluster, relayed));
 }

@@ -46,10 +46,8 @@ export async function probeLink(
     stalledMs += Math.max(0, nowMs - lastMs - 2 * tickMs);
     lastMs = nowMs;
   };
-  const timer = setInterval(tick, tickMs);
-  const times = await Promise.all(Array.from({ length: probes }, handshakeMs)).finally(() =>
-    clearInterval(timer),
-  );
+  using _ = setInterval(tick, tickMs);
+  const times = await Promise.all(Array.from({ length: probes }, handshakeMs));
   tick();
   const fault = linkFault(times);
   return fault && stalledMs > toleratedStallMs ? "unchecked" : fault;

@@ -50,32 +50,24 @@ export async function failureLineOf(invocation: string): Promise<string | undefi
  * therefore read only if the process has it open for writing.
  */
 async function readStderr(pid: number): Promise<string[] | undefined> {
-  const pinned = await open(`/proc/${pid}/fd/2`, openPathOnly);
-  try {
-    const found = await pinned.stat();
-    const [theirs, ours] = [
-      await readProc(pid, "fdinfo/2"),
-      await readProc("self", `fdinfo/${pinned.fd}`),
-    ];
-    const flags = Number.parseInt(/^flags:\s*(\d+)/m.exec(theirs)?.[1] ?? "0", 8);
-    const isWritten = (flags & (constants.O_WRONLY | constants.O_RDWR)) !== 0;
-    if (!found.isFile() || !isWritten || fileOf(theirs) !== fileOf(ours)) return undefined;
-    return await readTail(`/proc/self/fd/${pinned.fd}`, maxBytes);
-  } finally {
-    await pinned.close();
-  }
+  await using pinned = await open(`/proc/${pid}/fd/2`, openPathOnly);
+  const found = await pinned.stat();
+  const [theirs, ours] = [
+    await readProc(pid, "fdinfo/2"),
+    await readProc("self", `fdinfo/${pinned.fd}`),
+  ];
+  const flags = Number.parseInt(/^flags:\s*(\d+)/m.exec(theirs)?.[1] ?? "0", 8);
+  const isWritten = (flags & (constants.O_WRONLY | constants.O_RDWR)) !== 0;
+  if (!found.isFile() || !isWritten || fileOf(theirs) !== fileOf(ours)) return undefined;
+  return await readTail(`/proc/self/fd/${pinned.fd}`, maxBytes);
 }
 
 export async function readTail(path: string, mostBytes: number): Promise<string[]> {
-  const file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
-  try {
-    const { size } = await file.stat();
-    const length = Math.min(size, mostBytes);
-    const { buffer } = await file.read(Buffer.alloc(length), 0, length, size - length);
-    return buffer.toString("utf8").split("\n");
-  } finally {
-    await file.close();
-  }
+  await using file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
+  const { size } = await file.stat();
+  const length = Math.min(size, mostBytes);
+  const { buffer } = await file.read(Buffer.alloc(length), 0, length, size - length);
+  return buffer.toString("utf8").split("\n");
 }
 
 /** Identifies the file of an entry in /proc/PID/fdinfo. Linux shows the inode from 5.14 on. */

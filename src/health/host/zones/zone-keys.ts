@@ -29,21 +29,18 @@ export async function findZoneKeys(input: {
   readonly marks: readonly string[];
 }): Promise<OwnKey[]> {
   const [machine, marks] = [await readMachine(input.configFile), new Set(input.marks)];
-  const { connection, cluster, name } = await connectViewer(machine, machine.servers, 3000, true);
-  try {
-    const { outboxDirectory } = await readClientConfig(input.configFile);
-    const { tracker } = await readKeys(machine, new StreamReader(connection), outboxDirectory);
-    const found: OwnKey[] = [];
-    const records = tracker.table.select(({ state }) => ["active", "destroyed"].includes(state));
-    for (const { proposal, id, state, letGo } of records) {
-      const mark = markOf(dnskeyNameOf(proposal) ?? "");
-      const token = cluster.mayUse(name, proposal.token) ? proposal.token : undefined;
-      const isDestroyed = state === "destroyed" || letGo.has(name);
-      const key = { mark, id: id.slice(0, idDigits), token, isDestroyed };
-      if (marks.has(mark) || marks.has(key.id)) found.push(key);
-    }
-    return found.toSorted((a, b) => Number(b.isDestroyed) - Number(a.isDestroyed));
-  } finally {
-    await connection.close();
+  await using viewer = await connectViewer(machine, machine.servers, 3000, true);
+  const { connection, cluster, name } = viewer;
+  const { outboxDirectory } = await readClientConfig(input.configFile);
+  const { tracker } = await readKeys(machine, new StreamReader(connection), outboxDirectory);
+  const found: OwnKey[] = [];
+  const records = tracker.table.select(({ state }) => ["active", "destroyed"].includes(state));
+  for (const { proposal, id, state, letGo } of records) {
+    const mark = markOf(dnskeyNameOf(proposal) ?? "");
+    const token = cluster.mayUse(name, proposal.token) ? proposal.token : undefined;
+    const isDestroyed = state === "destroyed" || letGo.has(name);
+    const key = { mark, id: id.slice(0, idDigits), token, isDestroyed };
+    if (marks.has(mark) || marks.has(key.id)) found.push(key);
   }
+  return found.toSorted((a, b) => Number(b.isDestroyed) - Number(a.isDestroyed));
 }

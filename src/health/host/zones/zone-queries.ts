@@ -1,6 +1,6 @@
 /** @module Queries this host's DNS server for its zones, on the path where each answers best. */
 import { Observer } from "../../../dns/observer.js";
-import { rcodes, type WireRecord } from "../../../dns/query.js";
+import { rcodes } from "../../../dns/query.js";
 import { fetchZones, type Answers } from "../../../dns/samples.js";
 import { groupKeys } from "../../../base/util/key-groups.js";
 import { ownAddresses } from "./listeners.js";
@@ -102,7 +102,7 @@ async function readInstead(
 ): Promise<Answers[]> {
   const all = await signer?.read?.();
   if (!Array.isArray(all)) return zones.map(() => ({ apex: [all, all] }));
-  const byZone = new Map<string, WireRecord[]>(groupKeys(all, ({ owner }) => owner));
+  const byZone = Map.groupBy(all, ({ owner }) => owner);
   return zones.map(({ zone }) => {
     const records = byZone.get(zone) ?? [];
     const rcode =
