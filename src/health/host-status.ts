@@ -5,13 +5,12 @@ import { installedConfig, installedRoleOf, viewerRoles } from "../deployment/lay
 import type { MachineReport } from "../streams/channels/machine-report.js";
 import { userFor } from "../base/process/service-user.js";
 import { codeOf, reasonOf } from "../base/errors.js";
-import { currentUser } from "../base/process/users.js";
 import { statOf } from "../base/process/trust.js";
 import type { ClusterStatus } from "./cluster/types.js";
 import { hostWarnings } from "./faults.js";
 import { examine } from "./host/examine.js";
 import { HostFacts } from "./host/facts.js";
-import { readStatus } from "./jobs/jobs.js";
+import { readStatus } from "./cluster/status.js";
 import { runJob } from "./jobs/run-job.js";
 import { ownOperator } from "../deployment/find-workstation.js";
 
@@ -49,13 +48,7 @@ export async function checkOwnHost(
     if (codeOf(error) === "ERR_INVALID_ARGUMENT") return [];
     // The member's name is unknown, so the report that this host has published stays in force.
     const text = `could not check this host: ${reasonOf(error)}`;
-    const host = {
-      name: "localhost",
-      role: installedRoleOf(file) ?? "client",
-      configFile: file,
-      owner: currentUser(),
-      isJoined: false,
-    };
+    const host = { name: "localhost", role: installedRoleOf(file) ?? "client", isJoined: false };
     return [
       new HostFacts().reportOf(
         host,

@@ -1,5 +1,6 @@
 /** @module The status of a cluster, as `api/` exports it. */
-export { clusterStatus, UnseenStatusError, type StatusOptions } from "./cluster/status.js";
+export { clusterStatus, UnseenStatusError } from "./cluster/status.js";
+export type { StatusOptions } from "./cluster/observe.js";
 export type {
   BlameStatus,
   ClusterStatus,

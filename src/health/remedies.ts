@@ -1,4 +1,4 @@
-/** @module The suggested commands that no file's path or owner affects. `host/fix-commands.ts` builds the others. */
+/** @module The suggested commands that the table of faults or several checks name. `host/fix-commands.ts` builds those that depend on a file. */
 import { editor, shellQuote } from "./host/fix-commands.js";
 
 const onServers = "thsm doctor    # on each NATS server";
@@ -9,7 +9,6 @@ const change = "thsm cluster change --dir ./cluster";
 const remedies = {
   rejoin:
     "thsm join BUNDLE    # with a new bundle from thsm cluster bundle, on the admin workstation",
-  upgrade: "thsm cluster upgrade    # on the admin workstation",
   synchronise: "timedatectl set-ntp true",
   status: "thsm status",
   onItsHost: "thsm doctor    # on the host of {HOST}",
@@ -19,22 +18,16 @@ const remedies = {
   onThoseNodes: "thsm doctor    # on each of those nodes",
   onServers: "thsm doctor    # on each NATS server",
   repairReplica: "thsm agent set --repair    # on that server",
-  restartServer: "systemctl restart thsm-nats",
-  startServer: "systemctl start thsm-nats; thsm doctor",
   repairServer:
     "thsm doctor; systemctl restart thsm-nats    # on that server; correct its findings before the restart",
-  regenerateServerConf: "systemctl restart thsm-agent    # which regenerates server.conf",
   onAgents: `${onServers}, whose agent maintains its configuration`,
-  lockServer: "thsm agent set --lock    # on that NATS server",
   renew:
     "thsm cluster renew --dir ./cluster    # on the admin workstation; a machine whose certificate has expired needs thsm join (docs/operate/credentials.md)",
   replaceCa: "less /usr/share/doc/threshold-hsm/docs/operate/credentials.md    # “Replace the CA”",
   addClient: `${change} --token {TOKEN}    # on the admin workstation`,
   allowClient: `${change} --token {TOKEN}    # on the admin workstation; if the key allows only retired clients, run thsm key redeal KEY --client NAME on a client of the token`,
-  replaceNode:
-    "thsm cluster change --dir ./cluster --replace {NODE} --lost PART    # on the admin workstation, and only if the original data is lost; then follow docs/operate/members.md, “Replace a node”",
+  replaceNode: `${change} --replace {NODE} --lost PART    # on the admin workstation, and only if the original data is lost; then follow docs/operate/members.md, “Replace a node”`,
   findStore: `${onServers}, to find the store that must be mounted or put back`,
-  createStreams: "thsm cluster provision --dir ./cluster",
   recreateConsumer: `less /usr/share/doc/threshold-hsm/docs/repair/troubleshooting.md    # “Recreate a node's consumer”`,
   editStream: `nats stream edit {STREAM} --interactive    # as the provisioner, ${permitted}`,
   growKeys: "thsm agent set --key-storage SIZE    # on each NATS server",
@@ -54,8 +47,6 @@ const remedies = {
   editNode: `${editor} /etc/thsm/node.toml && systemctl restart thsm-node@node    # on {NODE}`,
   copyClusterFile:
     "thsm join --settings BUNDLE    # on the outdated host, with a new bundle from thsm cluster bundle",
-  repairShares:
-    "thsm status    # If you still have the files, put them back. Restart the node only if the status still warns then. Otherwise run thsm key redeal as docs/keys/keys.md, “Replace a lost share”, describes if the key can sign, or restore it (docs/keys/backup.md) if too few shares are left",
   restoreKey:
     "thsm doctor    # on each of those nodes; only if their shares are gone, follow docs/keys/backup.md",
   showKey: "thsm key show {KEY}    # on a name server",
@@ -75,9 +66,6 @@ const remedies = {
   approveGuard: "thsm node approve    # on each node; get the id from an approver",
   listStatements: "thsm ceremony list    # on the ceremony host",
   planCeremony: "thsm ceremony plan --help    # on the ceremony host",
-  unlockPin: "thsm pin unlock",
-  enableSocket: "systemctl enable --now thsm-pkcs11d.socket",
-  reinstall: "apt-get install --reinstall threshold-hsm",
   reinstallModule: "apt-get install --reinstall threshold-hsm-module",
 };
 

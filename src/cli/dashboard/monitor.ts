@@ -2,7 +2,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import type { KskReport } from "../../audit/index.js";
 import { metricsText } from "../../base/metrics/open-metrics.js";
-import { renderDashboard, withSample, type Snapshot } from "../../health/views/dashboard/page.js";
+import { addSample, renderDashboard, type Snapshot } from "../../health/views/dashboard/page.js";
 import type { Contents } from "../../health/views/dashboard/server.js";
 import { auditMetrics, kskMetrics, statusMetrics } from "../../health/views/metrics-file.js";
 
@@ -76,7 +76,7 @@ export class Monitor implements Contents {
     this.#checkedAtMs = this.#now();
     // A large cluster takes longer, and its page is not stale for that.
     const freshMs = Math.max(liveMs, 3 * (this.#checkedAtMs - startMs));
-    this.#snapshot = withSample({ ...next, freshMs, samples: [] }, this.#snapshot);
+    this.#snapshot = { ...next, freshMs, samples: addSample(this.#snapshot.samples, next.status) };
     // The archive has no result while it is audited again.
     this.#audit = audit ?? this.#audit;
     this.#page = undefined;

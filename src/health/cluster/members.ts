@@ -10,36 +10,29 @@ type View = Omit<MarginView, "isWorking">;
 /** `requestMs`: how far ahead a signing request expires. */
 export function findingsOfMembers(
   nodes: readonly NodeStatus[],
-  view: View,
+  { cluster, reports }: View,
   requestMs: number,
 ): StatusFinding[] {
-  return [
-    ...differingFiles(view),
-    ...nodes.flatMap(({ node, alive, lacks, clockMs }) => {
-      const report = view.reports.get(node);
-      // A node on a full disk sends only heartbeats, and has its own warning.
-      if (report === undefined && alive && lacks !== "room")
-        return {
-          ...unchecked(`node ${node}`, "it sends no readable report. Run thsm doctor on its host"),
-          node,
-        };
-      const findings = ownFaults(report).map(({ code, text }): StatusFinding => {
-        return { code, node, text: `node ${node}: ${text}` };
-      });
-      // A large offset of the clock has its own warning.
-      if (!refusesExpiry(report, clockMs, requestMs) || Math.abs(clockMs ?? 0) > requestMs / 2)
-        return findings;
-      const text = `node ${node} refuses requests that expire ${requestMs} ms ahead: raise maxRequestLifetimeMs in its node.toml above the clients' timeoutMs`;
-      return findings.concat({ code: "request-lifetime", node, text });
-    }),
-  ];
-}
-
-function differingFiles({ cluster, reports }: View): StatusFinding[] {
-  return cluster.parties.flatMap(({ name }) => {
+  const findings = cluster.parties.flatMap(({ name }) => {
     const report = reports.get(name);
     return report === undefined ? [] : rosterFindings(cluster, name, report);
   });
+  for (const { node, alive, lacks, clockMs } of nodes) {
+    const report = reports.get(node);
+    // A node on a full disk sends only heartbeats, and has its own warning.
+    if (report === undefined && alive && lacks !== "room") {
+      const why = "it sends no readable report. Run thsm doctor on its host";
+      findings.push({ ...unchecked(`node ${node}`, why), node });
+      continue;
+    }
+    for (const { code, text } of ownFaults(report))
+      findings.push({ code, node, text: `node ${node}: ${text}` });
+    const text = `node ${node} refuses requests that expire ${requestMs} ms ahead: raise maxRequestLifetimeMs in its node.toml above the clients' timeoutMs`;
+    // A large offset of the clock has its own warning.
+    if (refusesExpiry(report, clockMs, requestMs) && Math.abs(clockMs ?? 0) <= requestMs / 2)
+      findings.push({ code: "request-lifetime", node, text });
+  }
+  return findings;
 }
 
 /** A client that may use no token, or that has lost the token of its keys and has no other key, cannot sign. */

@@ -102,10 +102,12 @@ export async function observe(
       node: party,
       alive: beats !== undefined,
       ...(beats && statusFromHeartbeats(beats)),
-      ...(report && { clusterDigest: report.cluster }),
-      ...(report?.isSealed !== undefined && { isSealed: report.isSealed }),
-      ...(report?.lag !== undefined && { lag: report.lag }),
-      ...omitUndefined({ latencyMs }),
+      ...omitUndefined({
+        clusterDigest: report?.cluster,
+        isSealed: report?.isSealed,
+        lag: report?.lag,
+        latencyMs,
+      }),
     };
   };
   const nodes = await Promise.all(parties.map(describeNode));

@@ -1,4 +1,5 @@
 /** @module Groups the warnings by host, and puts those that follow from one cause below it. Pure. */
+import { groupKeys } from "../../base/util/key-groups.js";
 import { roundedSpan } from "../../base/util/durations.js";
 import { faultOf } from "../faults.js";
 import type { StatusFinding } from "../findings.js";
@@ -46,8 +47,8 @@ export function problemsOf(
     const own = byHost.get(host);
     if (own === undefined) return [];
     // One of each kind is enough, and keeps the search short if there are thousands of warnings.
-    const kinds = Map.groupBy(own, ({ code, cause }) => `${code} ${cause}`).values();
-    const suspects = kinds.flatMap((same) => same.slice(0, 1)).toArray();
+    const kinds = groupKeys(own, ({ code, cause }) => `${code} ${cause}`);
+    const suspects = kinds.map(([, [first]]) => first);
     const causes = Map.groupBy(own, (one) => identifyCause(findRoot(one, suspects), host));
     const problems = Array.from(causes, ([cause, same]) =>
       host && status && cause === "down" ? describeDeath(host, same, status.time) : merge(same),

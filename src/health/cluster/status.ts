@@ -10,7 +10,9 @@ import type { ClusterStatus, Standing } from "./types.js";
 import { View } from "./view.js";
 import { connectViewer, readMachine, type Machine } from "./viewer.js";
 
-export type { LocalStatusOptions, StatusOptions };
+interface StatusRequest extends LocalStatusOptions {
+  readonly configFile: string;
+}
 
 const greetMs = 3000;
 
@@ -33,17 +35,14 @@ export async function clusterStatus(
   configFile: string,
   { isQuick = false }: StatusOptions = {},
 ): Promise<ClusterStatus> {
-  return await statusWith(configFile, { isQuick });
+  return await readStatus({ configFile, isQuick });
 }
 
 /** @throws as `clusterStatus` */
-export async function statusWith(
-  configFile: string,
-  options: LocalStatusOptions,
-): Promise<ClusterStatus> {
-  const machine = await readMachine(configFile);
+export async function readStatus(options: StatusRequest): Promise<ClusterStatus> {
+  const machine = await readMachine(options.configFile);
   const greeted = await greetings(machine.cluster.servers, greetMs);
-  const attempt = statusThrough(greeted, configFile, machine, options);
+  const attempt = statusThrough(greeted, machine, options);
   const isWhole = await attempt.then(
     ({ nodes }) => nodes.every(({ alive }) => alive),
     () => false,
@@ -53,14 +52,13 @@ export async function statusWith(
   const before = greeted.filter(({ absence }) => absence === undefined).map(({ server }) => server);
   const failed = (await greetings(before, greetMs)).filter(({ absence }) => absence !== undefined);
   const now = greeted.map((one) => failed.find(({ server }) => server === one.server) ?? one);
-  return await (failed.length === 0 ? attempt : statusThrough(now, configFile, machine, options));
+  return await (failed.length === 0 ? attempt : statusThrough(now, machine, options));
 }
 
 async function statusThrough(
   greeted: readonly Greeting[],
-  configFile: string,
   machine: Machine,
-  options: LocalStatusOptions,
+  options: StatusRequest,
 ): Promise<ClusterStatus> {
   const own = greeted.filter(({ server }) => machine.servers.includes(server));
   const servers = own.flatMap(({ server, absence }) => (absence === undefined ? server : []));
@@ -73,7 +71,7 @@ async function statusThrough(
     const standing = judgeUnseen(new View(machine.cluster, { greetings: greeted }), next);
     throw new UnseenStatusError(standing, new HsmError("ERR_BROKER_UNREACHABLE", text));
   }
-  const viewer = await connectViewer(machine, servers, greetMs).catch((error: unknown) => {
+  await using viewer = await connectViewer(machine, servers, greetMs).catch((error: unknown) => {
     if (!hasCode(error, "ERR_BROKER_UNREACHABLE")) throw error;
     // No member can connect to a server whose certificate has expired.
     const isExpired =
@@ -85,9 +83,5 @@ async function statusThrough(
     const standing = judgeUnseen(new View(machine.cluster, { greetings: seen }), next);
     throw new UnseenStatusError(standing, error);
   });
-  try {
-    return judge(await observe(viewer, configFile, greeted, options));
-  } finally {
-    await viewer.connection.close();
-  }
+  return judge(await observe(viewer, options.configFile, greeted, options));
 }

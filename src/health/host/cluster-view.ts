@@ -33,7 +33,6 @@ function isExplained(
   { code, node, machine, keys, zones, cause }: StatusFinding,
   view: View,
 ): boolean {
-  const has = (wanted: DoctorCode): boolean => run.findings.some((one) => one.code === wanted);
   // Of this host's own zones, status adds only what their comparison with other signers shows.
   const isOwn = run.facts.residents.some(({ name }) => name === machine);
   if (
@@ -51,7 +50,8 @@ function isExplained(
   // These depend on more than the codes.
   const isLimited = run.has("SETTING_WRONG", "max_payload");
   const explained: Partial<Record<StatusFinding["code"], boolean>> = {
-    "permission-denied": node === undefined && has("PERMISSION_MISSING"),
+    "permission-denied":
+      node === undefined && run.findings.some((one) => one.code === "PERMISSION_MISSING"),
     "no-signing": run.findings.some((one) => !unrelated.includes(one.code)),
     "server-stopped": isLimited,
     "cannot-publish": isLimited,
@@ -71,12 +71,7 @@ function reportWarning(run: DoctorRun, finding: StatusFinding, view: View): void
     (isForbidden ? undefined : own) ?? (host ? (isSilence ? "startHost" : "onItsHost") : "status");
   // Trimming keeps all of THSM_KEY.
   const name = usual === "growStream" && stream === streamNames.keys ? "growKeys" : usual;
-  const command = remedy(name, {
-    HOST: host,
-    NODE: node,
-    KEY: key,
-    STREAM: stream,
-  });
+  const command = remedy(name, { HOST: host, NODE: node, KEY: key, STREAM: stream });
   // Several members of one host see the same fault, each at another moment.
   const subjects = {
     "node-away": node,
@@ -105,7 +100,12 @@ function reportMissing(run: DoctorRun, { streams: missing = [] }: StatusFinding,
     ? sizeFlagsLike(Object.fromEntries(sizes), lost)
     : lost.map((kind) => `--${kind} SIZE`).join(" ");
   const advice = `missing streams: ${missing.join(", ")}. If a store with them still exists, put it back. Otherwise create them on the admin workstation with the capacity that they had or need (docs/operate/storage.md, “Stream capacity”). If they existed before, the audit log has lost their entries: see docs/repair/recovery.md`;
-  run.report("STREAM_MISSING", advice, `${remedy("createStreams")} ${flags}`.trim(), "streams");
+  run.report(
+    "STREAM_MISSING",
+    advice,
+    `thsm cluster provision --dir ./cluster ${flags}`.trim(),
+    "streams",
+  );
 }
 
 /** A node refuses to sign only if the streams differ from what it has seen. */

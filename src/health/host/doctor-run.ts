@@ -3,7 +3,7 @@ import { reasonOf } from "../../base/errors.js";
 import { faults, parts, type DoctorCode, type PartName, type WarningCode } from "../faults.js";
 import { HostFacts, type HostWarning } from "./facts.js";
 import { explainFileError } from "./files/file-errors.js";
-import type { Fix } from "./fix-commands.js";
+import { edit, type Fix } from "./fix-commands.js";
 import type { Wording } from "./public-text.js";
 
 export interface DoctorFinding {
@@ -165,6 +165,11 @@ export class DoctorRun {
       this.add(explainFileError(error, replace) ?? { code, text: reasonOf(error), fix });
       return undefined;
     }
+  }
+
+  /** Like `attempt`, for a configuration file that its administrator can correct. */
+  load<T>(path: string, read: (path: string) => Promise<T>, replace?: Fix): Promise<T | undefined> {
+    return this.attempt("SETTING_WRONG", edit(path), () => read(path), replace);
   }
 
   /** Returns the result of `checks`. An exception becomes a finding, so that later checks still run. */

@@ -8,7 +8,7 @@ import { agentFiles } from "../../deployment/agent-config.js";
 import { resolvePath } from "../../base/process/trust.js";
 import { membersOf, userNamed, type Owner } from "../../base/process/users.js";
 import { faults } from "../faults.js";
-import { readStatus } from "../jobs/jobs.js";
+import { readStatus } from "../cluster/status.js";
 import { runJob } from "../jobs/run-job.js";
 import { clockLimitMs, reportWarnings } from "./cluster-view.js";
 import { findConfigFiles, memberKinds, type ConfigFile } from "./config-files.js";

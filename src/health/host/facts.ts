@@ -90,8 +90,7 @@ export class HostFacts {
     const isJoined = configFile === installedConfig(role) && existsSync(join(dir, bundleName));
     this.residents.push({ ...resident, isJoined });
     if (!isJoined) return;
-    for (const unit of [...units, reportTimer])
-      if (!this.units.has(unit)) this.units.set(unit, "UNIT");
+    for (const unit of [...units, reportTimer]) this.units.getOrInsert(unit, "UNIT");
   }
 
   /** A list of a signer's zones that a published finding may have. */
@@ -110,8 +109,11 @@ export class HostFacts {
   }
 
   /** `staysHere`: only a user of this host sees the report, so it has the full texts. */
-  reportOf(resident: Resident, warnings: readonly HostWarning[], staysHere = false): MachineReport {
-    const { name, role, isJoined } = resident;
+  reportOf(
+    { name, role, isJoined }: Pick<Resident, "name" | "role" | "isJoined">,
+    warnings: readonly HostWarning[],
+    staysHere = false,
+  ): MachineReport {
     const checked = new Set([...this.checked, ...this.residents.map((one) => one.name)]);
     const findingOf = (one: HostWarning): ReportedFinding => {
       const { warning: code, code: cause, address = "", zoneCause } = one;

@@ -37,11 +37,15 @@ export interface Token extends Pick<Surroundings, "moduleConfig" | "loaded" | "i
 /** A configuration, and the zones.toml that has named it, if one has. */
 type Paths = readonly [string, ...string[]];
 
-interface Examined {
-  readonly signer: Signer;
+/** A program's logins to the token. */
+interface Logins {
   readonly applications: readonly Application[];
   readonly user: Owner;
-  readonly running: Running | undefined;
+  readonly running?: Running | undefined;
+}
+
+interface Examined extends Logins {
+  readonly signer: Signer;
 }
 
 /**
@@ -82,7 +86,7 @@ export async function examineSigners(
       if (one !== undefined) all.push(one);
     }
   }
-  const logins: Omit<Examined, "signer">[] = [...all];
+  const logins: Logins[] = [...all];
   for (const { kind, path } of files) {
     const one =
       kind === "opendnssec" && (await run.check(path, () => examineOpenDnssec(run, path)));
@@ -199,30 +203,19 @@ async function addProcess(
   return { ...signer, listeners: await listenersOf(running), readLog };
 }
 
-async function examineOpenDnssec(
-  run: DoctorRun,
-  path: string,
-): Promise<Omit<Examined, "signer"> | undefined> {
+async function examineOpenDnssec(run: DoctorRun, path: string): Promise<Logins | undefined> {
   const [reader] = findUsers(run, [path]);
   if (reader === undefined) return undefined;
   const { userName = "", applications } = await runJob(reader, readOpenDnssec, path, run);
-  return {
-    applications,
-    user: (reader.uid === 0 && userNamed(userName)) || reader,
-    running: undefined,
-  };
+  return { applications, user: (reader.uid === 0 && userNamed(userName)) || reader };
 }
 
 /** If a PIN file is group-readable, its application's user is that group's user. */
-function guessReader(pin: string): Omit<Examined, "signer"> {
+function guessReader(pin: string): Logins {
   const { found } = resolvePath(pin);
   const byGroup = found?.gid && (found.mode & 0o040) !== 0 ? userOfGroup(found.gid) : undefined;
   const application = { name: `the application that reads ${pin}`, change: edit(pin), pin };
-  return {
-    applications: [application],
-    user: byGroup ?? ownerOf([pin]) ?? currentUser(),
-    running: undefined,
-  };
+  return { applications: [application], user: byGroup ?? ownerOf([pin]) ?? currentUser() };
 }
 
 async function describeSurroundings(

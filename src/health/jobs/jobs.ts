@@ -1,8 +1,8 @@
 /** @module Everything that root does with another user's rights. Inputs and results are plain data, apart from functions in an input. */
 import { asHsmError, describeError, isDenial, type HsmError } from "../../base/errors.js";
 import type { SavedKey } from "../../knot/fit.js";
-import { statusWith, UnseenStatusError, type LocalStatusOptions } from "../cluster/status.js";
-import type { ClusterStatus, Standing } from "../cluster/types.js";
+import { readStatus, UnseenStatusError } from "../cluster/status.js";
+import type { Standing } from "../cluster/types.js";
 import type { PartName } from "../faults.js";
 import { DoctorRun, type Purpose, type Results } from "../host/doctor-run.js";
 import { identifyConfig } from "../host/files/config-kinds.js";
@@ -24,12 +24,6 @@ import { listNodeShares } from "./node-shares.js";
 import { publishOwnReport } from "./publish.js";
 
 export type Job<Input, Result> = (input: Input, run: DoctorRun) => Promise<Result>;
-
-export function readStatus(
-  options: LocalStatusOptions & { readonly configFile: string },
-): Promise<ClusterStatus> {
-  return statusWith(options.configFile, options);
-}
 
 /** The other jobs start faster without the client. */
 export async function readTokenKeys(configFile: string): Promise<SavedKey[]> {
@@ -60,9 +54,9 @@ export const jobs: Readonly<Record<string, Job<never, unknown>>> = {
   trySigning,
 };
 
-interface JobRequest<Input = never> {
+interface JobRequest {
   readonly name: string | undefined;
-  readonly input: Input;
+  readonly input: never;
   readonly purpose: Purpose;
   readonly part: PartName;
 }

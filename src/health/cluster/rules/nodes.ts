@@ -17,14 +17,13 @@ export const nodeRules: readonly Rule[] = [
   (view) => describeProposals(view).map(note),
 ];
 
-function warnOfNode(code: WarningCode, node: string, words: string): StatusFinding {
-  return { code, node, text: `node ${node} ${words}` };
-}
-
 function* checkHeartbeats({ nodes, blames = [] }: View): Findings {
   for (const one of nodes) {
-    const warn = (code: WarningCode, words: string): StatusFinding =>
-      warnOfNode(code, one.node, words);
+    const warn = (code: WarningCode, words: string): StatusFinding => ({
+      code,
+      node: one.node,
+      text: `node ${one.node} ${words}`,
+    });
     if (!one.alive) yield warn("node-away", "is down or unreachable: no heartbeat was received");
     if (one.isTwice)
       yield warn(
@@ -50,7 +49,7 @@ function* checkHeartbeats({ nodes, blames = [] }: View): Findings {
       );
   }
   for (const { node, verdict, code } of blames)
-    yield warnOfNode("node-blamed", node, `is a ${verdict} (${code})`);
+    yield { code: "node-blamed", node, text: `node ${node} is a ${verdict} (${code})` };
   const versions = new Set(nodes.flatMap(({ software }) => software ?? []));
   if (versions.size > 1)
     yield note(`the nodes run different versions: ${[...versions].toSorted().join(", ")}`);

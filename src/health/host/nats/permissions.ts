@@ -66,7 +66,7 @@ export async function checkPermissions(
     run.note(`did not check the permissions for the streams on ${where}, which is too old`);
   if (left.length > 0) {
     const text = `${where} still permits ${left.join(", ")}, which can erase the audit log: unless a repair is in progress, lock the server`;
-    run.report("PERMISSION_LEFT", text, remedy("lockServer"));
+    run.report("PERMISSION_LEFT", text, "thsm agent set --lock    # on that NATS server");
   }
   if (denied.size > 0) {
     const text = `on ${where}, ${role} ${name} may not ${[...denied].join(", ")}: its server.conf was edited, and its agent may be down`;

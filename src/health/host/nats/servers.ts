@@ -137,7 +137,9 @@ export async function explainAbsence({
     const text = `${start}; nothing listens on that port, or a firewall rejects it${name}`;
     return {
       text,
-      fix: isLoopback(host) ? remedy("restartServer") : on(server, remedy("startServer")),
+      fix: isLoopback(host)
+        ? "systemctl restart thsm-nats"
+        : on(server, "systemctl start thsm-nats; thsm doctor"),
     };
   }
   return {

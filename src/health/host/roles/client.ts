@@ -56,7 +56,7 @@ export async function checkClient(
   login: Login | undefined,
   daemon: Service | undefined,
 ): Promise<Client | undefined> {
-  const config = await run.attempt("SETTING_WRONG", edit(path), () => readClientConfig(path));
+  const config = await run.load(path, readClientConfig);
   if (config === undefined) return undefined;
   const { name, identityFile, pinSource, outboxDirectory } = config;
   const stateDirectory = dirname(config.pinAttemptsFile ?? identityFile);

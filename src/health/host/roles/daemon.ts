@@ -35,12 +35,7 @@ export async function checkDaemon(
     configFile: path,
     running: [first],
   } = service;
-  const config = await run.attempt(
-    "SETTING_WRONG",
-    edit(path),
-    () => readDaemonConfig(path),
-    remedy("rejoin"),
-  );
+  const config = await run.load(path, readDaemonConfig, remedy("rejoin"));
   if (config === undefined) return {};
   const { socket, socketMode, peers } = config;
   const startFiles = [path, ...(client?.startFiles ?? [])];
@@ -85,16 +80,13 @@ export async function checkDaemon(
 }
 
 async function runDaemonCheck(run: DoctorRun, configFile: string): Promise<void> {
-  const results = await runOwnCheck<CheckResult[]>(
-    run,
-    { program: "thsm-pkcs11d", configFile },
-    "--check",
-  );
+  const results = await runOwnCheck<CheckResult[]>(run, "thsm-pkcs11d", configFile, "--check");
   for (const { what, isGood, text, cause } of results ?? []) {
     // The module's configuration has its own check, as each application's user.
     if (isGood || what === "module") continue;
     if (what === "cluster") run.report("DAEMON", text, remedy("status"));
-    else if (cause === "socket-directory") run.report("DAEMON", text, remedy("enableSocket"));
+    else if (cause === "socket-directory")
+      run.report("DAEMON", text, "systemctl enable --now thsm-pkcs11d.socket");
     else run.report("SETTING_WRONG", text, edit(configFile));
   }
 }

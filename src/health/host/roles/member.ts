@@ -60,7 +60,11 @@ export async function checkMember(
   );
   if (cluster === undefined || !areReadable) return undefined;
   if (cluster.roster === undefined) {
-    run.report("SETTING_WRONG", noRoster(clusterFile).message, remedy("upgrade"));
+    run.report(
+      "SETTING_WRONG",
+      noRoster(clusterFile).message,
+      "thsm cluster upgrade    # on the admin workstation",
+    );
     return undefined;
   }
   for (const directory of new Set([dirname(clusterFile), dirname(tlsCert ?? clusterFile)]))
@@ -73,7 +77,7 @@ export async function checkMember(
     checkKeys(run, path, settings, identityFile, cluster),
   );
   const role = cluster.members.find((one) => one.name === name)?.role ?? "provisioner";
-  const login = await run.attempt("SETTING_WRONG", edit(path), async () => {
+  const login = await run.load(path, async () => {
     const tls = cluster.tlsOf(settings);
     if (tls !== undefined && (await checkCertificates(run, tls, name)) === undefined)
       return undefined;

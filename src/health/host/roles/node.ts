@@ -49,7 +49,7 @@ export async function checkNode(
     unit,
     running: [first],
   } = service;
-  const config = await run.attempt("SETTING_WRONG", edit(path), () => readNodeConfig(path));
+  const config = await run.load(path, readNodeConfig);
   if (config === undefined) return {};
   const { name, dataDir, identityFile, maxRequestLifetimeMs } = config;
   const isGone = (file: string): Promise<boolean> =>
@@ -93,7 +93,7 @@ export async function checkNode(
   if (login && isWritable && (await needsCheck(run, service, [path, identityFile ?? path]))) {
     const flag = isRunning || run.isLight ? "--check-files" : "--check";
     verdict = await run.check(`the files of node ${name}`, () =>
-      runOwnCheck<NodeVerdict>(run, { program: "thsm-node", configFile: path }, flag),
+      runOwnCheck<NodeVerdict>(run, "thsm-node", path, flag),
     );
   }
   if (verdict?.code !== undefined) reportVerdict(run, path, name, verdict);
@@ -132,7 +132,7 @@ function reportVerdict(
   const config = `--config ${shellQuote(path)}`;
   if (cause === "secret-lost") reportLostSecret(run, name, text);
   else if (cause === "no-arithmetic")
-    run.report("PROGRAM_UNREADABLE", message, remedy("reinstall"));
+    run.report("PROGRAM_UNREADABLE", message, "apt-get install --reinstall threshold-hsm");
   else if (cause === "unseal-failed")
     run.report("NODE_DATA", message, `thsm node seal --check ${config}`, name);
   else if (cause === "state-unconfirmed")
@@ -145,7 +145,11 @@ function reportVerdict(
       name,
     );
   else if (code === "ERR_INVALID_KEY_SHARE")
-    run.report("KEY_SHARES", message, remedy("repairShares"));
+    run.report(
+      "KEY_SHARES",
+      message,
+      "thsm status    # If you still have the files, put them back. Restart the node only if the status still warns then. Otherwise run thsm key redeal as docs/keys/keys.md, “Replace a lost share”, describes if the key can sign, or restore it (docs/keys/backup.md) if too few shares are left",
+    );
   else if (code === "ERR_UNTRUSTED_FILE")
     run.report(
       cause === "file-owner" ? "FILE_OWNER" : "FILE_MODE",

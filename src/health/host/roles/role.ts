@@ -42,9 +42,8 @@ export async function checkRole(
       : "client"
     : roles.find((one) => basename(path) === `${one}.toml`);
   const run = host.of(usual ?? "host");
-  const settings: MemberSettings | undefined = await run.attempt(
-    "SETTING_WRONG",
-    edit(path),
+  const settings: MemberSettings | undefined = await run.load(
+    path,
     () => readConfig(kind === "provisioner" ? LoginSettings : MemberConfig, path, true),
     remedy("rejoin"),
   );

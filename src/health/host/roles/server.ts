@@ -30,6 +30,8 @@ import { checkVersion, responseTimeoutMs } from "../nats/servers.js";
 import { findNatsServer } from "../services/programs.js";
 import { restartOf, type Outage, type Service } from "../services/service.js";
 
+const regenerate = "systemctl restart thsm-agent    # which regenerates server.conf";
+
 interface CheckedServer {
   readonly name?: string;
   readonly server?: Outage | undefined;
@@ -44,21 +46,14 @@ export async function checkServer(
   const dir = dirname(path);
   const rejoin = remedy("rejoin");
   run.recordCheck(`${path} and the agent`);
-  const config = await run.attempt(
-    "SETTING_WRONG",
-    edit(path),
-    () => readAgentConfig(path),
-    rejoin,
-  );
+  const config = await run.load(path, readAgentConfig, rejoin);
   if (config === undefined) return {};
   await run.attempt("SETTING_WRONG", rejoin, () => readCluster(join(dir, agentFiles.cluster)));
   for (const login of [agentFiles.login, agentFiles.receiptLogin])
     await checkSecret(run, join(dir, login), rejoin);
   await checkDirectory(run, { path: dir, setting: "for server.conf and rosters" });
   const hasTls = await run.passes("the TLS files", () => checkTls(run, dir, config));
-  const text = await run.attempt("SETTING_WRONG", remedy("regenerateServerConf"), () =>
-    readText(server.configFile),
-  );
+  const text = await run.attempt("SETTING_WRONG", regenerate, () => readText(server.configFile));
   if (hasTls && text !== undefined)
     await run.check(server.configFile, () => checkServerConf(run, server.configFile, text));
   const store = activeStore(config);
@@ -104,7 +99,6 @@ async function checkTls(
 }
 
 export async function checkServerConf(run: DoctorRun, path: string, text: string): Promise<void> {
-  const regenerate = remedy("regenerateServerConf");
   const program = findNatsServer();
   if (!isWrittenByAgent(text))
     return run.report(

@@ -1,4 +1,5 @@
 /** @module Checks that run our other programs and the dynamic linker. A crash of one does not affect the doctor. */
+import type { ServiceProgram } from "../../../base/process/last-failure.js";
 import { existsSync } from "node:fs";
 import { basename, join } from "node:path";
 import { packagedServer } from "../../../deployment/agent-config.js";
@@ -18,7 +19,7 @@ export const packagedModule: string = `/usr/lib/${machine}-linux-gnu/pkcs11/${mo
 /** Undefined if this user cannot read the program. */
 export async function runOwnProgram(
   run: DoctorRun,
-  program: "thsm" | "thsm-node" | "thsm-pkcs11d",
+  program: "thsm" | ServiceProgram,
   args: readonly string[],
   settings?: NodeJS.ProcessEnv,
 ): Promise<ProgramResult | undefined> {
@@ -38,10 +39,8 @@ export async function runOwnProgram(
 /** What a service prints for a check of its own configuration. @throws if it has crashed */
 export async function runOwnCheck<Verdict>(
   run: DoctorRun,
-  {
-    program,
-    configFile,
-  }: { readonly program: "thsm-node" | "thsm-pkcs11d"; readonly configFile: string },
+  program: ServiceProgram,
+  configFile: string,
   flag: string,
 ): Promise<Verdict | undefined> {
   const result = await runOwnProgram(run, program, [flag, "--json", "--config", configFile]);

@@ -117,7 +117,7 @@ async function tryLogin(
   const code = await probe.logIn(token, pin.text);
   const text = `the daemon refuses the login of ${name} with return value 0x${code.toString(16)}`;
   if (code === ckr.PIN_LOCKED)
-    run.report("PIN_LOCKED", `${text}: the PIN is locked`, remedy("unlockPin"), "pin");
+    run.report("PIN_LOCKED", `${text}: the PIN is locked`, "thsm pin unlock", "pin");
   else if (code === ckr.PIN_INCORRECT && unlocks === undefined) reportWrongPin(run, pin);
   else if (code !== ckr.OK && !around.isClientFaulty)
     run.report(

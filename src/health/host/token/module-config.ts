@@ -34,7 +34,7 @@ export async function readModuleConfig(
     if ("why" in config) throw new Error(`applications find no token: ${config.why}`);
     return config;
   };
-  return await run.attempt("SETTING_WRONG", edit(path), load, remedy("rejoin"));
+  return await run.load(path, load, remedy("rejoin"));
 }
 
 /** `socket` and `tokens` are those of this machine's daemon and client, if it has them. */

@@ -28,9 +28,7 @@ export async function readPin(
 ): Promise<Pin | undefined> {
   const bytes = await readSharedSecret(run, source, maxPinFileBytes);
   if (bytes === undefined) return undefined;
-  const secret = await run.attempt("SETTING_WRONG", edit(source), () =>
-    Promise.try(() => parseSecret(bytes, source)),
-  );
+  const secret = await run.load(source, () => Promise.try(() => parseSecret(bytes, source)));
   const sent = bytes.toString("utf8").replace(/\r?\n$/, "");
   bytes.fill(0);
   if (secret === undefined) return undefined;

@@ -142,21 +142,11 @@ async function askKnot(
     const hint = waiting.has(name) ? "no-skr" : isRunning ? hintOf(zone) : "stopped";
     const isOffline = policy.get("offline-ksk") === "on";
     const refreshMs = 1000 * Number(policy.get("rrsig-refresh") ?? 0) || undefined;
-    const part = {
-      rolls: policy.get("manual") !== "on",
-      ...(pair && pairedZone(knot, zone.entry, pair.get(name), saved.get(name))),
-    };
+    const rolls = policy.get("manual") !== "on";
+    const paired = pair && pairedZone(knot, zone.entry, pair.get(name), saved.get(name));
     return [
       name,
-      {
-        refreshMs,
-        isScheduled: true,
-        keys,
-        hint,
-        isOffline,
-        listing,
-        ...part,
-      },
+      { refreshMs, isScheduled: true, keys, hint, isOffline, listing, rolls, ...paired },
     ];
   });
   return {
@@ -264,11 +254,7 @@ export function isFirstCeremony(list: string, nowMs: number = Date.now()): boole
 async function checkDatabase(run: DoctorRun, path: string): Promise<void> {
   for (const file of [join(path, "data.mdb"), join(path, "lock.mdb")]) {
     if (statOf(file)?.isFile() === false) continue;
-    const error: unknown = await open(file, "r+").then(
-      (one) => one.close(),
-      (cause: unknown) => cause,
-    );
-    if (codeOf(error) !== "EACCES") continue;
+    if ((await open(file, "r+").then((one) => one.close(), codeOf)) !== "EACCES") continue;
     const text = `Knot's user cannot open its database in ${path}: it must own those files, and be able to write them. Then restart Knot`;
     run.report("FILE_OWNER", text, chown(path, true), path);
   }

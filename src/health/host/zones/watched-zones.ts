@@ -11,7 +11,7 @@ import { Setting } from "../../../base/validation/setting.js";
 import { IsArray, IsOptional } from "../../../base/validation/validators.js";
 import type { DoctorRun } from "../doctor-run.js";
 import { publicly } from "../public-text.js";
-import { edit, shellQuote } from "../fix-commands.js";
+import { shellQuote } from "../fix-commands.js";
 import type { Client } from "../roles/client.js";
 import type { WatchedZone } from "./zone-types.js";
 
@@ -119,7 +119,7 @@ export async function readZoneSettings(
 ): Promise<ZoneSettings | undefined> {
   const file = settingsFileOf(client);
   if (!existsSync(file)) return undefined;
-  return await run.attempt("SETTING_WRONG", edit(file), () => readConfig(ZoneSettings, file));
+  return await run.load(file, () => readConfig(ZoneSettings, file));
 }
 
 const mostBytes = 256 << 20;

@@ -1,5 +1,5 @@
 /** @module The command that the doctor prints for a zone's fault. It uses only programs that the name server has. */
-import { typeOf } from "../../../dns/names.js";
+import { keymgrZone, typeOf } from "../../../dns/names.js";
 import type { ZoneCause } from "../../zone-causes.js";
 import { shellQuote, type Fix } from "../fix-commands.js";
 import type { Entry } from "./zone-entries.js";
@@ -19,7 +19,7 @@ const ofSigning: readonly ZoneCause[] = [
 
 export function fixOf(cause: ZoneCause, { watched, signer }: Entry): Fix {
   const { zone, suspect, failure } = watched;
-  const name = shellQuote(zone.replace(/^-/, "\\045"));
+  const name = shellQuote(keymgrZone(zone));
   const knotc = signer?.knotc;
   const found =
     suspect === undefined

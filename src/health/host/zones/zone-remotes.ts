@@ -42,8 +42,7 @@ export async function queryRemotes(subjects: readonly Subject[]): Promise<Remote
         ({ subject, state }, i) =>
           i < share || subject.isUrgent || ageOf(state) > dueMs || state.lag !== undefined,
       );
-    const answers = await ask(due);
-    return { due, answers };
+    return { due, answers: await ask(group[0].state, due) };
   });
   // The arithmetic waits for all answers, because it would make another server look silent.
   const results = await Promise.all(asking);
@@ -63,8 +62,10 @@ function ageOf({ checkedMs = 0 }: RemoteState, nowMs: number = Date.now()): numb
 }
 
 /** For a parent, `apex` has the answers for DS, NS and SOA. */
-async function ask(due: readonly { subject: Subject; state: RemoteState }[]): Promise<Answers[]> {
-  const { kind, addresses = [] }: Partial<Remote> = due[0]?.state ?? {};
+async function ask(
+  { kind, addresses }: Remote,
+  due: readonly { subject: Subject; state: RemoteState }[],
+): Promise<Answers[]> {
   const wanted = due.map(({ subject, state: { suspect } }) => ({
     zone: subject.watched.zone,
     isSampled: true,

@@ -80,19 +80,12 @@ async function checkServers(
         settings.server,
       );
       return group.flatMap((entry, i) => {
-        const [{ view, isTroubled = false }, own] = [
-          entry.watched,
-          answers[i] && judgeOwn(entry, answers[i], log, maxLagMs),
-        ];
+        if (answers[i] === undefined) return [];
+        const { view, isTroubled = false } = entry.watched;
+        const own = judgeOwn(entry, answers[i], log, maxLagMs);
         const { watched } = entry;
-        return own
-          ? {
-              entry,
-              watched,
-              own,
-              isUrgent: isTroubled || view !== watched.view || own.isKskNew === true,
-            }
-          : [];
+        const isUrgent = isTroubled || view !== watched.view || own.isKskNew === true;
+        return { entry, watched, own, isUrgent };
       });
     },
   );
@@ -249,13 +242,9 @@ async function compareKeys(
     const cause = isSignedByUs(watched) ? (isOff ? "off-token" : undefined) : lack;
     // A lost keystore explains why a renewal is late.
     const isCause = cause === "off-token" && verdict.cause === "late";
-    Object.assign(verdict, {
-      cause: isCause
-        ? cause
-        : watched.keys.length > 0
-          ? worstOf(verdict.cause, cause)
-          : verdict.cause,
-    });
+    if (isCause) Object.assign(verdict, { cause });
+    else if (watched.keys.length > 0)
+      Object.assign(verdict, { cause: worstOf(verdict.cause, cause) });
   }
   return own;
 }
@@ -272,10 +261,10 @@ function reportFaults(run: DoctorRun, entries: readonly Entry[]): void {
   );
   for (const [, group] of groups) {
     const [first] = group;
-    const cause = first.verdict.cause;
-    if (cause === undefined || zoneCauses[cause][0] === "pending") continue;
-    const { watched } = first;
+    const [{ watched }, { cause }] = [first, first.verdict];
+    if (cause === undefined) continue;
     const [state] = zoneCauses[cause];
+    if (state === "pending") continue;
     const names = run.facts.named(group.map((one) => one.watched.zone));
     const [subject, words] = [
       group.length === 1 ? "the zone" : "each of the zones",

@@ -44,11 +44,11 @@ const mostSamples = 100;
 const approvalCodes = new Set(["guard-pending", "redeal-unfinished", "restore-in-progress"]);
 export const contentPolicy: string = policyFor(style, script);
 
-export function withSample(next: Snapshot, { samples }: Snapshot): Snapshot {
-  return {
-    ...next,
-    samples: [...samples, ...(next.status ? [sampleOf(next.status)] : [])].slice(-mostSamples),
-  };
+export function addSample(
+  samples: readonly Sample[],
+  status: ClusterStatus | undefined,
+): readonly Sample[] {
+  return status ? [...samples, sampleOf(status)].slice(-mostSamples) : samples;
 }
 
 function sampleOf({ nodes }: ClusterStatus): Sample {
