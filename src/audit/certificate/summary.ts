@@ -19,15 +19,22 @@ export interface CertifiedKey extends Pick<KeyRecord, "keyId" | "label" | "creat
   readonly absent: readonly string[];
   readonly unconfirmed: readonly string[];
   readonly backup: CustodianSet | undefined;
+  /** The DNSKEYs that the certificate does not cover. */
+  readonly otherKeyTags: readonly number[];
 }
 
 /** `record` is the result of `verifyCertificate`. @throws HsmError `ERR_AUDIT_MISMATCH` */
 export function certifiedKey(
   record: KeyRecord,
-  dnskey: ZoneKey,
-  backupFile?: Uint8Array,
+  dnskeys: readonly ZoneKey[],
+  backupFile: Uint8Array | undefined,
 ): CertifiedKey {
-  requireMatch(record, dnskey);
+  const dnskey = dnskeys.find((key) => isCertified(record, key));
+  const otherKeyTags = dnskeys.filter((key) => key !== dnskey).map(({ keyTag }) => keyTag);
+  if (dnskey === undefined) {
+    const text = `the certificate is for key ${record.keyId}, but each DNSKEY (tag ${otherKeyTags.join(", ")}) has another public key`;
+    throw new HsmError("ERR_AUDIT_MISMATCH", text);
+  }
   if (backupFile !== undefined) requireBackup(record, backupFile);
   const { keyId, label, createdAt, proposal, dealing, backups } = record;
   return {
@@ -42,18 +49,13 @@ export function certifiedKey(
     absent: dealing.absent,
     unconfirmed: unconfirmedNodes(dealing),
     backup: backups[0],
+    otherKeyTags,
   };
 }
 
-export function isCertified({ proposal }: KeyRecord, dnskey: ZoneKey): boolean {
+function isCertified({ proposal }: KeyRecord, dnskey: ZoneKey): boolean {
   const isSameAlgorithm = dnssecAlgorithmOf(proposal.algorithm) === dnskey.algorithm;
   return isSameAlgorithm && dnskeyNameOf(proposal) === dnskey.publicKey;
-}
-
-function requireMatch(record: KeyRecord, dnskey: ZoneKey): void {
-  if (isCertified(record, dnskey)) return;
-  const text = `the certificate is for key ${record.keyId}, but the DNSKEY with tag ${dnskey.keyTag} has another public key`;
-  throw new HsmError("ERR_AUDIT_MISMATCH", text);
 }
 
 function requireBackup({ dealing, backups }: KeyRecord, bytes: Uint8Array): void {

@@ -34,7 +34,13 @@ import { Trimming } from "./trimming.js";
 import { Sessions } from "./sessions.js";
 import type { Signing } from "./signing-record.js";
 import { Signings } from "./signings.js";
-import type { Damage, HistoryBounds, HistorySource, SavedCheckpoint } from "../history/sources.js";
+import {
+  totalEntries,
+  type Damage,
+  type HistoryBounds,
+  type HistorySource,
+  type SavedCheckpoint,
+} from "../history/sources.js";
 import { byStream } from "../history/sources.js";
 import { AuditOutput, type Beginning } from "./audit-output.js";
 import { isSigned, jobOf, reportSigning } from "./signing-findings.js";
@@ -148,13 +154,9 @@ export class Audit {
     for (const one of saved) this.#checkpoints.addArchived(one);
   }
 
-  get seen(): number {
-    return keptStreams.reduce((sum, stream) => sum + this.#messages[stream], 0);
-  }
-
   get progress(): VerifyProgress {
-    const total = keptStreams.reduce((sum, stream) => sum + this.#bounds[stream].last, 0);
-    return { done: this.seen, total };
+    const done = keptStreams.reduce((sum, stream) => sum + this.#messages[stream], 0);
+    return { done, total: totalEntries(this.#bounds) };
   }
 
   /** The items produced since the last call. */
@@ -252,9 +254,10 @@ export class Audit {
     // Always verify tests, because activations depend on them, and open requests, whose outcome only shares
     // show.
     if (closing === undefined || request.kind === "test") return false;
+    const { bookmark } = this.#options;
     const usesSlot = attempts.some(({ seat, body }) => seat !== body.rid);
-    if (usesSlot && this.#positions?.knowsSeats !== true) return false;
-    if (attempts[0]?.whole !== undefined && this.#positions?.knowsParts !== true) return false;
+    if (usesSlot && bookmark?.knowsSeats !== true) return false;
+    if (attempts[0]?.whole !== undefined && bookmark?.knowsParts !== true) return false;
     const entries = {
       THSM_REQ: attempts.map(({ seq }) => seq),
       THSM_SHARE: answers.map(({ seq }) => seq),
@@ -301,7 +304,7 @@ export class Audit {
    * @throws HsmError `ERR_INVALID_ARGUMENT` if the log lacks the scope's key or session, which must not pass
    * as clean
    */
-  close(damage: readonly Damage[] = []): void {
+  close(damage: readonly Damage[]): void {
     for (const one of damage) {
       this.#report({ code: "AUDIT_EXPORT_DAMAGED", seq: [], ...one });
     }

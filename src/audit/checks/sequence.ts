@@ -30,7 +30,7 @@ export class SequenceCheck {
     report: Reporter,
     trimming: Trimming,
     evicted: Gaps,
-    first: number = 1,
+    first: number,
   ) {
     this.#next = first;
     this.#evicted = evicted;

@@ -26,7 +26,7 @@ import {
   unreadable,
 } from "./ndjson.js";
 import { evictionsAfter } from "./evictions.js";
-import { byStream, type Damage, type HistorySource } from "./sources.js";
+import { totalEntries, byStream, type Damage, type HistorySource } from "./sources.js";
 import type { VerifyProgress } from "../checks/audit-items.js";
 import { keptStreams, type KeptStream } from "../../streams/wire/subjects.js";
 import { Equals, IsInt, IsObject, Matches, Min } from "../../base/validation/validators.js";
@@ -75,7 +75,7 @@ export async function writeHistory(
   const current = await source.bounds();
   if (!existsSync(boundsFile)) await writeBounds(current);
   const bounds = await readBounds(boundsFile);
-  const total = keptStreams.reduce((sum, stream) => sum + bounds[stream].last, 0);
+  const total = totalEntries(bounds);
   let before = 0;
   for (const stream of keptStreams) {
     const { last } = bounds[stream];

@@ -100,15 +100,6 @@ export class Positions {
     );
   }
 
-  get knowsParts(): boolean {
-    return this.#before?.knowsParts === true;
-  }
-
-  /** Whether the previous audit could read requests in subject slots. */
-  get knowsSeats(): boolean {
-    return this.#before?.knowsSeats === true;
-  }
-
   /** `beginningOf`: who signed for the entries that are missing at the start of a stream. */
   finish(beginningOf: (stream: KeptStream) => SequenceCheck["beginning"]): void {
     for (const { stream, seq, what } of this.#deferred) {

@@ -14,7 +14,7 @@ import type { Entry } from "../../streams/access/read.js";
 import type { VerifyProgress } from "../checks/audit-items.js";
 import { messageHeaders } from "../../streams/connection/headers.js";
 import { merge } from "./merge.js";
-import { byStream, filters, type HistorySource } from "./sources.js";
+import { totalEntries, byStream, filters, type HistorySource } from "./sources.js";
 import { keptStreams, type KeptStream } from "../../streams/wire/subjects.js";
 
 export interface PublishOptions {
@@ -42,7 +42,7 @@ export async function publishHistory(
   for (const stream of keptStreams) await requireFree(manager, stream, force);
   for (const stream of keptStreams) await makeEmpty(manager, stream);
   const bounds = await source.bounds();
-  const total = keptStreams.reduce((sum, stream) => sum + bounds[stream].last, 0);
+  const total = totalEntries(bounds);
   const filler = new Filler(connection, manager);
   let done = 0;
   for await (const { stream, entry } of merge(source, keptStreams)) {

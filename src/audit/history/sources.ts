@@ -8,6 +8,7 @@ import { evicts, rotatedStreams } from "../../streams/layout/eviction.js";
 import { StreamReader, type Entry } from "../../streams/access/read.js";
 import type { Archived } from "../../streams/wire/receipt-event.js";
 import {
+  keptStreams,
   allAudit,
   allKeys,
   allRequests,
@@ -44,6 +45,11 @@ export interface StreamBounds {
 }
 
 export type HistoryBounds = Readonly<Record<KeptStream, StreamBounds>>;
+
+/** The total that a progress report counts towards. */
+export function totalEntries(bounds: HistoryBounds): number {
+  return keptStreams.reduce((sum, stream) => sum + bounds[stream].last, 0);
+}
 
 /** A recorded history. */
 export interface HistorySource {

@@ -130,10 +130,8 @@ export class Statistics {
     if (body === undefined || isClusterBody(body) || "inputs" in body || "object" in body) return;
     // Sessions and keys from before the period may sign within it.
     if ("type" in body && body.type === "session-opened") this.#opened(body);
-    else if ("proposal" in body) this.#keyEvent(body, event);
-    else if ("type" in body && isDealing(body)) {
-      this.#keyEvent(body, event);
-    } else if (isInScope(this.#scope, body)) this.#countEvent(body, seq);
+    else if ("proposal" in body || ("type" in body && isDealing(body))) this.#keyEvent(body, event);
+    else if (isInScope(this.#scope, body)) this.#countEvent(body, seq);
   }
 
   #countEvent(body: ShareMessage | Exclude<AuditEvent, SessionOpened>, seq: number): void {

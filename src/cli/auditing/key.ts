@@ -1,7 +1,6 @@
 /** @module `thsm audit key`: verifies a certificate of generation offline, against a DNSKEY, or shows a key's guards. */
 import {
   certifiedKey,
-  isCertified,
   readCertificate,
   verifyCertificate,
   auditStatements,
@@ -68,24 +67,14 @@ Examples:
       const record = verifyCertificate(cluster, certificate);
       const backup =
         flags.backup === undefined ? undefined : await readSavedFile(flags.backup, "backup");
-      const dnskey = keys.find((key) => isCertified(record, key));
-      const others = keys.filter((key) => key !== dnskey).map(({ keyTag }) => keyTag);
-      if (dnskey !== undefined)
-        return describeCertified(certifiedKey(record, dnskey, backup), others);
-      return describeMismatch(
-        `the certificate is for key ${record.keyId}, but each DNSKEY (tag ${others.join(", ")}) has another public key`,
-      );
+      return describeCertified(certifiedKey(record, keys, backup));
     } catch (error) {
       if (!hasCode(error, "ERR_AUDIT_MISMATCH")) throw error;
-      return describeMismatch(error.message);
+      const value = { version: 1, certified: false, reason: error.message };
+      return { value, text: `NOT CERTIFIED: ${oneLine(error.message)}`, isClean: false };
     }
   },
 });
-
-function describeMismatch(reason: string): Result {
-  const value = { version: 1, certified: false, reason };
-  return { value, text: `NOT CERTIFIED: ${oneLine(reason)}`, isClean: false };
-}
 
 async function readDnskeys(given: string): Promise<ZoneKey[]> {
   try {
@@ -97,7 +86,7 @@ async function readDnskeys(given: string): Promise<ZoneKey[]> {
 }
 
 /** Names the other keys, so that nobody takes the result for a statement about the whole RRset. */
-function describeCertified(key: CertifiedKey, otherKeyTags: number[]): Result {
+function describeCertified(key: CertifiedKey): Result {
   const { keyId, label, keyTag, createdAt, threshold, nodes, absent, unconfirmed, backup } = key;
   const lines = [
     `CERTIFIED: the nodes generated the DNSKEY with tag ${keyTag} without a dealer`,
@@ -108,6 +97,7 @@ function describeCertified(key: CertifiedKey, otherKeyTags: number[]): Result {
     `  confirmed   ${unconfirmed.length === 0 ? "by all these nodes" : `NOT by ${unconfirmed.join(", ")}: do not publish a DS record yet`}`,
     `  custodians  ${backup === undefined ? "none" : `${custodianSetText(backup)} can obtain the key`}`,
   ];
-  if (otherKeyTags.length > 0) lines.push(`  not covered DNSKEY ${otherKeyTags.join(", ")}`);
-  return { value: { version: 1, certified: true, ...key, otherKeyTags }, text: lines.map(oneLine) };
+  if (key.otherKeyTags.length > 0)
+    lines.push(`  not covered DNSKEY ${key.otherKeyTags.join(", ")}`);
+  return { value: { version: 1, certified: true, ...key }, text: lines.map(oneLine) };
 }
