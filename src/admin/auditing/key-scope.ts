@@ -1,6 +1,6 @@
 /** @module Finds the key that `--key` of an audit command names. */
-import { withKeyEvents, type AuditScope, type HistorySource } from "../../audit/index.js";
-import { HsmError, unlessRefused } from "../../base/errors.js";
+import { readIn, withKeyEvents, type AuditScope, type HistorySource } from "../../audit/index.js";
+import { HsmError } from "../../base/errors.js";
 import { readKeyEvent } from "../../streams/wire/open.js";
 import { listText } from "../../base/util/key-groups.js";
 import { hexOf, keysNamed } from "../key/key-name.js";
@@ -16,7 +16,7 @@ export async function withKeyId(scope: AuditScope, source: HistorySource): Promi
   if (name === undefined) return scope;
   const [hex, found] = [hexOf(name), new Set<string>()];
   for await (const entry of (await withKeyEvents(source)).entries("THSM_KEY")) {
-    const event = "message" in entry ? unlessRefused(() => readKeyEvent(entry.message)) : undefined;
+    const event = readIn(entry, readKeyEvent);
     if (event === undefined) continue;
     if (event.key === hex) return { ...scope, key: hex };
     const [label = "", id = ""] = "label" in event ? [event.label, event.id] : [];

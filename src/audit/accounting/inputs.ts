@@ -5,20 +5,18 @@
 import { hash } from "node:crypto";
 import { rsaHashes } from "../../dns/dnskey.js";
 import { curveWith } from "../../dns/ecdsa-curves.js";
-import { unlessRefused } from "../../base/errors.js";
 import { parseDigestInfo } from "../../scheme/rsa/digest-info.js";
 import type { Entry } from "../../streams/access/read.js";
 import { readRequests } from "../../streams/wire/open.js";
 import type { SignRequest } from "../../streams/wire/requests.js";
+import { readIn } from "../history/sources.js";
 
 /** Knot dates an RRSIG's inception this many seconds before the start of its signing run, and BIND one hour. */
 export const inceptionOffsets: readonly number[] = [5400, 3600];
 
 /** Undefined if the entry is unreadable. It leaves out key tests, for which the nodes accept only a fixed digest. */
 export function requestsIn(entry: Entry): SignRequest[] | undefined {
-  if (!("message" in entry)) return undefined;
-  const parts = unlessRefused(() => readRequests(entry.message));
-  return parts?.flatMap(({ body }) => (body.kind === "test" ? [] : body));
+  return readIn(entry, readRequests)?.flatMap(({ body }) => (body.kind === "test" ? [] : body));
 }
 
 /** One id for each input. Only an input whose signature can be an RRSIG has the id of some `idOfSigned`. */

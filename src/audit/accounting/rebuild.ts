@@ -5,6 +5,7 @@
 import { setImmediate as yieldTurn } from "node:timers/promises";
 import { idOfSigned, inceptionOffsets, setPeriod } from "./inputs.js";
 import { signedBytesOf, typeIn, type PublishedRrset, type PublishedZone } from "./published.js";
+import { countLeading } from "../checks/runs.js";
 
 /** What `Rebuilder` needs of a request. */
 export interface TimedRequest {
@@ -180,7 +181,7 @@ function lifetimeOf(head: Buffer): number {
 /** An RRset of a whole version may have stayed until the next version that was saved. */
 function withdrawnAt({ presentAt, removedAt, zone: { times } }: PublishedRrset): number {
   if (presentAt === 0) return removedAt;
-  return Math.max(removedAt, times[firstFrom(times, (time) => time, presentAt + 1)] ?? Infinity);
+  return Math.max(removedAt, times[countLeading(times, (time) => time <= presentAt)] ?? Infinity);
 }
 
 /** `count` items of a sorted list, half of them from `value` on. */
@@ -190,17 +191,6 @@ function near<T>(
   value: number,
   count: number,
 ): T[] {
-  const at = firstFrom(sorted, valueOf, value);
+  const at = countLeading(sorted, (item) => valueOf(item) < value);
   return sorted.slice(Math.max(0, at - count / 2), at + count / 2);
-}
-
-function firstFrom<T>(sorted: readonly T[], valueOf: (item: T) => number, value: number): number {
-  let [low, high] = [0, sorted.length];
-  while (low < high) {
-    const middle = (low + high) >> 1;
-    const item = sorted[middle];
-    if (item !== undefined && valueOf(item) < value) low = middle + 1;
-    else high = middle;
-  }
-  return low;
 }

@@ -1,13 +1,13 @@
 /** @module Lists the requests in the audit log that the saved versions of zones do not explain. */
 import { nameEnd } from "../../dns/names.js";
-import { HsmError, unlessRefused } from "../../base/errors.js";
+import { HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { readAuditEvent } from "../../streams/wire/open.js";
 import { open } from "../checks/admit.js";
 import type { AuditScope } from "../checks/scope.js";
 import type { Reliance } from "../checks/audit-items.js";
 import { hidesGaps, relianceOf } from "../checks/earlier.js";
-import { narrowed, type HistorySource } from "../history/sources.js";
+import { readIn, narrowed, type HistorySource } from "../history/sources.js";
 import { idOfSigned, idsOf, requestsIn } from "./inputs.js";
 import { PublishedZones, type UnverifiedRrsig } from "./published.js";
 import { Rebuilder, type TimedRequest } from "./rebuild.js";
@@ -198,7 +198,7 @@ async function applicationsIn(source: HistorySource): Promise<Map<string, string
     // Nearly all entries are results, which need no parsing.
     if (!("message" in entry) || !Buffer.from(entry.message.payload).includes("session-opened"))
       continue;
-    const event = unlessRefused(() => readAuditEvent(entry.message));
+    const event = readIn(entry, readAuditEvent);
     if (event?.type === "session-opened")
       applications.set(`${event.client} ${event.session}`, event.application);
   }

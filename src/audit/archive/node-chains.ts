@@ -1,10 +1,9 @@
 /** @module Finds the unbroken runs of each node's hash chain in an archive, which a receipt confirms to the nodes. */
-import { unlessRefused } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { verifyMessage, type SignedMessage } from "../../streams/wire/envelope.js";
 import { chainRunsOf, type Archived, type ChainRun } from "../../streams/wire/receipt-event.js";
 import { parseJson } from "../../base/validation/validate.js";
-import type { HistorySource } from "../history/sources.js";
+import { readIn, type HistorySource } from "../history/sources.js";
 import type { Archive } from "./archive.js";
 
 /** The streams end at slightly different times, so the newest runs are short until the next segment joins them. */
@@ -32,7 +31,7 @@ export async function chainsIn(
   const found = new Map(cluster.parties.map(({ name }): [string, ChainRun[]] => [name, []]));
   for (const stream of ["THSM_SHARE", "THSM_AUDIT", "THSM_KEY"] as const) {
     for await (const entry of source.entries(stream)) {
-      const link = "message" in entry && unlessRefused(() => linkOf(cluster, entry.message));
+      const link = readIn(entry, (message) => linkOf(cluster, message));
       // A repeated message must not start a run that overlaps a known one.
       if (link && !known.some((run) => contains(run, link))) add(found.get(link.node) ?? [], link);
     }

@@ -5,7 +5,6 @@
 import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { join } from "node:path";
-import { unlessRefused } from "../../base/errors.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import type { Entry } from "../../streams/access/read.js";
 import { parseEntry } from "../../streams/files/entry-line.js";
@@ -15,6 +14,7 @@ import { readParts, type Admitted } from "../checks/admit.js";
 import { openLines, storedFile, type ByteRange } from "../history/ndjson.js";
 import { readSigned, writeSigned, type Bookkeeper } from "../history/signed-line.js";
 import type { ArchivePart } from "./segment.js";
+import { readIn } from "../history/sources.js";
 
 const domain = "thsm/v1 index\0";
 /** The header of each gzip member that `writeHistory` writes. A file of release 0.6.0 or earlier has only one. */
@@ -103,7 +103,7 @@ export function* rowsOf(stream: KeptStream, entry: Entry, rows: Map<string, Row>
         : `${names.join()} ${needs.join()} ${client}`;
     return rows.getOrInsert(id, { names, needs, client, entries: [] });
   };
-  const parts = ("message" in entry && unlessRefused(() => readParts(stream, entry.message))) || [];
+  const parts = readIn(entry, (message) => readParts(stream, message)) ?? [];
   if (parts.length === 0) yield rowOf([]);
   // A request for several keys can only be checked with all of them.
   const rids = parts.flatMap((part) => (part.kind === "request" ? part.body.rid : []));

@@ -75,9 +75,10 @@ export interface ArchiveRun {
 /** @throws HsmError `ERR_CONFLICT` while another run has the archive, `ERR_INVALID_CONFIG`, `ERR_BROKER_UNREACHABLE` */
 export async function runArchive(options: ArchiveRunOptions): Promise<ArchiveRun> {
   const { configFile, imports = [], checkMs = 60_000 } = options;
-  const { config, cluster } = await readAuditor(configFile);
+  const file = await readAuditor(configFile);
+  const { config, cluster } = file;
   const auditor = config.name;
-  const connection = await connectMember({ config, cluster }, silentLogger);
+  const connection = await connectMember(file, silentLogger);
   try {
     if (cluster.roster?.archiving.includes(auditor) !== true) {
       if (options.isForced !== true && imports.length === 0)
@@ -94,7 +95,7 @@ export async function runArchive(options: ArchiveRunOptions): Promise<ArchiveRun
         `specify the archive's directory: set archive in ${configFile}, or use --archive`,
       );
     }
-    const key = await openAuditorKey(configFile, { config, cluster });
+    const key = await openAuditorKey(configFile, file);
     const member = { auditor, key, cluster, connection };
     const archiving = archiveDue(
       { ...member, confirmJournals: config.confirmJournals },

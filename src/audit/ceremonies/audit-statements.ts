@@ -6,7 +6,7 @@ import { consumeAudit, replayHistory, type VerifyOptions } from "../checks/verif
 import type { Reliance } from "../checks/audit-items.js";
 import { hidesGaps, relianceOf } from "../checks/earlier.js";
 import { narrowed, withKeyEvents, type HistorySource } from "../history/sources.js";
-import { KeyOperations, type KeyOperation } from "../questions/key-operations.js";
+import type { KeyOperation } from "../questions/key-operations.js";
 import type { Transcript } from "./transcript.js";
 import { Transcripts } from "./transcripts.js";
 
@@ -30,8 +30,7 @@ export async function auditStatements(
   key: string,
   options: Pick<VerifyOptions, "threads" | "onProgress"> = {},
 ): Promise<AuditedStatements> {
-  const operations = new KeyOperations(cluster);
-  const transcripts = new Transcripts(operations);
+  const transcripts = new Transcripts(cluster);
   const findings: Finding[] = [];
   const part = await narrowed(source, { key }, true);
   const run = replayHistory(part, cluster, {
@@ -41,14 +40,13 @@ export async function auditStatements(
     signings: true,
   });
   const summary = await consumeAudit(run, (item) => {
-    if (item.type === "event") operations.add(item.event);
     if (item.type === "finding" && isReported(item.finding)) findings.push(item.finding);
     transcripts.add(item);
   });
   const requests = summary.streams.THSM_REQ;
   return {
     transcripts: transcripts.list().filter(({ statement }) => statement.keyId === key),
-    operations: operations.list().filter((one) => one.key === key),
+    operations: transcripts.operations.list().filter((one) => one.key === key),
     findings,
     open: summary.findings,
     isPartial: part.earlier
@@ -67,12 +65,10 @@ export async function keyOfStatement(
   cluster: Cluster,
   prefix: string,
 ): Promise<string> {
-  const operations = new KeyOperations(cluster);
-  const transcripts = new Transcripts(operations);
+  const transcripts = new Transcripts(cluster);
   for await (const item of replayHistory(await withKeyEvents(source), cluster, { events: true })) {
     if (item.type !== "event") continue;
     if (item.event.stream !== "THSM_KEY") break;
-    operations.add(item.event);
     transcripts.add(item);
   }
   return transcriptWith(transcripts.list(), prefix).statement.keyId;

@@ -9,9 +9,10 @@ import type { Approver } from "../../keys/ceremony/statement.js";
 import { guardsOf, signStatementsOf, statementWith, vetoOf } from "../../keys/guard-record.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { AuditedEvent, AuditItem } from "../checks/audit-items.js";
-import type { KeyOperations } from "../questions/key-operations.js";
+import { KeyOperations } from "../questions/key-operations.js";
 import { rrsigsOf } from "./rrsigs.js";
 import type { ApproverSignature, CeremonyRrsig, Delivery, Transcript } from "./transcript.js";
+import type { Cluster } from "../../identity/cluster.js";
 
 type Delivered = Delivery & { readonly signature: string };
 
@@ -26,21 +27,24 @@ interface Collected {
 }
 
 export class Transcripts {
-  readonly #keys: Pick<KeyOperations, "record">;
+  readonly operations: KeyOperations;
   readonly #maxRrsigs: number;
   /** By statement id. */
   readonly #collected = new Map<string, Collected>();
 
-  /** `keys` must get each event first. `maxRrsigs` is per statement: a client can have one RRset signed without end. */
-  constructor(keys: Pick<KeyOperations, "record">, maxRrsigs: number = Infinity) {
-    this.#keys = keys;
+  /** `maxRrsigs` is per statement: a client can have one RRset signed without end. */
+  constructor(cluster: Cluster, maxRrsigs: number = Infinity) {
+    this.operations = new KeyOperations(cluster);
     this.#maxRrsigs = maxRrsigs;
   }
 
   add(item: AuditItem): void {
-    if (item.type === "event") this.#addEvent(item.event);
+    if (item.type === "event") {
+      this.operations.add(item.event);
+      this.#addEvent(item.event);
+    }
     if (item.type !== "signing" || item.verdict === undefined) return;
-    const record = this.#keys.record(item.signing.request.key);
+    const record = this.operations.record(item.signing.request.key);
     if (record === undefined) return;
     for (const { id, statement } of signStatementsOf(record)) {
       const one = this.#collected.get(id);
@@ -53,7 +57,7 @@ export class Transcripts {
   /** In the order of THSM_KEY. */
   list(): Transcript[] {
     return [...this.#collected].flatMap(([id, one]) => {
-      const record = this.#keys.record(one.key);
+      const record = this.operations.record(one.key);
       // A client's requests for a guard displace its earlier ones.
       return record && (statementWith(record, id) ?? vetoOf(record, id))
         ? [transcriptOf(record, id, one)]
@@ -66,7 +70,7 @@ export class Transcripts {
     if (body.type !== "statement-submitted" && body.type !== "statement-vetoed") return;
     const { key, text, client, time } = body;
     const [record, id, delivery] = [
-      this.#keys.record(key),
+      this.operations.record(key),
       statementId(text),
       { client, time, seq },
     ];

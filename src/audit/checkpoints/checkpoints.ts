@@ -56,7 +56,7 @@ export class CheckpointCheck {
   readonly #cluster: Cluster;
   readonly #report: Reporter;
   readonly #keys: Pick<KeyHistory, "get">;
-  readonly #kept: Kept[];
+  readonly #kept: Kept[] = [];
   readonly #leaves = new StreamLeaves();
   readonly #witnesses: Witnesses;
   #bases: Base[] = [];
@@ -70,7 +70,7 @@ export class CheckpointCheck {
   /** Claims that cannot be compared yet. */
   readonly #claims: Claim[] = [];
   /** `node text` for each signature on a saved checkpoint whose event has not been read yet. */
-  readonly #unrecorded: Set<string>;
+  readonly #unrecorded = new Set<string>();
   /** Node → when it last signed a root that matches THSM_REQ. */
   readonly #attestedAt = new Map<string, number>();
 
@@ -84,12 +84,15 @@ export class CheckpointCheck {
     this.#keys = keys;
     this.#cluster = cluster;
     this.#report = report;
-    this.#kept = kept.map((note) => ({ note }));
     this.#witnesses = new Witnesses(cluster);
     this.startAt(new RequestTree());
-    this.#unrecorded = new Set(
-      kept.flatMap((note) => signedBy(cluster, note).map((node) => `${node} ${note.text}`)),
-    );
+    for (const note of kept) this.#keep({ note });
+  }
+
+  #keep(kept: Kept): void {
+    this.#kept.push(kept);
+    for (const node of signedBy(this.#cluster, kept.note))
+      this.#unrecorded.add(`${node} ${kept.note.text}`);
   }
 
   /**
@@ -98,10 +101,7 @@ export class CheckpointCheck {
    */
   addArchived({ path, text }: SavedCheckpoint): void {
     try {
-      const note = parseNote(text);
-      this.#kept.push({ note, path });
-      for (const node of signedBy(this.#cluster, note))
-        this.#unrecorded.add(`${node} ${note.text}`);
+      this.#keep({ note: parseNote(text), path });
     } catch (error) {
       const claim = { seq: [], who: `the saved checkpoint ${path}` };
       this.#reportFinding("AUDIT_CHECKPOINT_BAD", claim, `is invalid: ${reasonOf(error)}`);

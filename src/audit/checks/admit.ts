@@ -187,10 +187,7 @@ function linkOf(body: Chained): ChainLink {
 
 /** An event of a later version still has its place in the hash chain. */
 function unknown(message: StoredMessage, sender?: Member): Admitted {
-  const plain = parseJson(message.payload);
-  const fields = new Map<string, unknown>(Object.entries(plain ?? {}));
-  const n = fields.get("n");
-  const prev = fields.get("prev");
+  const { n, prev }: Record<string, unknown> = Object(parseJson(message.payload));
   const subject = parseSubject(message.subject);
   const owner =
     sender?.role === "node"
@@ -237,11 +234,11 @@ function namedBySubject(text: string): Pick<Member, "role" | "name"> | undefined
   const subject = parseSubject(text);
   if (subject.kind === "node-audit" || subject.kind === "node-checkpoint")
     return { role: "node", name: subject.node };
-  if (subject.kind === "client-audit") return { role: "client", name: subject.client };
+  if (subject.kind === "client-audit" || subject.kind === "blame")
+    return { role: "client", name: subject.client };
   if (subject.kind === "operator-audit" || subject.kind === "clear") {
     return { role: "operator", name: subject.operator };
   }
-  if (subject.kind === "blame") return { role: "client", name: subject.client };
   return undefined;
 }
 

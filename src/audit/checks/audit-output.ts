@@ -2,7 +2,7 @@
  * @module Collects an audit's output: it defers findings that may be premature, applies the scope, and counts
  * by code.
  */
-import { findingId, type Acknowledged } from "./acknowledged.js";
+import { Acknowledged, findingId } from "./acknowledged.js";
 import { isSettledIn } from "./earlier.js";
 import type { AuditItem, AuditSummary } from "./audit-items.js";
 import {
@@ -18,8 +18,10 @@ import { isInScope, type AuditScope } from "./scope.js";
 import type { Admitted } from "./admit.js";
 import { Recent } from "./recent.js";
 import type { SequenceCheck } from "./sequence.js";
-import type { EarlierAudit, HistoryBounds } from "../history/sources.js";
+import type { EarlierAudit, HistoryBounds, HistorySource } from "../history/sources.js";
 import type { KeptStream } from "../../streams/wire/subjects.js";
+import type { Trimming } from "./trimming.js";
+import type { Gaps } from "./gaps.js";
 
 /** More messages than this are never in flight at once. */
 const maxDeferred = 10_000;
@@ -44,32 +46,29 @@ export class AuditOutput {
   #outOfScope = 0;
   #notJudged = 0;
   readonly #beginning: () => Beginning;
-  readonly #archived: (stream: KeptStream) => number;
-  readonly #isEvicted: (lack: Lack) => boolean;
+  readonly #trimming: Trimming;
+  readonly #gaps: Gaps;
   readonly #earlier: EarlierAudit | undefined;
   /** The findings of that audit which this one has not made again, by id. */
   readonly #inherited: Map<string, FindingFacts>;
 
-  /** `nowMs`: see `Recent`. */
   constructor(
+    { earlier, acknowledgements, isLive }: HistorySource,
     bounds: HistoryBounds,
     scope: AuditScope | undefined,
-    nowMs: number | undefined,
-    acknowledged: Acknowledged,
-    beginning: () => Beginning = () => "there",
-    archived: (stream: KeptStream) => number = () => 0,
-    isEvicted: (lack: Lack) => boolean = () => false,
-    earlier?: EarlierAudit,
+    trimming: Trimming,
+    gaps: Gaps,
+    beginning: () => Beginning,
   ) {
     this.#earlier = earlier;
     this.#inherited = new Map(earlier?.findings.map((one) => [findingId(one), one]));
-    this.#isEvicted = isEvicted;
-    this.#archived = archived;
-    this.#acknowledged = acknowledged;
+    this.#acknowledged = new Acknowledged(acknowledgements);
+    this.#recent = new Recent(isLive === true ? Date.now() : undefined);
     this.#bounds = bounds;
-    this.#beginning = beginning;
     this.#scope = scope;
-    this.#recent = new Recent(nowMs);
+    this.#trimming = trimming;
+    this.#gaps = gaps;
+    this.#beginning = beginning;
   }
 
   /** The number of reports, including deferred and out-of-scope ones. */
@@ -86,7 +85,7 @@ export class AuditOutput {
         ? this.#earlier?.findings.some(({ text }) => text === facts.text)
         : needsOthers && severities[facts.code] === "finding" && isSettledIn(this.#earlier, facts);
     if (isJudged === true) return;
-    if (lack !== undefined && this.#isEvicted(lack)) {
+    if (lack !== undefined && this.#gaps.explains(lack)) {
       this.#notJudged++;
       return;
     }
@@ -176,8 +175,9 @@ export class AuditOutput {
     if (code === "AUDIT_CHECKPOINT_WRONG_ROOT" || stream === "THSM_DEAL") return false;
     if (!mayBeDueToRotation(code) && code !== "AUDIT_REQUEST_WITHOUT_RESULT") return false;
     // Sessions and keys outlive the retention period. Only a previous audit shows which keys are new.
-    const outliving = this.#archived("THSM_KEY") > 0 ? /^AUDIT_SESSION_/ : /^AUDIT_(SESSION|KEY)_/;
-    return seq <= this.#archived(stream) || outliving.test(code);
+    const outliving =
+      this.#trimming.archived("THSM_KEY") > 0 ? /^AUDIT_SESSION_/ : /^AUDIT_(SESSION|KEY)_/;
+    return seq <= this.#trimming.archived(stream) || outliving.test(code);
   }
 
   #flushUnsettled(isSettled: (facts: FindingFacts) => boolean): void {

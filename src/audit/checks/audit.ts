@@ -4,7 +4,6 @@
  */
 import { HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import { Acknowledged } from "./acknowledged.js";
 import { Blames } from "./blames.js";
 import type { AuditOptions } from "./audit-options.js";
 import type {
@@ -20,7 +19,7 @@ import { Chains } from "./chains.js";
 import { CheckpointCheck } from "../checkpoints/checkpoints.js";
 import { RequestTree } from "../../streams/checkpoint/request-tree.js";
 import { hidesGaps, relianceOf } from "./earlier.js";
-import { lackAt, type Reporter } from "./findings.js";
+import { lackAt, type Reporter, type FindingCode, type FindingFacts } from "./findings.js";
 import { Gaps } from "./gaps.js";
 import { hadNoEffect } from "./key-effect.js";
 import { KeyHistory } from "./key-history.js";
@@ -92,32 +91,26 @@ export class Audit {
     this.#bounds = bounds;
     this.#options = options;
     this.gaps = new Gaps(from, bounds);
-    this.#output = new AuditOutput(
-      bounds,
-      options.scope,
-      from.isLive === true ? Date.now() : undefined,
-      new Acknowledged(from.acknowledgements),
-      () => this.#beginning(),
-      (stream) => this.#trimming.archived(stream),
-      (lack) => this.gaps.explains(lack),
-      from.earlier,
-    );
-    const { report } = this.#output;
+    const report: Reporter = (facts, lack) => this.#output.report(facts, lack);
     this.#report = report;
     this.#source = from;
     this.#trimming = new Trimming(cluster, report, from.audited);
+    this.#output = new AuditOutput(from, bounds, options.scope, this.#trimming, this.gaps, () =>
+      this.#beginning(),
+    );
     const isMarked = options.bookmark !== undefined || options.onMark !== undefined;
     this.#positions = isMarked ? new Positions(options.bookmark, report) : undefined;
-    const sequence = (stream: KeptStream): SequenceCheck =>
-      new SequenceCheck(
-        stream,
-        bounds[stream],
-        report,
-        this.#trimming,
-        this.gaps,
-        this.#audited(stream) + 1,
-      );
-    this.#sequences = byStream(sequence);
+    this.#sequences = byStream(
+      (stream) =>
+        new SequenceCheck(
+          stream,
+          bounds[stream],
+          report,
+          this.#trimming,
+          this.gaps,
+          this.#audited(stream) + 1,
+        ),
+    );
     this.#keys = new KeyHistory(cluster, report);
     this.#objects = new TokenObjects(this.#keys);
     this.#chains = new Chains(report);
@@ -360,12 +353,11 @@ export class Audit {
   }
 
   summary(): AuditSummary {
-    const of = (stream: KeptStream): { messages: number; first: number; last: number } => {
-      const { first, last } = this.#bounds[stream];
-      return { messages: this.#messages[stream], first, last };
-    };
     return {
-      streams: byStream(of),
+      streams: byStream((stream) => {
+        const { first, last } = this.#bounds[stream];
+        return { messages: this.#messages[stream], first, last };
+      }),
       keys: this.#keys.size,
       sessions: this.#sessions.size,
       requests: this.#requests,
@@ -440,6 +432,8 @@ export class Audit {
   }
 
   #applyAudit({ message, body }: Extract<Admitted, { kind: "audit" }>): void {
+    const report = (code: FindingCode, text: string, who?: Pick<FindingFacts, "node">): void =>
+      this.#report({ code, stream: "THSM_AUDIT", seq: [message.seq], ...who, text });
     switch (body.type) {
       case "session-opened":
       case "session-closed":
@@ -454,31 +448,25 @@ export class Audit {
         this.#checkpoints.event({ message, body });
         return;
       case "inconsistent":
-        this.#report({
-          code: "AUDIT_NODE_INCONSISTENT",
-          stream: "THSM_AUDIT",
-          seq: [message.seq],
-          node: body.node,
-          text: `node ${body.node} stopped signing checkpoints at ${body.time}: ${body.reason}`,
-        });
+        report(
+          "AUDIT_NODE_INCONSISTENT",
+          `node ${body.node} stopped signing checkpoints at ${body.time}: ${body.reason}`,
+          { node: body.node },
+        );
         return;
       case "node-recovered":
-        this.#report({
-          code: "AUDIT_NODE_RECOVERED",
-          stream: "THSM_AUDIT",
-          seq: [message.seq],
-          node: body.node,
-          text: `node ${body.node} recovered at ${body.time}: ${body.reason}`,
-        });
+        report(
+          "AUDIT_NODE_RECOVERED",
+          `node ${body.node} recovered at ${body.time}: ${body.reason}`,
+          { node: body.node },
+        );
         return;
       case "rotated":
         for (const stream of keptStreams) this.#sequences[stream].rotated(body);
-        this.#report({
-          code: "AUDIT_ROTATED",
-          stream: "THSM_AUDIT",
-          seq: [message.seq],
-          text: `operator ${body.operator} purged exported entries at ${body.time}: ${describePurge(body)}; the export's manifest.json has SHA-256 ${body.manifest}`,
-        });
+        report(
+          "AUDIT_ROTATED",
+          `operator ${body.operator} purged exported entries at ${body.time}: ${describePurge(body)}; the export's manifest.json has SHA-256 ${body.manifest}`,
+        );
         return;
       case "node-started":
       case "ignored":

@@ -1,5 +1,5 @@
 /** @module Checks clients' misbehaviour reports against their evidence, and tracks operators' clearances. */
-import { HsmError } from "../../base/errors.js";
+import { unlessRefused } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { Misbehaviour, NodeCleared } from "../../streams/wire/audit-events.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
@@ -99,16 +99,14 @@ export class Blames {
   #remember(node: string, messages: readonly SignedMessage[]): void {
     for (const message of messages) {
       if (message.stream !== streamNames.shares) continue;
-      try {
+      unlessRefused(() => {
         const parts = readShares(message);
         verifySender(this.#cluster, message, parts[0], "node");
         for (const body of parts) {
           if (body.node === node && body.shares !== undefined)
             this.#answers.add(`${node} ${body.request}`);
         }
-      } catch (error) {
-        if (!(error instanceof HsmError)) throw error;
-      }
+      });
     }
   }
 }

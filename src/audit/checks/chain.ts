@@ -163,12 +163,7 @@ export class Chain {
     this.#reportFinding("AUDIT_CHAIN_FORK", message, what);
   }
 
-  #link(
-    prev: string,
-    expected: string,
-    n: number,
-    message: Pick<StoredMessage, "stream" | "seq">,
-  ): void {
+  #link(prev: string, expected: string, n: number, message: Segment["message"]): void {
     if (prev === expected) return;
     this.#reportFinding(
       "AUDIT_CHAIN_BROKEN",
@@ -179,7 +174,7 @@ export class Chain {
 
   #reportFinding(
     code: Extract<FindingCode, `AUDIT_CHAIN_${string}`>,
-    { stream, seq }: Pick<StoredMessage, "stream" | "seq">,
+    { stream, seq }: Segment["message"],
     what: string,
     lack?: Lack,
   ): void {

@@ -143,45 +143,36 @@ export interface Finding extends FindingFacts {
 /** Receives the findings of a check. One with `lack` is dropped if that message can have been evicted. */
 export type Reporter = (facts: FindingFacts, lack?: Lack) => void;
 
+/** Codes for a missing message of a stream that rotations purge. THSM_KEY is never purged. */
+const purgeable: readonly FindingCode[] = [
+  "AUDIT_CHAIN_GAP",
+  "AUDIT_SESSION_NOT_OPENED",
+  "AUDIT_SESSION_GAP",
+  "AUDIT_REQUEST_WRONG_ATTEMPT",
+  "AUDIT_SHARE_WITHOUT_REQUEST",
+  "AUDIT_RESULT_WITHOUT_REQUEST",
+  "AUDIT_RESULT_WITHOUT_QUORUM",
+  "AUDIT_RESULT_FALSE_BLAME",
+  "AUDIT_KEY_UNTESTED",
+];
+
 /**
  * Codes for a missing message that another one depends on. In a live cluster, the missing message may be
  * stored just after the audit read the bounds: see `StreamBounds.settled`.
  */
 const absences: ReadonlySet<FindingCode> = new Set<FindingCode>([
-  "AUDIT_CHAIN_GAP",
-  "AUDIT_SESSION_NOT_OPENED",
-  "AUDIT_SESSION_GAP",
+  ...purgeable,
   "AUDIT_CHECKPOINT_BEYOND_STREAM",
-  "AUDIT_REQUEST_WRONG_ATTEMPT",
-  "AUDIT_SHARE_WITHOUT_REQUEST",
   "AUDIT_SIGNED_WITH_INACTIVE_KEY",
   "AUDIT_SHARE_NOT_APPROVED",
-  "AUDIT_RESULT_WITHOUT_REQUEST",
-  "AUDIT_RESULT_WITHOUT_QUORUM",
-  "AUDIT_RESULT_FALSE_BLAME",
-  "AUDIT_KEY_UNTESTED",
 ]);
 
 export function isAbsence(code: FindingCode): boolean {
   return absences.has(code);
 }
 
-/** Codes that a rotation can explain. THSM_KEY is never purged, so codes that depend only on it are excluded. */
-const explainedByRotation: ReadonlySet<FindingCode> = new Set<FindingCode>([
-  "AUDIT_CHAIN_GAP",
-  "AUDIT_SESSION_NOT_OPENED",
-  "AUDIT_SESSION_GAP",
-  "AUDIT_REQUEST_WRONG_ATTEMPT",
-  "AUDIT_SHARE_WITHOUT_REQUEST",
-  "AUDIT_RESULT_WITHOUT_REQUEST",
-  "AUDIT_RESULT_WITHOUT_QUORUM",
-  "AUDIT_RESULT_FALSE_BLAME",
-  "AUDIT_KEY_UNTESTED",
-  "AUDIT_CHECKPOINT_WRONG_ROOT",
-]);
-
 export function mayBeDueToRotation(code: FindingCode): boolean {
-  return explainedByRotation.has(code);
+  return purgeable.includes(code) || code === "AUDIT_CHECKPOINT_WRONG_ROOT";
 }
 
 /** Whether a report that omits notes still lists this. */

@@ -2,7 +2,7 @@
  * @module Replays THSM_KEY with the life-cycle rules that nodes and clients use. It also reports unauthorised
  * events, invalid public records, and events that no honest node publishes.
  */
-import { HsmError, unlessRefused } from "../../base/errors.js";
+import { unlessRefused } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { fromBase64url } from "../../base/util/encoding.js";
 import { followsFrom, isKnownScheme } from "../../keys/group-key.js";
@@ -235,17 +235,14 @@ export class KeyHistory {
     const isKnown = isKnownScheme(proposal) && !isBlank(proposal);
     const key = isKnown ? unlessRefused(() => thresholdKeyOf(proposal)) : undefined;
     if (isKnown && key === undefined) return "the key's public values are out of range";
-    const nothing = {
-      activation: undefined,
-      acceptedAt: new Map(),
-      erasedAt: new Map(),
-      zoneKnownAt: new Map(),
-    };
     const records = this.#lives;
     this.#dealings.set(dealing.hash, {
       dealing,
       key,
-      ...nothing,
+      activation: undefined,
+      acceptedAt: new Map(),
+      erasedAt: new Map(),
+      zoneKnownAt: new Map(),
       // Computed on demand: after years of refreshes, there are too many dealings to update at each event.
       get record() {
         return viewAtDealing(records.get(keyId) ?? record, this.dealing);
@@ -264,12 +261,8 @@ export class KeyHistory {
     const math = schemeOf(body)?.refresh;
     if (refresh?.end !== undefined || !refresh || !base || !math) return undefined;
     const commitments = refresh.request.dealers.map((party) => bytesOf(refresh.dealt.get(party)));
-    try {
-      if (followsFrom(body, math.next(base, commitments))) return undefined;
-    } catch (error) {
-      if (!(error instanceof HsmError)) throw error;
-    }
-    return "the new public values do not match the dealers' commitments";
+    const follows = unlessRefused(() => followsFrom(body, math.next(base, commitments)));
+    return follows ? undefined : "the new public values do not match the dealers' commitments";
   }
 
   #remember({ message, body }: Read<KeyEvent>): void {

@@ -3,6 +3,7 @@ import { oneLine } from "../../base/util/one-line.js";
 import type { Finding } from "./findings.js";
 import type { AuditSummary } from "./audit-items.js";
 import { keptStreams } from "../../streams/wire/subjects.js";
+import { presentLines } from "../../base/util/lists.js";
 
 /** How an audit ends, as an exit code. */
 export const auditExitCodes = {
@@ -29,7 +30,7 @@ export function formatSummary(summary: AuditSummary): string {
   const { requests, sessions, keys, results, signaturesValid, signaturesRecombined } = summary;
   const seconds = summary.durationMs / 1000;
   const rate = seconds > 0 ? `, ${Math.round(signaturesValid / seconds)} signatures/s` : "";
-  const lines = [
+  const lines = presentLines([
     ...keptStreams.map((stream) => {
       const { messages, last } = summary.streams[stream];
       return `${stream.padEnd(10)} ${messages} messages, up to entry ${last}`;
@@ -38,25 +39,16 @@ export function formatSummary(summary: AuditSummary): string {
     `${signaturesValid} signatures are valid, ${signaturesRecombined} were recombined from their shares`,
     ...summary.chainHeads.map(({ node, n, hash }) => `node ${node}: ${n} messages, newest ${hash}`),
     ...Object.entries(summary.byCode).map(([code, count]) => `${code}: ${count}`),
-    ...(summary.inFlight === 0
-      ? []
-      : [`${summary.inFlight} checks are deferred to the next audit`]),
-    ...(summary.notJudged === 0
-      ? []
-      : [`${summary.notJudged} checks were skipped because they need ${neededBy(summary)}`]),
-    ...(summary.verifiedBefore === 0
-      ? []
-      : [
-          `${summary.verifiedBefore} signatures were already verified by the audit that wrote the bookmark`,
-        ]),
-    ...(summary.notVerified === 0 && summary.outOfScope === 0
-      ? []
-      : [
-          `excluded by the filters: ${summary.notVerified} inputs whose signatures were not verified, ${summary.outOfScope} findings and notes`,
-        ]),
-    ...(summary.repeats === 0 ? [] : [`${summary.repeats} messages were stored more than once`]),
+    summary.inFlight > 0 && `${summary.inFlight} checks are deferred to the next audit`,
+    summary.notJudged > 0 &&
+      `${summary.notJudged} checks were skipped because they need ${neededBy(summary)}`,
+    summary.verifiedBefore > 0 &&
+      `${summary.verifiedBefore} signatures were already verified by the audit that wrote the bookmark`,
+    summary.notVerified + summary.outOfScope > 0 &&
+      `excluded by the filters: ${summary.notVerified} inputs whose signatures were not verified, ${summary.outOfScope} findings and notes`,
+    summary.repeats > 0 && `${summary.repeats} messages were stored more than once`,
     `${summary.findings} findings, ${summary.notes} notes in ${seconds.toFixed(1)} s${rate}`,
-  ];
+  ]);
   return lines.map((line) => `${line}\n`).join("");
 }
 

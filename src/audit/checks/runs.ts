@@ -36,21 +36,19 @@ export class Runs<R extends { readonly first: number }> {
 
   /** Block, and place in it, of the last run that starts at or before `n`; place -1 when there is none. */
   #find(n: number): [block: number, place: number] {
-    const at = Math.max(
-      0,
-      lastUpTo(this.#blocks, n, ([run]) => run?.first ?? n),
-    );
-    return [at, lastUpTo(this.#blocks[at] ?? [], n, ({ first }) => first)];
+    const at = Math.max(0, countLeading(this.#blocks, ([run]) => (run?.first ?? n) <= n) - 1);
+    return [at, countLeading(this.#blocks[at] ?? [], ({ first }) => first <= n) - 1];
   }
 }
 
-function lastUpTo<T>(sorted: readonly T[], n: number, firstOf: (one: T) => number): number {
+/** A binary search for the number of items that pass the test. They must precede all others. */
+export function countLeading<T>(sorted: readonly T[], test: (one: T) => boolean): number {
   let [low, high] = [0, sorted.length];
   while (low < high) {
     const middle = (low + high) >> 1;
     const one = sorted[middle];
-    if (one !== undefined && firstOf(one) <= n) low = middle + 1;
+    if (one !== undefined && test(one)) low = middle + 1;
     else high = middle;
   }
-  return low - 1;
+  return low;
 }

@@ -50,12 +50,7 @@ export function isSigningInScope(
 ): boolean {
   if (scope === undefined) return true;
   const { key, session, rid } = request;
-  return (
-    (scope.requests?.has(rid) ?? true) &&
-    (scope.key ?? key) === key &&
-    (scope.session ?? session) === session &&
-    isWithin(scope, timeNear(request, closing?.body.time))
-  );
+  return isInScope(scope, { key, session, rid, time: timeNear(request, closing?.body.time) });
 }
 
 function isWithin({ sinceMs = -Infinity, untilMs = Infinity }: AuditScope, time: string): boolean {

@@ -23,6 +23,7 @@ import {
   type Reporter,
 } from "./findings.js";
 import { closingFacts } from "./signing-facts.js";
+import type { Proposal } from "../../streams/wire/key-event.js";
 
 /** How long a client kept trying to store a request after the call had failed. */
 const recordMs = 600_000;
@@ -60,12 +61,6 @@ interface Session {
   readonly doubtful: Parameters<Reporter>[];
 }
 
-/** What the session needs to know of a request's key. */
-interface KeyTerms {
-  readonly token: string;
-  readonly threshold: number;
-}
-
 export class Sessions {
   readonly #report: Reporter;
   readonly #sessions = new Map<string, Session>();
@@ -73,7 +68,7 @@ export class Sessions {
   readonly #mayLackOpenings: boolean;
 
   /** `audited`: only some of the entries within these bounds are read, among them the opening of each session, unless it was lost. */
-  constructor(report: Reporter, audited?: HistoryBounds, mayLackOpenings: boolean = false) {
+  constructor(report: Reporter, audited: HistoryBounds | undefined, mayLackOpenings: boolean) {
     this.#audited = audited;
     this.#mayLackOpenings = mayLackOpenings;
     this.#report = report;
@@ -89,7 +84,7 @@ export class Sessions {
   }
 
   /** Takes a stored request once, however many parts it has. `keys` are those of its keys that exist. */
-  request({ message, body }: Read<SignRequest>, keys: readonly KeyTerms[]): void {
+  request({ message, body }: Read<SignRequest>, keys: readonly Proposal[]): void {
     const session = this.#of({ message, body });
     session.lastMs = Math.max(session.lastMs, Date.parse(body.expires));
     if (session.firstAt === 0) session.firstAt = message.seq;
@@ -117,7 +112,7 @@ export class Sessions {
     const known = body.type === "session-opened" ? session.opened : session.closed;
     if (known !== undefined) {
       const what = `has a second ${body.type} event, dated ${body.time}`;
-      this.#reportFinding("AUDIT_SESSION_DUPLICATE", "THSM_AUDIT", seq, session, what);
+      this.#report(factsOf("AUDIT_SESSION_DUPLICATE", "THSM_AUDIT", seq, session, what));
     } else if (body.type === "session-opened") {
       const { token, application, time } = body;
       session.opened = { seq, token, application, time };
@@ -142,13 +137,6 @@ export class Sessions {
   finish(attestedMs: (nodes: number) => number): void {
     for (const session of this.#sessions.values()) {
       const { opened, closed } = session;
-      const reportFinding = (
-        code: FindingCode,
-        stream: StreamName,
-        seq: number,
-        what: string,
-      ): void => this.#reportFinding(code, stream, seq, session, what);
-
       if (opened === undefined) {
         const what = "has no session-opened event";
         const [stream, seq] = closed
@@ -161,7 +149,7 @@ export class Sessions {
         for (const [token, seq] of session.tokens) {
           if (token === opened.token) continue;
           const what = `was opened for token ${opened.token} but used a key of token ${token}`;
-          reportFinding("AUDIT_SESSION_WRONG_TOKEN", "THSM_REQ", seq, what);
+          this.#report(factsOf("AUDIT_SESSION_WRONG_TOKEN", "THSM_REQ", seq, session, what));
         }
       }
       this.#finishNumbers(session);
@@ -172,7 +160,7 @@ export class Sessions {
       }
       if (opened !== undefined && closed === undefined) {
         const what = `is still open; ${opened.application} opened it at ${opened.time}`;
-        reportFinding("AUDIT_SESSION_OPEN", "THSM_AUDIT", opened.seq, what);
+        this.#report(factsOf("AUDIT_SESSION_OPEN", "THSM_AUDIT", opened.seq, session, what));
       }
     }
   }
@@ -224,10 +212,6 @@ export class Sessions {
       this.#sessions.set(name, session);
     }
     return session;
-  }
-
-  #reportFinding(...facts: Parameters<typeof factsOf>): void {
-    this.#report(factsOf(...facts));
   }
 }
 

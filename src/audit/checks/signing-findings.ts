@@ -13,8 +13,6 @@ import type { SigningJob } from "../../keys/evidence/signing-job.js";
 import { omitUndefined } from "../../base/util/defined-fields.js";
 import type { Signing } from "./signing-record.js";
 
-type About = Pick<FindingFacts, "client" | "key" | "rid" | "session" | "time">;
-
 /** The job that verifies a signing. Undefined if there is no usable key. */
 export function jobOf(
   signing: Signing,
@@ -51,13 +49,16 @@ export function reportSigning(
   signing: Signing,
   key: AuditedKey | undefined,
   verdict: SigningAssessment | undefined,
-  { cluster, blames, report }: ReportContext,
+  context: ReportContext,
 ): void {
+  const { cluster, blames } = context;
   const { request } = signing;
   const { rid, client, key: keyId, session, expires } = request;
   const time = timeNear(request, signing.closing?.body.time);
-  const about = { client, key: keyId, rid, session, time };
-  const atRequest = { ...about, stream: "THSM_REQ", seq: [signing.seq] } as const;
+  // Every finding below is about this signing.
+  const report: Reporter = (facts, lack) =>
+    context.report({ client, key: keyId, rid, session, time, ...facts }, lack);
+  const atRequest = { stream: "THSM_REQ", seq: [signing.seq] } as const;
   const subject = `request ${rid} of client ${client}, valid until ${expires},`;
 
   if (key === undefined) {
@@ -80,7 +81,7 @@ export function reportSigning(
   const result = resultOf(signing);
   const isOfLaterScheme = key !== undefined && key.key === undefined;
   if (result !== undefined && !isOfLaterScheme) {
-    reportResult({ signing, key, result, verdict, blames, about, report });
+    reportResult(signing, key, verdict, result, blames, report);
   }
   if (verdict === undefined) return;
   if (verdict.unencodable !== undefined && signing.answers.length > 0) {
@@ -94,7 +95,7 @@ export function reportSigning(
     const nodes = together.map(({ node }) => node).join(", ");
     const text = `${subject} has an attempt whose shares do not combine to a signature: at least one of ${nodes} sent an invalid share`;
     const seq = together.map((one) => one.seq);
-    report({ ...about, code: "AUDIT_SUSPECT_SHARE", stream: "THSM_SHARE", seq, text });
+    report({ code: "AUDIT_SUSPECT_SHARE", stream: "THSM_SHARE", seq, text });
   }
   if (
     result === undefined &&
@@ -107,25 +108,20 @@ export function reportSigning(
   }
   const roundVerdicts = roundVerdictsOf(signing, key, verdict, cluster);
   const { unless = "" } = (key?.key && limitOfProof(key.key)) ?? {};
-  reportShares(signing, verdict, { roundVerdicts, unless }, about, report);
-  if (result !== undefined) reportFalseBlame(signing, verdict, result, { blames, about, report });
+  reportShares(signing, verdict, roundVerdicts, unless, report);
+  if (result !== undefined) reportFalseBlame(signing, verdict, result, blames, report);
 }
 
-interface ResultFacts {
-  readonly signing: Signing;
-  readonly key: AuditedKey | undefined;
-  readonly result: SigningResult;
-  readonly verdict: SigningAssessment | undefined;
-  readonly blames: Blames;
-  readonly about: About;
-  readonly report: Reporter;
-}
-
-function reportResult(facts: ResultFacts): void {
-  const { signing, key, result, verdict, blames, about, report } = facts;
+function reportResult(
+  signing: Signing,
+  key: AuditedKey | undefined,
+  verdict: SigningAssessment | undefined,
+  result: SigningResult,
+  blames: Blames,
+  report: Reporter,
+): void {
   const seq = signing.closing?.seq ?? 0;
   const factsOf = (code: FindingCode, what: string): FindingFacts => ({
-    ...about,
     code,
     stream: "THSM_AUDIT",
     seq: [seq],
@@ -201,18 +197,18 @@ function roundVerdictsOf(
 }
 
 function reportShares(
-  { answers }: Signing,
+  { request: { rid, client }, answers }: Signing,
   { culprits, suspects, wrongProofs }: SigningAssessment,
-  { roundVerdicts, unless }: { roundVerdicts: readonly RoundVerdict[] | undefined; unless: string },
-  about: About,
+  roundVerdicts: readonly RoundVerdict[] | undefined,
+  unless: string,
   report: Reporter,
 ): void {
   const reportFinding = (party: number, code: FindingCode, what: string): void => {
     const answer = answers.find((one) => one.party === party);
     if (answer === undefined) return;
     const { node, seq } = answer;
-    const text = `node ${node} answered request ${about.rid} of client ${about.client} with ${what}`;
-    report({ ...about, code, stream: "THSM_SHARE", seq: [seq], node, text });
+    const text = `node ${node} answered request ${rid} of client ${client} with ${what}`;
+    report({ code, stream: "THSM_SHARE", seq: [seq], node, text });
   };
   const right = answers.filter(
     ({ party }) => !culprits.includes(party) && !suspects.includes(party),
@@ -227,9 +223,9 @@ function reportShares(
   }
   for (const { node, text, shown, isProven } of roundVerdicts ?? []) {
     const seq = answers.flatMap((one) => (shown.includes(one.hash) ? [one.seq] : []));
-    const what = `node ${node} ${text}: request ${about.rid} of client ${about.client}`;
+    const what = `node ${node} ${text}: request ${rid} of client ${client}`;
     const code = isProven ? "AUDIT_FALSE_WORDS" : "AUDIT_SUSPECT_SHARE";
-    report({ ...about, code, stream: "THSM_SHARE", seq, node, text: what });
+    report({ code, stream: "THSM_SHARE", seq, node, text: what });
   }
   for (const party of roundVerdicts === undefined ? suspects : []) {
     reportFinding(
@@ -250,7 +246,8 @@ function reportFalseBlame(
   { request, stored, answers, attempts, closing }: Signing,
   { culprits, suspects, wrongProofs, recombined }: SigningAssessment,
   { culprits: blamed = [], client, rid, time }: SigningResult,
-  { blames, about, report }: Pick<ResultFacts, "blames" | "about" | "report">,
+  blames: Blames,
+  report: Reporter,
 ): void {
   if (recombined !== request.inputs.length) return;
   const [seq, wrong] = [closing?.seq ?? 0, [...culprits, ...suspects, ...wrongProofs]];
@@ -264,7 +261,6 @@ function reportFalseBlame(
         : "the node's stored shares are valid";
     report(
       {
-        ...about,
         code: "AUDIT_RESULT_FALSE_BLAME",
         stream: "THSM_AUDIT",
         seq: [seq, ...(answer === undefined ? [] : [answer.seq])],
@@ -276,6 +272,6 @@ function reportFalseBlame(
   }
 }
 
-function resultOf({ closing }: Signing): SigningResult | undefined {
+export function resultOf({ closing }: Signing): SigningResult | undefined {
   return closing?.body.type === "result" ? closing.body : undefined;
 }

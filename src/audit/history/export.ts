@@ -10,7 +10,7 @@ import { Readable } from "node:stream";
 import { pipeline } from "node:stream/promises";
 import { promisify } from "node:util";
 import { gzip } from "node:zlib";
-import { hasCode, HsmError, reasonOf } from "../../base/errors.js";
+import { wrapError, hasCode, HsmError } from "../../base/errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { parseJson, validated } from "../../base/validation/validate.js";
 import type { Entry } from "../../streams/access/read.js";
@@ -43,7 +43,7 @@ class StreamDigest {
 
 class ManifestFile {
   @Equals(1) readonly version!: 1;
-  @IsObject() readonly streams!: object;
+  @IsObject() readonly streams!: Partial<Record<KeptStream, object>>;
 }
 
 export type Manifest = Readonly<Record<KeptStream, StreamDigest>>;
@@ -157,14 +157,13 @@ export async function readManifest(directory: string): Promise<Manifest> {
   try {
     const plain = parseJson(await readExported(file));
     const { streams } = validated(ManifestFile, plain, "ERR_INVALID_ARGUMENT");
-    const fields = new Map<string, unknown>(Object.entries(streams));
-    return byStream((stream) =>
-      validated(StreamDigest, fields.get(stream), "ERR_INVALID_ARGUMENT"),
-    );
+    return byStream((stream) => validated(StreamDigest, streams[stream], "ERR_INVALID_ARGUMENT"));
   } catch (cause) {
-    const why = reasonOf(cause);
-    const text = `${file} is not the manifest of a complete export: ${why}`;
-    throw new HsmError("ERR_INVALID_ARGUMENT", text, { cause });
+    throw wrapError(
+      "ERR_INVALID_ARGUMENT",
+      `${file} is not the manifest of a complete export`,
+      cause,
+    );
   }
 }
 
@@ -269,16 +268,12 @@ async function firstOf(entries: AsyncIterable<Entry>): Promise<Entry | undefined
 async function writeManifest(directory: string): Promise<void> {
   const streams: Partial<Record<KeptStream, StreamDigest>> = {};
   for (const stream of keptStreams) {
-    streams[stream] = await digestOf(openLines(directory, stream).input);
+    const tally = new LineDigest();
+    for await (const chunk of openLines(directory, stream).input) tally.add(chunk);
+    streams[stream] = tally.digest();
   }
   const text = JSON.stringify({ version: 1, streams }, undefined, 2);
   await writeFileDurably(manifestOf(directory), `${text}\n`);
-}
-
-async function digestOf(input: AsyncIterable<Buffer>): Promise<StreamDigest> {
-  const tally = new LineDigest();
-  for await (const chunk of input) tally.add(chunk);
-  return tally.digest();
 }
 
 /**

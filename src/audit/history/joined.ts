@@ -5,18 +5,15 @@
 import type { Entry } from "../../streams/access/read.js";
 import { formatEntry } from "../../streams/files/entry-line.js";
 import { evictionsAfter } from "./evictions.js";
-import {
-  byStream,
-  type Damage,
-  type HistoryBounds,
-  type HistorySource,
-  type StreamBounds,
-} from "./sources.js";
+import { byStream, type HistoryBounds, type HistorySource, type StreamBounds } from "./sources.js";
 import type { KeptStream } from "../../streams/wire/subjects.js";
 
 /** The last part is the newest. */
 export function joinedHistory(parts: readonly HistorySource[]): HistorySource {
   const all: HistoryBounds[] = [];
+  const ofAll = async <T>(
+    of: (part: HistorySource) => Promise<readonly T[]> | undefined,
+  ): Promise<T[]> => (await Array.fromAsync(parts, of)).flatMap((found) => found ?? []);
   return {
     isLive: parts.at(-1)?.isLive === true,
     bounds: async () => {
@@ -26,13 +23,8 @@ export function joinedHistory(parts: readonly HistorySource[]): HistorySource {
     evictions: () =>
       parts.flatMap((part, i) => evictionsAfter(boundsOf(all.slice(0, i)), part.evictions?.())),
     entries: (stream, from) => joinedEntries(parts, stream, from),
-    checkpoints: async () =>
-      (await Promise.all(parts.map(async (part) => (await part.checkpoints?.()) ?? []))).flat(),
-    damage: async () => {
-      const found: Damage[] = [];
-      for (const part of parts) found.push(...((await part.damage?.()) ?? []));
-      return found;
-    },
+    checkpoints: () => ofAll((part) => part.checkpoints?.()),
+    damage: () => ofAll((part) => part.damage?.()),
   };
 }
 

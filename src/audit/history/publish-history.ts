@@ -39,7 +39,12 @@ export async function publishHistory(
 ): Promise<void> {
   const manager = await jetstreamManager(connection, { timeout: 5000 });
   // Check all streams first, so that a conflict deletes nothing.
-  for (const stream of keptStreams) await requireFree(manager, stream, force);
+  for (const stream of keptStreams) {
+    const last = (await lastOf(manager, stream)) ?? 0;
+    if (force || last === 0) continue;
+    const text = `the server already has ${stream} with messages up to ${last}: use an empty server, or --force to delete them`;
+    throw new HsmError("ERR_CONFLICT", text);
+  }
   for (const stream of keptStreams) await makeEmpty(manager, stream);
   const bounds = await source.bounds();
   const total = totalEntries(bounds);
@@ -54,19 +59,6 @@ export async function publishHistory(
   onProgress?.({ done, total });
 }
 
-async function requireFree(
-  manager: JetStreamManager,
-  stream: KeptStream,
-  force: boolean,
-): Promise<void> {
-  const last = await lastOf(manager, stream);
-  if (force || last === undefined || last === 0) return;
-  throw new HsmError(
-    "ERR_CONFLICT",
-    `the server already has ${stream} with messages up to ${last}: use an empty server, or --force to delete them`,
-  );
-}
-
 /** The stream's last sequence number. Undefined if the stream does not exist. */
 async function lastOf(manager: JetStreamManager, stream: KeptStream): Promise<number | undefined> {
   try {
@@ -77,14 +69,12 @@ async function lastOf(manager: JetStreamManager, stream: KeptStream): Promise<nu
   }
 }
 
-async function makeEmpty(manager: JetStreamManager, stream: KeptStream): Promise<void> {
-  try {
+function makeEmpty(manager: JetStreamManager, stream: KeptStream): Promise<void> {
+  return attempt(`create ${stream}`, async () => {
     if ((await lastOf(manager, stream)) !== undefined) await manager.streams.delete(stream);
     const settings = { storage: StorageType.File, allow_direct: true };
     await manager.streams.add({ name: stream, subjects: [filters[stream]], ...settings });
-  } catch (error) {
-    throw failed(`create ${stream}`, error);
-  }
+  });
 }
 
 /** Publishes entries at their original sequence numbers. */
@@ -118,7 +108,7 @@ class Filler {
     await this.settle();
     if (next === 1) {
       // Purging an empty stream sets its first sequence number.
-      await this.#try(`start ${stream} at entry ${seq}`, () =>
+      await attempt(`start ${stream} at entry ${seq}`, () =>
         this.#manager.streams.purge(stream, { seq }),
       );
       this.#next[stream] = seq;
@@ -133,7 +123,7 @@ class Filler {
       const gone = this.#next[stream];
       this.#publish(stream, { seq: gone, junk: new HsmError("ERR_INVALID_MESSAGE", "missing") });
       await this.settle();
-      await this.#try(`skip entry ${gone} of ${stream}`, () =>
+      await attempt(`skip entry ${gone} of ${stream}`, () =>
         this.#manager.streams.deleteMessage(stream, gone),
       );
     }
@@ -146,7 +136,7 @@ class Filler {
   #publish(stream: KeptStream, entry: Entry): void {
     const { seq } = entry;
     this.#next[stream] = seq + 1;
-    const pending = this.#try(`publish entry ${seq} of ${stream}`, async () => {
+    const pending = attempt(`publish entry ${seq} of ${stream}`, async () => {
       const ack = await this.#send(stream, entry);
       if (ack.seq === seq && !ack.duplicate) return;
       throw new HsmError(
@@ -170,13 +160,13 @@ class Filler {
     this.#published.add(hash);
     return js.publish(subject, payload, { headers });
   }
+}
 
-  async #try(what: string, action: () => Promise<unknown>): Promise<void> {
-    try {
-      await action();
-    } catch (error) {
-      throw failed(what, error);
-    }
+async function attempt(what: string, action: () => Promise<unknown>): Promise<void> {
+  try {
+    await action();
+  } catch (error) {
+    throw failed(what, error);
   }
 }
 

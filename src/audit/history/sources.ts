@@ -22,6 +22,8 @@ import type { AuditScope } from "../checks/scope.js";
 import type { FindingFacts } from "../checks/findings.js";
 import type { Eviction } from "./evictions.js";
 import { replayEvicting, type Evicted } from "./replay-evicting.js";
+import { unlessRefused } from "../../base/errors.js";
+import type { StoredMessage } from "../../streams/wire/envelope.js";
 
 /** One value for each kept stream. */
 export function byStream<T>(of: (stream: KeptStream) => T): Record<KeptStream, T> {
@@ -31,6 +33,11 @@ export function byStream<T>(of: (stream: KeptStream) => T): Record<KeptStream, T
     THSM_SHARE: of("THSM_SHARE"),
     THSM_AUDIT: of("THSM_AUDIT"),
   };
+}
+
+/** What `read` makes of the entry's message. Undefined if the entry is junk, or `read` refuses it. */
+export function readIn<T>(entry: Entry, read: (message: StoredMessage) => T): T | undefined {
+  return "message" in entry ? unlessRefused(() => read(entry.message)) : undefined;
 }
 
 /** The range of a stream that an audit reads. All three values come from the server, and are untrusted. */
@@ -188,42 +195,30 @@ async function findBounds(
   // Read the ends twice. Whatever a message within the first bounds depends on was stored before it, and so is
   // within the second bounds. The exception is a share that the client received while NATS could not store it.
   const deadline = performance.now() + electionMs;
-  const settled = await readEnds(connection, reader, deadline);
-  const last = await readEnds(connection, reader, deadline);
+  const [settled, last] = [byStream(() => noEnds), byStream(() => noEnds)];
+  for (const ends of [settled, last])
+    for (const stream of keptStreams)
+      ends[stream] = await endsOf(connection, reader, stream, deadline);
   for (const stream of rotatedStreams) {
     const { first, isEvicting } = last[stream];
     if (isEvicting === true) evicting.set(stream, { last: first - 1, overtakenFrom: first });
   }
-  const of = (stream: KeptStream): StreamBounds => ({
+  return byStream((stream) => ({
     first: last[stream].first,
     settled: settled[stream].last,
     last: last[stream].last,
-  });
-  return byStream(of);
+  }));
 }
 
-type Ends = Record<KeptStream, { first: number; last: number; isEvicting?: boolean }>;
-
-async function readEnds(
-  connection: NatsConnection,
-  reader: StreamReader,
-  deadline: number,
-): Promise<Ends> {
-  const of = (stream: KeptStream) => endsOf(connection, reader, stream, deadline);
-  return {
-    THSM_KEY: await of("THSM_KEY"),
-    THSM_REQ: await of("THSM_REQ"),
-    THSM_SHARE: await of("THSM_SHARE"),
-    THSM_AUDIT: await of("THSM_AUDIT"),
-  };
-}
+type Ends = { first: number; last: number; isEvicting?: boolean };
+const noEnds: Ends = { first: 1, last: 0 };
 
 async function endsOf(
   connection: NatsConnection,
   reader: StreamReader,
   stream: KeptStream,
   deadline: number,
-): Promise<Ends[KeptStream]> {
+): Promise<Ends> {
   const led =
     performance.now() < deadline ? await reader.state(stream).catch(() => undefined) : undefined;
   if (led !== undefined)

@@ -20,6 +20,7 @@ import {
   type SigningSummary,
   type SigningView,
 } from "./signing-view.js";
+import { counted } from "../../base/util/format.js";
 
 /** One message of a signing. */
 export interface Step {
@@ -173,7 +174,7 @@ class StoryBuilder {
       const text =
         body.attempt > 1
           ? `also asked ${nodes} (attempt ${body.attempt})`
-          : `asked ${nodes} for ${count(body.inputs.length, what)}`;
+          : `asked ${nodes} for ${counted(body.inputs.length, what)}`;
       step(`client ${client}`, `${text}, valid until ${body.expires}`);
     } else if ("kind" in body) {
       const { node, rid, kind, code, reason } = body;
@@ -259,8 +260,4 @@ class StoryBuilder {
       isInQuorum: summary.quorum.includes(node),
     });
   }
-}
-
-function count(inputs: number, noun: string): string {
-  return `${inputs} ${noun}${inputs === 1 ? "" : "s"}`;
 }

@@ -2,12 +2,11 @@
  * @module Locates the signings that match a query. This first pass verifies nothing and skips malformed
  * messages. It selects what the second pass verifies.
  */
-import { unlessRefused } from "../../base/errors.js";
 import type { SigningResult } from "../../streams/wire/audit-events.js";
 import { readAuditEvent, readRequests } from "../../streams/wire/open.js";
 import type { SignRequest } from "../../streams/wire/requests.js";
 import type { Question } from "./question.js";
-import type { HistorySource } from "../history/sources.js";
+import { readIn, type HistorySource } from "../history/sources.js";
 
 /** One signing: the id of its first request, and those of all its requests. */
 export interface Target {
@@ -56,13 +55,16 @@ export async function findTargets(
   }
   // This map stays small, because few requests have further attempts.
   const escalations = new Map<string, string[]>();
-  for await (const { client, rid, of } of requestsOf(source)) {
-    const root = nameOf(client, of ?? rid);
-    if (rids.has(rid)) {
-      roots.add(root);
-      missingRids.delete(rid);
+  for await (const entry of source.entries("THSM_REQ")) {
+    for (const { body } of readIn(entry, readRequests) ?? []) {
+      const { client, rid, of } = body;
+      const root = nameOf(client, of ?? rid);
+      if (rids.has(rid)) {
+        roots.add(root);
+        missingRids.delete(rid);
+      }
+      if (of !== undefined) escalations.getOrInsert(root, []).push(rid);
     }
-    if (of !== undefined) escalations.set(root, [...(escalations.get(root) ?? []), rid]);
   }
   const targets = [...roots].map((name) => {
     const [client = "", rid = ""] = name.split(" ");
@@ -83,15 +85,8 @@ async function* resultsWith(
     // Most entries do not match, and a byte search is cheaper than parsing.
     const bytes = Buffer.from(entry.message.payload);
     if (!signatures.some((signature) => bytes.includes(signature))) continue;
-    const body = unlessRefused(() => readAuditEvent(entry.message));
+    const body = readIn(entry, readAuditEvent);
     if (body?.type === "result") yield body;
-  }
-}
-
-async function* requestsOf(source: HistorySource): AsyncGenerator<SignRequest> {
-  for await (const entry of source.entries("THSM_REQ")) {
-    if (!("message" in entry)) continue;
-    for (const { body } of unlessRefused(() => readRequests(entry.message)) ?? []) yield body;
   }
 }
 

@@ -9,6 +9,7 @@ import {
   type KeyEvent,
   type KeyEventType,
 } from "../../streams/wire/keys.js";
+import { presentLines } from "../../base/util/lists.js";
 
 /** The events whose step or name does not tell what has happened. */
 const ownTexts: Readonly<Partial<Record<KeyEventType, string>>> = {
@@ -81,22 +82,20 @@ function listDetails(event: KeyEvent): string[] {
   const { threshold, parties, purpose, epoch, restores, clients, statement, ends, code }: Details =
     event;
   const custodians = "custodians" in event ? namedCustodianSet(event) : undefined;
-  const details: string[] = [];
-  if (purpose !== undefined) details.push(`a ${purpose}`);
-  if (parties !== undefined) details.push(`${threshold} of ${parties.join(",")}`);
-  if (epoch !== undefined) details.push(`epoch ${epoch}`);
-  if (restores !== undefined) details.push("from a backup");
-  if (custodians !== undefined) details.push(`recoverable by ${custodianSetText(custodians)}`);
-  if (clients !== undefined) details.push(`for the clients ${clients.join(",")}`);
-  if (statement !== undefined) details.push(`statement ${statement}`);
-  if (isStep(event, "deliver")) details.push(`statement ${statementId(event.text)}`);
-  if (ends !== undefined) details.push(`ends at ${ends}`);
-  if (event.type === "erasure-scheduled")
-    details.push(event.seconds === undefined ? "by its administrator" : `in ${event.seconds} s`);
-  if (event.type === "node-settings")
-    details.push(
+  return presentLines([
+    purpose !== undefined && `a ${purpose}`,
+    parties !== undefined && `${threshold} of ${parties.join(",")}`,
+    epoch !== undefined && `epoch ${epoch}`,
+    restores !== undefined && "from a backup",
+    custodians !== undefined && `recoverable by ${custodianSetText(custodians)}`,
+    clients !== undefined && `for the clients ${clients.join(",")}`,
+    statement !== undefined && `statement ${statement}`,
+    isStep(event, "deliver") && `statement ${statementId(event.text)}`,
+    ends !== undefined && `ends at ${ends}`,
+    event.type === "erasure-scheduled" &&
+      (event.seconds === undefined ? "by its administrator" : `in ${event.seconds} s`),
+    event.type === "node-settings" &&
       `deletion delay ${event.destroyDelaySeconds} s, clients ${event.members.join(",")}`,
-    );
-  if (code !== undefined) details.push(code);
-  return details;
+    code !== undefined && code,
+  ]);
 }

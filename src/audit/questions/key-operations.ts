@@ -19,6 +19,7 @@ import { KeyTracker } from "../../keys/key-tracker.js";
 import type { KeyEvent } from "../../streams/wire/keys.js";
 import type { AuditedEvent } from "../checks/audit-items.js";
 import { unlessRefused } from "../../base/errors.js";
+import { presentLines } from "../../base/util/lists.js";
 
 export interface KeyOperation {
   readonly kind: "import" | "backup" | "redeal" | "restore" | "destruction" | "revival";
@@ -164,15 +165,13 @@ function describeRedeal(record: KeyRecord, redeal: RedealRecord): Described {
       ? "The operation has not finished."
       : `The operation ended without new shares: ${end}.`;
   const hasDealt = jointsOf(record).some((one) => one.parent === redeal.hash && one.hasDealt);
-  const sentences = [
-    ...(hasDealt
-      ? [`The holders reshared the key to ${request.parties.join(", ")}, without a dealer.`]
-      : []),
-    ...(sources.length === 0 ? [] : [`${sources.join(", ")} gave ${what} to ${request.client}.`]),
+  const sentences = presentLines([
+    hasDealt && `The holders reshared the key to ${request.parties.join(", ")}, without a dealer.`,
+    sources.length > 0 && `${sources.join(", ")} gave ${what} to ${request.client}.`,
     outcome,
-    ...(request.lost === undefined ? [] : [`Declared lost: ${request.lost.join(", ")}.`]),
+    request.lost !== undefined && `Declared lost: ${request.lost.join(", ")}.`,
     `Stated reason: ${request.reason}`,
-  ];
+  ]);
   return {
     kind: backup === undefined ? "redeal" : "restore",
     approvedBy: backup === undefined ? [...approved] : names,

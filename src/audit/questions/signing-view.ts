@@ -4,6 +4,7 @@ import type { SigningFailure, SigningResult } from "../../streams/wire/audit-eve
 import { omitUndefined } from "../../base/util/defined-fields.js";
 import type { Signing } from "../checks/signing-record.js";
 import type { NameIndex } from "./name-index.js";
+import { resultOf } from "../checks/signing-findings.js";
 
 /** What every description of a signing states. */
 export interface SigningSummary {
@@ -46,7 +47,7 @@ export interface SigningView extends JudgedSigning {
 export function viewSigning({ signing, verdict }: JudgedSigning, names: NameIndex): SigningView {
   const { request, attempts, closing } = signing;
   const { client, session, rid, key, kind, encoding, hash } = request;
-  const result = closing?.body.type === "result" ? closing.body : undefined;
+  const result = resultOf(signing);
   const failure = closing?.body.type === "failure" ? closing.body : undefined;
   return {
     signing,

@@ -2,6 +2,7 @@
 import type { Misbehaviour } from "../../streams/wire/audit-events.js";
 import type { KeyEvent } from "../../streams/wire/keys.js";
 import type { KeptStream } from "../../streams/wire/subjects.js";
+import type { Proposal } from "../../streams/wire/key-event.js";
 
 /** What is counted of keys and applications alike. */
 export interface SigningCounts {
@@ -12,16 +13,13 @@ export interface SigningCounts {
   failed: number;
 }
 
-export interface KeyStatistics extends SigningCounts {
-  readonly key: string;
-  /** Who proposed it. */
-  readonly client: string;
-  readonly token: string;
-  readonly label: string;
-  readonly algorithm: string;
+/** `client` has proposed the key. */
+export interface KeyStatistics
+  extends
+    SigningCounts,
+    Pick<Proposal, "key" | "client" | "token" | "label" | "algorithm" | "threshold"> {
   /** The modulus size of an RSA key. */
   readonly bits: number;
-  readonly threshold: number;
   /** Nodes; party i is the i-th. */
   readonly parties: readonly string[];
   /** Its life cycle, with one record per event type. */
@@ -67,11 +65,10 @@ export interface NodeStatistics {
 }
 
 /** Clients' reports on nodes, grouped by client, node, verdict and code. */
-export interface BlameStatistics {
-  readonly node: string;
-  readonly client: string;
-  readonly verdict: Misbehaviour["verdict"];
-  readonly code: string;
+export interface BlameStatistics extends Pick<
+  Misbehaviour,
+  "node" | "client" | "verdict" | "code"
+> {
   count: number;
   /** Entries of THSM_AUDIT. */
   readonly first: number;

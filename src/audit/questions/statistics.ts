@@ -85,10 +85,8 @@ export class Statistics {
     else if (item.type === "signing") this.#signing(item.signing, item.verdict);
   }
 
-  /** Field names are stable within a version of the report. */
+  /** Has every public field. Their names are stable within a version of the report. */
   toJSON(): object {
-    const { requests, signatures, decryptions, failed, open, tests, explanations } = this;
-    const { latency, applications, nodes, blames, refusals, failures, hours, clearings } = this;
     const keys = this.keys.values().map(({ life, ...key }) => {
       const steps = [...life].map(([type, { by, time, seq }]) => ({
         type,
@@ -98,26 +96,7 @@ export class Statistics {
       }));
       return { ...key, life: steps };
     });
-    return {
-      requests,
-      signatures,
-      decryptions,
-      failed,
-      open,
-      tests,
-      explanations,
-      latency,
-      attempts: Object.fromEntries(this.attempts),
-      keys,
-      applications,
-      uses: this.uses,
-      nodes,
-      blames,
-      refusals,
-      failures,
-      hours,
-      clearings,
-    };
+    return Object.assign({}, this, { attempts: Object.fromEntries(this.attempts), keys });
   }
 
   #event(event: AuditedEvent): void {
@@ -185,10 +164,16 @@ export class Statistics {
   }
 
   #blame({ node, client, verdict, code, text }: Misbehaviour, seq: number): void {
-    const make = (): BlameStatistics => {
-      return { node, client, verdict, code, count: 0, first: seq, last: seq, text };
-    };
-    const record = this.blames.of([node, client, verdict, code].join(" "), make);
+    const record = this.blames.of([node, client, verdict, code].join(" "), () => ({
+      node,
+      client,
+      verdict,
+      code,
+      count: 0,
+      first: seq,
+      last: seq,
+      text,
+    }));
     if (record !== undefined) Object.assign(record, { count: record.count + 1, last: seq, text });
   }
 
@@ -238,15 +223,14 @@ export class Statistics {
     application: string | undefined,
     time: string,
   ): UseStatistics | undefined {
-    const make = (): UseStatistics => ({
+    const use = this.uses.of(JSON.stringify([key, client, application]), () => ({
       key,
       client,
       application,
       first: time,
       last: time,
       ...noSignings,
-    });
-    const use = this.uses.of(JSON.stringify([key, client, application]), make);
+    }));
     if (use !== undefined && time < use.first) use.first = time;
     if (use !== undefined && time > use.last) use.last = time;
     return use;

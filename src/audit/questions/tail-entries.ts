@@ -3,7 +3,7 @@ import { HsmError } from "../../base/errors.js";
 import type { Entry, StreamReader, StreamState } from "../../streams/access/read.js";
 import { entryHash } from "../../streams/topics/receipts.js";
 import type { KeptStream } from "../../streams/wire/subjects.js";
-import { merge, type StreamEntry } from "../history/merge.js";
+import { merge } from "../history/merge.js";
 import { replayEvicting } from "../history/replay-evicting.js";
 import { byStream, filters, type HistorySource } from "../history/sources.js";
 import type { TailPosition } from "./tail-position.js";
@@ -98,7 +98,7 @@ export class TailEntries {
         : [];
     for await (const one of merge({ entries }, effectsFirst.toReversed())) {
       yield* lostUpTo(one.stream, one.entry.seq - 1);
-      yield stepOf(one);
+      yield { ...one, place: { seq: one.entry.seq, hash: entryHash(one.entry) } };
       done[one.stream] = one.entry.seq;
     }
     for (const stream of effectsFirst) yield* lostUpTo(stream, ends[stream]);
@@ -153,8 +153,4 @@ export class TailEntries {
     // It may be about to be recreated.
     throw new HsmError("ERR_BROKER_UNREACHABLE", `the stream ${stream} does not exist`);
   }
-}
-
-function stepOf({ stream, entry }: StreamEntry): TailStep {
-  return { stream, entry, place: { seq: entry.seq, hash: entryHash(entry) } };
 }

@@ -54,13 +54,13 @@ export function tailLine(
   names: TailContext,
 ): TailLine {
   const { time, seq } = admitted.message;
-  const { type, text, isFailure = false, parties } = describe(admitted, names);
+  const { text, isFailure = false, parties } = describe(admitted, names);
   const { application, label } = names;
   return omitUndefined({
     time,
     stream,
     seq,
-    type,
+    type: typeOf(admitted),
     client,
     application,
     session,
@@ -99,8 +99,12 @@ export function formatTailLine(line: TailLine): string {
   return oneLine(parts.filter((part) => part !== undefined).join(" "));
 }
 
+function typeOf({ kind, body }: Admitted): string {
+  if (kind === "request" || kind === "unknown") return kind;
+  return kind === "share" ? body.kind : body.type;
+}
+
 interface Description {
-  readonly type: string;
   readonly text: string;
   readonly isFailure?: boolean;
   readonly parties?: readonly number[];
@@ -112,86 +116,65 @@ function describe(admitted: Admitted, names: TailContext): Description {
     const what = [kind, encoding, hash].filter(Boolean).join(" ");
     const again = attempt > 1 ? `, attempt ${attempt}` : "";
     const asked = namesOf(parties, names).join(",");
-    return { type: "request", text: `asks ${asked}: ${what} x${inputs.length}${again}`, parties };
+    return { text: `asks ${asked}: ${what} x${inputs.length}${again}`, parties };
   }
   if (admitted.kind === "share") {
     const { kind, code, reason, shares = [] } = admitted.body;
     return kind === "refusal"
-      ? { type: kind, text: `REFUSES, ${code}: ${reason}`, isFailure: true }
-      : {
-          type: kind,
-          text: `answers with ${kind === "explanation" ? "proofs" : kind} x${shares.length}`,
-        };
+      ? { text: `REFUSES, ${code}: ${reason}`, isFailure: true }
+      : { text: `answers with ${kind === "explanation" ? "proofs" : kind} x${shares.length}` };
   }
   if (admitted.kind === "cluster") {
     const { role, name } = readSender(admitted.body);
-    if (admitted.body.type === "archived") {
-      return {
-        type: "archived",
-        text: `auditor ${name} has archived ${describeReceipt(admitted.body)}`,
-      };
-    }
-    return {
-      type: admitted.body.type,
-      text: `${admitted.body.type.replaceAll("-", " ")} by ${role} ${name}`,
-    };
+    return admitted.body.type === "archived"
+      ? { text: `auditor ${name} has archived ${describeReceipt(admitted.body)}` }
+      : { text: `${admitted.body.type.replaceAll("-", " ")} by ${role} ${name}` };
   }
-  if (admitted.kind === "unknown") {
-    return {
-      type: "unknown",
-      text: `unknown event type from a newer version on ${admitted.message.subject}`,
-    };
-  }
+  if (admitted.kind === "unknown")
+    return { text: `unknown event type from a newer version on ${admitted.message.subject}` };
   if (admitted.kind === "audit") return describeAuditEvent(admitted.body, names);
-  const { type } = admitted.body;
-  if (admitted.kind === "object") return { type, text: type.replace("-", " ") };
-  return { type, text: describeKeyEvent(admitted.body), isFailure: isFailedStep(admitted.body) };
+  if (admitted.kind === "object") return { text: admitted.body.type.replace("-", " ") };
+  return { text: describeKeyEvent(admitted.body), isFailure: isFailedStep(admitted.body) };
 }
 
 function describeAuditEvent(body: AuditEvent, names: TailContext): Description {
-  const { type } = body;
-  switch (type) {
+  switch (body.type) {
     case "session-opened":
-      return { type, text: `opens a session on token ${body.token}` };
+      return { text: `opens a session on token ${body.token}` };
     case "session-closed":
-      return { type, text: `closes its session after ${body.requests} requests` };
+      return { text: `closes its session after ${body.requests} requests` };
     case "result": {
       const { quorum: parties, elapsedMs } = body;
       const named = namedText(body);
       const text = `signed by ${namesOf(parties, names).join(",")} in ${elapsedMs} ms${named}`;
-      return { type, text, isFailure: named !== "", parties };
+      return { text, isFailure: named !== "", parties };
     }
     case "failure":
-      return { type, text: `FAILED, ${body.code}: ${body.reason}`, isFailure: true };
+      return { text: `FAILED, ${body.code}: ${body.reason}`, isFailure: true };
     case "misbehaviour":
       return {
-        type,
         text: `MISBEHAVES, ${body.verdict}, ${body.code}: ${body.text}`,
         isFailure: body.verdict !== "withdrawn",
       };
     case "node-cleared":
-      return {
-        type,
-        text: `cleared by operator ${body.operator}: ${body.reason ?? "no reason given"}`,
-      };
+      return { text: `cleared by operator ${body.operator}: ${body.reason ?? "no reason given"}` };
     case "rotated":
-      return { type, text: `purged by operator ${body.operator}: ${describePurge(body)}` };
+      return { text: `purged by operator ${body.operator}: ${describePurge(body)}` };
     case "node-recovered":
-      return { type, text: `RECOVERED: ${body.reason}`, isFailure: true };
+      return { text: `RECOVERED: ${body.reason}`, isFailure: true };
     case "ignored":
-      return { type, text: `IGNORED ${body.counts.join(", ")}`, isFailure: true };
+      return { text: `IGNORED ${body.counts.join(", ")}`, isFailure: true };
     case "inconsistent":
       return {
-        type,
         text: `INCONSISTENT THSM_REQ at entry ${body.seq}: ${body.reason}`,
         isFailure: true,
       };
     case "checkpoint":
-      return { type, text: `signs a checkpoint of ${body.size} requests` };
+      return { text: `signs a checkpoint of ${body.size} requests` };
     case "checkpoint-tree":
-      return { type, text: `publishes the tree of its checkpoint of ${body.size} requests` };
+      return { text: `publishes the tree of its checkpoint of ${body.size} requests` };
     case "node-started":
-      return { type, text: "node started" };
+      return { text: "node started" };
   }
 }
 

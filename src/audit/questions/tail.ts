@@ -231,7 +231,7 @@ class Tail {
 
 /** Wakes the reader soon after a message is published, at each poll interval, and on abort. */
 class Wakeup {
-  readonly #close: () => void;
+  readonly close: () => void;
   #isPending = false;
   #wake: (() => void) | undefined;
 
@@ -252,7 +252,7 @@ class Wakeup {
     );
     const timer = setInterval(notify, pollMs);
     signal.addEventListener("abort", notify);
-    this.#close = () => {
+    this.close = () => {
       clearInterval(timer);
       clearTimeout(soon);
       signal.removeEventListener("abort", notify);
@@ -263,10 +263,6 @@ class Wakeup {
   async wait(): Promise<void> {
     if (!this.#isPending) await new Promise<void>((resolve) => (this.#wake = resolve));
     this.#isPending = false;
-  }
-
-  close(): void {
-    this.#close();
   }
 }
 
@@ -283,12 +279,9 @@ function dealingIn({ body }: Admitted): Omit<DealingId, "key"> {
 }
 
 function topicOf({ body }: Admitted): MessageTopic {
-  const fields = new Map<string, unknown>(Object.entries(body ?? {}));
-  const of = (name: keyof MessageTopic): MessageTopic => {
-    const value = fields.get(name);
-    return typeof value === "string" ? { [name]: value } : {};
-  };
-  return { ...of("client"), ...of("session"), ...of("rid"), ...of("key"), ...of("node") };
+  const names = ["client", "session", "rid", "key", "node"];
+  const texts = Object.entries(body ?? {}).filter(([, value]) => typeof value === "string");
+  return Object.fromEntries(texts.filter(([name]) => names.includes(name)));
 }
 
 function isWanted(line: TailLine, { client, session, key, node, failures }: TailFilter): boolean {

@@ -23,12 +23,13 @@ import { isDealing } from "../../keys/dealing.js";
 import { dnskeyNameOf } from "../../keys/group-key.js";
 import { readKeyEvent } from "../../streams/wire/open.js";
 import { formatReliance, relianceOf } from "../checks/earlier.js";
-import { withKeyEvents, type HistorySource } from "../history/sources.js";
+import { readIn, withKeyEvents, type HistorySource } from "../history/sources.js";
 import { replayHistory, type VerifyOptions } from "../checks/verify.js";
 import { NameIndex } from "./name-index.js";
 import { readZone } from "./zone-file.js";
 import { ForeignKeys, selectorOf } from "./zone-foreign.js";
 import { viewSigning, type SigningView } from "./signing-view.js";
+import { presentLines } from "../../base/util/lists.js";
 
 /** An RRSIG that is not recorded, or is recorded but invalid. */
 export interface ZoneFinding extends Omit<Rrsig, "signature"> {
@@ -120,7 +121,7 @@ async function partWithKeysOf(
   const published = new Set(zone.keys.values().flatMap((same) => same.keys()));
   const keys = new Set<string>();
   for await (const entry of events.entries("THSM_KEY")) {
-    const event = "message" in entry ? unlessRefused(() => readKeyEvent(entry.message)) : undefined;
+    const event = readIn(entry, readKeyEvent);
     if (event && isDealing(event) && published.has(unlessRefused(() => dnskeyNameOf(event)) ?? ""))
       keys.add(event.key);
   }
@@ -311,7 +312,7 @@ export function formatZoneReport(report: ZoneReport): string {
   const others =
     otherAlgorithms === 0 ? "" : `, ${otherAlgorithms} use other algorithms (${named.join(", ")})`;
   const foreign = report.foreign === 0 ? "" : `, ${report.foreign} are by foreign keys`;
-  const lines = [
+  const lines = presentLines([
     ...findings.map(({ code, text }) => `FINDING ${code} ${text}`),
     ...keys.map(({ key, label, keyTags, inZone, elsewhere, failed }) => {
       const tags = keyTags.length === 0 ? "not published" : `tag ${keyTags.join(", ")}`;
@@ -320,11 +321,10 @@ export function formatZoneReport(report: ZoneReport): string {
       return `key ${key} ${JSON.stringify(label)} (${tags}): ${inZone} in the zone; recorded but not in the zone: ${count}${when}; requests without signatures: ${failed}`;
     }),
     `${rrsigs} RRSIGs: ${matched} are recorded, ${findings.length} findings${foreign}${others}`,
-    ...(historyFindings === 0
-      ? []
-      : [`the audit log itself has ${historyFindings} findings: run thsm audit verify`]),
-    ...(report.earlier ? [formatReliance(report.earlier)] : []),
-  ];
+    historyFindings > 0 &&
+      `the audit log itself has ${historyFindings} findings: run thsm audit verify`,
+    report.earlier !== undefined && formatReliance(report.earlier),
+  ]);
   return lines.map(oneLine).join("\n");
 }
 

@@ -1,4 +1,4 @@
-/** @module Replacements for `flat` and `flatMap` on the signing path. Those take half as long again. */
+/** @module Helpers for lists. The first two replace `flat` and `flatMap` on the signing path, which take half as long again. */
 
 export function flattened<T>(lists: readonly (readonly T[])[]): T[] {
   return ([] as T[]).concat(...lists);
@@ -6,4 +6,9 @@ export function flattened<T>(lists: readonly (readonly T[])[]): T[] {
 
 export function defined<T>(list: readonly (T | undefined)[]): T[] {
   return list.filter((one) => one !== undefined);
+}
+
+/** The lines of a text, without those whose condition is false. */
+export function presentLines(lines: readonly (string | false)[]): string[] {
+  return lines.filter((line) => line !== false);
 }

@@ -19,6 +19,7 @@ import { jobsOf, auditorFlag, jobsFlag } from "./source.js";
 import { command, type Result, type Row } from "../row.js";
 import { durationFlag } from "../flags.js";
 import { print } from "../run.js";
+import { presentLines } from "../../base/util/lists.js";
 
 export const auditArchive: Row = command({
   description: "add new entries to this auditor's archive, so that the streams can be trimmed",
@@ -115,9 +116,9 @@ function describeRun({
 }
 
 function describeBackups({ directory, copied, lacking = 0, error }: BackupsKept): string[] {
-  return [
-    ...(copied > 0 ? [`backups copied to ${directory}: ${copied}`] : []),
-    ...(lacking > 0 ? [`current backups that no client has sent: ${lacking}`] : []),
-    ...(error === undefined ? [] : [`CANNOT KEEP THE BACKUPS in ${directory}: ${error}`]),
-  ];
+  return presentLines([
+    copied > 0 && `backups copied to ${directory}: ${copied}`,
+    lacking > 0 && `current backups that no client has sent: ${lacking}`,
+    error !== undefined && `CANNOT KEEP THE BACKUPS in ${directory}: ${error}`,
+  ]);
 }

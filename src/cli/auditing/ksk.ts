@@ -8,6 +8,7 @@ import { oneLine } from "../../base/util/one-line.js";
 import { shortId } from "./acknowledge.js";
 import { command, type Row } from "../row.js";
 import { auditorFlag } from "./source.js";
+import { presentLines } from "../../base/util/lists.js";
 
 export const auditKsk: Row = command({
   description: "show the zones' keys, and each use of a KSK that the auditor cannot account for",
@@ -40,15 +41,17 @@ Examples:
 
 export function linesOf({ checked, findings, zones }: KskReport): string[] {
   return [
-    ...zones.flatMap(({ zone, isUnaccounted, servers, silent, keys }) => [
-      ...(isUnaccounted ? [`${zone} is unaccounted: no server shows a separate KSK`] : []),
-      ...keys.map(
-        ({ name, firstServed, origin = "is not expected" }) =>
-          `${name}, first served at ${firstServed}, ${origin}`,
-      ),
-      ...(servers.length === 0 ? [] : [`${zone} has the reported servers ${servers.join(", ")}`]),
-      ...(silent.length === 0 ? [] : [`${zone} is not served by ${silent.join(", ")}`]),
-    ]),
+    ...zones.flatMap(({ zone, isUnaccounted, servers, silent, keys }) =>
+      presentLines([
+        isUnaccounted && `${zone} is unaccounted: no server shows a separate KSK`,
+        ...keys.map(
+          ({ name, firstServed, origin = "is not expected" }) =>
+            `${name}, first served at ${firstServed}, ${origin}`,
+        ),
+        servers.length > 0 && `${zone} has the reported servers ${servers.join(", ")}`,
+        silent.length > 0 && `${zone} is not served by ${silent.join(", ")}`,
+      ]),
+    ),
     ...findings.map((one) => `${shortId(one)} ${formatFinding(one)}`),
     `${counted(zones.length, "zone")}, ${counted(findings.length, "finding")}${checked === undefined ? "" : ` in the requests until ${checked}`}`,
     // A stopped service or an unseen zone concerns no request, so there is nothing to investigate.

@@ -23,6 +23,13 @@ const exitCodes = {
   3: "the audit log does not match the checkpoint",
 };
 
+const outFlag = {
+  "--out <file>": {
+    help: "write the proof to this file instead of standard output",
+    writes: "file",
+  },
+} as const;
+
 const inclusion = command({
   description: "prove that a checkpoint covers a request",
   summary: "that a checkpoint covers a request",
@@ -33,10 +40,7 @@ const inclusion = command({
       help: "a checkpoint written by thsm audit checkpoint",
       required: true,
     },
-    "--out <file>": {
-      help: "write the proof to this file instead of standard output",
-      writes: "file",
-    },
+    ...outFlag,
   },
   help: `
 The proof contains the checkpoint, the signed request and a Merkle path. It
@@ -59,10 +63,7 @@ const consistency = command({
   },
   flags: {
     ...sourceFlags,
-    "--out <file>": {
-      help: "write the proof to this file instead of standard output",
-      writes: "file",
-    },
+    ...outFlag,
   },
   help: `
 The proof shows that no request was removed or changed between the two

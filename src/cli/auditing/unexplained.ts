@@ -1,7 +1,6 @@
 /** @module `thsm audit unexplained`: lists the signatures that the saved versions of zones do not explain. */
 import { access, constants, stat } from "node:fs/promises";
 import { findUnexplained, type UnexplainedReport } from "../../audit/index.js";
-import { wrapError } from "../../base/errors.js";
 import { withKeyId } from "../../admin/auditing/key-scope.js";
 import { oneLine } from "../../base/util/one-line.js";
 
@@ -14,6 +13,8 @@ import {
   sourceFlags,
 } from "./source.js";
 import { command, type Row } from "../row.js";
+import { cannotRead } from "../../base/util/small-file.js";
+import { presentLines } from "../../base/util/lists.js";
 
 const shownRequests = 5;
 const reasons = {
@@ -48,7 +49,7 @@ Example:
     const scope = scopeOf(flags);
     const { source, cluster } = await openLog(flags, context);
     // Reading the log can take hours.
-    for (const file of files) await requireReadable(file);
+    for (const file of files) await requireReadable(file).catch(cannotRead(file));
     const report = await findUnexplained(files, source, cluster, {
       scope: await withKeyId(scope, source),
       onProgress: context.progress,
@@ -65,18 +66,14 @@ Example:
 });
 
 async function requireReadable(file: string): Promise<void> {
-  try {
-    await access(file, constants.R_OK);
-    if (!(await stat(file)).isFile()) throw new Error("it is not a regular file");
-  } catch (cause) {
-    throw wrapError("ERR_INVALID_ARGUMENT", `cannot read ${file}`, cause);
-  }
+  await access(file, constants.R_OK);
+  if (!(await stat(file)).isFile()) throw new Error("it is not a regular file");
 }
 
 function linesOf(report: UnexplainedReport): string[] {
   const { requested, published, discarded, unexplained, missingEntries, rrsigs } = report;
   const unverified = rrsigs.invalid + rrsigs["no-key"] + rrsigs.unsupported;
-  return [
+  return presentLines([
     ...report.groups.flatMap(
       ({ client, application, session, key, label, inputs, first, last, requests }) => [
         `UNEXPLAINED ${inputs} by client ${client}${application === undefined ? "" : ` (${application})`} in session ${session} with key ${key} ${JSON.stringify(label)}, ${first} to ${last}`,
@@ -91,17 +88,11 @@ function linesOf(report: UnexplainedReport): string[] {
       ({ zone, versions, longestValiditySeconds: seconds }) =>
         `zone ${zone}: ${versions} versions; the longest validity is ${(seconds / 86_400).toFixed(1)} days`,
     ),
-    ...(missingEntries === 0
-      ? []
-      : [
-          `${missingEntries} entries of THSM_REQ are missing or unreadable, and may hide signatures: run thsm audit verify`,
-        ]),
-    ...(report.isSearchComplete
-      ? []
-      : [
-          "the search for discarded signatures reached its limit: add the missing journals, or shorten the period",
-        ]),
+    missingEntries > 0 &&
+      `${missingEntries} entries of THSM_REQ are missing or unreadable, and may hide signatures: run thsm audit verify`,
+    !report.isSearchComplete &&
+      "the search for discarded signatures reached its limit: add the missing journals, or shorten the period",
     `${rrsigs.valid} RRSIGs are valid, and ${unverified} are not verified`,
     `${requested} signatures were requested: ${published} are in the files, ${discarded} are discarded signatures of published data, ${unexplained} are unexplained`,
-  ];
+  ]);
 }

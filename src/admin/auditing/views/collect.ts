@@ -5,7 +5,6 @@
  */
 import {
   consumeAudit,
-  KeyOperations,
   narrowed,
   replayHistory,
   Statistics,
@@ -45,8 +44,8 @@ export async function collectReport(
   const nodes = cluster.nodes.map(({ name }) => name);
   const statistics = new Statistics(nodes, options.scope);
   const findings: Finding[] = [];
-  const operations = new KeyOperations(cluster);
-  const transcripts = new Transcripts(operations, maxRrsigs);
+  const transcripts = new Transcripts(cluster, maxRrsigs);
+  const { operations } = transcripts;
   // Collected from all findings, because the proof against a node may come after the last listed one.
   const culprits = new Set<string>();
   const suspects = new Set<string>();
@@ -63,7 +62,6 @@ export async function collectReport(
     signings: true,
   });
   const summary = await consumeAudit(run, (item) => {
-    if (item.type === "event") operations.add(item.event);
     transcripts.add(item);
     if (item.type === "finding") {
       const { acknowledged, node, severity } = item.finding;

@@ -9,9 +9,10 @@ import { markup, type Content, type Html } from "../../../base/html/markup.js";
 import { code, verdictBox } from "../../../base/html/parts.js";
 import type { Report } from "./report.js";
 import { table } from "../../../base/html/table.js";
+import { presentLines } from "../../../base/util/lists.js";
 
 export function verdict({ summary, statistics, isRecombined }: Report): Html {
-  const { findings, notVerified } = summary;
+  const { findings, notVerified, inFlight, notJudged } = summary;
   const isClean = findings === 0;
   const title = isClean
     ? `No problems found${summary.byCode.AUDIT_ACKNOWLEDGED === undefined ? "" : " that are not acknowledged"}`
@@ -19,17 +20,12 @@ export function verdict({ summary, statistics, isRecombined }: Report): Html {
   const made = isRecombined
     ? ""
     : " Signatures were not recombined from their shares (--no-recombine).";
-  const left = [
-    ...(notVerified === 0 ? [] : [`${counted(notVerified, "input")} excluded by the filters`]),
-    ...(summary.inFlight === 0
-      ? []
-      : [`${counted(summary.inFlight, "check")} deferred to the next audit`]),
-    ...(summary.notJudged === 0
-      ? []
-      : [
-          `${counted(summary.notJudged, "check")} that need the exports of earlier rotations, or the archive, or evicted entries`,
-        ]),
-  ];
+  const left = presentLines([
+    notVerified > 0 && `${counted(notVerified, "input")} excluded by the filters`,
+    inFlight > 0 && `${counted(inFlight, "check")} deferred to the next audit`,
+    notJudged > 0 &&
+      `${counted(notJudged, "check")} that need the exports of earlier rotations, or the archive, or evicted entries`,
+  ]);
   return verdictBox(
     isClean ? "good" : "bad",
     title,
