@@ -44,8 +44,7 @@ export class Warnings {
       this.set(task, undefined);
       return true;
     } catch (error) {
-      const since = this.#failingSince.get(task) ?? performance.now();
-      this.#failingSince.set(task, since);
+      const since = this.#failingSince.getOrInsert(task, performance.now());
       if (performance.now() - since >= graceMs)
         this.set(task, `cannot ${task}: ${reasonOf(error)}`);
       return false;

@@ -195,7 +195,7 @@ export class KskLedger {
     for (const [name, key] of this.#keys()) {
       const [publicId, zone] = [publicIdIn(key), this.state.zones[name]];
       if (publicId && zone && (key.isKsk || named.has(publicId)))
-        ksks.set(publicId, [...(ksks.get(publicId) ?? []), { name, zone, key }]);
+        ksks.getOrInsert(publicId, []).push({ name, zone, key });
     }
     return ksks;
   }

@@ -186,8 +186,8 @@ async function labelsIn(source: HistorySource, cluster: Cluster): Promise<Map<st
   const labels = new Map<string, string>();
   for await (const entry of source.entries("THSM_KEY")) {
     const [first] = open(cluster, "THSM_KEY", entry).admitted ?? [];
-    if (first?.kind === "key" && first.body.type === "proposed" && !labels.has(first.body.key))
-      labels.set(first.body.key, first.body.label);
+    if (first?.kind === "key" && first.body.type === "proposed")
+      labels.getOrInsert(first.body.key, first.body.label);
   }
   return labels;
 }

@@ -265,9 +265,7 @@ export class Archive {
   }
 
   isIntact(part: ArchivePart): Promise<boolean> {
-    const check = this.#checks.get(part) ?? this.#check(part);
-    this.#checks.set(part, check);
-    return check;
+    return this.#checks.getOrInsertComputed(part, () => this.#check(part));
   }
 
   async #check({ directory, manifest }: ArchivePart): Promise<boolean> {

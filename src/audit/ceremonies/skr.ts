@@ -97,8 +97,7 @@ function missingFrom(own: readonly BlockRrsig[], recorded: readonly CeremonyRrsi
   const present = new Set(own.map(({ type, inception }) => nameOf(typeOf(type), inception)));
   const runs = new Map<string, Set<string>>();
   for (const { client, session, type, inception } of recorded) {
-    const run = `${client}.${session}`;
-    runs.set(run, (runs.get(run) ?? new Set<string>()).add(nameOf(type, inception)));
+    runs.getOrInsert(`${client}.${session}`, new Set()).add(nameOf(type, inception));
   }
   const [closest] = [...runs.values()]
     .map((run) => {

@@ -36,8 +36,7 @@ export class Acknowledged {
 
   constructor(all: readonly Acknowledgement[] = []) {
     for (const one of all) {
-      for (const id of one.findings.map(findingId))
-        this.#unused.set(id, [...(this.#unused.get(id) ?? []), one]);
+      for (const id of one.findings.map(findingId)) this.#unused.getOrInsert(id, []).push(one);
     }
   }
 

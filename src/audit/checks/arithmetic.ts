@@ -79,8 +79,8 @@ class Threads implements Arithmetic {
     const records = new Map<number, PublicRecord>();
     // Send only the fields that the worker reads.
     const plain = jobs.map(({ key, terms, answers, result, recombine }) => {
-      const number = this.#numberOf(key);
-      if (!records.has(number)) records.set(number, key.record);
+      const number = this.#numbers.getOrInsertComputed(key, () => ++this.#keys);
+      records.getOrInsertComputed(number, () => key.record);
       return {
         key: number,
         terms,
@@ -90,20 +90,12 @@ class Threads implements Arithmetic {
           shares,
           ...omitUndefined({ proofs }),
         })),
-        ...(result === undefined
-          ? {}
-          : { result: { quorum: result.quorum, signatures: result.signatures } }),
+        ...(result && { result: { quorum: result.quorum, signatures: result.signatures } }),
         recombine,
       };
     });
     const verdicts = await this.#run({ type: "judge", records, jobs: plain });
     return verdicts.filter((verdict) => typeof verdict !== "boolean");
-  }
-
-  #numberOf(key: ThresholdKey): number {
-    const number = this.#numbers.get(key) ?? ++this.#keys;
-    this.#numbers.set(key, number);
-    return number;
   }
 
   async close(): Promise<void> {

@@ -46,7 +46,7 @@ export class Blames {
         text,
       });
     if (body.type === "node-cleared") {
-      this.#cleared.set(body.node, [...(this.#cleared.get(body.node) ?? []), message.seq]);
+      this.#cleared.getOrInsert(body.node, []).push(message.seq);
       const why = body.reason === undefined ? "" : `: ${body.reason}`;
       reportFinding(
         "AUDIT_NODE_CLEARED",

@@ -23,11 +23,11 @@ export class Chains {
     isUnarchived: boolean = false,
   ): ReturnType<Chain["add"]> {
     const { owner } = link;
-    let known = this.#chains.get(owner.name);
-    if (known === undefined) {
-      known = { owner, chain: new Chain(owner, this.#report), firstUnarchived: Infinity };
-      this.#chains.set(owner.name, known);
-    }
+    const known = this.#chains.getOrInsertComputed(owner.name, () => ({
+      owner,
+      chain: new Chain(owner, this.#report),
+      firstUnarchived: Infinity,
+    }));
     if (isUnarchived) known.firstUnarchived = Math.min(known.firstUnarchived, link.n);
     return known.chain.add(link, message);
   }

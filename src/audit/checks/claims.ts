@@ -49,9 +49,8 @@ export function verifyClaims(identities: readonly string[], packed: Uint8Array):
 const known = new Map<string, IdentityPublicKey>();
 
 function identityOf(text: string): IdentityPublicKey {
-  let key = known.get(text);
-  if (key === undefined) {
-    known.set(text, (key = new IdentityPublicKey(fromBase64url(text, "identity"))));
-  }
-  return key;
+  return known.getOrInsertComputed(
+    text,
+    () => new IdentityPublicKey(fromBase64url(text, "identity")),
+  );
 }

@@ -97,8 +97,7 @@ export class Gaps {
       const { stream, range, gap, isEarly, overtaken } = hole;
       const gone = without([range], overtaken);
       const lost = isEarly ? trimming.unarchived(stream, gone) : gone;
-      const holes = lost.map((one) => ({ ...hole, range: one }));
-      if (holes.length > 0) gaps.set(gap, [...(gaps.get(gap) ?? []), ...holes]);
+      for (const one of lost) gaps.getOrInsert(gap, []).push({ ...hole, range: one });
       // The trimmed start of a stream has its own note.
       if (hole.sinceMs === -Infinity && range[1] <= trimming.archived(stream)) continue;
       for (const seq of without([range], lost)) {

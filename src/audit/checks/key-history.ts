@@ -175,8 +175,7 @@ export class KeyHistory {
     const { body } = event;
     this.#updateDealings(after);
     if (needsGuard(after) || after.statements.length > 0) {
-      const guards = this.#guards.get(body.key) ?? new GuardHistory();
-      this.#guards.set(body.key, guards);
+      const guards = this.#guards.getOrInsertComputed(body.key, () => new GuardHistory());
       guards.see(body, event.message.hash, before ?? after, after);
     }
     if (before === undefined) return this.#register(after);
@@ -272,8 +271,7 @@ export class KeyHistory {
     if (isStep(body, "activate")) {
       key.activation ??= { message, body };
     } else if ("party" in body) {
-      const numbers = numbersOf(key, stepOf(body));
-      if (numbers?.has(body.party) === false) numbers.set(body.party, body.n);
+      numbersOf(key, stepOf(body))?.getOrInsert(body.party, body.n);
     }
   }
 

@@ -80,7 +80,7 @@ export class Sessions {
 
   /** Whether some client has a session with this id. */
   has(id: string): boolean {
-    return [...this.#sessions.values()].some((session) => session.id === id);
+    return this.#sessions.values().some((session) => session.id === id);
   }
 
   /** Takes a stored request once, however many parts it has. `keys` are those of its keys that exist. */
@@ -90,7 +90,7 @@ export class Sessions {
     if (session.firstAt === 0) session.firstAt = message.seq;
     for (const { token, threshold } of keys) {
       session.threshold = Math.max(session.threshold, threshold);
-      if (!session.tokens.has(token)) session.tokens.set(token, message.seq);
+      session.tokens.getOrInsert(token, message.seq);
     }
     const { seq } = body;
     if (seq < 1 || seq <= session.upTo || session.ahead.has(seq)) {
@@ -196,22 +196,19 @@ export class Sessions {
   #of({ message, body }: Read<{ readonly client: string; readonly session: string }>): Session {
     const { client, session: id } = body;
     // Session ids are unique only per client.
-    const name = `${client} ${id}`;
-    let session = this.#sessions.get(name);
-    if (session === undefined) {
-      const numbers = { upTo: 0, upToAt: 0, ahead: new Map(), firstAt: 0, tokens: new Map() };
-      session = {
-        id,
-        client,
-        firstStored: message.time,
-        ...numbers,
-        threshold: 0,
-        lastMs: 0,
-        doubtful: [],
-      };
-      this.#sessions.set(name, session);
-    }
-    return session;
+    return this.#sessions.getOrInsertComputed(`${client} ${id}`, () => ({
+      id,
+      client,
+      firstStored: message.time,
+      upTo: 0,
+      upToAt: 0,
+      ahead: new Map(),
+      firstAt: 0,
+      tokens: new Map(),
+      threshold: 0,
+      lastMs: 0,
+      doubtful: [],
+    }));
   }
 }
 

@@ -24,9 +24,7 @@ export class DeferredMessages {
   }
 
   add(name: string, waiting: Waiting): void {
-    const others = this.#waiting.get(name);
-    if (others === undefined) this.#waiting.set(name, [waiting]);
-    else others.push(waiting);
+    this.#waiting.getOrInsert(name, []).push(waiting);
     this.#inputs += inputsOf(waiting);
   }
 

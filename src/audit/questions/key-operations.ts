@@ -71,9 +71,7 @@ export class KeyOperations {
     const after = this.#lives.judge(body, message.hash);
     if (!("client" in body)) return;
     const origin = { client: body.client, time: body.time, seq: message.seq };
-    if (origins.has(body.type) && !this.#origins.has(message.hash)) {
-      this.#origins.set(message.hash, origin);
-    }
+    if (origins.has(body.type)) this.#origins.getOrInsert(message.hash, origin);
     if (before === undefined || after === undefined || isRefusal(after)) return;
     if (before.state === "destroyed" && after.state === "active") {
       const text = "The destruction was cancelled, and the key signs again.";

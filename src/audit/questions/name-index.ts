@@ -17,7 +17,7 @@ export class NameIndex {
     if (body === undefined || !("type" in body)) return;
     if (body.type === "session-opened") this.#sessions.set(sessionName(body), body);
     // The first proposal of an id is the one that counts.
-    if (body.type === "proposed" && !this.#keys.has(body.key)) this.#keys.set(body.key, body);
+    if (body.type === "proposed") this.#keys.getOrInsert(body.key, body);
     // It replaces a blank proposal, which has no public key.
     const isGenerated = body.type === "joint-recorded" && body.purpose === "generation";
     if (isGenerated && hadNoEffect !== true) this.#keys.set(body.key, body);
@@ -34,12 +34,9 @@ export class NameIndex {
 
   /** Finds a key by its public key in the format of `dnskeyNameOf`. */
   keyOf(publicKey: string): Proposal | undefined {
-    return [...this.#keys.values()].find((one) => this.#publicKeyOf(one) === publicKey);
-  }
-
-  #publicKeyOf(proposal: Proposal): string | undefined {
-    if (!this.#publicKeys.has(proposal)) this.#publicKeys.set(proposal, dnskeyNameOf(proposal));
-    return this.#publicKeys.get(proposal);
+    return this.#keys
+      .values()
+      .find((one) => this.#publicKeys.getOrInsertComputed(one, dnskeyNameOf) === publicKey);
   }
 
   session(of: { readonly client: string; readonly session: string }): SessionOpened | undefined {

@@ -64,8 +64,7 @@ export class ForeignKeys {
   see(record: ZoneRecord): void {
     if (this.#bySelector.size === 0 || !keyRrsetTypes.has(record.type)) return;
     const name = `${record.owner} ${record.type}`;
-    const rrset = this.#rrsets.get(name) ?? { bytes: 0, rdatas: new Map<string, Buffer>() };
-    this.#rrsets.set(name, rrset);
+    const rrset = this.#rrsets.getOrInsert(name, { bytes: 0, rdatas: new Map() });
     const rdata = keyRdataOf(record);
     const id = rdata.toString("base64");
     if (!rrset.rdatas.has(id)) rrset.bytes += rdata.length;
@@ -103,8 +102,6 @@ export class ForeignKeys {
       throw new HsmError("ERR_INVALID_ARGUMENT", text);
     }
     const selector = selectorOf(key.owner, key.algorithm, key.keyTag);
-    const same = this.#bySelector.get(selector) ?? [];
-    same.push({ ...key, file, object });
-    this.#bySelector.set(selector, same);
+    this.#bySelector.getOrInsert(selector, []).push({ ...key, file, object });
   }
 }
