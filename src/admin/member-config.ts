@@ -32,17 +32,13 @@ export async function clusterFileOf(options: ClientChoice): Promise<string> {
  * Returns the path of operator.toml: `file`, else the one in `dir`, else the one that the environment names, else this host's.
  * @throws HsmError `ERR_INVALID_CONFIG`
  */
-export function operatorConfigOf(
-  file: string | undefined,
-  dir: string | undefined,
-  flag: string = "--as",
-): string {
+export function operatorConfigOf(file: string | undefined, dir: string | undefined): string {
   const inDir = dir === undefined ? undefined : join(dir, "operator", "operator.toml");
   const found = file ?? inDir ?? process.env["THSM_OPERATOR_CONFIG"] ?? ownOperator();
   if (found !== undefined) return found;
   throw new HsmError(
     "ERR_INVALID_CONFIG",
-    `no operator configuration: specify operator.toml with ${flag}, or a development cluster with --dir`,
+    "no operator configuration: specify operator.toml with --as, or a development cluster with --dir",
   );
 }
 

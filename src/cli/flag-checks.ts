@@ -1,6 +1,6 @@
 /** @module Finds flags that have no effect. Most cause only a warning, so that existing scripts keep working. */
 import type { Command, Option } from "commander";
-import { printMessage } from "../base/process/terminal.js";
+import { printWarning } from "../base/process/terminal.js";
 import { pathOf } from "./help.js";
 import { UsageError, type Parameter } from "./row.js";
 
@@ -12,7 +12,7 @@ export interface GivenFlag {
 }
 
 export function warnOfUnusedFlag(flag: string, condition: string): void {
-  printMessage(`warning: ${flag} has no effect ${condition}`);
+  printWarning(`${flag} has no effect ${condition}`);
 }
 
 /** Scripts put the same --config in front of every command. */
@@ -35,6 +35,6 @@ export function checkRepeatedFlags(given: readonly GivenFlag[]): void {
     if (new Set(values).size < 2) continue;
     if (flag.repeated === "refuse")
       throw new UsageError(`${long} takes one value: specify it once`);
-    printMessage(`warning: ${long} is repeated, and only its last value counts`);
+    printWarning(`${long} is repeated, and only its last value counts`);
   }
 }

@@ -27,7 +27,7 @@ Warning: never confirm a copy of a node while the original still exists.`,
       const report = await askForReport(site);
       const text = describeState(report);
       if (report.lost.length === 0 || context.json === true || !process.stdin.isTTY)
-        return { result: report, text };
+        return { value: report, text };
       printMessage(text);
       const typed = normalizeFingerprint(await prompted("State code of another node: "));
       return await (await confirmState(site, typed, report)).submit();

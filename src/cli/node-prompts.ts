@@ -10,24 +10,20 @@ import { printMessage, prompted } from "../base/process/terminal.js";
 import { describeGuard, describeProposal } from "../admin/console/views/screens.js";
 import { normalizeFingerprint } from "../identity/approvals.js";
 import { inDataDirectory } from "../admin/console/data-directory.js";
-import type { Context } from "./row.js";
+import type { Context, Result } from "./row.js";
 import { answersYes } from "./login.js";
 
 export const defaultNodeConfig = "/etc/thsm/node.toml";
 
-/** Runs a command with the rights of the node's user, and prints its outcome, if it has one. */
+/** Runs a command with the rights of the node's user, and prints its result. */
 export function onConsole(
   context: Context,
-  action: (site: ConsoleSite) => Promise<Outcome | undefined>,
+  action: (site: ConsoleSite) => Promise<Result>,
 ): Promise<void> {
   const { config = defaultNodeConfig } = context;
   return inDataDirectory(config, async (dataDir) => {
-    reportOutcome(context, await action({ dataDir, configDir: dirname(config) }));
+    context.report(await action({ dataDir, configDir: dirname(config) }));
   });
-}
-
-function reportOutcome(context: Context, outcome: Outcome | undefined): void {
-  if (outcome !== undefined) context.report({ value: outcome.result, text: outcome.text });
 }
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` unless the answer is "yes" */
@@ -48,15 +44,14 @@ export async function askForCodes(
   context: Context,
   allowsDealer: boolean,
 ): Promise<void> {
-  reportOutcome(context, await askForRoster(requests));
+  context.report(await askForRoster(requests));
   // Each kind is read when its turn comes, because an approval may have settled further requests.
   for (const run of await requests.runs())
-    reportOutcome(context, await askForRun(requests, run, allowsDealer));
-  for (const guard of await requests.guards())
-    reportOutcome(context, await askForGuard(requests, guard));
+    context.report(await askForRun(requests, run, allowsDealer));
+  for (const guard of await requests.guards()) context.report(await askForGuard(requests, guard));
 }
 
-async function askForRoster(requests: ConsoleRequests): Promise<Outcome | undefined> {
+async function askForRoster(requests: ConsoleRequests): Promise<Result> {
   const { head, proposals } = await requests.overview();
   printMessage(head);
   const awaited = proposals.filter(
@@ -64,28 +59,28 @@ async function askForRoster(requests: ConsoleRequests): Promise<Outcome | undefi
   );
   for (const one of proposals)
     if (!awaited.includes(one)) printMessage(`\n${describeProposal(one)}`);
-  if (awaited.length === 0) return undefined;
+  if (awaited.length === 0) return {};
   const question =
     "\nA change of the roster awaits your approval. If it adds a host, get the code from that host's\n" +
     "administrator, never from the workstation. Type the code, or press Enter to only list the change: ";
   const code = normalizeFingerprint(await prompted(question));
   if (code !== "") return await confirmed(await requests.approveRoster(code));
   for (const one of awaited) printMessage(`\n${describeProposal(one)}`);
-  return undefined;
+  return {};
 }
 
 async function askForRun(
   requests: ConsoleRequests,
   run: readonly ShownRedeal[],
   allowsDealer: boolean,
-): Promise<Outcome | undefined> {
+): Promise<Result> {
   const { node } = requests;
   for (const screen of await requests.screensOf(run)) printMessage(`\n${screen}`);
   const asked = run.filter(({ isRestore }) => isRestore !== true);
-  if (asked.length === 0) return undefined;
+  if (asked.length === 0) return {};
   if (asked.every(({ approved, refusal }) => approved.includes(node) && refusal === undefined)) {
     printMessage(`node ${node} has already approved this request`);
-    return undefined;
+    return {};
   }
   const verb = asked.every(({ newcomers }) => newcomers !== undefined) ? "reshare" : "release";
   const question =
@@ -97,12 +92,9 @@ async function askForRun(
   );
 }
 
-async function askForGuard(
-  requests: ConsoleRequests,
-  guard: ShownGuard,
-): Promise<Outcome | undefined> {
+async function askForGuard(requests: ConsoleRequests, guard: ShownGuard): Promise<Result> {
   printMessage(`\n${describeGuard(guard)}`);
-  if (guard.verdict === "approve") return undefined;
+  if (guard.verdict === "approve") return {};
   const question =
     `To approve this guard, type at least the first ${leastGuardDigits} digits of the id that an approver reads to you.\n` +
     'Type "reject" to refuse it on this node';
@@ -121,10 +113,10 @@ async function ask(
   question: string,
   hashes: readonly string[],
   approve: (code: string) => Promise<Decision>,
-): Promise<Outcome | undefined> {
+): Promise<Result> {
   const answer = normalizeFingerprint(await prompted(`${question}, or press Enter to skip it: `));
   if (answer === "reject") return await (await requests.reject(hashes)).submit();
   if (answer !== "") return await (await approve(answer)).submit();
   printMessage("skipped");
-  return undefined;
+  return {};
 }

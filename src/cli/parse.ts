@@ -6,8 +6,8 @@
 import { isIP } from "node:net";
 import { InvalidArgumentError } from "commander";
 import { absolute, nameInWire, wireOf, withALabels } from "../dns/names.js";
+import type { Token } from "../identity/membership.js";
 import { memberName } from "../identity/names.js";
-import type { TokenPlan } from "../deployment/cluster-plan.js";
 import { metricsAddress } from "../base/metrics/endpoint.js";
 import { typedSeconds } from "../admin/typed-duration.js";
 
@@ -102,7 +102,7 @@ export function withDashedValues(argv: readonly string[]): string[] {
 }
 
 /** Parses one value of the repeatable --token flag. */
-export function parseToken(text: string, before: readonly TokenPlan[]): readonly TokenPlan[] {
+export function parseToken(text: string, before: readonly Token[]): readonly Token[] {
   const [, name, list = ""] = /^\s*([^=\s]+)\s*=([^=]+)$/.exec(text) ?? [];
   if (name !== undefined) return [...before, { name: parseName(name), clients: parseNames(list) }];
   throw new InvalidArgumentError("expected a token and its clients, such as dns=alice,bob");

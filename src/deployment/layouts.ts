@@ -48,9 +48,13 @@ export const viewerRoles: readonly HostRole[] = ["client", "operator", "auditor"
 /** Runs on every host that has joined. */
 export const reportTimer = "thsm-report.timer";
 
+export function configNameOf(role: HostRole): string {
+  return role === "server" ? agentFiles.config : `${role}.toml`;
+}
+
 /** The file with which this role logs in, if it is where the packages expect it. */
 export function installedConfig(role: HostRole): string | undefined {
-  const file = join(layouts[role].dir, role === "server" ? agentFiles.config : `${role}.toml`);
+  const file = join(layouts[role].dir, configNameOf(role));
   return existsSync(file) ? file : undefined;
 }
 

@@ -40,14 +40,9 @@ export async function writeNatsContexts(
       );
     };
     await write("nats-context.json", name, "login.nk");
-    if (role === "auditor" && archiver !== undefined) {
-      await write("nats-archive-context.json", archiverName(part), "archiver.nk");
-    }
+    if (role === "auditor" && archiver !== undefined)
+      await write("nats-archive-context.json", `${name}-archiver`, "archiver.nk");
   }
-}
-
-function archiverName({ name }: PublicPart): string {
-  return `${name}-archiver`;
 }
 
 export function hostOf({ hosts = [] }: PublicPart): string {

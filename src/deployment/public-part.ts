@@ -9,7 +9,7 @@ import { HsmError } from "../base/errors.js";
 import { roles, type Role } from "../identity/cluster.js";
 import { computeFingerprint } from "../identity/fingerprint.js";
 import { memberName, userNKey } from "../identity/names.js";
-import { fileProblem, parseToml, readText } from "../identity/settings-file.js";
+import { parseToml, readText, withFileName } from "../identity/settings-file.js";
 import { printWarning } from "../base/process/terminal.js";
 import { validated } from "../base/validation/validate.js";
 import {
@@ -23,14 +23,11 @@ import {
 } from "../base/validation/validators.js";
 
 /** The roles of cluster.toml, and the two participants that have no identity key. */
-export const partRoles: readonly [
-  "node",
-  "client",
-  "operator",
-  "auditor",
+export const partRoles: readonly [...typeof roles, "provisioner", "server"] = [
+  ...roles,
   "provisioner",
   "server",
-] = [...roles, "provisioner", "server"];
+];
 export type PartRole = (typeof partRoles)[number];
 
 export function isMemberRole(role: PartRole): role is Role {
@@ -106,6 +103,14 @@ export function fingerprintOf(part: PublicPart): string {
   return computeFingerprint(renderPart(part));
 }
 
+export interface PartSummary extends Pick<PublicPart, "role" | "name"> {
+  readonly fingerprint: string;
+}
+
+export function summarizePart(part: PublicPart): PartSummary {
+  return { role: part.role, name: part.name, fingerprint: fingerprintOf(part) };
+}
+
 const linePrefix = "thsm1:";
 
 /** The part as one word, for pasting into a command line. The compression's checksum detects a damaged copy. */
@@ -143,15 +148,12 @@ function linesIn(text: string): PublicPart[] {
 
 async function partsIn(source: string): Promise<PublicPart[]> {
   if (source.startsWith(linePrefix)) return linesIn(source);
-  try {
+  return await withFileName(source, async () => {
     const text = await readText(source);
     // A public file may have the prefix in a comment.
     const lines = /^\s*role\s*=/m.test(text) ? [] : linesIn(text);
-    if (lines.length > 0) return lines;
-    return [checkedPart(parseToml(text))];
-  } catch (cause) {
-    throw new HsmError("ERR_INVALID_ARGUMENT", fileProblem(source, cause), { cause });
-  }
+    return lines.length > 0 ? lines : [checkedPart(parseToml(text))];
+  });
 }
 
 /** Each source is a `partLine`, a public file, or a file with lines anywhere in its text. @throws HsmError `ERR_INVALID_ARGUMENT` */

@@ -11,19 +11,17 @@ import { defaultMaxBytes } from "./nats-config.js";
 export const serverSettingsFile = "servers.toml";
 
 /** As in agent.toml. An absent value is unknown. */
-export interface CommonSettings {
-  readonly whenFull?: WhenFull | undefined;
-  readonly retention?: string | undefined;
-  readonly storage?: number | undefined;
-  /** 0 if nothing is set aside. */
-  readonly keyStorage?: number | undefined;
-}
+export type CommonSettings = Readonly<ServerSettingsFile>;
 
-export class ServerSettingsFile implements CommonSettings {
+export class ServerSettingsFile {
   @IsOptional() @IsIn(whenFullModes) readonly whenFull?: WhenFull | undefined;
   @IsOptional() @Matches(retentionForm) readonly retention?: string | undefined;
   @IsOptional() @IsInt() @Min(1 << 20) readonly storage?: number | undefined;
-  @IsOptional() @IsInt() @Min(0) readonly keyStorage?: number | undefined;
+  /** 0 if nothing is set aside. */
+  @IsOptional()
+  @IsInt()
+  @Min(0)
+  readonly keyStorage?: number | undefined;
 }
 
 interface RunningServer extends CommonSettings {

@@ -18,6 +18,11 @@ export interface Custodian {
   readonly key: string;
 }
 
+export interface CustodianSet {
+  readonly custodians: readonly Custodian[];
+  readonly opening: number;
+}
+
 /** Canonical base64url: the unused trailing bits are 0. */
 export const custodianKey: RegExp = /^[A-Za-z0-9_-]{85}[AQgw]$/;
 const keyLength = 32;
@@ -34,13 +39,7 @@ function splitKeys({ key }: Pick<Custodian, "key">): string[] {
 }
 
 /** Why the custodian set is invalid, or undefined if it is valid. */
-export function custodianSetFault({
-  custodians,
-  opening,
-}: {
-  readonly custodians: readonly Custodian[];
-  readonly opening: number;
-}): string | undefined {
+export function custodianSetFault({ custodians, opening }: CustodianSet): string | undefined {
   if (custodians.some(({ name, key }) => name === "" || key === "")) {
     return "each custodian needs a name and a key";
   }
@@ -59,20 +58,13 @@ export function custodianFingerprint({ key }: Pick<Custodian, "key">): string {
 
 /** Includes the fingerprint, because a name can be reused with another key, by anyone. */
 export function custodianText(one: Custodian): string {
-  return `${one.name} (${shortenFingerprint(custodianFingerprint(one))})`;
+  // The first half (64 bits) is still impractical to match with another key.
+  return `${one.name} (${custodianFingerprint(one).slice(0, 19)})`;
 }
 
 /** Describes a custodian set and its threshold. */
-export function custodianSetText(custodianSet: {
-  readonly custodians: readonly Custodian[];
-  readonly opening: number;
-}): string {
-  return `any ${custodianSet.opening} of ${custodianSet.custodians.map(custodianText).join(", ")}`;
-}
-
-/** The first half of a fingerprint (64 bits), which is still impractical to match with another key. */
-function shortenFingerprint(fingerprint: string): string {
-  return fingerprint.slice(0, 19);
+export function custodianSetText({ custodians, opening }: CustodianSet): string {
+  return `any ${opening} of ${custodians.map(custodianText).join(", ")}`;
 }
 
 /**

@@ -189,9 +189,11 @@ export function parseIdentityFile(path: string, bytes: Uint8Array): IdentityFile
     if (seed !== undefined) return seed;
     throw new HsmError("ERR_WRONG_PIN", `wrong recovery passphrase for ${content.name}`);
   };
+  /** Erases `seed`. */
   const reencrypt = async (seed: Uint8Array, newPin: string): Promise<Uint8Array> => {
-    requirePin(newPin);
-    const { encrypted, ticket } = await encryptUnderPin(seed, newPin, content);
+    const { encrypted, ticket } = await encryptUnderPin(seed, newPin, content).finally(() =>
+      seed.fill(0),
+    );
     // Keep the file's scrypt parameters, because the recovery passphrase's encryption uses them too.
     const text = `${JSON.stringify(Object.assign({}, content, encrypted), null, 2)}\n`;
     try {
@@ -220,23 +222,14 @@ export function parseIdentityFile(path: string, bytes: Uint8Array): IdentityFile
       onDerived?.(ticket);
       const seed = openWithTicket(ticket);
       ticket.fill(0);
-      try {
-        return await reencrypt(seed, newPin);
-      } finally {
-        seed.fill(0);
-      }
+      return await reencrypt(seed, newPin);
     },
     async checkRecoveryCode(recoveryCode) {
       (await openWithCode(recoveryCode)).fill(0);
     },
     async resetPin(recoveryCode, newPin) {
       requirePin(newPin);
-      const seed = await openWithCode(recoveryCode);
-      try {
-        return await reencrypt(seed, newPin);
-      } finally {
-        seed.fill(0);
-      }
+      return await reencrypt(await openWithCode(recoveryCode), newPin);
     },
     openUnprotected() {
       if (pinProtected) throw new HsmError("ERR_NOT_LOGGED_IN", `${path} is protected by a PIN`);

@@ -120,6 +120,15 @@ export function settingsError(path: string, cause: unknown): HsmError {
   return new HsmError("ERR_INVALID_CONFIG", fileProblem(path, cause), { cause });
 }
 
+/** @throws HsmError `ERR_INVALID_ARGUMENT` with the path and the reason, if the action fails */
+export async function withFileName<T>(path: string, action: () => Promise<T>): Promise<T> {
+  try {
+    return await action();
+  } catch (cause) {
+    throw new HsmError("ERR_INVALID_ARGUMENT", fileProblem(path, cause), { cause });
+  }
+}
+
 /** Names the file once. The reason is cut, because it may quote a setting of any length. */
 export function fileProblem(path: string, cause: unknown): string {
   const reason = reasonOf(cause);

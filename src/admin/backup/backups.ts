@@ -1,6 +1,7 @@
 /** @module Finds backup files, and compares them with the backups that the cluster has recorded. */
 import { basename, join } from "node:path";
 import { readdir, stat } from "node:fs/promises";
+import { counted } from "../../base/util/format.js";
 import type { HsmClient, RecordedBackup, KeyInfo, RestoreOptions } from "../../client/index.js";
 import { reasonOf, HsmError } from "../../base/errors.js";
 import { oneLine } from "../../base/util/one-line.js";
@@ -96,7 +97,7 @@ function backupMargin(label: string, envelopes: number, compromises: number): Ba
   const toleratedFaults = envelopes - (compromises + 1);
   if (toleratedFaults >= compromises) return { toleratedFaults };
   const warning = oneLine(
-    `warning: key ${JSON.stringify(label)} tolerates ${compromises} compromised ${compromises === 1 ? "node" : "nodes"}, but its backup tolerates ${toleratedFaults}:` +
+    `warning: key ${JSON.stringify(label)} tolerates ${counted(compromises, "compromised node")}, but its backup tolerates ${toleratedFaults}:` +
       ` a node can encrypt junk in place of its share. Back the key up on ${2 * compromises + 1} running nodes with thsm key redeal --nodes --custodians,` +
       " or test this file with thsm backup restore --rehearse, which reveals the key to its machine. Until then, keep any earlier backup",
   );
@@ -171,6 +172,25 @@ export async function verifyBackups(
         : { key: keyId, state: "missing", text: `the backup of ${name} is not among these files` };
     });
   return [...found, ...missing];
+}
+
+/** Marks the intact backups that are not for the present custodians. Their state stays `good`, because scripts read it. */
+export function withCustodianVerdicts(
+  verdicts: readonly Verdict[],
+  backups: readonly RecordedBackup[],
+): Verdict[] {
+  const warnings = new Map(
+    backups.flatMap(({ keyId, custodianWarning: text }) => (text ? [[keyId, text]] : [])),
+  );
+  return verdicts.map((one) => {
+    const added = one.state === "good" ? warnings.get(one.key ?? "") : undefined;
+    if (added === undefined) return one;
+    return {
+      ...one,
+      text: `${one.text}; BUT see the warning about its custodians`,
+      warning: [oneLine(`warning: ${added}`), one.warning ?? []].flat().join("\n"),
+    };
+  });
 }
 
 /** `recorded` lists the backups by hash, in the order in which they were recorded. */

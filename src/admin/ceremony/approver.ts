@@ -5,7 +5,7 @@ import { homedir } from "node:os";
 import { dirname, join } from "node:path";
 import type { Statement } from "../../keys/ceremony/statement.js";
 import { HsmError, reasonOf } from "../../base/errors.js";
-import { readText } from "../../identity/settings-file.js";
+import { readText, withFileName } from "../../identity/settings-file.js";
 import { oneLine } from "../../base/util/one-line.js";
 import { counted } from "../../base/util/format.js";
 import { printWarning } from "../../base/process/terminal.js";
@@ -18,7 +18,6 @@ import {
   readStatementFile,
   readStatementFiles,
   statementPath,
-  withFileName,
   writeStatement,
   type StatementFile,
   writeSignatures,

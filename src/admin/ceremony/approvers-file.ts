@@ -2,8 +2,7 @@
 import { sshKeyMaterial } from "../../keys/ceremony/ssh-signature.js";
 import { approverName, type Approver } from "../../keys/ceremony/statement.js";
 import { HsmError } from "../../base/errors.js";
-import { readText } from "../../identity/settings-file.js";
-import { withFileName } from "./directory.js";
+import { readText, withFileName } from "../../identity/settings-file.js";
 
 const keyType = /^(sk-)?(ssh-(ed25519|rsa|dss)|ecdsa-sha2-)/;
 

@@ -5,12 +5,12 @@
 import { hash } from "node:crypto";
 import { readdir, stat } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
+import { withFileName } from "../../identity/settings-file.js";
 import { approvalNamespace, sshSigner, vetoNamespace } from "../../keys/ceremony/ssh-signature.js";
 import { parseStatement, statementId } from "../../keys/ceremony/statement-text.js";
 import type { Statement } from "../../keys/ceremony/statement.js";
 import { HsmError, reasonOf, unlessRefused } from "../../base/errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
-import { fileProblem } from "../../identity/settings-file.js";
 import { oneLine } from "../../base/util/one-line.js";
 import { decodeText, normalizedText, readSmallFile } from "../../base/util/small-file.js";
 import { mkdir } from "../../base/process/files.js";
@@ -206,15 +206,6 @@ export async function writePublicFile(file: string, text: string): Promise<void>
     if ((await stat(file).catch(() => undefined))?.isFile() === false) throw notRegular(file);
     await writeFileDurably(file, text, 0o644);
   });
-}
-
-/** @throws HsmError `ERR_INVALID_ARGUMENT` with the path and the reason, if the action fails */
-export async function withFileName<T>(path: string, action: () => Promise<T>): Promise<T> {
-  try {
-    return await action();
-  } catch (cause) {
-    throw new HsmError("ERR_INVALID_ARGUMENT", fileProblem(path, cause), { cause });
-  }
 }
 
 async function filesIn(dir: string, isWanted: (name: string) => boolean): Promise<string[]> {

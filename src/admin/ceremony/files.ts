@@ -1,9 +1,9 @@
 /** @module The KSR, the SKR and the plan as files. */
 import { join } from "node:path";
+import { withFileName } from "../../identity/settings-file.js";
 import { parseKeyFile, type KeyFile, type KeyFileKind } from "../../keys/ceremony/key-file.js";
 import { requireSoundPlan } from "../../keys/ceremony/plan.js";
 import { decodeText, readSmallFile } from "../../base/util/small-file.js";
-import { withFileName } from "./directory.js";
 
 const maxRequestBytes = 1 << 20;
 

@@ -80,7 +80,8 @@ interface Ceremony {
 /** Lets a command ask for the PIN only after the checks have passed, and show each step. */
 interface Terminal {
   login(): Promise<void>;
-  showProgress(): { update(text: string): void; end(text: string): void };
+  readonly progress: (text: string) => void;
+  readonly endProgress: (text: string) => void;
   onWritten(result: CeremonyResult): void;
 }
 
@@ -214,7 +215,6 @@ async function signBlocks(
   signers: readonly Signer[],
   terminal: Terminal | undefined,
 ): Promise<Block[]> {
-  const progress = terminal?.showProgress();
   const sessions = new Map<Signer, SigningSession>();
   const signed: Block[] = [];
   try {
@@ -225,7 +225,7 @@ async function signBlocks(
       );
     }
     for (const block of blocks) {
-      progress?.update(`signing key set ${signed.length + 1} of ${blocks.length}`);
+      terminal?.progress(`signing key set ${signed.length + 1} of ${blocks.length}`);
       const rrsigs = [...sessions].flatMap(([signer, session]) =>
         block.rrsigs
           .filter(({ tag }) => tag === signer.dnskey.tag)
@@ -243,7 +243,7 @@ async function signBlocks(
     }
     return signed;
   } finally {
-    progress?.end(`signed ${counted(signed.length, "key set")}`);
+    terminal?.endProgress(`signed ${counted(signed.length, "key set")}`);
     await Promise.all([...sessions.values()].map((session) => session.close()));
   }
 }

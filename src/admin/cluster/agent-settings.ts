@@ -23,6 +23,7 @@ import { printIfTerminal } from "../../base/process/terminal.js";
 import { asUserFor, actingUser } from "../../base/process/service-user.js";
 import { asOwner } from "../../base/process/users.js";
 import { poll, pollUntil } from "../../base/util/waiting.js";
+import { refuse } from "../refuse.js";
 
 interface AgentChange {
   readonly storage?: number;
@@ -122,11 +123,11 @@ async function change(file: string, old: AgentConfig, flags: AgentChange): Promi
   const names = new Set([...members.map(({ name }) => name), ...old.blocked]);
   const unknown = [...block, ...unblock].find((name) => !names.has(name));
   if (unknown !== undefined)
-    throw invalid(`the roster has no member ${unknown}: choose from ${[...names].join(", ")}`);
+    refuse(`the roster has no member ${unknown}: choose from ${[...names].join(", ")}`);
   if (block.some((name) => unblock.includes(name)))
-    throw invalid("--block and --unblock name the same member: omit one");
+    refuse("--block and --unblock name the same member: omit one");
   if (storage <= (keyStorage ?? 0))
-    throw invalid("--storage must exceed --key-storage, which it includes");
+    refuse("--storage must exceed --key-storage, which it includes");
   if (storage !== old.storage)
     await checkStorage(old, storage, await readAgentState(dirname(file)));
   const config = agentConfigOf(old, {
@@ -157,15 +158,13 @@ async function checkStorage(
 ): Promise<void> {
   const least = state?.capacity || old;
   if (storage < Math.min(least, old))
-    throw invalid(
-      `streams cannot shrink: specify a storage of at least ${Math.ceil(least / 2 ** 20)}MiB`,
-    );
+    refuse(`streams cannot shrink: specify a storage of at least ${Math.ceil(least / 2 ** 20)}MiB`);
   const disk = await statfs(storeDir).then(
     ({ blocks, bsize }) => blocks * bsize,
     () => Infinity,
   );
   if (storage > Math.max(disk, old))
-    throw invalid(
+    refuse(
       `the file system of ${storeDir} holds only ${Math.floor(disk / 2 ** 20)} MiB: enlarge it first`,
     );
 }
@@ -177,8 +176,4 @@ async function whenApplied(dir: string, config: AgentConfig): Promise<AgentState
     (state) => state === undefined || state.settings === settingsDigest(config),
     { everyMs: 100, limitMs: applyMs },
   );
-}
-
-function invalid(message: string): HsmError {
-  return new HsmError("ERR_INVALID_ARGUMENT", message);
 }

@@ -10,16 +10,16 @@ import {
   serverSettingsOf,
   type ClusterPlan,
   type HostSettings,
-  type TokenPlan,
 } from "../../deployment/cluster-plan.js";
 import { sizeForZones } from "../../deployment/key-storage.js";
 import { fillDirectory } from "../../deployment/new-directory.js";
 import { hostOf } from "../../deployment/nats-files.js";
 import {
-  fingerprintOf,
+  type PartSummary,
+  type PublicPart,
   readParts,
   requireHosts,
-  type PublicPart,
+  summarizePart,
 } from "../../deployment/public-part.js";
 import {
   saveWorkstation,
@@ -28,6 +28,7 @@ import {
   type WrittenBundle,
 } from "../../deployment/workstation.js";
 import { HsmError } from "../../base/errors.js";
+import type { Token } from "../../identity/membership.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { readText } from "../../identity/settings-file.js";
 import { printWarning } from "../../base/process/terminal.js";
@@ -40,7 +41,7 @@ import { describeTolerances, requireSafeLayout } from "./tolerances.js";
 export interface ClusterFlags extends KeysFlags, RosterTerms, HostSettings {
   readonly out: string;
   readonly name: string;
-  readonly token: readonly TokenPlan[];
+  readonly token: readonly Token[];
   readonly server?: readonly string[];
   readonly storage?: number;
   readonly zones?: number;
@@ -55,13 +56,7 @@ interface CreatedCluster extends WrittenBundle {
   readonly whenFull: WhenFull;
   readonly tolerances: readonly string[];
   readonly forecast: readonly string[];
-  readonly members: readonly {
-    readonly role: string;
-    readonly name: string;
-    readonly fingerprint: string;
-    /** Only for a NATS server: the names and addresses in its line. */
-    readonly hosts?: readonly string[] | undefined;
-  }[];
+  readonly members: readonly (PartSummary & Pick<PublicPart, "hosts">)[];
 }
 
 /** Has a hash of the arguments that created the directory. The plan and the roster cannot show these after a change. */
@@ -126,10 +121,8 @@ export async function createCluster(
   };
   const written = earlier ?? (await fillDirectory(dir, create));
   const members = parts.map((part) => ({
-    role: part.role,
-    name: part.name,
-    fingerprint: fingerprintOf(part),
-    hosts: part.hosts,
+    ...summarizePart(part),
+    ...omitUndefined({ hosts: part.hosts }),
   }));
   const changed = earlier === undefined;
   return {

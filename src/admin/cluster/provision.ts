@@ -62,15 +62,11 @@ export function provisionerConfigOf(dir: string | undefined): string {
 
 async function attempt(options: ProvisionOptions, file: ProvisionerFile): Promise<Provisioned> {
   const connection = await login(file);
-  const { cluster } = file;
+  const { servers, partyNames } = file.cluster;
+  const { limits = {}, replicas = servers.length >= 3 ? 3 : 1, grow = false } = options;
+  const keepReplicas = options.replicas === undefined;
   try {
-    const { limits = {}, replicas = cluster.servers.length >= 3 ? 3 : 1, grow = false } = options;
-    const nodes = cluster.partyNames;
-    const keepReplicas = options.replicas === undefined;
-    return await provision(connection, limits, nodes, replicas, {
-      grow,
-      keepReplicas,
-    });
+    return await provision(connection, limits, partyNames, replicas, { grow, keepReplicas });
   } finally {
     await connection.close();
   }

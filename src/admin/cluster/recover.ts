@@ -3,7 +3,8 @@ import { existsSync } from "node:fs";
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import type { RecoveredKeys, RecoverOptions } from "../../audit/index.js";
-import { HsmError, wrapError } from "../../base/errors.js";
+import { HsmError } from "../../base/errors.js";
+import { cannotRead } from "../../base/util/small-file.js";
 import { readCluster } from "../../identity/cluster.js";
 import { LoginSettings } from "../../identity/login-settings.js";
 import { memberName } from "../../identity/names.js";
@@ -84,9 +85,7 @@ export function omissionIn({ omit, since, keep = [] }: RecoverFlags): Pick<Recov
 
 /** The configurations of active members whose login keys are here, operators first. */
 async function loginsIn(dir: string): Promise<string[]> {
-  const entries = await readdir(dir).catch((cause: unknown) => {
-    throw wrapError("ERR_INVALID_ARGUMENT", `cannot read ${dir}`, cause);
-  });
+  const entries = await readdir(dir).catch(cannotRead(dir));
   const logins: string[] = [];
   for (const role of ["operator", "client"] as const) {
     for (const file of entries.toSorted().map((folder) => join(dir, folder, `${role}.toml`))) {

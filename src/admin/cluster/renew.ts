@@ -6,7 +6,6 @@ import { withOperator, type Operator } from "../../client/index.js";
 import { caFolder, issueCertificates } from "../../deployment/cluster-certificates.js";
 import { ofRole, readPlan, type ClusterPlan } from "../../deployment/cluster-plan.js";
 import type { PublicPart } from "../../deployment/public-part.js";
-import { HsmError } from "../../base/errors.js";
 import { noRoster, readCluster } from "../../identity/cluster.js";
 import { acceptReissue } from "../../identity/reissue.js";
 import { readIfPresent, writeFileDurably } from "../../identity/secret-file.js";
@@ -14,6 +13,7 @@ import { isLasting, readCertificates } from "../../streams/connection/certificat
 import { dayMs } from "../../base/util/durations.js";
 import { TopicReader } from "../../streams/topics/topic-reader.js";
 import { isPartOf, missingParts, requireAuthorities } from "../../deployment/workstation.js";
+import { refuse } from "../refuse.js";
 import { retiredIn } from "../roster/change.js";
 
 export interface Renewal {
@@ -32,11 +32,11 @@ const yearMs = 365 * dayMs;
 export async function renewCertificates(dir: string, isDueOnly: boolean = false): Promise<Renewal> {
   const { plan, parts } = await readPlan(resolve(dir));
   if (plan.operator === undefined) throw noRoster(plan.dir);
-  if (!plan.tls) throw invalid("this cluster does not use TLS, so it has no certificates to renew");
-  const result = { steps: [], dir: plan.dir, added: [] };
+  if (!plan.tls) refuse("this cluster does not use TLS, so it has no certificates to renew");
+
   const operator = await rosterOperator(plan, parts);
   if (operator === undefined)
-    throw invalid(
+    refuse(
       `the operator ${plan.operator} is retired, or its keys are missing: use thsm cluster rebuild`,
     );
   requireAuthorities(plan, parts);
@@ -51,7 +51,9 @@ export async function renewCertificates(dir: string, isDueOnly: boolean = false)
   }
   const others = parts.filter((part) => part !== operator);
   return await withOperator(fileOf(plan, operator, "operator.toml"), async (one) => ({
-    ...result,
+    steps: [],
+    dir: plan.dir,
+    added: [],
     published: await publish(one, plan, others, isDueOnly),
     retired: retiredIn(one.cluster),
     warnings: [...missingParts({ plan, parts }, one.cluster), ...(await caExpiry(plan.dir))],
@@ -114,10 +116,6 @@ async function rosterOperator(
 
 function fileOf({ dir, folderOf }: ClusterPlan, part: PublicPart, name: string): string {
   return join(dir, folderOf(part), name);
-}
-
-function invalid(message: string): HsmError {
-  return new HsmError("ERR_INVALID_ARGUMENT", message);
 }
 
 /** A certificate is useless once its CA has expired. The CA of the routes is never the older one. */

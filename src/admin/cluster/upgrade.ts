@@ -2,10 +2,9 @@
 import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { agentFiles } from "../../deployment/agent-config.js";
 import { isRetired, ofRole, readPlan } from "../../deployment/cluster-plan.js";
 import { findWorkstation } from "../../deployment/find-workstation.js";
-import { layouts, type HostRole } from "../../deployment/layouts.js";
+import { configNameOf, type HostRole, layouts } from "../../deployment/layouts.js";
 import {
   openWorkstation,
   operatorFile,
@@ -88,7 +87,7 @@ export async function openSteps({ role, dir }: Upgraded): Promise<Step[]> {
     const obstacle = "thsm cluster upgrade writes that bundle on the workstation";
     return [{ name: "roster", action: "run thsm join with the bundle of roster 1", obstacle }];
   }
-  const file = configOf(role);
+  const file = configNameOf(role);
   const own = await read(file);
   if (role === "node") {
     const hasIdentityFile = has("identity.json") && !["client.toml", "operator.toml"].some(has);
@@ -99,10 +98,6 @@ export async function openSteps({ role, dir }: Upgraded): Promise<Step[]> {
   return role === "server"
     ? serverSteps(own, cluster, status)
     : clientSteps(own, has("pkcs11d.toml") ? await read("pkcs11d.toml") : undefined, status);
-}
-
-function configOf(role: HostRole): string {
-  return role === "server" ? agentFiles.config : `${role}.toml`;
 }
 
 /** Gives the workstation roster 1, and needs no NATS. @throws HsmError `ERR_INVALID_ARGUMENT`, `ERR_INVALID_CONFIG` */
@@ -139,7 +134,7 @@ export async function takeSteps(
     const joined = commands.join(" ").replaceAll(" cluster change", "");
     return run(joined, "--dir", dir, "--wait", String(minutes));
   }
-  for (const one of commands) run(one, "--config", join(dir, configOf(role)));
+  for (const one of commands) run(one, "--config", join(dir, configNameOf(role)));
   // These come last, because an agent that awaits its server's restart applies nothing else.
   const settings = steps.flatMap(({ setting }) => setting ?? []);
   for (const one of settings)

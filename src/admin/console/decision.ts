@@ -9,7 +9,7 @@ export interface ConsoleSite {
 
 export interface Outcome {
   /** For `--json`. */
-  readonly result: object;
+  readonly value: object;
   readonly text: string;
 }
 

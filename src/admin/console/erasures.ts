@@ -13,7 +13,7 @@ import { reportOf } from "./state.js";
 export async function listShares({ dataDir, configDir }: ConsoleSite): Promise<Outcome> {
   const { shares } = await new Mailbox(dataDir, "erasure").requireListing();
   const text = describeShares(shares, await KeyNames.read(configDir));
-  return { result: { shares }, text: text || "this node has no unused shares" };
+  return { value: { shares }, text: text || "this node has no unused shares" };
 }
 
 /** It replaces an earlier order for that key. @throws HsmError `ERR_UNKNOWN_KEY`, `ERR_JOURNAL`, `ERR_REFUSED_BY_POLICY` */
@@ -50,7 +50,7 @@ export async function orderErasure(
     const text = isDone
       ? describeShares(left, names) || `this node no longer has an unused share of key ${key}`
       : `the node has not answered; it will ${action} the shares as soon as it is running`;
-    return { result: { key, action, isDone, shares: left }, text };
+    return { value: { key, action, isDone, shares: left }, text };
   };
   return { screen: describeShares(shares, names), submit };
 }

@@ -20,6 +20,7 @@ import { fingerprintOf, readPart } from "../../deployment/public-part.js";
 import { KeyNames } from "../../health/key-names.js";
 import { HsmError } from "../../base/errors.js";
 import { identityFingerprint } from "../../identity/approvals.js";
+import { refuse } from "../refuse.js";
 import {
   describeGuard,
   describeProposal,
@@ -28,7 +29,6 @@ import {
   rejectionCode,
   rosterHead,
 } from "./views/screens.js";
-import { groupKeys } from "../../base/util/key-groups.js";
 import { waitForNode, type ConsoleSite, type Decision, type Outcome } from "./decision.js";
 
 const done = { approve: "approved", reject: "rejected" } as const;
@@ -72,16 +72,18 @@ export class ConsoleRequests {
       ...(await this.screensOf(state.redeals)),
       ...guards.map(describeGuard),
     ];
-    const result = Object.assign(state, roster && { roster }, guards.length > 0 && { guards });
-    return { head, proposals, result, text: [head, ...screens].join("\n\n") };
+    const value = Object.assign(state, roster && { roster }, guards.length > 0 && { guards });
+    return { head, proposals, value, text: [head, ...screens].join("\n\n") };
   }
 
   /** The redeals that may come from one command. Only the fingerprint shows that they do. */
   async runs(): Promise<ShownRedeal[][]> {
-    const { redeals } = await this.#redeals.requireListing();
-    return groupKeys(redeals, (one) => JSON.stringify([one.client, one.reason])).map(
-      ([, run]) => run,
-    );
+    const redeals = await this.#pendingRedeals();
+    return [...Map.groupBy(redeals, (one) => JSON.stringify([one.client, one.reason])).values()];
+  }
+
+  async #pendingRedeals(): Promise<readonly ShownRedeal[]> {
+    return (await this.#redeals.requireListing()).redeals;
   }
 
   async screensOf(redeals: readonly ShownRedeal[]): Promise<string[]> {
@@ -122,9 +124,8 @@ export class ConsoleRequests {
 
   /** @throws HsmError also `ERR_REFUSED_BY_POLICY` */
   async approveRoster(code: string): Promise<Decision> {
-    const decision = await eventually(() => this.#onRosters("approve", [code]));
     return (
-      decision ??
+      (await eventually(() => this.#onRosters("approve", [code]))) ??
       refuse(
         `nothing was approved: no pending change on node ${this.node} has this code. Check all 40 digits, that the node is running, and whether the change is already complete. Otherwise someone may have swapped the new host's keys or its bundle: do not use a code from another source`,
       )
@@ -132,9 +133,8 @@ export class ConsoleRequests {
   }
 
   async approveGuards(ids: readonly string[]): Promise<Decision> {
-    const decision = await eventually(() => this.#onGuards("approve", ids));
     return (
-      decision ??
+      (await eventually(() => this.#onGuards("approve", ids))) ??
       refuse(
         `node ${this.node} has no pending guard with that id: specify ${leastGuardDigits} or more digits as one argument. The node may have stored the guard already`,
       )
@@ -157,7 +157,7 @@ export class ConsoleRequests {
   }
 
   async #hasRedeals(hashes: readonly string[]): Promise<boolean> {
-    const pending = new Set((await this.#redeals.requireListing()).redeals.map(({ hash }) => hash));
+    const pending = new Set((await this.#pendingRedeals()).map(({ hash }) => hash));
     return hashes.every((hash) => pending.has(hash));
   }
 
@@ -170,7 +170,7 @@ export class ConsoleRequests {
     const hashes = verdicts.flatMap(({ covers }) => covers);
     const named = new Set(hashes);
     const find = async (): Promise<ShownRedeal[]> =>
-      (await this.#redeals.requireListing()).redeals.filter(({ hash }) => named.has(hash));
+      (await this.#pendingRedeals()).filter(({ hash }) => named.has(hash));
     const redeals = await find();
     // A second approval for a key must not wait on the disk, and take effect when the first request ends.
     const standing = await this.#redeals.verdicts();
@@ -198,7 +198,7 @@ export class ConsoleRequests {
           "ERR_REFUSED_BY_POLICY",
           `node ${node} has the approval, but does not act on it yet: ${refusal}`,
         );
-      return { result: { node, verdict: action, hashes }, text: this.#said(action, isTaken) };
+      return { value: { node, verdict: action, hashes }, text: this.#said(action, isTaken) };
     };
     return { screen: (await this.screensOf(redeals)).join("\n\n"), submit };
   }
@@ -233,7 +233,7 @@ export class ConsoleRequests {
       );
       const roster = named[0]?.request.version;
       const text = `${isTaken ? `roster ${roster} ` : ""}${this.#said(action, isTaken)}`;
-      return { result: { node, verdict: action, roster }, text };
+      return { value: { node, verdict: action, roster }, text };
     };
     return { screen: named.map(({ request }) => describeProposal(request)).join("\n\n"), submit };
   }
@@ -258,7 +258,7 @@ export class ConsoleRequests {
         ? (await pending()).map((one) => `node ${node} ${outlookOf(one)}`)
         : [];
       const text = [this.#said(action, isTaken), ...outlooks].join("\n");
-      return { result: { node, verdict: action, guards: named.length }, text };
+      return { value: { node, verdict: action, guards: named.length }, text };
     };
     return { screen: named.map(({ request }) => describeGuard(request)).join("\n\n"), submit };
   }
@@ -304,8 +304,4 @@ async function eventually<T>(find: () => Promise<T | undefined>): Promise<T | un
   let found: T | undefined;
   await waitForNode(async () => (found = await find()) !== undefined);
   return found;
-}
-
-function refuse(text: string): never {
-  throw new HsmError("ERR_INVALID_ARGUMENT", text);
 }

@@ -44,7 +44,7 @@ export async function confirmState(
   const report = seen ?? (await reportOf(site));
   if (report === undefined || report.lost.length === 0) {
     const text = "this node needs no confirmation";
-    return { screen: text, submit: () => Promise.resolve({ result: { isDone: true }, text }) };
+    return { screen: text, submit: () => Promise.resolve({ value: { isDone: true }, text }) };
   }
   if (!/^[0-9a-f]{40}$/.test(code))
     throw new HsmError("ERR_INVALID_ARGUMENT", "a state code has 40 hexadecimal digits");
@@ -52,10 +52,10 @@ export async function confirmState(
     if (!(await send(site, report.lost, code))) {
       const text =
         "the node is not running; it will check the code at its next start. Then run thsm status";
-      return { result: { isDone: false }, text };
+      return { value: { isDone: false }, text };
     }
     const after = await reportOf(site);
-    if (after?.lost.length === 0) return { result: { isDone: true }, text: "the node has resumed" };
+    if (after?.lost.length === 0) return { value: { isDone: true }, text: "the node has resumed" };
     const why =
       codeOfHash(code) === report.code
         ? "that is this node's own code: ask the administrator of another node"

@@ -23,7 +23,7 @@ import { mkdir } from "../../base/process/files.js";
 import { omitUndefined } from "../../base/util/defined-fields.js";
 import { pollUntil } from "../../base/util/waiting.js";
 import { asInstalled, findNatsServer } from "./programs.js";
-import { provisionCluster } from "../cluster/provision.js";
+import { provisionCluster, provisionerConfigOf } from "../cluster/provision.js";
 import { addRoster, createFiles, lacksRoster, type NewCluster } from "./files.js";
 import { currentMembers, folders, socketName } from "./layout.js";
 import { Processes } from "./processes.js";
@@ -108,7 +108,7 @@ export async function bringUpOrNothing(options: DevOptions): Promise<DevEnvironm
  */
 export async function takeDown(
   dir: string,
-  processes: Processes = new Processes(resolve(dir)),
+  processes: Processes = new Processes(dir),
 ): Promise<string[]> {
   const names = await processes.known();
   // The daemon must still close its sessions, and the agent may have to finish a trim.
@@ -125,13 +125,13 @@ export async function takeDown(
 /** @throws HsmError `ERR_INVALID_ARGUMENT` when there is no such node */
 export async function stopNode(dir: string, name: string): Promise<boolean> {
   await requireNode(dir, name);
-  return await new Processes(resolve(dir)).stop(name);
+  return await new Processes(dir).stop(name);
 }
 
 /** SIGKILL. @throws HsmError `ERR_INVALID_ARGUMENT` when there is no such node */
 export async function killNode(dir: string, name: string): Promise<boolean> {
   await requireNode(dir, name);
-  return await new Processes(resolve(dir)).kill(name);
+  return await new Processes(dir).kill(name);
 }
 
 /**
@@ -140,7 +140,7 @@ export async function killNode(dir: string, name: string): Promise<boolean> {
  */
 export async function startOneNode(dir: string, name: string): Promise<void> {
   await requireNode(dir, name);
-  await startNode(resolve(dir), name, new Processes(resolve(dir)));
+  await startNode(resolve(dir), name, new Processes(dir));
 }
 
 /**
@@ -149,7 +149,7 @@ export async function startOneNode(dir: string, name: string): Promise<void> {
  * @throws HsmError the error with which the node exited, or else `ERR_INVALID_CONFIG` with the end of its log
  */
 export async function waitForNode(dir: string, name: string): Promise<void> {
-  const processes = new Processes(resolve(dir));
+  const processes = new Processes(dir);
   if ((await processes.find("nats")) === undefined) return;
   const cluster = await currentMembers(dir);
   await waitForNodes(resolve(dir), cluster, processes, [{ name }]);
@@ -165,7 +165,7 @@ export async function ensureNats(
   dir: string,
   configFile: string,
 ): Promise<(() => Promise<unknown>) | undefined> {
-  const processes = new Processes(resolve(dir));
+  const processes = new Processes(dir);
   const cluster = await readCluster(resolve(configFile, "../cluster.toml"));
   const isStarted = await startNats(resolve(dir), cluster, processes);
   return isStarted ? () => processes.stop("nats") : undefined;
@@ -192,7 +192,7 @@ export async function startNats(
   await waitFor("nats-server", processes, "nats", () =>
     accepts({ host: hostname, port: Number(port) }),
   );
-  const configFile = join(dir, folders.provisioner, "provisioner.toml");
+  const configFile = provisionerConfigOf(dir);
   // JetStream does not answer while the agent reloads the server.
   await provisionCluster({
     configFile,
@@ -293,7 +293,7 @@ async function waitForNodes(
 /** Starts the daemon unless it is running, and waits until it listens. */
 export async function startDaemon(
   dir: string,
-  processes: Processes = new Processes(resolve(dir)),
+  processes: Processes = new Processes(dir),
 ): Promise<void> {
   const config = join(dir, folders.client, "pkcs11d.toml");
   // thsm join writes this setting to the file. Here scripts add it themselves, and TOML allows no second line.
@@ -306,7 +306,7 @@ async function environmentOf(dir: string, cluster: Cluster): Promise<DevEnvironm
   return {
     THSM_DIR: dir,
     THSM_CONFIG: join(dir, folders.client, "client.toml"),
-    THSM_AUDITOR_CONFIG: join(dir, folders.auditor, "auditor.toml"),
+    THSM_AUDITOR_CONFIG: auditorConfigOf(dir),
     THSM_OPERATOR_CONFIG: join(dir, folders.operator, "operator.toml"),
     THSM_PKCS11_CONF: join(dir, "pkcs11.conf"),
     THSM_PKCS11_MODULE: moduleFile,

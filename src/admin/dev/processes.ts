@@ -8,7 +8,7 @@ import { spawn } from "node:child_process";
 // oxlint-disable-next-line no-restricted-imports -- `start` applies the rule.
 import { closeSync, openSync } from "node:fs";
 import { readFile, readdir } from "node:fs/promises";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { codeOf, ErrorWithLog, HsmError, type HsmErrorCode } from "../../base/errors.js";
 import { readStateFile } from "../../identity/state-file.js";
 import { mkdir, rm, writeFile, requireMayWrite } from "../../base/process/files.js";
@@ -41,8 +41,8 @@ export class Processes {
   /** `killMs` limits the wait for a process to exit after SIGKILL. */
   constructor(dir: string, killMs: number = 60_000) {
     this.#killMs = killMs;
-    this.#records = join(dir, "run");
-    this.#logs = join(dir, "log");
+    this.#records = resolve(dir, "run");
+    this.#logs = resolve(dir, "log");
   }
 
   logFile(name: string): string {
@@ -72,7 +72,7 @@ export class Processes {
       env,
     });
     closeSync(log);
-    const failed = new Promise<Error>((resolve) => child.once("error", resolve));
+    const failed = new Promise<Error>((settle) => child.once("error", settle));
     child.unref();
     const { pid } = child;
     const startTime = pid === undefined ? undefined : await startTimeOf(pid);

@@ -3,6 +3,7 @@ import { existsSync } from "node:fs";
 import { readdir } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { HsmError } from "../../base/errors.js";
+import { omitUndefined } from "../../base/util/defined-fields.js";
 import { identityFingerprint } from "../../identity/approvals.js";
 import { requirePin, type PinProtection } from "../../identity/identity-file.js";
 import { withPassphraseFile, type SavePassphrase } from "../../identity/passphrase-file.js";
@@ -28,6 +29,7 @@ import {
   type Owner,
 } from "../../base/process/users.js";
 import { ownerOf } from "../../base/process/trust.js";
+import { asHost } from "./host.js";
 
 export interface IdentityOptions {
   readonly role: HostRole;
@@ -107,9 +109,7 @@ async function writeIdentity(
   const protection = role === "client" ? newProtection(await readPin()) : undefined;
   const publicPart = join(dir, `${name}.public.toml`);
   const state = stateOf(flags, dir);
-  let fingerprint = "";
-  let identity: Pick<CreatedIdentity, "identity"> = {};
-  const write = async (): Promise<void> => {
+  const write = async (): Promise<PublicPart> => {
     const part = await createMember({
       dir: state ?? dir,
       role,
@@ -119,21 +119,21 @@ async function writeIdentity(
       tls: true,
     });
     await writeFile(publicPart, renderPart(part));
-    identity = identityOf(part);
-    fingerprint = fingerprintOf(part);
+
     // Other users' applications must read pkcs11.conf here. Each secret file is readable only by its owner.
     if (role === "client") await chmod(dir, 0o755);
     if (recoveryOut !== undefined && protection !== undefined) {
       // The code must stay out of the service's reach.
       await asCaller(() => save(protection.recoveryCode));
     }
+    return part;
   };
-  const fill = async (): Promise<void> => {
+  const fill = async (): Promise<PublicPart> => {
     // Otherwise the service would refuse these keys only after the roster has listed them.
     await requireSafeDirectory(dir);
     if (state === undefined) return await write();
     await prepareState(state);
-    await write().catch(async (error: unknown) => {
+    return await write().catch(async (error: unknown) => {
       // These files are new, and no roster can list their keys.
       for (const file of privateFiles) await rm(join(state, file), { force: true });
       throw error;
@@ -145,13 +145,12 @@ async function writeIdentity(
   // One user writes both directories.
   for (const one of state === undefined || user.uid === currentUser().uid ? [] : [dir, state])
     await giveTo(user, one);
-  await asOwner(user, () => fillDirectory(dir, fill));
+  const part = await asOwner(user, () => fillDirectory(dir, fill));
   const isShown = protection !== undefined && recoveryOut === undefined;
   return {
     changed: true,
     publicPart,
-    fingerprint,
-    ...identity,
+    ...fingerprintsOf(part),
     ...(isShown ? { recoveryCode: protection.recoveryCode } : {}),
   };
 }
@@ -202,20 +201,13 @@ export async function existingIdentity(
     held.hosts?.join() === host?.join()
       ? held
       : checkedPart(Object.assign({}, held, { hosts: host }));
-  if (part !== held)
-    await asOwner(ownerOf([out]) ?? currentUser(), () =>
-      writeFileDurably(publicPart, renderPart(part), 0o644),
-    );
-  return {
-    changed: part !== held,
-    publicPart,
-    fingerprint: fingerprintOf(part),
-    ...identityOf(part),
-  };
+  if (part !== held) await asHost(out, () => writeFileDurably(publicPart, renderPart(part), 0o644));
+  return { changed: part !== held, publicPart, ...fingerprintsOf(part) };
 }
 
-function identityOf({ identity }: PublicPart): Pick<CreatedIdentity, "identity"> {
-  return identity !== undefined ? { identity: identityFingerprint(identity) } : {};
+function fingerprintsOf(part: PublicPart): Pick<CreatedIdentity, "fingerprint" | "identity"> {
+  const identity = part.identity && identityFingerprint(part.identity);
+  return omitUndefined({ fingerprint: fingerprintOf(part), identity });
 }
 
 function newProtection(pin: string): Required<PinProtection> {

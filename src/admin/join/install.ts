@@ -7,7 +7,7 @@ import { installAgent } from "../../deployment/agent-files.js";
 import { bundleName, formatBundle, serversIn, type Bundle } from "../../deployment/bundle.js";
 import { moduleConfig, writeConfigs } from "../../deployment/cluster-files.js";
 import { productionPaths, type ClusterPlan } from "../../deployment/cluster-plan.js";
-import { writeNatsContexts } from "../../deployment/nats-files.js";
+import { hostOf, writeNatsContexts } from "../../deployment/nats-files.js";
 import { clusterFileOf, writeClusterToml } from "../../deployment/roster-toml.js";
 import { HsmError, reasonOf } from "../../base/errors.js";
 import { Cluster } from "../../identity/cluster.js";
@@ -280,7 +280,7 @@ async function installServer(
     await installAgent(dir, {
       name,
       host: servers.find((one) => one.name === name)?.hosts?.[0] ?? "",
-      hosts: servers.map(({ hosts }) => hosts?.[0] ?? ""),
+      hosts: servers.map(hostOf),
       // The server's address may be about to change.
       listen: held !== undefined && listen === held.host ? "host" : listen,
       port,

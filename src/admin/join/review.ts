@@ -104,7 +104,8 @@ export async function review(
     held.roster === undefined
       ? migrated(held, bundle.cluster)
       : continued(held.rosters, rosters, discardRosters);
-  if (host.role !== "server") requireOwnMember(host, newestOf(merged.rosters));
+  const newest = newestOf(merged.rosters);
+  if (host.role !== "server") requireOwnMember(host, newest);
   else await requireSafeGrowth(host, bundle);
   const own = await ownSettings(host, file.keys, settings, merged.rosters);
   const nodes = held.parties.length;
@@ -114,7 +115,7 @@ export async function review(
       ? [formatRow("NATS", `a certificate for ${host.hosts?.join(", ")}`)]
       : []),
   ];
-  const [newest, proposed] = [newestOf(merged.rosters), boundProposal(bundle)];
+  const proposed = boundProposal(bundle);
   const pending =
     takesSettings && proposed?.change?.predecessor === newest.hash ? proposed : undefined;
   const approves = host.role === "node" ? pending : undefined;
@@ -158,17 +159,14 @@ export async function review(
   // The nodes may have approved the bundle's proposal before the other hosts join.
   if (lines.length > 0 && newestOf(rosters).hash !== newest.hash && proposed?.hash !== newest.hash)
     throw conflict(
-      `the bundle is outdated, because it lacks this host's roster ${newestOf(merged.rosters).version}. Run thsm cluster bundle. If the workstation cannot reach NATS, first copy cluster.roster-*.json from this host beside its operator.toml`,
+      `the bundle is outdated, because it lacks this host's roster ${newest.version}. Run thsm cluster bundle. If the workstation cannot reach NATS, first copy cluster.roster-*.json from this host beside its operator.toml`,
     );
   // A running agent reads new rosters from its files.
-  const hasNewRoster =
-    host.role !== "server" && newestOf(merged.rosters).hash !== held.roster?.hash;
+  const hasNewRoster = host.role !== "server" && newest.hash !== held.roster?.hash;
   // The roster overrides this list, but only the list shows that its custodians are former ones.
   const { custodians }: { custodians?: unknown } = file.keys ?? {};
   const keys =
-    local.keys && custodians && newestOf(merged.rosters).custodians
-      ? { ...local.keys, custodians }
-      : local.keys;
+    local.keys && custodians && newest.custodians ? { ...local.keys, custodians } : local.keys;
   const kept = takesSettings ? { ...local, keys, tlsCa: file.tlsCa } : file;
   return {
     ...start,

@@ -1,9 +1,8 @@
 /** @module Finds the token, key or backups that a command's arguments name. */
-import type { HsmClient, KeyInfo, KeySummary, RecordedBackup } from "../../client/index.js";
-import { possibleDnskeys, type Dnskey } from "../../dns/dnskey.js";
+import type { HsmClient, KeyInfo, KeySummary } from "../../client/index.js";
 import { HsmError } from "../../base/errors.js";
-import { dnskeyOf, publicKeyObject } from "../../keys/public-key.js";
 import { keysNamed, tagTest } from "./key-name.js";
+import { zoneKeysOf } from "./ksk.js";
 
 /** Returns the named token, or else the client's only token. */
 export function chooseToken(client: HsmClient, name: string | undefined): string {
@@ -49,7 +48,7 @@ export async function chooseKey(
   // One key's tag may be another's id prefix or CKA_ID. Neither may win, even where a tag selects no key.
   if (hasTag !== undefined && (byTag || found.length > 0) && found[0]?.label !== wanted) {
     const named = new Set(found.map(({ keyId }) => keyId));
-    found = infosOf(active).filter((key) => named.has(key.keyId) || dnskeysOf(key).some(hasTag));
+    found = infosOf(active).filter((key) => named.has(key.keyId) || zoneKeysOf(key).some(hasTag));
   }
   const [key, another] = found;
   if (key === undefined) {
@@ -67,19 +66,4 @@ export async function chooseKey(
     );
   }
   return key;
-}
-
-/** The token stores neither a DNSKEY's flags nor its algorithm. */
-function dnskeysOf(key: KeyInfo): Dnskey[] {
-  const dnskey = dnskeyOf(publicKeyObject(key), key.policy.hashes);
-  return [256, 257].flatMap((flags) => possibleDnskeys({ ...dnskey, flags }, key.policy));
-}
-
-/** Returns all recorded backups of this client's keys. */
-export async function backupsOf(
-  client: HsmClient,
-  token?: string,
-): Promise<readonly RecordedBackup[]> {
-  const tokens = token === undefined ? client.tokens : [token];
-  return (await Promise.all(tokens.map((name) => client.backups(name)))).flat();
 }

@@ -13,7 +13,7 @@ import {
   type ReportedZone,
 } from "../../streams/channels/machine-report.js";
 import { toHex } from "../../base/util/encoding.js";
-import { dnskeysOf } from "./ksk.js";
+import { zoneKeysOf } from "./ksk.js";
 
 const connectMs = 10_000;
 
@@ -61,9 +61,7 @@ export async function requireUnused(
 
 /** Every `ALGORITHM.TAG` that the key can have in a zone. */
 export function marksOf(key: KeyInfo): string[] {
-  return dnskeysOf(key).flatMap((dnskey) =>
-    [256, 257].map((flags) => `${dnskey.algorithm}.${keyTagOf({ ...dnskey, flags })}`),
-  );
+  return zoneKeysOf(key).map((dnskey) => `${dnskey.algorithm}.${keyTagOf(dnskey)}`);
 }
 
 /** Signers other than Knot name only the keys that sign. A published successor shows only by its key tag. */

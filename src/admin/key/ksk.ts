@@ -25,6 +25,11 @@ export function dnskeysOf(key: KeyInfo): readonly Dnskey[] {
   return possibleDnskeys(dnskeyOf(publicKeyObject(key), key.policy.hashes), key.policy);
 }
 
+/** Each of `dnskeysOf` as a ZSK and as a KSK, because the token stores no flags. */
+export function zoneKeysOf(key: KeyInfo): Dnskey[] {
+  return dnskeysOf(key).flatMap((dnskey) => [256, 257].map((flags) => ({ ...dnskey, flags })));
+}
+
 /** @throws HsmError `ERR_INVALID_ARGUMENT` unless the key's policy and `algorithm` leave exactly one DNSKEY */
 export function dsRecord(key: KeyInfo, zone: string, algorithm?: number): string {
   return dsOf(zone, kskOf(key, algorithm, "DS"));

@@ -1,5 +1,6 @@
 /** @module The zone, role and key tag of a client's keys. */
 import { dirname } from "node:path";
+import { toHex } from "../../base/util/encoding.js";
 import { type KeyInfo, type HsmClient, readClientConfig } from "../../client/index.js";
 import { plainZone } from "../../health/host/zones/zone-lines.js";
 import { KeyNames, zoneKeyName } from "../../health/key-names.js";
@@ -14,7 +15,7 @@ export async function namerOf(configFile: string): Promise<Namer> {
   const cluster = await readCluster((await readClientConfig(configFile)).cluster);
   return ({ id, token, policy: { zone }, guard }) =>
     names.nameOf({
-      id: Buffer.from(id).toString("hex"),
+      id: toHex(id),
       zone,
       guard: guard?.statement,
       isUser: (client) => cluster.mayUse(client, token),

@@ -31,30 +31,27 @@ export function policyOf(choices: PolicyChoices): NonNullable<GenerateKeyOptions
   const { allowOpaque, allowRaw, allowSha1, maxInputs, client, rate, proofs, zone } = choices;
   const { types, exceptTypes, maxValidity } = choices;
   const { encodings: padded, hashes: safe } = defaultPolicyOf(choices.algorithm ?? "rsa");
-  const allEncodings = distinct([
-    ...optional(choices.decrypt, "decrypt" as const),
-    // A decryption key gets the default signature encodings only with --allow-raw.
-    ...(choices.encoding ?? (choices.decrypt === true && allowRaw !== true ? [] : padded)),
-    ...optional(allowOpaque, "pkcs1v15-opaque" as const),
-    ...optional(allowRaw, "raw" as const),
-  ]);
-  const allHashes = distinct([...optional(allowSha1, "sha1" as const), ...(choices.hash ?? safe)]);
+  // A decryption key gets the default signature encodings only with --allow-raw.
+  const signing = choices.encoding ?? (choices.decrypt && !allowRaw ? [] : padded);
+  const encodings = new Set<Encoding>(choices.decrypt ? ["decrypt", ...signing] : signing);
+  if (allowOpaque) encodings.add("pkcs1v15-opaque");
+  if (allowRaw) encodings.add("raw");
+  const hashes = new Set<Hash>(allowSha1 ? ["sha1"] : []).union(new Set(choices.hash ?? safe));
   // On import, the key file determines the algorithm, so unchanged defaults are omitted here.
-  const isAlgorithmUnknown = choices.algorithm === undefined;
-  return {
-    ...(isAlgorithmUnknown && allEncodings.join() === padded.join()
-      ? {}
-      : { encodings: allEncodings }),
-    ...(isAlgorithmUnknown && allHashes.join() === safe.join() ? {} : { hashes: allHashes }),
+  const unlessDefault = <T>(values: Set<T>, usual: readonly T[]): T[] | undefined =>
+    choices.algorithm === undefined && [...values].join() === usual.join()
+      ? undefined
+      : [...values];
+  return omitUndefined({
+    encodings: unlessDefault(encodings, padded),
+    hashes: unlessDefault(hashes, safe),
     proofs,
-    ...omitUndefined({ maxInputs, clients: client, rate, zone, types, exceptTypes, maxValidity }),
-  };
-}
-
-function optional<T>(isWanted: boolean | undefined, one: T): T[] {
-  return isWanted === true ? [one] : [];
-}
-
-function distinct<T>(values: readonly T[]): T[] {
-  return [...new Set(values)];
+    maxInputs,
+    clients: client,
+    rate,
+    zone,
+    types,
+    exceptTypes,
+    maxValidity,
+  });
 }

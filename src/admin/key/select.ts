@@ -1,4 +1,5 @@
 /** @module Selects the keys that a command works on. Without a `token`, all of the client's tokens are searched. */
+import type { RecordedBackup } from "../../client/api.js";
 import { clusterStatus } from "../../health/index.js";
 import {
   readClientConfig,
@@ -39,24 +40,26 @@ export function destroyedKeys(client: HsmClient, token?: string): Promise<Destro
   return inTokens(client, token, (name) => client.destroyedKeys(name));
 }
 
+/** Returns all recorded backups of this client's keys. */
+export function backupsOf(client: HsmClient, token?: string): Promise<RecordedBackup[]> {
+  return inTokens(client, token, (name) => client.backups(name));
+}
+
 /** The keys that a refresh of all keys covers. Prints why it skips the others. */
 export function refreshableAmong(keys: readonly KeyInfo[]): KeyInfo[] {
   const imported = keys.filter((one) => one.algorithm === "rsa" && one.isImported === true);
-  explainSkipped(
-    "imported RSA keys are refreshed only if you name them (docs/security/threat-model.md)",
-    imported,
-  );
-  const skipped = new Set(imported);
-  return keys.filter((one) => !skipped.has(one));
+  const labels = imported.map(({ label }) => label).join(", ");
+  if (imported.length > 0)
+    printMessage(
+      oneLine(
+        `imported RSA keys are refreshed only if you name them (docs/security/threat-model.md): ${labels}`,
+      ),
+    );
+  return [...new Set(keys).difference(new Set(imported))];
 }
 
 export function lacksRoundTags({ algorithm, requiresRoundTags, owner }: KeyInfo): boolean {
   return isEcdsa(algorithm) && requiresRoundTags !== true && owner === undefined;
-}
-
-function explainSkipped(reason: string, keys: readonly KeyInfo[]): void {
-  if (keys.length > 0)
-    printMessage(oneLine(`${reason}: ${keys.map(({ label }) => label).join(", ")}`));
 }
 
 /** `resume`: when the interrupted run began. */

@@ -7,7 +7,12 @@ import { bundleHash, bundleName, parseBundle } from "../../deployment/bundle.js"
 import { caFolder } from "../../deployment/cluster-certificates.js";
 import { requireDistinctNames } from "../../deployment/cluster-files.js";
 import { ofRole } from "../../deployment/cluster-plan.js";
-import { fingerprintOf, isMemberRole, type PublicPart } from "../../deployment/public-part.js";
+import {
+  isMemberRole,
+  type PartSummary,
+  type PublicPart,
+  summarizePart,
+} from "../../deployment/public-part.js";
 import {
   missingParts,
   openWorkstation,
@@ -29,6 +34,7 @@ import { custodiansToPropose, type KeysFlags } from "../cluster/keys-plan.js";
 import { chooseThreshold } from "../cluster/threshold.js";
 import { rename } from "../../base/process/files.js";
 import { omitUndefined } from "../../base/util/defined-fields.js";
+import { refuse } from "../refuse.js";
 import {
   changesRoster,
   newestOf,
@@ -55,7 +61,7 @@ export interface RosterFlags extends ProposalFlags, KeysFlags, ServerFlags {
 
 export interface RosterResult {
   readonly dir: string;
-  readonly added: readonly { role: string; name: string; fingerprint: string }[];
+  readonly added: readonly PartSummary[];
   readonly retired: readonly string[];
   readonly steps: readonly string[];
   /** The version in force, as far as this workstation knows. */
@@ -136,11 +142,7 @@ export async function changeRoster(
   const before = newestOf(earlier);
   const next = before.preview(proposal);
   printMessage([`roster ${next.version}:`, ...describeChange(before, next)].join("\n  "));
-  const shown = added.map((part) => ({
-    role: part.role,
-    name: part.name,
-    fingerprint: fingerprintOf(part),
-  }));
+
   const steps = [...servers, ...settingsSteps, ...stepsAfter(before, next)];
   const result =
     flags.byHand === true
@@ -149,7 +151,7 @@ export async function changeRoster(
           ...steps,
         ])
       : await propose(workstation, [before, next], flags.wait ?? (changesMembers ? 60 : 0), steps);
-  return { ...result, added: shown };
+  return { ...result, added: added.map(summarizePart) };
 }
 
 async function hashOfBundle(workstation: Workstation): Promise<string> {
@@ -358,8 +360,4 @@ export function describeResult({ roster, bundle, code, steps, warnings }: Roster
       ? ["The change is complete."]
       : []),
   ].join("\n");
-}
-
-function refuse(text: string): never {
-  throw new HsmError("ERR_INVALID_ARGUMENT", text);
 }

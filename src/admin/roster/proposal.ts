@@ -1,6 +1,5 @@
 /** @module Turns the flags of `thsm cluster change` into a proposal, and remembers it until it is decided. */
 import { join } from "node:path";
-import type { TokenPlan } from "../../deployment/cluster-plan.js";
 import type { PublicPart } from "../../deployment/public-part.js";
 import {
   addedMember,
@@ -10,6 +9,7 @@ import {
 } from "../../deployment/workstation.js";
 import { HsmError } from "../../base/errors.js";
 import type { CustodianTerms } from "../../identity/key-settings.js";
+import type { Token } from "../../identity/membership.js";
 import type { Roster } from "../../identity/roster.js";
 import {
   handoverDays,
@@ -26,7 +26,7 @@ import { majorityOf } from "../../base/util/threshold.js";
 import { IsString } from "../../base/validation/validators.js";
 
 export interface ProposalFlags extends RosterTerms {
-  readonly token: readonly TokenPlan[];
+  readonly token: readonly Token[];
   readonly retire: readonly string[];
   readonly reinstate?: readonly string[];
   readonly replace?: string;
@@ -44,34 +44,24 @@ class SavedProposal {
   @IsString() readonly proposal!: string;
 }
 
+const singleFlags = [
+  "replace",
+  "quorum",
+  "archiving",
+  "dealers",
+  "anyDealer",
+  "backupCopies",
+  "largeRequests",
+  "custodianTerms",
+  "byHand",
+] as const;
+
 const fileName = "proposal.json";
 
 export function changesRoster(added: readonly PublicPart[], flags: ProposalFlags): boolean {
-  const {
-    token,
-    retire,
-    reinstate = [],
-    replace,
-    quorum,
-    archiving,
-    dealers,
-    anyDealer,
-    backupCopies,
-    largeRequests,
-    custodianTerms,
-    byHand,
-  } = flags;
+  const lists = [added, flags.token, flags.retire, flags.reinstate ?? []];
   return (
-    added.length + token.length + retire.length + reinstate.length > 0 ||
-    (replace ??
-      quorum ??
-      archiving ??
-      dealers ??
-      anyDealer ??
-      backupCopies ??
-      largeRequests ??
-      custodianTerms ??
-      byHand) !== undefined
+    lists.some(({ length }) => length > 0) || singleFlags.some((name) => flags[name] !== undefined)
   );
 }
 
@@ -80,20 +70,7 @@ function changeOf(
   added: readonly PublicPart[],
   flags: ProposalFlags,
 ): Partial<RosterChange> {
-  const {
-    token: tokens,
-    retire,
-    reinstate = [],
-    replace,
-    quorum,
-    archiving,
-    dealers,
-    anyDealer,
-    backupCopies,
-    largeRequests,
-    byHand,
-    rosterVersion,
-  } = flags;
+  const { token: tokens, retire, reinstate = [], quorum, archiving, dealers, backupCopies } = flags;
   return {
     add: added.flatMap(addedMember),
     ...(added.some(({ role }) => role === "node" || role === "client") && {
@@ -102,13 +79,18 @@ function changeOf(
     tokens,
     retire,
     reinstate,
-    ...omitUndefined({ replaces: replace, quorum, archiving, dealers }),
-    ...(anyDealer === true && { anyDealer }),
-    ...omitUndefined({ backupCopies }),
-    ...(largeRequests === true && { largeRequests }),
-    ...flags.custodianTerms,
-    ...(byHand === true && { byHand }),
-    ...omitUndefined({ version: rosterVersion }),
+    ...omitUndefined({
+      replaces: flags.replace,
+      quorum,
+      archiving,
+      dealers,
+      anyDealer: flags.anyDealer || undefined,
+      backupCopies,
+      largeRequests: flags.largeRequests || undefined,
+      ...flags.custodianTerms,
+      byHand: flags.byHand || undefined,
+      version: flags.rosterVersion,
+    }),
   };
 }
 

@@ -16,13 +16,13 @@ import {
   requireAuthorities,
   withOwnMembers,
 } from "../../deployment/workstation.js";
-import { HsmError } from "../../base/errors.js";
 import { readCluster, type Cluster, type Member } from "../../identity/cluster.js";
 import type { Roster } from "../../identity/roster.js";
 import { proposalFor } from "../../identity/roster-change.js";
 import { readText } from "../../identity/settings-file.js";
 import { printMessage, printWarning } from "../../base/process/terminal.js";
 import { oneLine } from "../../base/util/one-line.js";
+import { refuse } from "../refuse.js";
 import { joinEverywhere, synced, writeBundle, type RosterResult } from "./change.js";
 import { newestOf } from "./proposal.js";
 
@@ -198,8 +198,4 @@ function planFrom(
   // Addresses that the plan does not list follow a replaced server.
   const isDerived = servers.join() === serversOf(plan, bundle?.parts ?? parts).join();
   return isDerived ? plan : { ...plan, servers };
-}
-
-function refuse(text: string): never {
-  throw new HsmError("ERR_INVALID_ARGUMENT", text);
 }

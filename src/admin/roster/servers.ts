@@ -3,9 +3,9 @@ import { ofRole, type ClusterPlan } from "../../deployment/cluster-plan.js";
 import { hostOf } from "../../deployment/nats-files.js";
 import type { PublicPart } from "../../deployment/public-part.js";
 import type { Workstation } from "../../deployment/workstation.js";
-import { HsmError } from "../../base/errors.js";
 import { isLoopback } from "../../identity/names.js";
 import { printWarning } from "../../base/process/terminal.js";
+import { refuse } from "../refuse.js";
 
 /** The plan for the servers in `parts`. @throws HsmError `ERR_INVALID_ARGUMENT` */
 export function planForServers(
@@ -75,8 +75,4 @@ export function serverSteps(
     `Run thsm join with the bundle on ${name}, unless you have done so`,
     `${condition} thsm join --settings with the bundle on all other machines, except this workstation. Until then, status warns that they cannot reach ${name}`,
   ]);
-}
-
-function refuse(text: string): never {
-  throw new HsmError("ERR_INVALID_ARGUMENT", text);
 }

@@ -151,7 +151,8 @@ Example:
       { ...flags, output: out, onWarning: printWarning },
       {
         login: () => login(context, client),
-        showProgress: () => ({ update: context.progress, end: context.endProgress }),
+        progress: context.progress,
+        endProgress: context.endProgress,
         onWritten: (value) => context.report({ value, text: describeResult(value, ceremony.plan) }),
       },
     );

@@ -7,7 +7,7 @@ import { parseBundle, type Bundle } from "../../deployment/bundle.js";
 import { HsmError } from "../../base/errors.js";
 import { rosterFingerprint } from "../../identity/roster-text.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
-import { fileProblem, readText } from "../../identity/settings-file.js";
+import { readText, withFileName } from "../../identity/settings-file.js";
 import { oneLine } from "../../base/util/one-line.js";
 import { examine } from "../../health/host/examine.js";
 import { printMessage } from "../../base/process/terminal.js";
@@ -244,11 +244,7 @@ async function confirm(host: Host, reviewed: Review, given: string | undefined):
 
 /** A pasted bundle ends with its last line, so that the terminal stays open for the confirmation. */
 async function readBundle(source: string): Promise<string> {
-  if (source !== "-") {
-    return await readText(source).catch((cause: unknown) => {
-      throw new HsmError("ERR_INVALID_ARGUMENT", fileProblem(source, cause), { cause });
-    });
-  }
+  if (source !== "-") return await withFileName(source, () => readText(source));
   if (process.stdin.isTTY) printMessage("Paste the bundle:");
   const lines = createInterface({ input: process.stdin, terminal: process.stdin.isTTY });
   let [text, depth] = ["", 0];

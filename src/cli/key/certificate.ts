@@ -26,7 +26,7 @@ RSA keys, imported keys and other dealt keys have no certificate.`,
     const { exportCertificate } = await import("../../audit/index.js");
     const value = await exportCertificate(configFile(context), keyId);
     // As text, a label's control characters would be escaped in a way that is not JSON.
-    const json = JSON.stringify(value, undefined, 2).split("\n").map(escapeJson).join("\n");
+    const json = escapeJson(JSON.stringify(value, undefined, 2));
     if (out !== undefined) await writeFile(out, `${json}\n`);
     return { value, text: out === undefined ? json : `certificate written to ${out}` };
   },

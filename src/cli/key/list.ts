@@ -2,9 +2,8 @@
 import type { HsmClient } from "../../client/index.js";
 import { keyLines, keyTable } from "../../admin/key/views/list.js";
 import { command, type Result, type Row } from "../row.js";
-import { activeKeys, destroyedKeys } from "../../admin/key/select.js";
+import { activeKeys, backupsOf, destroyedKeys } from "../../admin/key/select.js";
 import { alignColumns } from "../../base/util/columns.js";
-import { backupsOf } from "../../admin/key/choose-key.js";
 import { configFile } from "../../admin/member-config.js";
 import { describeDestruction } from "../../admin/key/views/changes.js";
 import { keysOfZone, namerOf } from "../../admin/key/names.js";

@@ -1,8 +1,8 @@
 /** @module Where a statement's ZSKs come from, as the planning host reports it, and the warnings that follow. */
 import type { OriginReport, ReportedOrigin } from "../../../keys/ceremony/origin-report.js";
 import type { SignStatement, StatementKey } from "../../../keys/ceremony/statement.js";
-import { keyName, paragraph } from "./format.js";
-import type { Warning } from "./warnings.js";
+import { paragraph } from "./format.js";
+import { keyWarnings, type Warning } from "./warnings.js";
 
 const verbs = {
   dealt: "dealt",
@@ -23,13 +23,12 @@ export function sourceLines(report: OriginReport | undefined): string[] {
 }
 
 export function originWarnings(
-  { dnskeys }: SignStatement,
+  statement: SignStatement,
   report: OriginReport | undefined,
 ): Warning[] {
-  return dnskeys.flatMap((key) => {
-    const text = key.flags === 257 ? undefined : riskOf(originOf(key, report));
-    return text === undefined ? [] : [{ tag: key.tag, text: `${keyName(key)} ${text}` }];
-  });
+  return keyWarnings(statement, (key) =>
+    key.flags === 257 ? undefined : riskOf(originOf(key, report)),
+  );
 }
 
 function originOf(key: StatementKey, report: OriginReport | undefined): ReportedOrigin | undefined {

@@ -32,12 +32,8 @@ export function signWarnings(
   earlier: readonly Statement[],
   now: number,
 ): Warning[] {
-  const ofKeys = statement.dnskeys.flatMap((key) => {
-    const text = keyWarning(statement, key, earlier);
-    return text === undefined ? [] : [{ tag: key.tag, text: `${keyName(key)} ${text}` }];
-  });
   return [
-    ...ofKeys,
+    ...keyWarnings(statement, (key) => keyWarning(statement, key, earlier)),
     ...present([
       ...zskSetWarnings(statement, earlier),
       algorithmWarning(statement),
@@ -45,6 +41,17 @@ export function signWarnings(
       ...timeWarnings(statement.bundles, now),
     ]),
   ];
+}
+
+/** `textOf` continues a sentence that begins with the key's name. */
+export function keyWarnings(
+  { dnskeys }: SignStatement,
+  textOf: (key: StatementKey) => string | undefined,
+): Warning[] {
+  return dnskeys.flatMap((key) => {
+    const text = textOf(key);
+    return text === undefined ? [] : [{ tag: key.tag, text: `${keyName(key)} ${text}` }];
+  });
 }
 
 export function bundlesWith({ bundles }: SignStatement, { tag }: StatementKey): Bundle[] {

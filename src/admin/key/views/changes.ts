@@ -38,24 +38,18 @@ export function describeRedealStep(
   isResharing: boolean,
 ): string {
   const who = nodes.join(", ");
-  switch (step) {
-    case "proposed":
-      return `key ${name}: needs approval from ${total} of: ${open.join(", ")}\n  request ${hash}`;
-    case "approved":
-      return `key ${name}: approved by ${who || "nobody yet"}, ${total} needed`;
-    case "vouched":
-      return `key ${name}: ${who} sent their parts, ${total} needed`;
-    case "given":
-      return isResharing
-        ? `key ${name}: ${who} have dealt their sub-shares; no machine reconstructs the key`
-        : `key ${name}: ${who} released their shares`;
-    case "dealt":
-      return `key ${name}: new shares dealt`;
-    case "accepted":
-      return `key ${name}: ${nodes.length} of ${total} nodes have their new shares`;
-    case "active":
-      return `key ${name}: the new shares are active on ${who}`;
-  }
+  const texts = {
+    proposed: `needs approval from ${total} of: ${open.join(", ")}\n  request ${hash}`,
+    approved: `approved by ${who || "nobody yet"}, ${total} needed`,
+    vouched: `${who} sent their parts, ${total} needed`,
+    given: isResharing
+      ? `${who} have dealt their sub-shares; no machine reconstructs the key`
+      : `${who} released their shares`,
+    dealt: "new shares dealt",
+    accepted: `${nodes.length} of ${total} nodes have their new shares`,
+    active: `the new shares are active on ${who}`,
+  };
+  return `key ${name}: ${texts[step]}`;
 }
 
 export function describeRedeal(
@@ -118,16 +112,13 @@ function describePending({ pending, unconfirmed, retaining, isUnproven }: OpenRe
 
 export function describeRefreshStep({ step, nodes, total }: RefreshProgress, name: string): string {
   const who = nodes.join(", ");
-  switch (step) {
-    case "ready":
-      return `key ${name}: ${nodes.length} of ${total} nodes are ready`;
-    case "dealt":
-      return `key ${name}: ${who} have dealt their sub-shares`;
-    case "accepted":
-      return `key ${name}: ${nodes.length} of ${total} nodes have their new shares`;
-    case "active":
-      return `key ${name}: the new shares are active`;
-  }
+  const texts = {
+    ready: `${nodes.length} of ${total} nodes are ready`,
+    dealt: `${who} have dealt their sub-shares`,
+    accepted: `${nodes.length} of ${total} nodes have their new shares`,
+    active: "the new shares are active",
+  };
+  return `key ${name}: ${texts[step]}`;
 }
 
 export function describeRefresh(

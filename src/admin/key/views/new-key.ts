@@ -1,7 +1,9 @@
 /** @module The progress of a generation or import, and what the operator must know about the new key. */
+import { counted } from "../../../base/util/format.js";
 import type { KeyInfo, KeygenProgress, DnskeyInfo, ImportedKey } from "../../../client/index.js";
 import { roleByFlags } from "../../../dns/dnskey.js";
 import { algorithmName } from "../../../dns/names.js";
+import { shellQuote } from "../../../health/host/fix-commands.js";
 import { generationFault, type KeySettings } from "../../../identity/key-settings.js";
 import { namedCurves } from "../../../dns/ecdsa-curves.js";
 
@@ -56,8 +58,8 @@ export function ecdsaWarnings(
       .filter(({ algorithm }) => algorithm === curve.algorithm)
       .map(({ threshold, parties: { length }, mayBeStolen }) => {
         const signers = threshold === length ? `all ${length}` : `${threshold} of its ${length}`;
-        const tolerated = `${mayBeStolen} compromised ${mayBeStolen === 1 ? "node" : "nodes"}`;
-        return `A ${threshold}-of-${length} ${curve.name} key needs ${signers} nodes to sign, and tolerates only ${tolerated}.`;
+
+        return `A ${threshold}-of-${length} ${curve.name} key needs ${signers} nodes to sign, and tolerates only ${counted(mayBeStolen, "compromised node")}.`;
       });
     const advice = `The threshold protocol for ${curve.name} is new and has had no external review. For a KSK, use 5 of 7 nodes, or 5 of 5 with a backup if the KSK is offline (docs/start/planning.md#choosing-an-algorithm).`;
     return limits.length === 0 ? [] : [...new Set(limits), advice];
@@ -69,7 +71,7 @@ export function notesOn({ dnskeys, copies }: Pick<ImportedKey, "dnskeys" | "copi
     `the DNSKEY is unchanged: ${dnskeys.map(dnskeyText).join(", or ")}`,
     "Warning: anyone who has a copy of the private key can sign without the nodes.",
     `Once the zone is signed through the token, destroy all copies${copies.length > 0 ? ":" : "."}`,
-    ...copies.map((copy) => `  shred -u ${shellWord(copy)}`),
+    ...copies.map((copy) => `  shred -u ${shellQuote(copy)}`),
     "Remember backups, snapshots, the old signer's disk, and the token that the key was exported from.",
   ];
 }
@@ -78,8 +80,4 @@ function dnskeyText({ zone, flags, algorithm, keyTag }: DnskeyInfo): string {
   const role = roleByFlags(flags);
   const of = zone === undefined ? "" : ` of ${zone}`;
   return `tag ${keyTag} as a ${role}${of} (${algorithmName(algorithm)})`;
-}
-
-function shellWord(path: string): string {
-  return /^[\w./+:@%~-]+$/.test(path) ? path : `'${path.replaceAll("'", String.raw`'\''`)}'`;
 }
