@@ -52,29 +52,16 @@ Examples:
   thsm node seal                    use the machine's TPM
   thsm node seal --check --recover  test the recovery passphrase
   thsm node seal --recover          after the TPM was cleared or replaced`,
-  run: (flags, context) =>
-    withSealer(context.config, async (sealer) => {
-      const code = await givenCode(sealer, flags);
-      if (flags.check !== true) return await seal(context, sealer, flags, code);
-      await (code === undefined ? sealer.check() : sealer.unlock(code));
-      const { node } = sealer;
-      const tested = code === undefined ? "sealing key" : "recovery passphrase";
-      return { value: { node, tested }, text: `the ${tested} opens the secret of node ${node}` };
-    }),
+  async run(flags, context) {
+    using sealer = await NodeSealer.open(context.config ?? defaultNodeConfig);
+    const code = await givenCode(sealer, flags);
+    if (flags.check !== true) return await seal(context, sealer, flags, code);
+    await (code === undefined ? sealer.check() : sealer.unlock(code));
+    const { node } = sealer;
+    const tested = code === undefined ? "sealing key" : "recovery passphrase";
+    return { value: { node, tested }, text: `the ${tested} opens the secret of node ${node}` };
+  },
 });
-
-/** Erases the node's secrets from memory, whatever happens. */
-export async function withSealer<T>(
-  config: string | undefined,
-  action: (sealer: NodeSealer) => Promise<T>,
-): Promise<T> {
-  const sealer = await NodeSealer.open(config ?? defaultNodeConfig);
-  try {
-    return await action(sealer);
-  } finally {
-    sealer.erase();
-  }
-}
 
 /** `runs` is undefined for a node that systemd does not start. */
 export function describeNextStep(runs: boolean | undefined): string {
@@ -139,13 +126,12 @@ export async function sealNewNode(
     existsSync(join(layouts.node.state, name)),
   );
   if (!hasTpm() || found.join() !== "secret") return;
-  await withSealer(defaultNodeConfig, async (sealer) => {
-    if (sealer.seal !== undefined) return;
-    requireKeeper(recoveryOut, "seal the new node with --recovery-out, or specify --no-seal");
-    printMessage("sealing the node with this machine's TPM; --no-seal skips that");
-    await sealer.unlock();
-    await convert(context, sealer, {}, recoveryOut);
-  });
+  using sealer = await NodeSealer.open(defaultNodeConfig);
+  if (sealer.seal !== undefined) return;
+  requireKeeper(recoveryOut, "seal the new node with --recovery-out, or specify --no-seal");
+  printMessage("sealing the node with this machine's TPM; --no-seal skips that");
+  await sealer.unlock();
+  await convert(context, sealer, {}, recoveryOut);
 }
 
 /** Without a terminal, the code could end up in a log on the node's disk. */

@@ -3,15 +3,15 @@
  * the transport: a member's NKey authorizes it, and its identity key authenticates its messages.
  */
 import {
-  createHash,
   createPrivateKey,
   createPublicKey,
   generateKeyPairSync,
+  hash,
+  type KeyObject,
   randomBytes,
   sign,
   verify,
   X509Certificate,
-  type KeyObject,
 } from "node:crypto";
 import { isIP } from "node:net";
 import forge from "node-forge";
@@ -264,7 +264,7 @@ function createKeyPair(): KeyPair {
 }
 
 function keyIdOf(spki: Uint8Array): string {
-  return createHash("sha256").update(spki).digest().subarray(0, 20).toString("binary");
+  return hash("sha256", spki, "buffer").subarray(0, 20).toString("binary");
 }
 
 function toPem(key: KeyObject): string {

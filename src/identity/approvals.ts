@@ -23,12 +23,11 @@ export function requestFingerprint(hashes: readonly string[]): string {
 export function groupByFingerprint(
   requests: readonly { readonly hash: string; readonly awaited: readonly string[] }[],
 ): { nodes: string[]; fingerprint: string }[] {
-  const nodesOf = new Map<string, string[]>();
-  for (const node of new Set(requests.flatMap(({ awaited }) => awaited))) {
-    const own = requests.filter(({ awaited }) => awaited.includes(node));
-    const fingerprint = approvalFingerprint(own.map(({ hash }) => hash));
-    nodesOf.set(fingerprint, [...(nodesOf.get(fingerprint) ?? []), node]);
-  }
+  const nodesOf = Map.groupBy(new Set(requests.flatMap(({ awaited }) => awaited)), (node) =>
+    approvalFingerprint(
+      requests.flatMap(({ hash, awaited }) => (awaited.includes(node) ? hash : [])),
+    ),
+  );
   return [...nodesOf].map(([fingerprint, nodes]) => ({ nodes, fingerprint }));
 }
 

@@ -2,14 +2,7 @@
  * @module Identity keys: the Ed25519 key (RFC 8032) with which a member signs every message it
  * stores. It is never the key that logs in to NATS: a login signs whatever the server sends.
  */
-import {
-  createHash,
-  createPrivateKey,
-  createPublicKey,
-  sign,
-  verify,
-  type KeyObject,
-} from "node:crypto";
+import { createPrivateKey, createPublicKey, hash, type KeyObject, sign, verify } from "node:crypto";
 import { HsmError } from "../base/errors.js";
 import { lockedBytes, sodiumFunction } from "../base/native/libsodium.js";
 import { toBase64url } from "../base/util/encoding.js";
@@ -42,7 +35,7 @@ export class IdentityPublicKey {
     }
     this.#bytes = Uint8Array.from(bytes);
     this.text = toBase64url(bytes);
-    this.keyId = createHash("sha256").update(bytes).digest("hex").slice(0, 16);
+    this.keyId = hash("sha256", bytes).slice(0, 16);
   }
 
   /**

@@ -102,16 +102,13 @@ export class PinAttempts {
       await this.#write(0);
       return result;
     } catch (error) {
-      if (hasCode(error, "ERR_WRONG_PIN")) {
-        if (!this.#isKnown(keyHash)) {
-          throw new WrongPinError(left - 1, `${error.message}; ${leftText(left - 1)}`);
-        }
-        await this.#write(wrong);
-        const again = "this PIN was tried before and is not counted again";
-        throw new WrongPinError(left, `${error.message}; ${again}; ${leftText(left)}`);
-      }
+      const isWrong = hasCode(error, "ERR_WRONG_PIN");
+      if (isWrong && !this.#isKnown(keyHash))
+        throw new WrongPinError(left - 1, `${error.message}; ${leftText(left - 1)}`);
       await this.#write(wrong);
-      throw error;
+      if (!isWrong) throw error;
+      const again = "this PIN was tried before and is not counted again";
+      throw new WrongPinError(left, `${error.message}; ${again}; ${leftText(left)}`);
     }
   }
 

@@ -3,7 +3,7 @@
  * exits. Writes are not synced: they survive a process crash at once, but a power failure only after some
  * seconds.
  */
-import { createHash, randomBytes } from "node:crypto";
+import { hash, randomBytes } from "node:crypto";
 import { readdir, stat, type FileHandle } from "node:fs/promises";
 import { join } from "node:path";
 import { tryLock } from "../base/native/kernel.js";
@@ -107,10 +107,7 @@ export class ProcessFile {
  */
 export async function machineTag(): Promise<string> {
   const id = await readIfPresent("/etc/machine-id").catch(() => undefined);
-  return createHash("sha256")
-    .update(id ?? "")
-    .digest("hex")
-    .slice(0, 8);
+  return hash("sha256", id ?? "").slice(0, 8);
 }
 
 /** Locks the file before giving it its final name, so that no other process takes it for abandoned. */
@@ -131,12 +128,8 @@ async function writeLocked(path: string, text: string): Promise<FileHandle> {
 
 /** Takes the lock of a file whose process has ended. Undefined if the file is locked, missing or owned by another user. */
 async function lockIfAbandoned(path: string): Promise<FileHandle | undefined> {
-  let file;
-  try {
-    file = await open(path, "r+");
-  } catch {
-    return undefined;
-  }
+  const file = await open(path, "r+").catch(() => undefined);
+  if (file === undefined) return undefined;
   try {
     // Since it was opened, its owner may have replaced it, or another process may have taken it over.
     const isFree = await tryLock(file.fd, "exclusive");

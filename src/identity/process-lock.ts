@@ -15,7 +15,7 @@ import { codeOf, hasCode, HsmError, withDetail, wrapError } from "../base/errors
 import { tryLock } from "../base/native/kernel.js";
 import { link, open, rename, rm, unlink } from "../base/process/files.js";
 import { readProcessStat } from "../base/process/proc-stat.js";
-import { isMissing } from "./secret-file.js";
+import { ignoreMissing } from "./secret-file.js";
 
 export type Release = () => Promise<void>;
 
@@ -98,14 +98,10 @@ async function release(path: string): Promise<void> {
 /** World-readable: the file has no secrets, and other users' processes must see who holds the lock. */
 async function writePublic(path: string, text: string): Promise<void> {
   try {
-    const file = await open(path, "wx");
-    try {
-      // By the descriptor, because the directory's owner could replace the path with a link.
-      await file.chmod(0o644);
-      await file.writeFile(text);
-    } finally {
-      await file.close();
-    }
+    await using file = await open(path, "wx");
+    // By the descriptor, because the directory's owner could replace the path with a link.
+    await file.chmod(0o644);
+    await file.writeFile(text);
   } catch (error) {
     // On a full disk each try would leave an empty file.
     await rm(path, { force: true });
@@ -123,27 +119,18 @@ async function listGenerations(directory: string, name: string): Promise<number[
 }
 
 async function requireFree(directory: string, name: string): Promise<void> {
-  let file;
-  try {
-    file = await open(join(directory, name));
-  } catch (error) {
-    // Succeeded and removed meanwhile.
-    if (isMissing(error)) return;
-    throw error;
-  }
-  try {
-    // A shared lock, so that concurrent checks do not conflict.
-    const isHeld = !(await lockFile(directory, file, "shared"));
-    const holder = (await file.readFile("utf8")).trim();
-    const [pid = ""] = holder.split(" ");
-    const isHere = holder !== "" && holder === (await describeProcess(Number(pid)));
-    if (!isHeld && !isHere) return;
-    const where = isHere ? "" : " in another container or on another machine";
-    const text = `${directory} is in use by process ${pid}${where}: only one process may use it at a time`;
-    throw withDetail(new HsmError("ERR_CONFLICT", text), { kind: "already-running" });
-  } finally {
-    await file.close();
-  }
+  await using file = await open(join(directory, name)).catch(ignoreMissing);
+  // Succeeded and removed meanwhile.
+  if (file === undefined) return;
+  // A shared lock, so that concurrent checks do not conflict.
+  const isHeld = !(await lockFile(directory, file, "shared"));
+  const holder = (await file.readFile("utf8")).trim();
+  const [pid = ""] = holder.split(" ");
+  const isHere = holder !== "" && holder === (await describeProcess(Number(pid)));
+  if (!isHeld && !isHere) return;
+  const where = isHere ? "" : " in another container or on another machine";
+  const text = `${directory} is in use by process ${pid}${where}: only one process may use it at a time`;
+  throw withDetail(new HsmError("ERR_CONFLICT", text), { kind: "already-running" });
 }
 
 async function lockFile(

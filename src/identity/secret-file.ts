@@ -41,25 +41,20 @@ export async function readSecretFile(
   path: string,
   maxBytes: number = maxSecretBytes,
 ): Promise<Buffer> {
-  let file;
-  try {
-    // Non-blocking, so that opening a named pipe does not hang.
-    file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
-  } catch (cause) {
-    throw wrapError("ERR_INVALID_CONFIG", `cannot read ${path}`, cause);
-  }
-  try {
-    // Check the open file, so that it cannot be swapped between check and use.
-    requireOwnersOnly(path, await file.stat());
-    await requireSafeDirectory(dirname(path));
-    return await readOpenFile(file, path, maxBytes).catch((cause: unknown) => {
-      const text =
-        cause instanceof HsmError ? cause.message : `cannot read ${path}: ${reasonOf(cause)}`;
-      throw new HsmError("ERR_INVALID_CONFIG", text, { cause });
-    });
-  } finally {
-    await file.close();
-  }
+  // Non-blocking, so that opening a named pipe does not hang.
+  await using file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK).catch(
+    (cause: unknown) => {
+      throw wrapError("ERR_INVALID_CONFIG", `cannot read ${path}`, cause);
+    },
+  );
+  // Check the open file, so that it cannot be swapped between check and use.
+  requireOwnersOnly(path, await file.stat());
+  await requireSafeDirectory(dirname(path));
+  return await readOpenFile(file, path, maxBytes).catch((cause: unknown) => {
+    const text =
+      cause instanceof HsmError ? cause.message : `cannot read ${path}: ${reasonOf(cause)}`;
+    throw new HsmError("ERR_INVALID_CONFIG", text, { cause });
+  });
 }
 
 /**
@@ -238,13 +233,8 @@ export async function eraseDrafts(
  */
 export async function eraseFile(path: string): Promise<void> {
   requireMayWrite(path);
-  let file;
-  try {
-    file = await open(path, "r+");
-  } catch (error) {
-    if (isMissing(error)) return;
-    throw error;
-  }
+  const file = await open(path, "r+").catch(ignoreMissing);
+  if (file === undefined) return;
   try {
     await overwrite(file);
   } finally {
@@ -261,38 +251,29 @@ async function overwrite(file: FileHandle): Promise<void> {
 }
 
 /** The bytes of a file, or undefined when there is none. */
-export async function readIfPresent(path: string): Promise<Buffer | undefined> {
-  try {
-    return await readFile(path);
-  } catch (error) {
-    if (isMissing(error)) return undefined;
-    throw error;
-  }
+export function readIfPresent(path: string): Promise<Buffer | undefined> {
+  return readFile(path).catch(ignoreMissing);
 }
 
 /** The names in a directory. Empty if it does not exist. */
 export async function listIfPresent(directory: string): Promise<string[]> {
-  try {
-    return await readdir(directory);
-  } catch (error) {
-    if (isMissing(error)) return [];
-    throw error;
-  }
+  return (await readdir(directory).catch(ignoreMissing)) ?? [];
 }
 
 /** Makes names in a directory durable: a file that was created, renamed or removed. */
 export async function syncDirectory(path: string): Promise<void> {
-  const directory = await open(path, constants.O_RDONLY);
-  try {
-    await directory.sync();
-  } finally {
-    await directory.close();
-  }
+  await using directory = await open(path, constants.O_RDONLY);
+  await directory.sync();
 }
 
 /** Whether `readSecretFile` failed because the file does not exist. */
 export function isMissingSecret(error: unknown): boolean {
   return error instanceof HsmError && isMissing(error.cause);
+}
+
+/** For a `catch`: returns undefined if the file does not exist, and throws any other error. */
+export function ignoreMissing(error: unknown): undefined {
+  if (!isMissing(error)) throw error;
 }
 
 export function isMissing(error: unknown): boolean {

@@ -32,19 +32,15 @@ const retiredSettings: ReadonlySet<string> = new Set([
  * @throws Error as `readFile` if it cannot be read
  */
 export async function readSettings(path: string): Promise<string> {
-  const file = await open(path, "r");
-  try {
-    const stats = await file.stat();
-    if (stats.isDirectory() || stats.isCharacterDevice() || stats.isBlockDevice()) {
-      const kind = stats.isDirectory() ? "directory" : "device";
-      throw new HsmError("ERR_INVALID_CONFIG", `expected a configuration file, found a ${kind}`);
-    }
-    await requireSafePermissions(path, stats);
-    await requireSafeDirectory(dirname(path));
-    return decodeText(await readOpenFile(file, path, maxSettingsBytes));
-  } finally {
-    await file.close();
+  await using file = await open(path, "r");
+  const stats = await file.stat();
+  if (stats.isDirectory() || stats.isCharacterDevice() || stats.isBlockDevice()) {
+    const kind = stats.isDirectory() ? "directory" : "device";
+    throw new HsmError("ERR_INVALID_CONFIG", `expected a configuration file, found a ${kind}`);
   }
+  await requireSafePermissions(path, stats);
+  await requireSafeDirectory(dirname(path));
+  return decodeText(await readOpenFile(file, path, maxSettingsBytes));
 }
 
 /** The text of a file that needs no protection, such as NAME.public.toml. @throws as `readSmallFile` */

@@ -136,6 +136,7 @@ async function open(at: Place, flags: string | number) {
     datasync: sync,
     chmod: () => Promise.resolve(),
     close: () => Promise.resolve(),
+    [Symbol.asyncDispose]: () => Promise.resolve(),
   };
 }
 

@@ -16,7 +16,7 @@ import { isStateFile } from "../../keys/custodians/key-state.js";
 import type { OnRemark } from "../../keys/custodians/saved-keys.js";
 import { isSavedFile, readSavedFile } from "../../keys/custodians/saved-file.js";
 import { custodianSetText } from "../../identity/custodian.js";
-import { groupKeys, listText } from "../../base/util/key-groups.js";
+import { listText } from "../../base/util/key-groups.js";
 import { cannotRead } from "../../base/util/small-file.js";
 import { inTokens } from "../key/select.js";
 
@@ -159,9 +159,8 @@ export async function verifyBackups(
   backups: readonly RecordedBackup[],
   keys: readonly KeyInfo[],
 ): Promise<Verdict[]> {
-  const recorded = new Map(groupKeys(backups, ({ hash }) => hash));
-  const found: Verdict[] = [];
-  for (const file of files) found.push(await classify(file, recorded));
+  const recorded = Map.groupBy(backups, ({ hash }) => hash);
+  const found = await Array.fromAsync(files, (file) => classify(file, recorded));
   const here = new Set(found.flatMap(({ key, state }) => (state === "good" ? key : [])));
   const missing = keys
     .filter(({ keyId }) => !here.has(keyId))

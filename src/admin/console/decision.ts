@@ -1,5 +1,5 @@
 /** @module What the commands on a node's console have in common: each shows a decision, stores it, and waits for the node. */
-import { pollUntil } from "../../base/util/waiting.js";
+import { type Polling, pollUntil } from "../../base/util/waiting.js";
 
 export interface ConsoleSite {
   readonly dataDir: string;
@@ -21,9 +21,9 @@ export interface Decision {
 }
 
 /** The node polls every second. */
-const nodeTimeoutMs = 5000;
+export const nodePolling: Polling = { everyMs: 100, limitMs: 5000 };
 
 /** Returns false if the node has not done it in time. */
 export function waitForNode(isDone: () => Promise<boolean>): Promise<boolean> {
-  return pollUntil(isDone, { everyMs: 100, limitMs: nodeTimeoutMs });
+  return pollUntil(isDone, nodePolling);
 }

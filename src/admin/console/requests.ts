@@ -1,5 +1,6 @@
 /** @module Finds the redeals, rosters and guards that a typed code names, and stores the administrator's verdict on them. */
 import { join } from "node:path";
+import { poll } from "../../base/util/waiting.js";
 import { Mailbox } from "../../identity/approvals/mailbox.js";
 import type {
   RedealListing,
@@ -29,7 +30,13 @@ import {
   rejectionCode,
   rosterHead,
 } from "./views/screens.js";
-import { waitForNode, type ConsoleSite, type Decision, type Outcome } from "./decision.js";
+import {
+  type ConsoleSite,
+  type Decision,
+  nodePolling,
+  type Outcome,
+  waitForNode,
+} from "./decision.js";
 
 const done = { approve: "approved", reject: "rejected" } as const;
 
@@ -300,8 +307,6 @@ function namedBy<Request>(
 }
 
 /** The request may have been published a moment ago. */
-async function eventually<T>(find: () => Promise<T | undefined>): Promise<T | undefined> {
-  let found: T | undefined;
-  await waitForNode(async () => (found = await find()) !== undefined);
-  return found;
+function eventually<T>(find: () => Promise<T | undefined>): Promise<T | undefined> {
+  return poll(find, (found) => found !== undefined, nodePolling);
 }

@@ -4,9 +4,10 @@
  *
  * @module
  */
+import { once } from "node:events";
 import { existsSync } from "node:fs";
 import { readFile, readdir } from "node:fs/promises";
-import { createConnection } from "node:net";
+import { createConnection, type NetConnectOpts } from "node:net";
 import { join, resolve } from "node:path";
 import { agentFiles } from "../../deployment/agent-config.js";
 import { readAgentState } from "../../deployment/agent-state.js";
@@ -344,15 +345,14 @@ async function becomesReady(
   return ready;
 }
 
-function accepts(where: { host: string; port: number } | { path: string }): Promise<boolean> {
-  return new Promise((resolvePromise) => {
-    const socket = createConnection(where);
-    socket.once("connect", () => {
-      socket.destroy();
-      resolvePromise(true);
-    });
-    socket.once("error", () => resolvePromise(false));
-  });
+async function accepts(where: NetConnectOpts): Promise<boolean> {
+  const socket = createConnection(where);
+  return await once(socket, "connect")
+    .then(
+      () => true,
+      () => false,
+    )
+    .finally(() => socket.destroy());
 }
 
 async function exists(dir: string): Promise<boolean> {

@@ -57,7 +57,7 @@ export async function dealBatch(
     throw new HsmError("ERR_CONFLICT", text);
   }
   const active = known.filter((one) => one.state === "active" && one.algorithm === "rsa");
-  const byZone = new Map(groupKeys(active, ({ label }) => batchLabel.exec(label)?.[1] ?? ""));
+  const byZone = Map.groupBy(active, ({ label }) => batchLabel.exec(label)?.[1] ?? "");
   const keysOf = (name: string): KeyInfo[] =>
     (byZone.get(name) ?? [])
       .slice(-mostUnassigned)

@@ -65,7 +65,7 @@ export class NodeSealer {
     this.#conversion = conversion;
   }
 
-  /** Changes nothing. The caller calls `erase`. @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE` */
+  /** Changes nothing. The caller disposes of the result. @throws HsmError `ERR_INVALID_CONFIG`, `ERR_UNTRUSTED_FILE` */
   static async open(configFile: string): Promise<NodeSealer> {
     const config = await asOwner(userFor(configFile), () => readNodeConfig(configFile));
     const user = userFor(configFile, [join(config.dataDir, "secret")]);
@@ -180,7 +180,8 @@ export class NodeSealer {
     return await withPassphraseFile(file, this.#config.dataDir, convert, () => stamp() !== before);
   }
 
-  erase(): void {
+  /** Erases the node's secrets from memory. */
+  [Symbol.dispose](): void {
     this.#conversion.erase();
   }
 

@@ -92,8 +92,7 @@ async function destroyZone(
     // The zone may have returned while the question waited.
     keys = await select(keys);
   }
-  const results = [];
-  for (const { keyId } of keys) results.push(await destroy(context, client, keyId));
+  const results = await Array.fromAsync(keys, ({ keyId }) => destroy(context, client, keyId));
   return { value: results.map(({ value }) => value), text: results.map(({ text }) => text) };
 }
 

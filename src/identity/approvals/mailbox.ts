@@ -124,9 +124,7 @@ export class Mailbox<K extends Kind> {
 
   /** All that `read` yields. */
   async verdicts(): Promise<Map<string, Verdict>> {
-    const all = new Map<string, Verdict>();
-    for await (const [name, verdict] of this.read()) all.set(name, verdict);
-    return all;
+    return new Map(await Array.fromAsync(this.read()));
   }
 
   /** The node logs why it does not act on a verdict. */

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { createHash } from "node:crypto";
+import { hash as digestOf } from "node:crypto";
 import {
   listCustodians,
   listPossibleDnskeys,
@@ -114,7 +114,7 @@ function describeBackup(
       ? ["  DNSKEY   none: the key's policy allows no DNSSEC signatures"]
       : []),
     ...(zone === undefined || first === undefined
-      ? [`  SHA-256  of the public key: ${createHash("sha256").update(publicKey).digest("hex")}`]
+      ? [`  SHA-256  of the public key: ${digestOf("sha256", publicKey)}`]
       : []),
     `  backup   ${hash.slice(0, 16)}, can be opened by ${who}`,
   ];

@@ -10,7 +10,6 @@ import type {
 } from "../../../identity/approvals/requests.js";
 import { parseStatement, statementId } from "../../../keys/ceremony/statement-text.js";
 import type { KeyNames } from "../../../health/key-names.js";
-import { groupKeys } from "../../../base/util/key-groups.js";
 import { oneLine, quoted } from "../../../base/util/one-line.js";
 import { lengthOf } from "../../ceremony/views/format.js";
 import { summaryOf } from "../../ceremony/views/summary.js";
@@ -24,33 +23,28 @@ function rejectionLine(hash: string): string {
   return `to reject  thsm node reject ${rejectionCode(hash)}`;
 }
 
-export function describeRedeals(redeals: readonly ShownRedeal[], names: KeyNames): string[] {
-  return changesOf(redeals).map((change) => describeChange(change, names));
-}
+/** Requests that agree in these differ only in their keys, and are described together. */
+const terms = [
+  "client",
+  "reason",
+  "token",
+  "threshold",
+  "nextThreshold",
+  "holders",
+  "next",
+  "lost",
+  "fingerprints",
+  "custodians",
+  "opening",
+  "isRestore",
+  "clients",
+  "newcomers",
+  "avoidsResharing",
+] as const;
 
-/** Requests that differ only in their keys are described together. */
-function changesOf(redeals: readonly ShownRedeal[]): ShownRedeal[][] {
-  const changes = groupKeys(redeals, (one) => {
-    const { client, reason, token, threshold, nextThreshold, holders, next, lost } = one;
-    return JSON.stringify([
-      client,
-      reason,
-      token,
-      threshold,
-      nextThreshold,
-      holders,
-      next,
-      lost,
-      one.fingerprints,
-      one.custodians,
-      one.opening,
-      one.isRestore,
-      one.clients,
-      one.newcomers,
-      one.avoidsResharing,
-    ]);
-  });
-  return changes.map(([, change]) => change);
+export function describeRedeals(redeals: readonly ShownRedeal[], names: KeyNames): string[] {
+  const changes = Map.groupBy(redeals, (one) => JSON.stringify(terms.map((name) => one[name])));
+  return [...changes.values()].map((change) => describeChange(change, names));
 }
 
 function describeChange(change: readonly ShownRedeal[], names: KeyNames): string {
