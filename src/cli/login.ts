@@ -26,8 +26,7 @@ export async function login(options: GlobalOptions, client: HsmClient): Promise<
   const fromEnvironment = process.env["THSM_PIN"];
   if (fromEnvironment !== undefined) return void (await client.unlock(fromEnvironment)).fill(0);
   const { pinSource } = await readClientConfig(configFile(options));
-  const otherwise =
-    "a PIN is needed: set pinSource in client.toml or THSM_PIN, or run this on a terminal";
+  const otherwise = "a PIN is needed: set pinSource in client.toml or THSM_PIN";
   (await withPin(pinSource, otherwise, (pin) => client.unlock(pin))).fill(0);
 }
 
@@ -43,7 +42,7 @@ export async function withPin<T>(
 
 /**
  * Reads a code from the terminal, or from a file that only its owner may read. The code may span several lines.
- * @throws HsmError `ERR_NOT_LOGGED_IN` with the message `otherwise` if there is neither a file nor a terminal
+ * @throws HsmError `ERR_NOT_LOGGED_IN` with a message that begins with `otherwise`, if there is neither a file nor a terminal
  */
 export async function readSecretText(
   source: string | undefined,
@@ -66,7 +65,8 @@ export async function readPassphrases(
 }
 
 async function promptSecret(prompt: string, otherwise: string): Promise<string> {
-  if (!process.stdin.isTTY) throw new HsmError("ERR_NOT_LOGGED_IN", otherwise);
+  if (!process.stdin.isTTY)
+    throw new HsmError("ERR_NOT_LOGGED_IN", `${otherwise}, or run this on a terminal`);
   process.stderr.write(`${prompt}: `);
   const muted = new Writable({ write: (_chunk, _encoding, done) => done() });
   const terminal = createInterface({ input: process.stdin, output: muted, terminal: true });

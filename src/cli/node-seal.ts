@@ -83,8 +83,7 @@ async function givenCode(
       `node ${sealer.node} is not sealed: run thsm node seal`,
     );
   if (!isAsked) return undefined;
-  const otherwise =
-    "the recovery passphrase is needed: specify --recovery-source, or run this on a terminal";
+  const otherwise = "the recovery passphrase is needed: specify --recovery-source";
   return await readSecretText(recoverySource, "recovery passphrase", otherwise);
 }
 

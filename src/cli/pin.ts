@@ -9,7 +9,7 @@ import { configFile } from "../admin/member-config.js";
 import { command, type Context, type Group } from "./row.js";
 import { readNewPin, readSecretText, withPin } from "./login.js";
 
-const newPinMissing = "a new PIN is needed: specify --new-pin-source, or run this on a terminal";
+const newPinMissing = "a new PIN is needed: specify --new-pin-source";
 
 const newPinFlag = {
   "--new-pin-source <file>": "read the new PIN from this file (default: prompt)",
@@ -31,7 +31,7 @@ A file given to this command must have mode 0600, and must belong to the user
 who runs the command.`,
   async run({ pinSource, newPinSource }, context) {
     const lock = await openLock(context);
-    const otherwise = "the PIN is needed: specify --pin-source, or run this on a terminal";
+    const otherwise = "the PIN is needed: specify --pin-source";
     const ticket = await withPin(pinSource, otherwise, async (old) =>
       lock.changePin(old, await readNewPin(newPinSource, newPinMissing)),
     );
