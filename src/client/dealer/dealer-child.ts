@@ -4,15 +4,24 @@
  * keeps its parent's priority, because on a busy host a lower one would prolong the life of the whole key.
  */
 import { concealProcess } from "../../base/process/conceal.js";
-import { publicKeyText, encryptBackup } from "../../keys/custodians/backup.js";
+import { type BackupSubject, publicKeyText, encryptBackup } from "../../keys/custodians/backup.js";
 import { readBackupFile } from "../../keys/custodians/joint-backup.js";
 import { asHsmError, describeError, HsmError } from "../../base/errors.js";
-import { openKey, schemeOf, type Dealt } from "../../scheme/index.js";
-import { encryptShare } from "../../streams/wire/sealing.js";
+import {
+  type PublicRecord,
+  type SchemeName,
+  openKey,
+  schemeOf,
+  type Dealt,
+} from "../../scheme/index.js";
+import { type Addressee, encryptShare } from "../../streams/wire/sealing.js";
 import { readAll, readKey, type ForeignKey, type KeyFileOptions } from "../import/read-key.js";
-import { GatheredKey } from "./gathered-key.js";
+import { type WholeKey, GatheredKey } from "./gathered-key.js";
 import { mismatch, writePrivateFiles } from "./key-export.js";
-import { keyFileDescriptor, type FromDealer, type ToDealer } from "./protocol.js";
+import { type PrivateFile, keyFileDescriptor, type FromDealer, type ToDealer } from "./protocol.js";
+import type { EncryptedShare } from "../../streams/wire/deals.js";
+import type { CustodianSet } from "../../keys/key-record.js";
+import type { ReleasedPart } from "../../keys/custodians/restore-request.js";
 
 /** Deals the key that has been loaded, or that is being generated. */
 let prepared: Promise<(parties: number, threshold: number) => Dealt | Promise<Dealt>> | undefined;
@@ -27,121 +36,144 @@ concealProcess();
 process.on("disconnect", () => process.kill(process.pid, "SIGKILL"));
 // Ctrl-C reaches the whole process group. The parent decides what happens to the key.
 process.on("SIGINT", () => undefined);
-process.on("message", (request: ToDealer) => {
-  handle(request).catch((error: unknown) => {
-    const { code, message } = asHsmError(error, "ERR_INTERNAL", describeError(error));
-    reply({ op: "failed", code, message });
-  });
+process.on("message", ({ id, op, args }: ToDealer<keyof Operations>) => {
+  Promise.try((): unknown => Reflect.apply(operations[op], undefined, args)).then(
+    (result) => reply({ id, result }),
+    (error: unknown) => {
+      const { code, message } = asHsmError(error, "ERR_INTERNAL", describeError(error));
+      reply({ id, code, message });
+    },
+  );
 });
 
-async function handle(message: ToDealer): Promise<void> {
-  switch (message.op) {
-    case "prepare": {
-      const scheme = schemeOf(message);
-      if (scheme === undefined) throw new Error(`unknown scheme ${message.scheme}`);
-      prepared = scheme.prepare(message.size, () => reply({ op: "prime-found" }));
-      await prepared;
-      return;
-    }
-    case "read": {
-      reply({ op: "read", ...(await loadKeyFile(message.options)) });
-      return;
-    }
-    case "deal": {
-      if (prepared === undefined) throw new Error("the dealer has no key to deal");
-      const deal = await prepared;
-      prepared = undefined;
-      dealt = await deal(message.parties, message.threshold);
-      reply({ op: "dealt", record: dealt.record });
-      return;
-    }
-    case "forget": {
-      dealt = undefined;
-      return;
-    }
-    case "seal": {
-      if (dealt === undefined) throw new Error("the key has not been dealt yet");
-      const plain = dealt.secretOf(message.to.party);
-      try {
-        reply({ op: "sealed", sealed: await encryptShare(message.to, plain) });
-      } catch {
-        reply({ op: "unsealable", sealingKey: message.to.sealingKey });
-      } finally {
-        plain.fill(0);
-      }
-      return;
-    }
-    case "back-up": {
-      reply({ op: "backed-up", file: await backUp(message) });
-      return;
-    }
-    case "create-one-time-key": {
-      const { key } = message;
-      const one = await GatheredKey.open();
-      gathered.set(key, one);
-      reply({ op: "listening", key, sealingKey: one.sealingKey });
-      return;
-    }
-    case "re-encrypt": {
-      const { sealed, sealingKey } = message;
-      const { key, party } = sealed;
-      try {
-        const passed = await gatheredFor(key).pass(sealed, sealingKey);
-        reply({ op: "passed", key, party, sealed: passed });
-      } catch (error) {
-        reply({ op: "passed", key, party, fault: describeError(error) });
-      }
-      return;
-    }
-    case "take": {
-      const { key, party } = message.sealed;
-      const fault = await faultOf(() => gatheredFor(key).takeShare(message.sealed, message.record));
-      reply({ op: "taken", key, by: String(party), fault });
-      return;
-    }
-    case "take-part": {
-      const { key, custodian, given, backup } = message;
-      let isEnough = false;
-      const fault = await faultOf(async () => {
-        isEnough = await gatheredFor(key).takePart(custodian, given, readBackupFile(backup));
-      });
-      reply({ op: "taken", key, by: custodian, fault, isEnough });
-      return;
-    }
-    case "export": {
-      const key = await gatheredFor(message.key).join();
-      gathered.delete(message.key);
-      await writePrivateFiles(key, message.files);
-      reply({ op: "exported", key: message.key });
-      return;
-    }
-    case "reconstruct": {
-      const { scheme, whole, publicKey } = await gatheredFor(message.key).join();
-      gathered.delete(message.key);
-      prepared = Promise.resolve(async (parties, threshold) => {
-        try {
-          const made = await scheme.deal?.(whole, parties, threshold);
-          if (made === undefined) throw new TypeError("unreachable");
-          if (publicKey === undefined || publicKey === publicKeyOf(made.record)) return made;
-          throw mismatch();
-        } finally {
-          whole.fill(0);
-        }
-      });
-      reply({ op: "joined", key: message.key });
-    }
-  }
-}
+export type Operations = typeof operations;
 
-/** Loads the key file. Returns no key if a passphrase is needed. @throws HsmError as `readKey` */
-async function loadKeyFile(options: KeyFileOptions): Promise<{ key?: ForeignKey }> {
-  keyFile ??= readAll(keyFileDescriptor);
-  const bytes = await keyFile;
-  const found = await readKey(bytes, options);
-  if (found === undefined) return {};
-  bytes.fill(0);
-  prepared = Promise.resolve(found.deal);
-  return { key: found.key };
+/** What the parent can ask for. Every result is sent to it, so none may contain a secret. */
+const operations = {
+  /** Starts to generate a key. `deal` reports a failure too. */
+  async prepare(name: SchemeName, size: number): Promise<void> {
+    const scheme = schemeOf(name);
+    if (scheme === undefined) throw new Error(`unknown scheme ${name.scheme}`);
+    prepared = scheme.prepare(size, () => reply({ id: "prime-found" }));
+    await prepared;
+  },
+
+  /**
+   * Loads the key file that the child was started with, and returns the public part of its key. Undefined if a
+   * passphrase is needed: ask again with it. @throws HsmError as `readKey`
+   */
+  async read(options: KeyFileOptions): Promise<ForeignKey | undefined> {
+    keyFile ??= readAll(keyFileDescriptor);
+    const bytes = await keyFile;
+    const found = await readKey(bytes, options);
+    if (found === undefined) return undefined;
+    bytes.fill(0);
+    prepared = Promise.resolve(found.deal);
+    return found.key;
+  },
+
+  async deal(parties: number, threshold: number): Promise<PublicRecord> {
+    if (prepared === undefined) throw new Error("the dealer has no key to deal");
+    const deal = await prepared;
+    prepared = undefined;
+    dealt = await deal(parties, threshold);
+    return dealt.record;
+  },
+
+  /** Drops the shares of the last `deal`. */
+  forget(): void {
+    dealt = undefined;
+  },
+
+  async seal(to: Addressee): Promise<EncryptedShare> {
+    const plain = requireDealt().secretOf(to.party);
+    try {
+      return await encryptShare(to, plain);
+    } catch {
+      const text = `${to.node} sent an invalid one-time encryption key`;
+      throw new HsmError("ERR_INVALID_MESSAGE", text);
+    } finally {
+      plain.fill(0);
+    }
+  },
+
+  /** Encrypts the key for its custodians. It is reconstructed from the new shares, which also checks them. */
+  async backUp(
+    subject: Omit<BackupSubject, "publicKey">,
+    custodianSet: CustodianSet,
+  ): Promise<Uint8Array> {
+    const key = requireDealt();
+    const { record } = key;
+    const scheme = schemeOf(record);
+    if (scheme?.recover === undefined) {
+      const text = `a key of scheme ${record.scheme} cannot be backed up`;
+      throw new HsmError("ERR_UNSUPPORTED_MECHANISM", text);
+    }
+    const shares = Array.from({ length: record.threshold }, (_, i) => key.secretOf(i + 1));
+    let whole: Uint8Array | undefined;
+    try {
+      whole = await scheme.recover(openKey(record), shares);
+      return await encryptBackup(
+        whole,
+        { ...subject, publicKey: publicKeyOf(record) },
+        custodianSet,
+      );
+    } finally {
+      for (const secret of [whole, ...shares]) secret?.fill(0);
+    }
+  },
+
+  /** Starts a reconstruction: creates the one-time key to which shares and backup parts are encrypted. */
+  async listen(key: string): Promise<string> {
+    const one = await GatheredKey.open();
+    gathered.set(key, one);
+    return one.sealingKey;
+  },
+
+  /** Re-encrypts a holder's share for the process that reconstructs the key. This process keeps no copy. */
+  pass(sealed: EncryptedShare, sealingKey: string): Promise<EncryptedShare> {
+    return gather(sealed.key, (one) => one.pass(sealed, sealingKey));
+  },
+
+  /** Adds a holder's share, which must match the public record. */
+  take(sealed: EncryptedShare, record: PublicRecord): Promise<void> {
+    return gather(sealed.key, (one) => one.takeShare(sealed, record));
+  },
+
+  /** Adds a custodian's part of a backup. Returns whether the parts so far open it. */
+  takePart(
+    key: string,
+    custodian: string,
+    given: ReleasedPart,
+    backup: Uint8Array,
+  ): Promise<boolean> {
+    return gather(key, (one) => one.takePart(custodian, given, readBackupFile(backup)));
+  },
+
+  /** Reconstructs the key from the accepted parts of a backup, and writes it to files instead of dealing it. */
+  async export(key: string, files: readonly PrivateFile[]): Promise<void> {
+    await writePrivateFiles(await join(key), files);
+  },
+
+  /** Reconstructs the key from the accepted shares or parts. The next `deal` deals it. */
+  async reconstruct(key: string): Promise<void> {
+    const { scheme, whole, publicKey } = await join(key);
+    prepared = Promise.resolve(async (parties, threshold) => {
+      try {
+        const made = await scheme.deal?.(whole, parties, threshold);
+        if (made === undefined) throw new TypeError("unreachable");
+        if (publicKey === undefined || publicKey === publicKeyOf(made.record)) return made;
+        throw mismatch();
+      } finally {
+        whole.fill(0);
+      }
+    });
+  },
+};
+
+function requireDealt(): Dealt {
+  if (dealt === undefined) throw new Error("the key has not been dealt yet");
+  return dealt;
 }
 
 function gatheredFor(key: string): GatheredKey {
@@ -150,40 +182,22 @@ function gatheredFor(key: string): GatheredKey {
   return one;
 }
 
-/** Returns the error text instead of throwing: one invalid share or part must not fail other pending requests. */
-async function faultOf(take: () => Promise<void>): Promise<string | undefined> {
+/** Uses a share or part that someone else has sent. @throws HsmError `ERR_INVALID_KEY_SHARE` for every failure */
+async function gather<T>(key: string, use: (one: GatheredKey) => Promise<T>): Promise<T> {
   try {
-    await take();
-    return undefined;
+    return await use(gatheredFor(key));
   } catch (error) {
-    return describeError(error);
+    throw new HsmError("ERR_INVALID_KEY_SHARE", describeError(error));
   }
 }
 
-/** Encrypts the key for its custodians. It is reconstructed from the new shares, which also checks them. */
-async function backUp({
-  subject,
-  custodianSet,
-}: Extract<ToDealer, { op: "back-up" }>): Promise<Uint8Array> {
-  if (dealt === undefined) throw new Error("the key has not been dealt yet");
-  const { record } = dealt;
-  const scheme = schemeOf(record);
-  if (scheme?.recover === undefined) {
-    const text = `a key of scheme ${record.scheme} cannot be backed up`;
-    throw new HsmError("ERR_UNSUPPORTED_MECHANISM", text);
-  }
-  const secrets = Array.from({ length: record.threshold }, (_, i) => dealt?.secretOf(i + 1));
-  const shares = secrets.filter((one) => one !== undefined);
-  let whole: Uint8Array | undefined;
-  try {
-    whole = await scheme.recover(openKey(record), shares);
-    return await encryptBackup(whole, { ...subject, publicKey: publicKeyOf(record) }, custodianSet);
-  } finally {
-    for (const secret of [whole, ...shares]) secret?.fill(0);
-  }
+async function join(key: string): Promise<WholeKey> {
+  const whole = await gatheredFor(key).join();
+  gathered.delete(key);
+  return whole;
 }
 
-function publicKeyOf(record: Dealt["record"]): string {
+function publicKeyOf(record: PublicRecord): string {
   return publicKeyText(openKey(record));
 }
 

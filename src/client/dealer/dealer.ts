@@ -13,12 +13,12 @@ export class Dealer extends DealingProcess {
   constructor(size: number, { algorithm, scheme }: SchemeName = rsa) {
     super();
     this.onMessage((message) => {
-      if (message.op !== "prime-found") return;
+      if (message.id !== "prime-found") return;
       this.#primesFound += 1;
       this.#onPrime?.(this.#primesFound);
       if (this.#primesFound === 2) this.#onReady?.();
     });
-    this.send({ op: "prepare", algorithm, scheme, size });
+    this.send("prepare", [{ algorithm, scheme }, size]);
   }
 
   /** Whether the prime search is still running. */

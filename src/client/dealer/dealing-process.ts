@@ -9,18 +9,22 @@ import { packageFolder } from "../../base/package.js";
 import type { PublicRecord } from "../../scheme/index.js";
 import type { EncryptedShare } from "../../streams/wire/deals.js";
 import type { Addressee } from "../../streams/wire/sealing.js";
-import type { FromDealer, ToDealer } from "./protocol.js";
+import { keyFileDescriptor, type FromDealer, type ToDealer } from "./protocol.js";
 import { isImpersonating } from "../../base/process/users.js";
+import type { Operations } from "./dealer-child.js";
 
 /** The library also uses the bundled program, which starts ten times as fast as the separate modules. */
 const childFile = join(packageFolder, "dist/programs/dealer-child.js");
 
+type Result<Op extends keyof Operations> = Awaited<ReturnType<Operations[Op]>>;
+
 export class DealingProcess {
   readonly #child: ChildProcess;
+  #lastId = 0;
 
-  /** `files`: open descriptors, or bytes to send through a pipe. The child reads them as 4, 5 … */
-  constructor(files: readonly (number | Uint8Array)[] = []) {
-    const descriptors = files.map((file) => (typeof file === "number" ? file : "pipe"));
+  /** `keyFile` is for an import: the file's content, or a descriptor that the child inherits and the caller closes. */
+  constructor(keyFile?: number | Uint8Array) {
+    const input = typeof keyFile === "object" ? "pipe" : (keyFile ?? "ignore");
     this.#child = fork(childFile, [], {
       serialization: "advanced",
       // The child needs no other environment variable, and communicates only over IPC.
@@ -28,16 +32,13 @@ export class DealingProcess {
       execArgv: [],
       // The client's user must not reach root's terminal through the child.
       detached: isImpersonating(),
-      stdio: ["ignore", "ignore", "ignore", "ipc", ...descriptors],
+      stdio: ["ignore", "ignore", "ignore", "ipc", input],
     });
-    for (const [index, file] of files.entries()) {
-      const pipe = this.#child.stdio[4 + index];
-      // Unlike a message, a pipe leaves no copy in this process. A child that fails to read is reported by #answer.
-      if (typeof file !== "number" && pipe instanceof Writable)
-        pipe.on("error", () => undefined).end(file);
-    }
+    const pipe = this.#child.stdio[keyFileDescriptor];
+    // Unlike a message, a pipe leaves no copy in this process. A child that fails to read is reported by `ask`.
+    if (pipe instanceof Writable) pipe.on("error", () => undefined).end(keyFile);
     this.#child.setMaxListeners(0);
-    // If the child cannot be started or reached, #answer reports that to the pending requests.
+    // If the child cannot be started or reached, `ask` reports that to the pending requests.
     // A failed kill() emits this event too.
     this.#child.on("error", () => undefined).once("error", () => this.#child.kill("SIGKILL"));
   }
@@ -51,10 +52,8 @@ export class DealingProcess {
    * Deals the key that the child holds or is generating, and returns its public record.
    * @throws HsmError `ERR_INTERNAL`; `ERR_ABORTED`; `ERR_KEY_ABANDONED` if the child has exited
    */
-  async deal(parties: number, threshold: number, signal: AbortSignal): Promise<PublicRecord> {
-    return await this.ask({ op: "deal", parties, threshold }, signal, (message) =>
-      message.op === "dealt" ? message.record : undefined,
-    );
+  deal(parties: number, threshold: number, signal: AbortSignal): Promise<PublicRecord> {
+    return this.ask("deal", [parties, threshold], signal);
   }
 
   /**
@@ -62,28 +61,20 @@ export class DealingProcess {
    * @throws HsmError `ERR_INVALID_MESSAGE` if the party's one-time key is invalid; `ERR_ABORTED`;
    * `ERR_KEY_ABANDONED` if the child has exited
    */
-  async seal(to: Addressee, signal: AbortSignal): Promise<EncryptedShare> {
-    const { sealingKey } = to;
-    const reply = await this.ask({ op: "seal", to }, signal, (message) => {
-      if (message.op === "sealed" && message.sealed.sealingKey === sealingKey) return message;
-      return message.op === "unsealable" && message.sealingKey === sealingKey ? message : undefined;
-    });
-    if (reply.op === "sealed") return reply.sealed;
-    throw new HsmError("ERR_INVALID_MESSAGE", `${to.node} sent an invalid one-time encryption key`);
+  seal(to: Addressee, signal: AbortSignal): Promise<EncryptedShare> {
+    return this.ask("seal", [to], signal);
   }
 
   /**
    * Returns the backup file of the dealt key, encrypted for the custodians.
    * @throws HsmError `ERR_UNSUPPORTED_MECHANISM`, `ERR_ABORTED`, `ERR_KEY_ABANDONED`
    */
-  async backUp(
+  backUp(
     subject: Omit<BackupSubject, "publicKey">,
     custodianSet: CustodianSet,
     signal: AbortSignal,
   ): Promise<Uint8Array> {
-    return await this.ask({ op: "back-up", subject, custodianSet }, signal, (message) =>
-      message.op === "backed-up" ? message.file : undefined,
-    );
+    return this.ask("backUp", [subject, custodianSet], signal);
   }
 
   /** Kills the child, which destroys its copies of the private key. */
@@ -95,24 +86,25 @@ export class DealingProcess {
     this.#child.on("message", listener);
   }
 
-  protected send(message: ToDealer): void {
+  /** Starts an operation without waiting for it. Returns the id of its answer. */
+  send<Op extends keyof Operations>(op: Op, args: Parameters<Operations[Op]>): number {
+    const request: ToDealer<Op> = { id: ++this.#lastId, op, args };
     // A failure to send is reported as an "error" event.
-    if (this.#child.connected) this.#child.send(message);
+    if (this.#child.connected) this.#child.send(request);
+    return request.id;
   }
 
-  /** Sends the message, and resolves with the first value that `pick` extracts from the child's replies. */
-  protected async ask<T>(
-    message: ToDealer,
+  /**
+   * Runs an operation in the child, and returns its result.
+   * @throws HsmError as the operation; `ERR_ABORTED`; `ERR_KEY_ABANDONED` if the child has exited
+   */
+  ask<Op extends keyof Operations>(
+    op: Op,
+    args: Parameters<Operations[Op]>,
     signal: AbortSignal,
-    pick: (message: FromDealer) => T | undefined,
-  ): Promise<T> {
-    const answer = this.#answer(signal, pick);
-    this.send(message);
-    return await answer;
-  }
-
-  #answer<T>(signal: AbortSignal, pick: (message: FromDealer) => T | undefined): Promise<T> {
+  ): Promise<Result<Op>> {
     return new Promise((resolve, reject) => {
+      const id = this.send(op, args);
       const cleanUp = (): void => {
         this.#child.off("message", receive).off("exit", die).off("error", die);
         signal.removeEventListener("abort", abort);
@@ -121,15 +113,11 @@ export class DealingProcess {
         cleanUp();
         reject(error);
       };
-      const receive = (message: FromDealer): void => {
-        if (message.op === "failed") {
-          fail(new HsmError(message.code, message.message));
-          return;
-        }
-        const picked = pick(message);
-        if (picked === undefined) return;
+      const receive = (answer: FromDealer<Result<Op>>): void => {
+        if (answer.id !== id) return;
         cleanUp();
-        resolve(picked);
+        if ("code" in answer) reject(new HsmError(answer.code, answer.message));
+        else resolve(answer.result);
       };
       const die = (): void => {
         fail(new HsmError("ERR_KEY_ABANDONED", "the dealer process exited unexpectedly"));

@@ -16,7 +16,7 @@ import { limitsOf } from "../keygen/policy-limits.js";
 import { open } from "../../base/process/files.js";
 import { omitUndefined } from "../../base/util/defined-fields.js";
 import { dnskeysOf } from "./dnskeys.js";
-import { ImportDealer } from "./foreign-dealer.js";
+import { DealingProcess } from "../dealer/dealing-process.js";
 import type { ForeignKey, KeyFileOptions } from "./read-key.js";
 
 type Policy = NonNullable<ImportKeyOptions["policy"]>;
@@ -26,7 +26,7 @@ export interface ImportContext {
   readonly parties: number;
   /** Deals the key that the dealer process holds, and activates it. */
   readonly make: (
-    dealer: ImportDealer,
+    dealer: DealingProcess,
     algorithm: KeyAlgorithm,
     policy: Policy,
   ) => Promise<KeyInfo>;
@@ -42,7 +42,7 @@ export async function importKey(
   signal: AbortSignal,
 ): Promise<ImportedKey> {
   const source = await openSource(options);
-  const dealer = new ImportDealer(source.input);
+  const dealer = new DealingProcess(source.input);
   try {
     // The child has a descriptor of its own.
     await source.close();
@@ -91,12 +91,12 @@ async function openSource({ file: path, content }: ImportKeyOptions): Promise<So
 
 /** Asks for the passphrase if the file is encrypted. */
 async function readKey(
-  dealer: ImportDealer,
+  dealer: DealingProcess,
   options: KeyFileOptions,
   { file, passphrase }: ImportKeyOptions,
   signal: AbortSignal,
 ): Promise<ForeignKey> {
-  const found = await dealer.read(options, signal);
+  const found = await dealer.ask("read", [options], signal);
   if (found !== undefined) return found;
   if (passphrase === undefined) {
     throw new HsmError("ERR_INVALID_ARGUMENT", `${file} is encrypted: a passphrase is required`);
@@ -104,7 +104,7 @@ async function readKey(
   for (const candidate of [await passphrase()].flat()) {
     const secret = Buffer.from(candidate, "utf8");
     try {
-      const opened = await dealer.read({ ...options, passphrase: secret }, signal);
+      const opened = await dealer.ask("read", [{ ...options, passphrase: secret }], signal);
       if (opened !== undefined) return opened;
     } catch (error) {
       if (!hasCode(error, "ERR_WRONG_PIN")) throw error;

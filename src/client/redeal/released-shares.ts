@@ -65,7 +65,8 @@ export class ReleasedShares {
       for (const [node, share] of this.#given) {
         if (taken === record.threshold || this.#wrong.has(node)) continue;
         try {
-          await dealer.take(await relay.pass(share, sealingKey, signal), record, signal);
+          const passed = await relay.ask("pass", [share, sealingKey], signal);
+          await dealer.ask("take", [passed, record], signal);
           taken++;
         } catch (error) {
           if (signal.aborted || !dealer.isAlive || !relay.isAlive) throw error;

@@ -301,7 +301,9 @@ export class Exchange {
         const text = `the backup has no part for this key of custodian ${custodian}`;
         throw new HsmError("ERR_UNKNOWN_SENDER", text);
       }
-      isEnough = await this.#dealers.of(asked.key).takePart(asked.key, key, part, bytes, signal);
+      isEnough = await this.#dealers
+        .of(asked.key)
+        .ask("takePart", [asked.key, key, part, bytes], signal);
     } catch (error) {
       if (signal.aborted || !this.#dealers.areAlive) throw error;
       return this.#refuse(`the answer of ${custodian}: ${describeError(error)}`);
