@@ -451,7 +451,7 @@ export class Client implements HsmClient {
 
   async destroyKey(keyId: string, options: CallOptions = {}): Promise<DestroyResult> {
     const bus = await this.#current(options);
-    return await destroyKey(bus, this.name, this.#record(bus, keyId), options);
+    return await destroyKey(bus, this.#record(bus, keyId), options);
   }
 
   async destroyedKeys(token: string, options: CallOptions = {}): Promise<readonly DestroyedKey[]> {
@@ -482,7 +482,7 @@ export class Client implements HsmClient {
     const record = this.#record(bus, keyId);
     if (record.state === "destroyed") {
       bus.keys.requireMayDecide(this.name, record, "revived");
-      await reviveKey(bus, this.name, record, options);
+      await reviveKey(bus, record, options);
     }
     await awaitRevival(bus, keyId, options);
   }
@@ -505,12 +505,12 @@ export class Client implements HsmClient {
     );
     if (risk && this.#cluster.isProduction)
       throw new HsmError("ERR_REFUSED_BY_POLICY", `the key stays a session key: ${risk}`);
-    await makePermanent(bus, this.name, record, names, options);
+    await makePermanent(bus, record, names, options);
   }
 
   async endSessionKey(keyId: string, owner: string, options: CallOptions = {}): Promise<boolean> {
     const bus = await this.#current(options);
-    return await endSessionKey(bus, this.name, this.#record(bus, keyId), owner, options);
+    return await endSessionKey(bus, this.#record(bus, keyId), owner, options);
   }
 
   extendKey(keyId: string, bond: KeyBond, options: CallOptions = {}): Promise<void> {
@@ -528,7 +528,7 @@ export class Client implements HsmClient {
       throw new HsmError("ERR_KEY_NOT_ACTIVE", `key ${keyId} is ${record.state}`);
     }
     bus.keys.requireMayDecide(this.name, record);
-    await decideAll(bus, this.name, record, decisions(record), options);
+    await decideAll(bus, record, decisions(record), options);
   }
 
   #record(bus: Bus, keyId: string): KeyRecord {
@@ -546,17 +546,17 @@ export class Client implements HsmClient {
 
   async storeObject(options: StoreObjectOptions): Promise<TokenObject> {
     this.#requireToken(options.token);
-    return await storeObject(await this.#current(options), this.name, options);
+    return await storeObject(await this.#current(options), options);
   }
 
   async relabelObject(objectId: string, names: Names, options: CallOptions = {}): Promise<void> {
     const bus = await this.#current(options);
-    await relabelObject(bus, this.name, this.#object(bus, objectId), names, options);
+    await relabelObject(bus, this.#object(bus, objectId), names, options);
   }
 
   async removeObject(objectId: string, options: CallOptions = {}): Promise<void> {
     const bus = await this.#current(options);
-    await removeObject(bus, this.name, this.#object(bus, objectId), options);
+    await removeObject(bus, this.#object(bus, objectId), options);
   }
 
   #object(bus: Bus, objectId: string): ObjectStored {
@@ -603,7 +603,6 @@ export class Client implements HsmClient {
     const session = new Session(
       {
         bus,
-        client: this.name,
         window,
         batch,
         timeoutMs,
@@ -654,18 +653,14 @@ export class Client implements HsmClient {
         await pause(retryMs, signal);
       }
     }
-    this.#overdue = new OverdueKeys({
-      bus,
-      client: this.name,
-      isOurs: (keyId) => this.#maker.isMaking(keyId),
-    });
-    this.#expiring = new ExpiringKeys(bus, this.name);
-    this.#watcher = new ChangeWatcher(bus, this.name);
+    this.#overdue = new OverdueKeys(bus, (keyId) => this.#maker.isMaking(keyId));
+    this.#expiring = new ExpiringKeys(bus);
+    this.#watcher = new ChangeWatcher(bus);
     if (followsReplacements) this.#replacements = new Replacements(bus, this);
     // Only a daemon follows replacements.
     if (followsReplacements && this.#cluster.roster)
       this.#stopPulses = sendPulses(bus.connection, this.name);
-    this.#states = new SavedStates(bus, this.name);
+    this.#states = new SavedStates(bus);
     if (followsReplacements) void this.#states.sweep();
     this.#bus = bus;
     bus.orphanedFiles.takeOver();

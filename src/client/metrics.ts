@@ -11,7 +11,7 @@ import type { SigningFigures } from "./metrics-types.js";
 import { isOutOfOrder, marginsOf, isUsable } from "./keys/margins.js";
 
 export function signingMetrics(bus: Bus): SigningFigures {
-  const { cluster, connection, calls, health, book, keys, collector, outbox } = bus;
+  const { client, cluster, connection, calls, health, book, keys, collector, outbox } = bus;
   const nodes = health.seen().map((one) => ({
     ...one,
     isCulprit: book.isCulprit(one.node),
@@ -19,7 +19,6 @@ export function signingMetrics(bus: Bus): SigningFigures {
   }));
   const reports = reportsOf(connection);
   const { timeoutMs } = new ClientConfig();
-  const client = cluster.byKeyId(bus.identity.keyId)?.name;
   const working = nodes.filter(({ node, isAlive, isHalted, isCulprit, clockMs }) => {
     // Signing assumes that nodes are alive until it has heard any of them. A margin must not.
     const alive = isAlive && clockMs !== undefined;

@@ -35,7 +35,6 @@ type TaskFor = (key: ThresholdKey, record: KeyRecord) => Task;
 /** What a session needs of its client. */
 export interface SessionContext extends Limits {
   readonly bus: Bus;
-  readonly client: string;
   readonly timeoutMs: number;
   /** Called for each request of an application. */
   readonly onSigning?: () => void;
@@ -58,11 +57,11 @@ export class Session implements SigningSession {
   constructor(context: SessionContext, token: string, application: string) {
     this.#context = context;
     this.token = token;
-    const { bus, client, onSigning } = context;
+    const { bus, onSigning } = context;
     const { signal } = this.#ending;
     // Every run in progress listens to this signal.
     setMaxListeners(0, signal);
-    const auditTrail = new SessionRecord(bus, client, this.id, token, application);
+    const auditTrail = new SessionRecord(bus, this.id, token, application);
     this.#signing = { bus, session: this.id, auditTrail, signal, running: new Set() };
     this.#sender = {
       sign: (works) => {

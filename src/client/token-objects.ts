@@ -99,14 +99,10 @@ function describe(description: CertificateDescription): Record<string, unknown> 
 }
 
 /** Stores an object, or returns the one that an earlier call with the same `operationId` stored. */
-export async function storeObject(
-  bus: Bus,
-  client: string,
-  options: StoreObjectOptions,
-): Promise<TokenObject> {
+export async function storeObject(bus: Bus, options: StoreObjectOptions): Promise<TokenObject> {
   const { token, kind, label, id, value, operationId = randomBytes(16) } = options;
   const object = createHash("sha256")
-    .update(`thsm/v1 object\0${client}\0${toHex(operationId)}`)
+    .update(`thsm/v1 object\0${bus.client}\0${toHex(operationId)}`)
     .digest("hex")
     .slice(0, 32);
   const bytes = fields.flatMap((name) => {
@@ -114,7 +110,7 @@ export async function storeObject(
     return given === undefined || given.length === 0 ? [] : [[name, toBase64url(given)] as const];
   });
   const body: Written<ObjectStored> = {
-    ...head(client, token, object, "object-stored"),
+    ...head(bus, token, object, "object-stored"),
     class: kind,
     label,
     id: toHex(id),
@@ -126,7 +122,7 @@ export async function storeObject(
   const known = bus.keys.objects.get(object);
   const attributes = describe(options.description ?? {});
   const description: Written<ObjectDescribed> = {
-    ...head(client, token, object, "object-described"),
+    ...head(bus, token, object, "object-described"),
     ...attributes,
   };
   validated(ObjectDescribed, description, code);
@@ -137,11 +133,11 @@ export async function storeObject(
         `token ${token} already holds the maximum of ${maxObjects} objects`,
       );
     }
-    await publish(bus, token, client, body, options);
+    await publish(bus, body, options);
   }
   // An earlier call may have been interrupted between the object and its description.
   if (Object.keys(attributes).length > 0 && known?.description === undefined) {
-    await publish(bus, token, client, description, options);
+    await publish(bus, description, options);
   }
   const stored = bus.keys.objects.get(object);
   if (stored === undefined)
@@ -151,30 +147,28 @@ export async function storeObject(
 
 export async function removeObject(
   bus: Bus,
-  client: string,
   { object, token }: ObjectStored,
   options: CallOptions,
 ): Promise<void> {
-  await publish(bus, token, client, head(client, token, object, "object-removed"), options);
+  await publish(bus, head(bus, token, object, "object-removed"), options);
 }
 
 export async function relabelObject(
   bus: Bus,
-  client: string,
   { object, token }: ObjectStored,
   names: Names,
   options: CallOptions,
 ): Promise<void> {
   const body: Written<ObjectRelabelled> = {
-    ...head(client, token, object, "object-relabelled"),
+    ...head(bus, token, object, "object-relabelled"),
     ...textsOf(names),
   };
   validated(ObjectRelabelled, body, code);
-  await publish(bus, token, client, body, options);
+  await publish(bus, body, options);
 }
 
 function head<Type extends TokenObjectEvent["type"]>(
-  client: string,
+  { client }: Bus,
   token: string,
   object: string,
   type: Type,
@@ -185,12 +179,11 @@ function head<Type extends TokenObjectEvent["type"]>(
 
 async function publish(
   bus: Bus,
-  token: string,
-  client: string,
   body: Written<TokenObjectEvent>,
   options: CallOptions,
 ): Promise<void> {
-  const subject = formatSubject({ kind: "object", client, token, object: body.object });
+  const { client, token, object } = body;
+  const subject = formatSubject({ kind: "object", client, token, object });
   await publishSigned(bus, streamNames.keys, subject, body, options);
   await bus.keys.catchUp();
 }

@@ -89,11 +89,7 @@ describe("a client that generates or destroys a key", () => {
     enrollmentMs,
     maxInputs: 64,
     openSession: () =>
-      new Session(
-        { bus, client: "alice", window: 8, batch: 16, timeoutMs: 30_000 },
-        "zones",
-        "test",
-      ),
+      new Session({ bus, window: 8, batch: 16, timeoutMs: 30_000 }, "zones", "test"),
     ...more,
   });
   const run = (

@@ -73,8 +73,8 @@ describe("a client's recording of a session in the audit log", () => {
       });
       const identity = { require: () => history.identity("knot") };
       const health = { haveAll: () => round % 2 === 0 };
-      const bus = { outbox, identity, log, health } as unknown as Bus;
-      const record = new SessionRecord(bus, "knot", history.id(), "zones", "test");
+      const bus = { client: "knot", outbox, identity, log, health } as unknown as Bus;
+      const record = new SessionRecord(bus, history.id(), "zones", "test");
       for (let i = 0; i < requestsPerRound; i++) {
         // On slots, every other request has parts.
         const all = [key, otherKey].slice(0, round % 2 === 0 ? 1 + (i % 2) : 1).map((one) => {
@@ -127,8 +127,8 @@ describe("a client's recording of a session in the audit log", () => {
     const outbox = new ClientOutbox({ publisher: { publish }, directory, name, log });
     const identity = { require: () => history.identity("knot") };
     const health = { haveAll: () => true };
-    const bus = { outbox, identity, log, health } as unknown as Bus;
-    const record = new SessionRecord(bus, "knot", history.id(), "zones", "test");
+    const bus = { client: "knot", outbox, identity, log, health } as unknown as Bus;
+    const record = new SessionRecord(bus, history.id(), "zones", "test");
     const ask = (): PublishedRequest => {
       const { body } = history.request({ client: "", id: "", token: "", requests: 0 }, {});
       const { version: _, client: _c, session: _s, seq: _n, ...fields } = body;

@@ -255,31 +255,32 @@ describe("a session key that is made permanent", () => {
         catchUp: async () => undefined,
         requireMayDecide: () => undefined,
       },
+      client: "alice",
     } as unknown as Bus;
     return { bus, history };
   }
 
   it("survives the end of its session, although the session still considers it a session key", async () => {
     const { bus, history } = busWith([copied]);
-    expect(await endSessionKey(bus, "alice", after(...session), owner, {})).to.equal(false);
-    expect(await endSessionKey(bus, "alice", after(...history), owner, {})).to.equal(false);
+    expect(await endSessionKey(bus, after(...session), owner, {})).to.equal(false);
+    expect(await endSessionKey(bus, after(...history), owner, {})).to.equal(false);
     expect(after(...history)).to.include({ state: "active", owner: undefined });
   });
 
   it("differs from a session key with an extended lease, which is still destroyed when its session ends", async () => {
     const { bus, history } = busWith([byClient("bound", "alice", { owner, ends: at(7_200_000) })]);
-    expect(await endSessionKey(bus, "alice", after(...session), owner, {})).to.equal(true);
+    expect(await endSessionKey(bus, after(...session), owner, {})).to.equal(true);
     expect(after(...history).state).to.equal("destroyed");
   });
 
   it("is not reported as permanent if its destruction is stored first", async () => {
     const { bus } = busWith([byRelease]);
-    await failure(makePermanent(bus, "alice", after(...session), {}, {}), "ERR_KEY_NOT_ACTIVE");
+    await failure(makePermanent(bus, after(...session), {}, {}), "ERR_KEY_NOT_ACTIVE");
   });
 
   it("is reported as permanent once NATS has stored the change", async () => {
     const { bus, history } = busWith([]);
-    await makePermanent(bus, "alice", after(...session), {}, {});
+    await makePermanent(bus, after(...session), {}, {});
     expect(after(...history)).to.include({ state: "active", owner: undefined });
   });
 

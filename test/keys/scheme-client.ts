@@ -43,7 +43,7 @@ export class SchemeClient {
 
   readonly openSession = (): Session => {
     const limits = { window: 4, batch: 16, timeoutMs: 60_000 };
-    return new Session({ bus: this.bus, client: "alice", ...limits }, "zones", "test");
+    return new Session({ bus: this.bus, ...limits }, "zones", "test");
   };
 
   /** A key, tested and active, of which 2 of 3 nodes sign where nothing else is said. */

@@ -27,6 +27,7 @@ export class SimulatedClient {
     this.link = link;
     this.keys = new KeyRecords(cluster, link.connection, link.reader, log);
     this.bus = {
+      client: name,
       cluster,
       log,
       keys: this.keys,
@@ -34,10 +35,7 @@ export class SimulatedClient {
       publisher: { publish: (message: SignedMessage) => this.#publish(message) },
       health: { isPast: (time: string) => Date.parse(time) <= world.clock.nowMs },
     } as unknown as Bus;
-    this.#sweepers = [
-      new ExpiringKeys(this.bus, name),
-      new OverdueKeys({ bus: this.bus, client: name, isOurs: () => false }),
-    ];
+    this.#sweepers = [new ExpiringKeys(this.bus), new OverdueKeys(this.bus, () => false)];
   }
 
   stop(): void {

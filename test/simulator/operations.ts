@@ -96,7 +96,7 @@ export const operations: Actions = {
       const { client, record, name } = pickKey(world, dice, "active") ?? {};
       if (client === undefined || record === undefined) return undefined;
       world.command(client, async () => {
-        const result = await destroyKey(client.bus, client.name, record, {});
+        const result = await destroyKey(client.bus, record, {});
         const key = world.ledger.keys.find(({ hash }) => hash === record.hash);
         if (key !== undefined) world.invariants.onDestroyed(key, result);
       });
@@ -109,7 +109,7 @@ export const operations: Actions = {
       const { client, record, name } = pickKey(world, dice, "active") ?? {};
       if (client === undefined || record === undefined) return undefined;
       const event = { type: "let-go", ends: world.clock.time(letGoMs) } as const;
-      world.command(client, () => publishDecision(client.bus, client.name, record, event));
+      world.command(client, () => publishDecision(client.bus, record, event));
       return `${client.name} lets ${name} go`;
     },
   },
@@ -189,11 +189,11 @@ export function keep(world: World, client: SimulatedClient, record: KeyRecord): 
   const { bus, name } = client;
   world.command(client, async () => {
     if (record.state === "active") {
-      await publishDecision(bus, name, record, { type: "kept" });
+      await publishDecision(bus, record, { type: "kept" });
       if (record.letGo.size > 0) world.reach("kept");
       return;
     }
-    await reviveKey(bus, name, record, {});
+    await reviveKey(bus, record, {});
     await awaitRevival(bus, record.keyId, {});
     world.reach("revived");
     const key = world.ledger.keys.find(({ hash }) => hash === record.hash);

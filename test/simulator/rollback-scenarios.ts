@@ -142,7 +142,7 @@ async function destructionUnderGuard(world: World): Promise<void> {
   await withGuard(world);
   const [alice, record] = [world.clients.get("alice")!, recordOf(world)!];
   const reason = reasonAfter(record.lastDecision, "simulated");
-  await publishDecision(alice.bus, alice.name, record, { type: "destroyed", reason });
+  await publishDecision(alice.bus, record, { type: "destroyed", reason });
   await seconds(world, 2);
   await show(world, before, true);
   await requireGuardInLog(world);
@@ -159,7 +159,7 @@ async function restartOnFalseHistory(world: World): Promise<void> {
   await world.run();
   const record = recordOf(world)!;
   const reason = reasonAfter(record.lastDecision, "simulated");
-  await publishDecision(alice.bus, alice.name, record, { type: "destroyed", reason });
+  await publishDecision(alice.bus, record, { type: "destroyed", reason });
   const node = world.node("n1");
   const logged = (): string => node.disk.files.get(`/${keyLogName}`)!.bytes.toString();
   const genuine = logged();

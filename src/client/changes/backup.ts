@@ -55,7 +55,6 @@ function backedUp(hash: string, custodianSet: CustodianSet): KeyDecision {
  */
 export async function backUp(
   bus: Bus,
-  client: string,
   record: KeyRecord,
   { createFile, ...options }: BackupOrder,
   signal: AbortSignal,
@@ -64,7 +63,7 @@ export async function backUp(
   const { keyId, dealing } = record;
   const bytes = await createFile(record, custodianSet);
   const hash = backupHash(bytes);
-  await publishDecision(bus, client, { keyId, hash: dealing.hash }, backedUp(hash, custodianSet), {
+  await publishDecision(bus, { keyId, hash: dealing.hash }, backedUp(hash, custodianSet), {
     signal,
   });
   await bus.keys.catchUp();

@@ -12,29 +12,25 @@ const sweepMs = 1000;
 const retryMs = 10_000;
 const expiredReason = "the proposal expired before the key was activated";
 
-interface OverdueOptions {
-  readonly bus: Bus;
-  readonly client: string;
-  /** Whether this process is dealing the key, and will therefore abandon it itself. */
-  readonly isOurs: (keyId: string) => boolean;
-}
-
 export class OverdueKeys {
-  readonly #options: OverdueOptions;
+  readonly #bus: Bus;
+  readonly #isOurs: (keyId: string) => boolean;
   /** Key ID → when this process first saw another client's proposal expired, by the monotonic clock. */
   readonly #seenMs = new Map<string, number>();
   readonly #triedMs = new Map<string, number>();
   readonly #timer: NodeJS.Timeout;
 
-  constructor(options: OverdueOptions) {
-    this.#options = options;
+  /** `isOurs`: whether this process is dealing the key, and will therefore abandon it itself. */
+  constructor(bus: Bus, isOurs: (keyId: string) => boolean) {
+    this.#bus = bus;
+    this.#isOurs = isOurs;
     this.#timer = setInterval(() => void this.sweep(), sweepMs);
     this.#timer.unref();
   }
 
   /** Abandons overdue proposals if the identity is unlocked. Never rejects. */
   async sweep(): Promise<void> {
-    const { bus, client } = this.#options;
+    const bus = this.#bus;
     const now = performance.now();
     const overdue = [...bus.keys.table.pending]
       .flatMap((key) => (key.summary.state === "proposed" ? key.record : []))
@@ -46,7 +42,7 @@ export class OverdueKeys {
     for (const record of overdue) {
       if (now < (this.#triedMs.get(record.keyId) ?? -Infinity) + retryMs) continue;
       this.#triedMs.set(record.keyId, now);
-      await publishCancellation(bus, client, "generation", record, expiredReason);
+      await publishCancellation(bus, "generation", record, expiredReason);
     }
   }
 
@@ -55,9 +51,9 @@ export class OverdueKeys {
   }
 
   #isOverdue(record: KeyRecord, now: number): boolean {
-    const { bus, client, isOurs } = this.#options;
+    const { cluster, client } = this.#bus;
     const { keyId, proposal } = record;
-    if (!bus.cluster.mayUse(client, proposal.token) || isOurs(keyId)) {
+    if (!cluster.mayUse(client, proposal.token) || this.#isOurs(keyId)) {
       this.#seenMs.delete(keyId);
       return false;
     }

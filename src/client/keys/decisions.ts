@@ -74,7 +74,6 @@ export function validFor(lifetimeMs: number): { time: string; expires: string } 
 /** Resolves when the decision is stored. The order of the stream determines whether it takes effect. */
 export async function publishDecision(
   bus: Bus,
-  client: string,
   { keyId, hash, keptAt }: DecidedKey,
   event: KeyDecision,
   options?: PublishLimits,
@@ -82,7 +81,7 @@ export async function publishDecision(
   const body: Written<ClientKeyEvent> = {
     version: formatVersion,
     key: keyId,
-    client,
+    client: bus.client,
     proposal: hash,
     ...event,
     // A `let-go` counts only if it is not dated before the last `kept`, whatever the two clocks say.
@@ -94,13 +93,12 @@ export async function publishDecision(
 /** The destruction counts only if no other decision on the key's lifetime follows those that `record` shows. */
 export async function decideDestruction(
   bus: Bus,
-  client: string,
   record: KeyRecord,
   why: string,
   options?: PublishLimits,
 ): Promise<void> {
   const reason = reasonAfter(record.lastDecision, why);
-  await publishDecision(bus, client, record, { type: "destroyed", reason }, options);
+  await publishDecision(bus, record, { type: "destroyed", reason }, options);
 }
 
 /**
@@ -109,13 +107,12 @@ export async function decideDestruction(
  */
 export async function publishCancellation(
   bus: Bus,
-  client: string,
   kind: ChangeKind,
   request: DecidedKey,
   reason: string,
 ): Promise<boolean> {
   try {
-    await publishDecision(bus, client, request, {
+    await publishDecision(bus, request, {
       type: wireName(kind, "cancel"),
       reason: cutReason(reason),
     });

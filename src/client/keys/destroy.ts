@@ -26,7 +26,6 @@ const longestMs = 2 ** 31 - 1;
  */
 export async function destroyKey(
   bus: Bus,
-  client: string,
   record: KeyRecord,
   { signal, timeoutMs, waitMs = receiptsMs, onProgress }: DestroyOptions,
 ): Promise<DestroyResult> {
@@ -36,7 +35,7 @@ export async function destroyKey(
   if (state !== "active" && state !== "destroyed") {
     throw new HsmError("ERR_KEY_NOT_ACTIVE", `key ${keyId} is ${state}`);
   }
-  await recordDestruction(bus, client, record, { reason: "on request", signal, deadlineMs });
+  await recordDestruction(bus, record, { reason: "on request", signal, deadlineMs });
   const limit = AbortSignal.timeout(Math.ceil(Math.min(waitMs, left(), longestMs)));
   const isAwaited = (node: string): boolean => bus.cluster.find("node", node)?.retired !== true;
   let reported = -1;
@@ -77,7 +76,6 @@ interface Destruction {
  */
 export async function recordDestruction(
   bus: Bus,
-  client: string,
   record: KeyRecord,
   { reason, owner, signal, deadlineMs }: Destruction,
 ): Promise<boolean> {
@@ -97,10 +95,10 @@ export async function recordDestruction(
       const text = `key ${keyId} is still active: another client has revived it, or keeps changing its lifetime`;
       throw new HsmError("ERR_CONFLICT", text);
     }
-    bus.keys.requireMayDecide(client, now);
+    bus.keys.requireMayDecide(bus.client, now);
     const limits = { timeoutMs: Math.min(publishMs, Math.max(1, deadlineMs - Date.now())) };
     const options = signal === undefined ? limits : { ...limits, signal };
-    await decideDestruction(bus, client, now, reason, options);
+    await decideDestruction(bus, now, reason, options);
     if (!(await isCurrent())) break;
     now = bus.keys.record(keyId) ?? now;
   }

@@ -18,13 +18,11 @@ export const leaseExpired = "the lease of the session key expired";
 
 export class ExpiringKeys {
   readonly #bus: Bus;
-  readonly #client: string;
   readonly #triedMs = new Map<string, number>();
   readonly #timer: NodeJS.Timeout;
 
-  constructor(bus: Bus, client: string) {
+  constructor(bus: Bus) {
     this.#bus = bus;
-    this.#client = client;
     this.#timer = setInterval(() => void this.#sweep(), sweepMs);
     this.#timer.unref();
   }
@@ -36,11 +34,9 @@ export class ExpiringKeys {
   /** It never revives a key, so a signer cannot undo `thsm key destroy`. Never rejects. */
   async keepInUse(record: KeyRecord): Promise<void> {
     const { keyId: key, letGo } = record;
-    if (letGo.size === 0 || letGo.has(this.#client) || this.#triedMs.has(key)) return;
+    if (letGo.size === 0 || letGo.has(this.#bus.client) || this.#triedMs.has(key)) return;
     this.#triedMs.set(key, performance.now());
-    const failure = await publishDecision(this.#bus, this.#client, record, { type: "kept" }).catch(
-      describeError,
-    );
+    const failure = await publishDecision(this.#bus, record, { type: "kept" }).catch(describeError);
     this.#bus.log.error(
       { event: "key-in-use-deleted", key, clients: [...letGo], failure },
       "another client has deleted a key that still signs here; cancelling the deletion",
@@ -60,7 +56,7 @@ export class ExpiringKeys {
       this.#triedMs.set(key, performance.now());
       const reason = owner === undefined ? deletionWasDue : leaseExpired;
       try {
-        await decideDestruction(this.#bus, this.#client, record, reason);
+        await decideDestruction(this.#bus, record, reason);
         log.info(
           { event: "key-destroyed-at-its-end", key, ends, reason },
           "key destroyed: its scheduled deletion was due or its session lease expired",
@@ -81,7 +77,7 @@ export class ExpiringKeys {
     const { threshold } = group.outline.dealing;
     return (
       !this.#triedMs.has(keyId) &&
-      cluster.mayUse(this.#client, token) &&
+      cluster.mayUse(this.#bus.client, token) &&
       health.isPast(ends, threshold)
     );
   }

@@ -35,14 +35,13 @@ export function boundBy({ owner, ends }: KeyBond): KeyDecision {
  */
 export async function decideAll(
   bus: Bus,
-  client: string,
   record: KeyRecord,
   decisions: readonly KeyDecision[],
   options: CallOptions,
 ): Promise<void> {
   if (decisions.length === 0) return;
-  requireShape(decisions, client, record);
-  for (const one of decisions) await publishDecision(bus, client, record, one, options);
+  requireShape(decisions, bus.client, record);
+  for (const one of decisions) await publishDecision(bus, record, one, options);
   await bus.keys.catchUp();
 }
 

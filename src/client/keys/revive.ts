@@ -13,12 +13,7 @@ const answersMs = 15_000;
  * @throws HsmError `ERR_KEY_NOT_ACTIVE` if too few shares are left, `ERR_CONFLICT` if the key is active under another
  * id; what publishing throws
  */
-export async function reviveKey(
-  bus: Bus,
-  client: string,
-  record: KeyRecord,
-  options: CallOptions,
-): Promise<void> {
+export async function reviveKey(bus: Bus, record: KeyRecord, options: CallOptions): Promise<void> {
   const { keyId, lastDecision: after, proposal } = record;
   if (previewRevival(record) === undefined) throw tooFewShares(keyId);
   const publicKey = bus.keys.publicKey(record);
@@ -31,7 +26,7 @@ export async function reviveKey(
     const text = `key ${keyId} cannot be revived: the active key ${twin.keyId} has the same public key`;
     throw new HsmError("ERR_CONFLICT", text);
   }
-  await publishDecision(bus, client, record, { type: "revived", after }, options);
+  await publishDecision(bus, record, { type: "revived", after }, options);
   await bus.keys.catchUp();
 }
 

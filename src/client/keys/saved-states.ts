@@ -18,11 +18,10 @@ const settleMs = 1000;
 /** Between two keys of a sweep, so that it does not slow signing down. */
 const sweepPauseMs = 10;
 
-type Parts = Pick<Bus, "keys" | "log" | "backupDirectory" | "cluster">;
+type Parts = Pick<Bus, "client" | "keys" | "log" | "backupDirectory" | "cluster">;
 
 export class SavedStates {
   readonly #bus: Parts;
-  readonly #client: string;
   readonly #directories = new Set<string>();
   readonly #changed = new Set<string>();
   readonly #unsubscribe: () => void;
@@ -32,9 +31,8 @@ export class SavedStates {
   #hasFailed = false;
 
   /** Call this once THSM_KEY has been read, so that no earlier state is written. */
-  constructor(bus: Parts, client: string) {
+  constructor(bus: Parts) {
     this.#bus = bus;
-    this.#client = client;
     this.watch(bus.backupDirectory);
     this.#unsubscribe = bus.keys.onChange(({ keyId }) => {
       this.#changed.add(keyId);
@@ -52,7 +50,8 @@ export class SavedStates {
     const names = await readdir(this.#bus.backupDirectory).catch(() => []);
     const keyIds = new Set(names.flatMap((name) => /^[0-9a-f]{32}(?=-)/.exec(name) ?? []));
     for (const { keyId, token, owner } of this.#bus.keys.summaries())
-      if (owner === undefined && this.#bus.cluster.mayUse(this.#client, token)) keyIds.add(keyId);
+      if (owner === undefined && this.#bus.cluster.mayUse(this.#bus.client, token))
+        keyIds.add(keyId);
     for (const keyId of keyIds) {
       await pauseInBackground(sweepPauseMs);
       if (this.#isClosed) return;
@@ -83,7 +82,7 @@ export class SavedStates {
     const { keys, cluster, backupDirectory } = this.#bus;
     const record = keys.record(keyId);
     if (record === undefined || record.backups.length === 0) return;
-    const isOwn = cluster.mayUse(this.#client, record.proposal.token);
+    const isOwn = cluster.mayUse(this.#bus.client, record.proposal.token);
     for (const directory of this.#directories) {
       const isDue = isOwn && directory === resolve(backupDirectory);
       if (!isDue && !hasBackupIn(directory, record)) continue;

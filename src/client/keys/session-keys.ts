@@ -13,7 +13,6 @@ export const sessionKeyEnded = "its session no longer needs it";
 /** Returns false, and leaves the key alone, if it does not belong to `owner` any more. */
 export async function endSessionKey(
   bus: Bus,
-  client: string,
   record: KeyRecord,
   owner: string,
   { signal, timeoutMs = Infinity }: CallOptions,
@@ -24,7 +23,7 @@ export async function endSessionKey(
     signal,
     deadlineMs: Date.now() + timeoutMs,
   };
-  return await recordDestruction(bus, client, record, destruction);
+  return await recordDestruction(bus, record, destruction);
 }
 
 /**
@@ -33,19 +32,18 @@ export async function endSessionKey(
  */
 export async function makePermanent(
   bus: Bus,
-  client: string,
   record: KeyRecord,
   names: Names,
   options: CallOptions,
 ): Promise<void> {
   const { keyId, owner } = record;
   if (record.state === "active" && owner !== undefined) {
-    bus.keys.requireMayDecide(client, record);
+    bus.keys.requireMayDecide(bus.client, record);
     const isRenamed = names.label !== undefined || names.id !== undefined;
     // The names come first, so that other applications never see the key without them.
     const renaming = isRenamed ? relabelling(record, names, undefined) : [];
     const permanent = { type: "bound", owner, ends: neverEnds } as const;
-    await decideAll(bus, client, record, [...renaming, permanent], options);
+    await decideAll(bus, record, [...renaming, permanent], options);
   }
   const now = bus.keys.record(keyId);
   if (now?.state !== "active" || now.owner !== undefined) {

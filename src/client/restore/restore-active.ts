@@ -89,7 +89,7 @@ class Custodians {
         const { driver } = open.get(request.hash) ?? {};
         if (driver === undefined) return false;
         const approval = { type: "redeal-vouched", custodian, signature } as const;
-        await publishDecision(context.bus, context.client, driver, approval);
+        await publishDecision(context.bus, driver, approval);
         return true;
       },
     );

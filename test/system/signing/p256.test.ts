@@ -159,7 +159,7 @@ describe("a P-256 key on five real nodes", function () {
       /** Waits for so many receipts, and not for those of the nodes that are stopped. */
       const destroy = (receipts: number): Promise<DestroyResult> => {
         const enough = new AbortController();
-        return destroyKey(client.bus, "alice", record, {
+        return destroyKey(client.bus, record, {
           waitMs: 60_000,
           signal: enough.signal,
           onProgress: ({ erased }) => {
