@@ -85,6 +85,7 @@ import { whileAdvancing, within } from "./deadline.js";
 import { Replacements } from "./redeal/replacements.js";
 import { sendPulses } from "../streams/channels/report-relay.js";
 import { pause, waitAtMost } from "../base/util/waiting.js";
+import { defined } from "../base/util/lists.js";
 
 const keygenMs = 1_200_000;
 const connectMs = 10_000;
@@ -433,10 +434,7 @@ export class Client implements HsmClient {
     // The audit log shows this name for the session of the test signature.
     const application = operation === "redeal" || operation === "restore" ? "re-deal" : operation;
     const openSession = (token: string): Session => this.#session(bus, token, application);
-    const combined = AbortSignal.any([
-      this.#closing.signal,
-      ...(signal === undefined ? [] : [signal]),
-    ]);
+    const combined = AbortSignal.any(defined([this.#closing.signal, signal]));
     // Every pending request to the dealer process listens to this signal.
     setMaxListeners(0, combined);
     const running = run({ bus, cluster: this.#cluster, client: this.name, openSession }, combined);

@@ -12,6 +12,7 @@ import type { HsmClient } from "./api.js";
 import { Client } from "./client.js";
 import { readClientConfig, type ClientConfig } from "./config.js";
 import { IdentityLock } from "./identity-lock.js";
+import { defined } from "../base/util/lists.js";
 
 export type * from "./api.js";
 export { encodings, hashes, keyAlgorithms } from "./api.js";
@@ -96,5 +97,5 @@ async function secretsOf({ loginFile, tlsKey, pinSource }: ClientConfig): Promis
       () => true,
       () => false,
     ));
-  return [loginFile, ...(tlsKey === undefined ? [] : [tlsKey]), ...(isSeen ? [pinSource] : [])];
+  return defined([loginFile, tlsKey, isSeen ? pinSource : undefined]);
 }

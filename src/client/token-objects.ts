@@ -44,9 +44,7 @@ const decoded = new WeakMap<KeptObject, TokenObject>();
 
 /** Returns the same instance until the object changes, by which the daemon recognises a change. */
 export function objectOf(event: KeptObject): TokenObject {
-  const object = decoded.get(event) ?? decode(event);
-  decoded.set(event, object);
-  return object;
+  return decoded.getOrInsertComputed(event, decode);
 }
 
 function decode(event: KeptObject): TokenObject {

@@ -84,12 +84,11 @@ function replayVersions(cluster: Cluster, history: readonly StoredMessage[]): Ma
     try {
       const subject = parseSubject(message.subject);
       if (subject.kind !== "key" || lives.applyClusterEvent(message)) continue;
-      const own = found.get(message.subject) ?? {
+      const own = found.getOrInsert(message.subject, {
         key: subject.key,
         messages: [],
         decisions: new Set(),
-      };
-      found.set(message.subject, own);
+      });
       own.messages.push(message);
       const event = lives.open(message);
       if (event === undefined) continue;

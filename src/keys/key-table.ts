@@ -186,8 +186,9 @@ export class KeyTable {
   #join(record: KeyRecord): KeyGroup {
     const facts = extractShape(record);
     const shape = JSON.stringify(facts);
-    const group = this.#groups.get(shape) ?? newGroup(shape, buildOutline(facts));
-    this.#groups.set(shape, group);
+    const group = this.#groups.getOrInsertComputed(shape, () =>
+      newGroup(shape, buildOutline(facts)),
+    );
     group.keyIds.add(record.keyId);
     return group;
   }

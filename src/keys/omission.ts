@@ -75,8 +75,7 @@ export class OmissionFilter {
     if (this.#kept.has(subject)) return false;
     const isCovered = this.#isCovered(message);
     const { type, label } = isCovered ? readClaims(message) : {};
-    const state = this.#subjects.get(subject) ?? { isNew: isCovered, label, count: 0 };
-    this.#subjects.set(subject, state);
+    const state = this.#subjects.getOrInsert(subject, { isNew: isCovered, label, count: 0 });
     const isExcess = isCovered && ++state.count > maxOnOlderSubject;
     const isActivation = type === "activated" || type === "joint-activated";
     if (state.isNew ? isActivation : isExcess) this.#note(subject, state);

@@ -279,8 +279,7 @@ function lostDealings(keys: Keys, erased: ReadonlySet<string>, items: readonly I
   for (const { event } of items) {
     if (event === undefined || !isStep(event, "confirm") || erased.has(event.proposal)) continue;
     const record = keys.get(event.key);
-    const nodes = (confirmers.get(event.proposal) ?? new Set()).add(event.node);
-    confirmers.set(event.proposal, nodes);
+    const nodes = confirmers.getOrInsert(event.proposal, new Set()).add(event.node);
     if (record?.state !== "active" || nodes.size !== record.dealing.threshold) continue;
     if (wasActivated(dealingWith(record, event.proposal)?.state)) continue;
     warnings.add(
@@ -307,7 +306,7 @@ function findLostInGaps(keys: Keys, wanted: Keys): string[] {
 function findMissing(store: readonly Item[], wanted: readonly Item[]): Item[] {
   const positions = new Map<string, number[]>();
   for (const [position, { message }] of store.entries()) {
-    positions.set(message.hash, [...(positions.get(message.hash) ?? []), position]);
+    positions.getOrInsert(message.hash, []).push(position);
   }
   const reached = new Map<string | undefined, number>();
   return wanted.filter(({ message, object }) => {

@@ -102,9 +102,10 @@ export function replacesWithoutProofs(dealing: DealingRecord, earlier: DealingRe
 }
 
 function listProvenParties(dealing: DealingRecord): readonly number[] {
-  const proven = verdicts.get(dealing.proofs) ?? unlessRefused(() => verifyProofs(dealing)) ?? [];
-  verdicts.set(dealing.proofs, proven);
-  return proven;
+  return verdicts.getOrInsertComputed(
+    dealing.proofs,
+    () => unlessRefused(() => verifyProofs(dealing)) ?? [],
+  );
 }
 
 function verifyProofs(dealing: DealingRecord): number[] {

@@ -12,7 +12,5 @@ const opened = new WeakMap<Proposal, ThresholdKey>();
 
 /** As `thresholdKeyOf`, but the result lasts as long as the key's record stays unpacked. */
 export function openCachedKey(proposal: Proposal): ThresholdKey {
-  const key = opened.get(proposal) ?? thresholdKeyOf(proposal);
-  opened.set(proposal, key);
-  return key;
+  return opened.getOrInsertComputed(proposal, thresholdKeyOf);
 }

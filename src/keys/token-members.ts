@@ -88,8 +88,7 @@ export class TokenMembers {
     const { node, n } = settings;
     // Anyone can store an old announcement again.
     if (n <= (this.settingsOf(node)?.n ?? -1)) return undefined;
-    const own = this.#announcements.get(node) ?? new NodeAnnouncements();
-    this.#announcements.set(node, own);
+    const own = this.#announcements.getOrInsertComputed(node, () => new NodeAnnouncements());
     if (own.add(settings, position)) return undefined;
     return conflict(
       `${node} has exceeded the limit of ${maxAnnouncements} announcements or ${maxChanges} changes of token membership; replace the node`,

@@ -28,8 +28,7 @@ export class ChainWatch {
   }
 
   see({ body: { node, n, prev, rid, key, party }, hash, message }: Answer): void {
-    let seen = this.#seen.get(node);
-    if (seen === undefined) this.#seen.set(node, (seen = new Map()));
+    const seen = this.#seen.getOrInsertComputed(node, () => new Map());
     if (seen.get(n)?.hash === hash) return;
     const link: ChainLink = { n, prev, hash, message };
     const links = defined([seen.get(n - 1), seen.get(n), seen.get(n + 1)]);

@@ -141,8 +141,7 @@ export class StoredCheck {
   }
 
   #remember(used: WatchedShare): void {
-    const unsampled = this.#unsampled.get(used.node) ?? [];
-    this.#unsampled.set(used.node, unsampled);
+    const unsampled = this.#unsampled.getOrInsert(used.node, []);
     unsampled.push(used);
     if (unsampled.length > maxUnsampled) unsampled.shift();
   }
@@ -323,7 +322,7 @@ export class StoredCheck {
     due.isMissing = true;
     if (due.charge !== undefined) {
       const charge = due.charge(Math.round(ageMs / 1000));
-      if (!this.#charges.has(node)) this.#charges.set(node, charge);
+      this.#charges.getOrInsert(node, charge);
       this.#book.charge(charge);
     }
     if ([...this.#due].filter((one) => one.isMissing).length > maxMissing) this.#drop(due);

@@ -38,8 +38,7 @@ export class StoredShares {
 
   add({ node, subject, n, signedMs, seenMs }: UsedShare, storedMs: number): void {
     const share = { node, subject, n, signedMs, seenMs, storedMs };
-    const seconds = this.#byNode.get(share.node) ?? new Map<number, StoredShare>();
-    this.#byNode.set(share.node, seconds);
+    const seconds = this.#byNode.getOrInsertComputed(node, () => new Map());
     const second = secondOf(share.storedMs);
     if (share.n >= (seconds.get(second)?.n ?? 0)) seconds.set(second, share);
     dropOldest(seconds, maxSeconds);

@@ -75,8 +75,7 @@ export class Disputes {
   }
 
   #addOpponent(node: string, opponent: string): void {
-    const opponents = (this.#opponents.get(node) ?? new Set<string>()).add(opponent);
-    this.#opponents.set(node, opponents);
+    const opponents = this.#opponents.getOrInsert(node, new Set()).add(opponent);
     if (opponents.size >= this.#quorum) this.addUnable([node]);
   }
 

@@ -60,8 +60,7 @@ export class OverdueKeys {
     if (Date.now() < expiryOf(proposal)) return false;
     if (proposal.client === client) return true;
     // Our clock may be ahead of the dealer's, so wait for the proposal's whole lifetime.
-    const sinceMs = this.#seenMs.get(keyId) ?? now;
-    this.#seenMs.set(keyId, sinceMs);
+    const sinceMs = this.#seenMs.getOrInsert(keyId, now);
     return now - sinceMs >= expiryOf(proposal) - Date.parse(proposal.time);
   }
 }

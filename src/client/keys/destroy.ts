@@ -10,14 +10,13 @@ import { dealingsOf, type KeyRecord } from "../../keys/key-record.js";
 import type { DestroyOptions, DestroyResult } from "../api.js";
 import type { Bus } from "../bus.js";
 import { decideDestruction } from "./decisions.js";
-import { within } from "../deadline.js";
+import { timerMs, within } from "../deadline.js";
+import { defined } from "../../base/util/lists.js";
 
 const receiptsMs = 5000;
 const publishMs = 15_000;
 /** A destruction does not count if another decision on the key overtakes it. */
 const maxRaces = 5;
-/** The longest delay that a timer supports. */
-const longestMs = 2 ** 31 - 1;
 
 /**
  * Publishes the destruction, and waits up to `waitMs` for receipts. Nodes that are down erase later. Once the
@@ -36,7 +35,7 @@ export async function destroyKey(
     throw new HsmError("ERR_KEY_NOT_ACTIVE", `key ${keyId} is ${state}`);
   }
   await recordDestruction(bus, record, { reason: "on request", signal, deadlineMs });
-  const limit = AbortSignal.timeout(Math.ceil(Math.min(waitMs, left(), longestMs)));
+  const limit = AbortSignal.timeout(timerMs(Math.ceil(Math.min(waitMs, left()))));
   const isAwaited = (node: string): boolean => bus.cluster.find("node", node)?.retired !== true;
   let reported = -1;
   const isOver = (one: KeyRecord | undefined): true | undefined => {
@@ -50,8 +49,7 @@ export async function destroyKey(
     return result.pending.filter(isSilent).some(isAwaited) ? undefined : true;
   };
   try {
-    const either = signal === undefined ? limit : AbortSignal.any([limit, signal]);
-    await bus.keys.until(keyId, isOver, either);
+    await bus.keys.until(keyId, isOver, AbortSignal.any(defined([limit, signal])));
   } catch (error) {
     // The destruction is recorded, and the receipts may still arrive.
     bus.log.info(

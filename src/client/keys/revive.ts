@@ -6,6 +6,7 @@ import { holderNames } from "../../keys/dealing.js";
 import type { CallOptions } from "../api.js";
 import type { Bus } from "../bus.js";
 import { publishDecision } from "./decisions.js";
+import { defined } from "../../base/util/lists.js";
 
 const answersMs = 15_000;
 
@@ -55,7 +56,7 @@ export async function awaitRevival(
   };
   const limit = AbortSignal.timeout(Math.ceil(timeoutMs));
   try {
-    await bus.keys.until(keyId, isOver, AbortSignal.any([limit, ...(signal ? [signal] : [])]));
+    await bus.keys.until(keyId, isOver, AbortSignal.any(defined([limit, signal])));
   } catch (cause) {
     if (!hasCode(cause, "ERR_DEADLINE")) throw cause;
     const text =

@@ -280,12 +280,11 @@ function sessionOf(
   id: string,
   event: SignedMessage,
 ): RecoveredSession {
-  let session = sessions.get(id);
-  if (session === undefined) {
-    session = { newest: { event, n: 0, isEnd: false }, requests: 0, unsaid: [] };
-    sessions.set(id, session);
-  }
-  return session;
+  return sessions.getOrInsert(id, {
+    newest: { event, n: 0, isEnd: false },
+    requests: 0,
+    unsaid: [],
+  });
 }
 
 function newestOf(event: SignedMessage, body: AuditEvent | undefined): RecoveredSession["newest"] {

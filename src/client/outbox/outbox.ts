@@ -233,12 +233,12 @@ export class ClientOutbox {
   }
 
   #lane(stream: StreamName | ""): StreamQueue {
-    let lane = this.#lanes.get(stream);
-    if (lane === undefined) {
-      lane = { queue: [], inFlight: 0, refusal: undefined, watchers: [] };
-      this.#lanes.set(stream, lane);
-    }
-    return lane;
+    return this.#lanes.getOrInsertComputed(stream, () => ({
+      queue: [],
+      inFlight: 0,
+      refusal: undefined,
+      watchers: [],
+    }));
   }
 
   #pump(lane: StreamQueue): void {

@@ -160,10 +160,9 @@ class Holders implements KeySource {
     const { context, signal, relays } = this.#run;
     const { keys, log } = context.bus;
     const [key, { record }] = [redeal.record.keyId, keys.key(redeal.record)];
-    const shares =
-      this.#shares.get(redeal) ??
-      new ReleasedShares({ key, record, relay: relays.of(key), log, signal });
-    this.#shares.set(redeal, shares);
-    return shares;
+    return this.#shares.getOrInsertComputed(
+      redeal,
+      () => new ReleasedShares({ key, record, relay: relays.of(key), log, signal }),
+    );
   }
 }

@@ -32,7 +32,7 @@ export class ReleasedShares {
 
   /** Nodes resend their shares until the key is dealt. */
   add(share: EncryptedShare): void {
-    if (!this.#given.has(share.node)) this.#given.set(share.node, share);
+    this.#given.getOrInsert(share.node, share);
   }
 
   /** Returns k nodes whose shares are valid, or an empty list while there are fewer. */

@@ -284,7 +284,7 @@ export class Exchange {
     for (const part of parts) {
       if (!this.#asked.has(part.wish))
         return this.#refuse(`the answer of ${custodian}: it belongs to a different request`);
-      this.#given.set(part.wish, [...(this.#given.get(part.wish) ?? []), { custodian, key, part }]);
+      this.#given.getOrInsert(part.wish, []).push({ custodian, key, part });
     }
   }
 

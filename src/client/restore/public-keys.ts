@@ -18,7 +18,7 @@ export class PublicKeys {
   find(publicKey: string): KeyRecord[] {
     for (const record of this.#recordsOf(this.#unread)) {
       const name = this.#keys.publicKey(record);
-      this.#ids.set(name, (this.#ids.get(name) ?? new Set<string>()).add(record.keyId));
+      this.#ids.getOrInsert(name, new Set()).add(record.keyId);
     }
     this.#unread.clear();
     const found = [...this.#recordsOf(this.#ids.get(publicKey) ?? [])];

@@ -51,8 +51,7 @@ export async function readSavedKeys(
     try {
       const bytes = await readSavedFile(path, "backup");
       const file = readBackupFile(bytes);
-      const dnskey = dnskeys.get(file.publicKey) ?? checkedDnskey(file);
-      dnskeys.set(file.publicKey, dnskey);
+      dnskeys.getOrInsertComputed(file.publicKey, () => checkedDnskey(file));
       backups.push({ path, bytes, hash: backupHash(bytes), file });
     } catch (cause) {
       fault ??= wrapError("ERR_INVALID_ARGUMENT", path, cause);

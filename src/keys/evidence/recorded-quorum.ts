@@ -27,8 +27,7 @@ export function recordedQuorums(
   for (const [at, job] of jobs.entries()) {
     const encoded = messages[at];
     if (encoded === undefined || encoded instanceof HsmError || !isQuorum(job)) continue;
-    const candidates = byKey.get(job.key) ?? [];
-    byKey.set(job.key, candidates);
+    const candidates = byKey.getOrInsert(job.key, []);
     for (const [index, message] of encoded.entries()) {
       const shares = sharesOf(job, index);
       const text = job.result?.signatures[index];

@@ -57,8 +57,7 @@ export function judgeRoundMessages(
       const node = nodes[by - 1] ?? "";
       const boot = verifyReceipt(cluster, { node, request, words: [...words] }, receipt);
       if (boot !== undefined) {
-        const message = { boot, words: words.join(), shown: hash };
-        messages.set(by, [...(messages.get(by) ?? []), message]);
+        messages.getOrInsert(by, []).push({ boot, words: words.join(), shown: hash });
         continue;
       }
       const text = `based its shares on round messages that node ${node} did not sign`;

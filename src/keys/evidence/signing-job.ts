@@ -55,12 +55,7 @@ export function jobOfInput(job: SigningJob, index: number): SigningJob {
 /** Groups the answers whose shares can be combined: all together, or by attempt. */
 export function setsOf({ key, answers }: SigningJob): (readonly PartyShares[])[] {
   if (key.mixesAttempts) return [answers];
-  const sets = new Map<string, PartyShares[]>();
-  for (const answer of answers) {
-    const { request } = answer.attempt;
-    sets.set(request, [...(sets.get(request) ?? []), answer]);
-  }
-  return [...sets.values()];
+  return [...Map.groupBy(answers, ({ attempt }) => attempt.request).values()];
 }
 
 /** Undefined for text that is not canonical base64url. Empty text gives zero bytes. */
