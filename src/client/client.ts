@@ -220,8 +220,7 @@ export class Client implements HsmClient {
 
   async keys(token: string, options: CallOptions = {}): Promise<readonly KeyInfo[]> {
     this.#requireToken(token);
-    const bus = await this.#ready(options);
-    return bus.keys.active(token);
+    return (await this.#ready(options)).keys.active(token);
   }
 
   async keyCatalog(options: CallOptions = {}): Promise<KeyCatalog> {
@@ -243,7 +242,7 @@ export class Client implements HsmClient {
   async backups(token: string, options: CallOptions = {}): Promise<readonly RecordedBackup[]> {
     this.#requireToken(token);
     const bus = await this.#ready(options);
-    return await withCustodianWarnings(bus, this.#config, bus.keys.backups(token));
+    return withCustodianWarnings(bus, this.#config, bus.keys.backups(token));
   }
 
   get keysRevision(): number {
@@ -332,7 +331,7 @@ export class Client implements HsmClient {
       late,
     });
     // Only now, because the custodians can change during a search for primes.
-    await warnOfCustodians(bus, this.#config, options);
+    warnOfCustodians(bus, this.#config, options);
     return made;
   }
 
@@ -340,7 +339,7 @@ export class Client implements HsmClient {
     return this.#change("redeal", options, async (context, signal) => {
       for (const { keyId } of options.wishes) this.#record(context.bus, keyId);
       this.#states?.watch(options.backup?.directory);
-      await warnOfCustodians(context.bus, this.#config, options);
+      warnOfCustodians(context.bus, this.#config, options);
       return await redealKeys(
         context,
         { ...options, enrollmentMs: this.#config.enrollmentMs },
@@ -418,10 +417,8 @@ export class Client implements HsmClient {
   async statements(token: string, options: CallOptions = {}): Promise<readonly StatementInfo[]> {
     this.#requireToken(token);
     const { keys } = await this.#ready(options);
-    const statements: StatementInfo[] = [];
-    for (const record of keys.select((key) => key.token === token))
-      statements.push(...statementsOf(this.#cluster, record));
-    return statements;
+    const records = keys.select((key) => key.token === token);
+    return Array.from(records, (record) => statementsOf(this.#cluster, record)).flat();
   }
 
   /** Runs an operation that may give existing keys new shares. It is cancelled when the client closes. */
@@ -654,12 +651,13 @@ export class Client implements HsmClient {
     this.#overdue = new OverdueKeys(bus, (keyId) => this.#maker.isMaking(keyId));
     this.#expiring = new ExpiringKeys(bus);
     this.#watcher = new ChangeWatcher(bus);
-    if (followsReplacements) this.#replacements = new Replacements(bus, this);
-    // Only a daemon follows replacements.
-    if (followsReplacements && this.#cluster.roster)
-      this.#stopPulses = sendPulses(bus.connection, this.name);
     this.#states = new SavedStates(bus);
-    if (followsReplacements) void this.#states.sweep();
+    // Only a daemon follows replacements.
+    if (followsReplacements) {
+      this.#replacements = new Replacements(bus, this);
+      if (this.#cluster.roster) this.#stopPulses = sendPulses(bus.connection, this.name);
+      void this.#states.sweep();
+    }
     this.#bus = bus;
     bus.orphanedFiles.takeOver();
     return bus;

@@ -13,15 +13,15 @@ import type { ClientConfig } from "./config.js";
 type Settings = Pick<ClientConfig, "acceptCustodians">;
 
 /** For a backup that this client makes. */
-export async function warnOfCustodians(
+export function warnOfCustodians(
   bus: Bus,
   config: Settings,
   { backup, onWarning }: Pick<GenerateKeyOptions, "backup" | "onWarning">,
-): Promise<void> {
+): void {
   if (backup === undefined) return;
   const unapproved = unapprovedText(bus.cluster);
   const reason =
-    (await checkOf(bus, config))(custodianSetOf(backup)) ??
+    warningOf(bus, config, custodianSetOf(backup)) ??
     (unapproved && `is for custodians who ${unapproved}`);
   if (reason === undefined) return;
   onWarning?.(`the new backup ${reason}`);
@@ -32,27 +32,23 @@ export async function warnOfCustodians(
 }
 
 /** Marks the present backups of active keys. */
-export async function withCustodianWarnings(
+export function withCustodianWarnings(
   bus: Bus,
   config: Settings,
   backups: readonly RecordedBackup[],
-): Promise<readonly RecordedBackup[]> {
-  if (backups.length === 0) return backups;
-  const check = await checkOf(bus, config);
+): RecordedBackup[] {
   return backups.map((one) => {
-    const reason = one.state === "present" && one.keyState === "active" ? check(one) : undefined;
+    const reason =
+      one.state === "present" && one.keyState === "active"
+        ? warningOf(bus, config, one)
+        : undefined;
     if (reason === undefined) return one;
     const custodianWarning = `the backup of key ${JSON.stringify(one.label)} ${reason}`;
     return Object.assign({ custodianWarning }, one);
   });
 }
 
-async function checkOf(
-  bus: Bus,
-  { acceptCustodians }: Settings,
-): Promise<(backup: CustodianSet) => string | undefined> {
-  return (backup) => {
-    const text = otherCustodiansText(bus.cluster, backup, acceptCustodians);
-    return text && `is ${text}. ${otherCustodiansRemedy}`;
-  };
+function warningOf(bus: Bus, config: Settings, backup: CustodianSet): string | undefined {
+  const text = otherCustodiansText(bus.cluster, backup, config.acceptCustodians);
+  return text && `is ${text}. ${otherCustodiansRemedy}`;
 }

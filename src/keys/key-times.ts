@@ -58,36 +58,28 @@ export function noteKeyEvent(
 ): void {
   const { keyId, label, state } = record;
   const client = "client" in event ? event.client : "";
+  const note = (kind: RecentEvent["kind"], by = client): void =>
+    addEvent(times, { kind, seq, time, keyId, label, text: `by client ${by}` });
   const isDestroyed = state === "destroyed" && before?.state !== state;
   if (isDestroyed || record.letGo.size > (before?.letGo.length ?? 0)) {
     times.deleted.set(keyId, time);
     times.keepers?.delete(keyId);
   }
-  if (isDestroyed && !record.wasBound)
-    addEvent(times, { kind: "destruction", seq, time, keyId, label, text: `by client ${client}` });
+  if (isDestroyed && !record.wasBound) note("destruction");
   const isRevived = state === "active" && before?.state === "destroyed";
   // Each daemon that uses the key cancels its deletion once. `keepKey` does so twice.
   const isKept = event.type === "kept" && times.deleted.has(keyId);
   if (isRevived || (isKept && times.keepers?.get(keyId) === client)) times.deleted.delete(keyId);
   else if (isKept) (times.keepers ??= new Map()).set(keyId, client);
-  if (isRevived)
-    addEvent(times, { kind: "revival", seq, time, keyId, label, text: `by client ${client}` });
+  if (isRevived) note("revival");
   if (before !== undefined && before.dealings[0] !== record.dealing.hash) {
     const last = exposuresOf(record).at(-1);
     if (last?.kind === "restored" && last.time === record.proposal.time)
-      addEvent(times, {
-        kind: "restore",
-        seq,
-        time,
-        keyId,
-        label,
-        text: `by client ${last.client}`,
-      });
+      note("restore", last.client);
   }
   if ("reason" in event && event.reason === rehearsedReason) {
     const isRehearsed = exposuresOf(record).at(-1)?.kind === "rehearsed";
-    if (isRehearsed)
-      addEvent(times, { kind: "rehearsal", seq, time, keyId, label, text: `by client ${client}` });
+    if (isRehearsed) note("rehearsal");
   }
   noteBackup(times, record, client, time);
 }

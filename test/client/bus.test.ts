@@ -43,7 +43,13 @@ describe("the client's NATS layer", () => {
 
   it("collects authentic answers to pending requests, delivered or fetched, and counts other messages", async () => {
     const reader = new StreamReader(alice);
-    const collector = new Collector(cluster.cluster, "alice", alice, reader, silentLogger);
+    const collector = new Collector({
+      cluster: cluster.cluster,
+      client: "alice",
+      connection: alice,
+      reader,
+      log: silentLogger,
+    });
     const publisher = new Publisher(n1, new StreamReader(n1), "n1");
     const got: Answer[] = [];
     const end = collector.listen(String(body["session"]));
@@ -78,13 +84,13 @@ describe("the client's NATS layer", () => {
   });
 
   it("is not woken by answers to the client's other sessions, or to a session that has ended", async () => {
-    const collector = new Collector(
-      cluster.cluster,
-      "alice",
-      alice,
-      new StreamReader(alice),
-      silentLogger,
-    );
+    const collector = new Collector({
+      cluster: cluster.cluster,
+      client: "alice",
+      connection: alice,
+      reader: new StreamReader(alice),
+      log: silentLogger,
+    });
     const heard = async (): Promise<number> => {
       await alice.flush();
       const before = alice.stats().inMsgs;

@@ -194,7 +194,7 @@ describe("a client that generates or destroys a key", () => {
     const record = await run();
     dealWith(5, "silent");
     const later = { ...bus, cluster: await retire(cluster, "n5") };
-    const { pending } = await destroyKey(later, "alice", record, { waitMs: 3_600_000 });
+    const { pending } = await destroyKey(later, record, { waitMs: 3_600_000 });
     expect(pending).to.deep.equal(["n5"]);
   });
 

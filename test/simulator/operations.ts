@@ -186,7 +186,7 @@ export async function wait(world: World, jumps: number): Promise<void> {
 
 /** `thsm key keep`. */
 export function keep(world: World, client: SimulatedClient, record: KeyRecord): void {
-  const { bus, name } = client;
+  const { bus } = client;
   world.command(client, async () => {
     if (record.state === "active") {
       await publishDecision(bus, record, { type: "kept" });

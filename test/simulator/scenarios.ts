@@ -45,7 +45,7 @@ import { tagScenarios } from "./tag-scenarios.js";
 
 /** alice publishes a decision, and does not wait for the nodes. */
 async function decide(world: World, decision: (last: string) => KeyDecision): Promise<void> {
-  const [{ bus, name, keys }, record] = [world.clients.get("alice")!, recordOf(world)!];
+  const [{ bus, keys }, record] = [world.clients.get("alice")!, recordOf(world)!];
   await publishDecision(bus, record, decision(record.lastDecision));
   await keys.catchUp();
 }

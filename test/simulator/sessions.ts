@@ -15,20 +15,20 @@ const leaseMs = 100_000;
 
 type Deed = (world: World, client: SimulatedClient, record: KeyRecord) => Promise<unknown>;
 
-const copy: Deed = async (world, { bus, name }, record) => {
+const copy: Deed = async (world, { bus }, record) => {
   await makePermanent(bus, record, {}, {});
   world.reach("made permanent");
   const key = world.ledger.keys.find(({ hash }) => hash === record.hash);
   if (key !== undefined) key.isPermanent = true;
 };
 
-const close: Deed = async (world, { bus, name }, record) => {
+const close: Deed = async (world, { bus }, record) => {
   const isEnded = await endSessionKey(bus, record, owner, {});
   world.reach(isEnded ? "session key ended" : "copy outlives its session");
 };
 
 /** Its reason lets `authority.ts` tell it from a deliberate destruction. */
-const closeAsReleased: Deed = async (world, { bus, name }, record) => {
+const closeAsReleased: Deed = async (world, { bus }, record) => {
   await publishDecision(bus, record, { type: "destroyed", reason: oldLeaseEnded });
   if (record.owner === undefined) world.reach("released daemon ends a permanent key");
 };

@@ -3,10 +3,9 @@
  * and publishes its own reports to THSM_AUDIT. Culprits and lasting suspicions survive restarts until an
  * operator clears them.
  */
-import type { NatsConnection, Subscription } from "nats";
+import type { Subscription } from "nats";
 import { describeError, HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
-import type { Logger } from "../../base/log.js";
 import {
   maxEvidence,
   type BlameVerdict,
@@ -17,7 +16,6 @@ import { carry } from "../../streams/wire/carried.js";
 import { signAs, type SignedMessage } from "../../streams/wire/envelope.js";
 import { cutReason, formatVersion } from "../../streams/wire/fields.js";
 import type { Publisher } from "../../streams/access/publish.js";
-import type { StreamReader } from "../../streams/access/read.js";
 import {
   allBlames,
   allClears,
@@ -29,6 +27,8 @@ import type { Named } from "../../keys/evidence/named.js";
 import type { IdentityLock } from "../identity-lock.js";
 import { Ledger, ledgerSubjects, readLedger } from "../../keys/evidence/ledger.js";
 import type { Written, Fields } from "../../streams/wire/written.js";
+import { track } from "../signing/session-record.js";
+import type { Bus } from "../bus.js";
 
 /** A client's accusation of a node. */
 export interface Charge {
@@ -46,14 +46,12 @@ export interface Charge {
   readonly rid?: string;
 }
 
-interface BlameBookOptions {
-  readonly cluster: Cluster;
-  readonly client: string;
-  readonly connection: NatsConnection;
-  readonly reader: StreamReader;
+interface BlameBookOptions extends Pick<
+  Bus,
+  "cluster" | "client" | "connection" | "reader" | "log"
+> {
   readonly publisher: Pick<Publisher, "publish">;
   readonly identity: Pick<IdentityLock, "require">;
-  readonly log: Logger;
   readonly onChange: (node: string, isAvoided: boolean) => void;
   /** The minimum duration of a transient suspicion. Default 60 s. */
   readonly silenceMs?: number;
@@ -227,30 +225,16 @@ export class BlameBook {
   }
 
   #report(charge: Charge): void {
-    const { log, client, cluster } = this.#options;
+    track(this.#publishing, this.#publish(charge));
+  }
+
+  async #publish(charge: Charge): Promise<void> {
+    const { client, cluster, identity, publisher, log } = this.#options;
     const { node } = charge;
     try {
       const subject = formatSubject({ kind: "blame", client, node });
-      const message = signAs<Misbehaviour>(
-        this.#options.identity.require(),
-        streamNames.audit,
-        subject,
-        bodyOf(client, charge, maxCarriedBytes(cluster)),
-      );
-      const stored = this.#publish(message, node);
-      this.#publishing.add(stored);
-      void stored.finally(() => this.#publishing.delete(stored));
-    } catch (error) {
-      log.warn(
-        { event: "blame-not-recorded", node, error: describeError(error) },
-        "cannot record the report about a misbehaving node",
-      );
-    }
-  }
-
-  async #publish(message: SignedMessage, node: string): Promise<void> {
-    const { publisher, log } = this.#options;
-    try {
+      const body = bodyOf(client, charge, maxCarriedBytes(cluster));
+      const message = signAs<Misbehaviour>(identity.require(), streamNames.audit, subject, body);
       const { seq } = await publisher.publish(message, { timeoutMs: recordMs });
       this.#ledger.apply({ ...message, seq, time: "" }, true);
       this.#pending.delete(node);

@@ -5,19 +5,17 @@
 import { randomBytes } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { toBase64url } from "../../base/util/encoding.js";
-import type { Cluster } from "../../identity/cluster.js";
 import type { SignedMessage } from "../../streams/wire/envelope.js";
 import { toleratedCompromises } from "../../keys/group-key.js";
 import type { KeyRecord } from "../../keys/key-record.js";
-import type { Answer, Collector } from "../signing/collector.js";
-import type { KeyRecords } from "../keys/key-records.js";
+import type { Answer } from "../signing/collector.js";
 import { weigh } from "../../keys/evidence/evidence.js";
 import { judge } from "../../keys/evidence/recombine.js";
 import { judgeRoundMessages } from "../../keys/evidence/round-messages.js";
 import { readRequest } from "../../streams/wire/open.js";
 import { ascending } from "../../base/util/threshold.js";
-import type { BlameBook } from "./blame-book.js";
 import type { RequestFields, RequestTerms } from "../signing/work.js";
+import type { Bus } from "../bus.js";
 
 /** A signing run in which at least one share was invalid. */
 export interface Incident {
@@ -26,7 +24,6 @@ export interface Incident {
   readonly terms: RequestTerms;
   /** The first attempt's request id. */
   readonly rid: string;
-  readonly session: string;
   readonly requests: readonly SignedMessage[];
   /** The answers that contain shares. */
   readonly answers: readonly Answer[];
@@ -36,11 +33,7 @@ export interface Incident {
   readonly suspects: readonly number[];
 }
 
-export interface InquiryContext {
-  readonly cluster: Cluster;
-  readonly keys: KeyRecords;
-  readonly collector: Collector;
-  readonly book: BlameBook;
+export interface InquiryContext extends Pick<Bus, "cluster" | "keys" | "collector" | "book"> {
   readonly publish: (
     fields: RequestFields,
     deadlineMs: number,

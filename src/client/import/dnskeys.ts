@@ -7,11 +7,12 @@ import { dnssecAlgorithmOf } from "../../dns/ecdsa-curves.js";
 import { algorithmName } from "../../dns/names.js";
 import { keyTagOf, roleByFlags } from "../../dns/dnskey.js";
 import { rsaAlgorithms, zoneKeyOf, zoneRecords, type ZoneKey } from "../../dns/master-file.js";
-import { HsmError, reasonOf } from "../../base/errors.js";
+import { reasonOf } from "../../base/errors.js";
 import { isMissing } from "../../identity/secret-file.js";
 import { decodeText, readSmallFile } from "../../base/util/small-file.js";
 import type { DnskeyInfo } from "../api.js";
 import type { ForeignKey } from "./read-key.js";
+import { refusal } from "./key-refusals.js";
 
 /** The flags of a ZSK and a KSK. `allFlags` adds their revoked forms. */
 const usualFlags = [256, 257] as const;
@@ -110,8 +111,4 @@ function keysWith(
 
 function tagText({ flags, algorithm, keyTag }: DnskeyInfo): string {
   return `tag ${keyTag} as a ${roleByFlags(flags)} with ${algorithmName(algorithm)}`;
-}
-
-function refusal(text: string): HsmError {
-  return new HsmError("ERR_INVALID_ARGUMENT", text);
 }

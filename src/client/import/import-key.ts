@@ -18,6 +18,7 @@ import { omitUndefined } from "../../base/util/defined-fields.js";
 import { dnskeysOf } from "./dnskeys.js";
 import { DealingProcess } from "../dealer/dealing-process.js";
 import type { ForeignKey, KeyFileOptions } from "./read-key.js";
+import { refusal } from "./key-refusals.js";
 
 type Policy = NonNullable<ImportKeyOptions["policy"]>;
 
@@ -78,7 +79,7 @@ async function openSource({ file: path, content }: ImportKeyOptions): Promise<So
     return { input: content ?? 0, close: () => Promise.resolve() };
   const file = await open(path).catch((error: unknown) => {
     const why = error instanceof Error ? error.message : String(error);
-    throw new HsmError("ERR_INVALID_ARGUMENT", `cannot read the key: ${why}`);
+    throw refusal(`cannot read the key: ${why}`);
   });
   const stats = await file.stat();
   if (!stats.isDirectory()) {
@@ -86,7 +87,7 @@ async function openSource({ file: path, content }: ImportKeyOptions): Promise<So
     return { input: file.fd, ...place, close: () => file.close() };
   }
   await file.close();
-  throw new HsmError("ERR_INVALID_ARGUMENT", `${path} is a directory: specify a key file`);
+  throw refusal(`${path} is a directory: specify a key file`);
 }
 
 /** Asks for the passphrase if the file is encrypted. */
@@ -99,7 +100,7 @@ async function readKey(
   const found = await dealer.ask("read", [options], signal);
   if (found !== undefined) return found;
   if (passphrase === undefined) {
-    throw new HsmError("ERR_INVALID_ARGUMENT", `${file} is encrypted: a passphrase is required`);
+    throw refusal(`${file} is encrypted: a passphrase is required`);
   }
   for (const candidate of [await passphrase()].flat()) {
     const secret = Buffer.from(candidate, "utf8");
@@ -143,7 +144,7 @@ function requireFittingLimits(
   if (limits === undefined || dnskey?.zone === undefined) return;
   if (absolute(dnskey.zone, ".") === limits.zone && dnskey.algorithm === limits.algorithm) return;
   const text = `the key belongs to ${dnskey.zone} with ${algorithmName(dnskey.algorithm)}, but its limits would allow only ${limits.zone} with ${algorithmName(limits.algorithm)}: correct or omit --zone`;
-  throw new HsmError("ERR_INVALID_ARGUMENT", text);
+  throw refusal(text);
 }
 
 /**
@@ -166,7 +167,7 @@ function policyFor(
   if (hash === undefined) return policy;
   if (!needed.some((one) => hashes.includes(one))) {
     const text = `${algorithmName(possible[0] ?? 0)} keys sign ${hash} digests, which the policy does not allow: add --hash ${hash}`;
-    throw new HsmError("ERR_INVALID_ARGUMENT", text);
+    throw refusal(text);
   }
   const isFixed = isStated || policy.zone !== undefined;
   return isFixed && policy.hashes === undefined ? { ...policy, hashes: [hash] } : policy;

@@ -3,6 +3,7 @@ import { namedCurves } from "../../dns/ecdsa-curves.js";
 import { ellipticKeyFrom, type EllipticKey } from "./elliptic-key.js";
 import { damaged, refusal, severalKeys, unsupported } from "./key-refusals.js";
 import { numberOfBytes, requireKey, rsaKeyOf, type KeyInFile } from "./private-key.js";
+import { SshReader } from "../../keys/ceremony/ssh-reader.js";
 
 const magic = "openssh-key-v1\0";
 
@@ -11,14 +12,14 @@ export function opensshKey(bytes: Buffer): KeyInFile {
   if (bytes.toString("latin1", 0, magic.length) !== magic) {
     throw damaged("its content is not in OpenSSH format");
   }
-  const file = new Fields(bytes.subarray(magic.length));
-  const cipher = file.string().toString("latin1");
+  const file = fieldsOf(bytes.subarray(magic.length));
+  const cipher = file.text();
   // The key derivation function and its options.
   file.string();
   file.string();
   const count = file.uint32();
   if (count > 1) throw severalKeys(count);
-  const type = new Fields(file.string()).string().toString("latin1");
+  const type = fieldsOf(file.string()).text();
   const read = readers.get(type);
   if (read === undefined) {
     throw unsupported(`of OpenSSH type ${/^[\w@.-]{1,40}$/.test(type) ? type : "unknown"}`);
@@ -30,14 +31,14 @@ export function opensshKey(bytes: Buffer): KeyInFile {
         "install -m 600 FILE /dev/shm/key && ssh-keygen -p -N '' -f /dev/shm/key",
     );
   }
-  const key = new Fields(file.string());
-  if (key.uint32() !== key.uint32() || key.string().toString("latin1") !== type) {
+  const key = fieldsOf(file.string());
+  if (key.uint32() !== key.uint32() || key.text() !== type) {
     throw damaged("its private part does not match its header");
   }
   return read(key);
 }
 
-type KeyReader = (key: Fields) => KeyInFile;
+type KeyReader = (key: SshReader) => KeyInFile;
 
 const readers: ReadonlyMap<string, KeyReader> = new Map([
   ["ssh-ed25519", (key) => matching("ed25519", key.string(), key.string().subarray(0, 32))],
@@ -52,10 +53,11 @@ const readers: ReadonlyMap<string, KeyReader> = new Map([
   [
     "ssh-rsa",
     (key) => {
-      const [modulus, publicExponent, privateExponent] = [key.mpint(), key.mpint(), key.mpint()];
+      const mpint = (): bigint => numberOfBytes(key.string());
+      const [modulus, publicExponent, privateExponent] = [mpint(), mpint(), mpint()];
       // The CRT coefficient.
       key.string();
-      return rsaKeyOf({ modulus, publicExponent, privateExponent, p: key.mpint(), q: key.mpint() });
+      return rsaKeyOf({ modulus, publicExponent, privateExponent, p: mpint(), q: mpint() });
     },
   ],
 ]);
@@ -65,30 +67,6 @@ function matching(kind: EllipticKey["kind"], publicKey: Buffer, secret: Buffer):
   return requireKey(key !== undefined && publicKey.equals(key.publicKey) ? key : undefined);
 }
 
-/** The data types of RFC 4251, section 5, as views of the input. */
-class Fields {
-  #rest: Buffer;
-
-  constructor(bytes: Buffer) {
-    this.#rest = bytes;
-  }
-
-  uint32(): number {
-    return this.#take(4).readUInt32BE();
-  }
-
-  string(): Buffer {
-    return this.#take(this.uint32());
-  }
-
-  mpint(): bigint {
-    return numberOfBytes(this.string());
-  }
-
-  #take(length: number): Buffer {
-    if (length > this.#rest.length) throw damaged("the OpenSSH key is truncated");
-    const taken = this.#rest.subarray(0, length);
-    this.#rest = this.#rest.subarray(length);
-    return taken;
-  }
+function fieldsOf(bytes: Buffer): SshReader {
+  return new SshReader(bytes, () => damaged("the OpenSSH key is truncated"));
 }

@@ -5,7 +5,9 @@ import { HsmError } from "../../base/errors.js";
 import type { Limits } from "../../keys/limits.js";
 import { omitUndefined } from "../../base/util/defined-fields.js";
 import { ascending } from "../../base/util/threshold.js";
-import type { KeyAlgorithm, KeyPolicy } from "../api.js";
+import { encodings, hashes as allHashes, type KeyAlgorithm, type KeyPolicy } from "../api.js";
+import type { BackupHead } from "../../keys/custodians/backup.js";
+import type { Proposal } from "../../streams/wire/key-event.js";
 
 /**
  * The limits that a policy asks for. An Ed25519 key with only a zone has none, because its field `zone` is enough.
@@ -38,7 +40,7 @@ function numbersOf(names: readonly string[]): number[] {
 }
 
 /** The inverse of `limitsOf`. */
-export function policyOfLimits(limits: Limits | undefined): Partial<KeyPolicy> {
+function policyOfLimits(limits: Limits | undefined): Partial<KeyPolicy> {
   if (limits === undefined) return {};
   const { zone, algorithm, types, exceptTypes, maxValidity } = limits;
   return {
@@ -47,5 +49,27 @@ export function policyOfLimits(limits: Limits | undefined): Partial<KeyPolicy> {
     ...(types === undefined ? {} : { types: types.map(typeOf) }),
     ...(exceptTypes === undefined ? {} : { exceptTypes: exceptTypes.map(typeOf) }),
     ...omitUndefined({ maxValidity }),
+  };
+}
+
+/** The policy that a key's proposal or backup records. */
+export function policyOf(terms: Proposal | BackupHead): KeyPolicy {
+  const {
+    maxInputs,
+    proofs,
+    clients,
+    zone,
+    rateLimit: signatures,
+    ratePeriodSeconds: perSeconds,
+  } = terms;
+  const rate =
+    signatures === undefined || perSeconds === undefined ? undefined : { signatures, perSeconds };
+  return {
+    encodings: encodings.filter((name) => terms.encodings.includes(name)),
+    hashes: allHashes.filter((name) => terms.hashes.includes(name)),
+    maxInputs,
+    proofs,
+    ...omitUndefined({ clients, rate, zone }),
+    ...policyOfLimits(terms.limits),
   };
 }

@@ -1,13 +1,11 @@
 /** @module Sends this client's backup files to the auditors that keep copies, when they ask. It needs no PIN. */
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
-import type { Msg, NatsConnection, Subscription } from "nats";
+import type { Msg, Subscription } from "nats";
 import { listBackups, readCopy } from "../../keys/custodians/backup-directory.js";
 import { backupHash } from "../../keys/custodians/backup.js";
 import { readBackupFile } from "../../keys/custodians/joint-backup.js";
 import { describeError, unlessRefused } from "../../base/errors.js";
-import type { Cluster } from "../../identity/cluster.js";
-import type { Logger } from "../../base/log.js";
 import {
   copySubject,
   keeperOf,
@@ -17,6 +15,7 @@ import {
   wantSubject,
 } from "../../streams/channels/backup-relay.js";
 import { pauseInBackground } from "../../base/util/waiting.js";
+import type { Bus } from "../bus.js";
 
 /** With at most one file every 5 ms, answers take under a quarter of a member's budget, and leave the link to signing. */
 const bytesPerMs = 1024;
@@ -28,16 +27,10 @@ const restMs = 1000;
 /** A server denies the subscription until its agent has applied the roster. The pauses double from the first to the last. */
 const deniedMs = { first: 1000, last: 60_000 };
 
-interface Parts {
-  readonly cluster: Cluster;
-  readonly connection: NatsConnection;
-  readonly backupDirectory: string;
-  readonly log: Logger;
-}
+type Parts = Pick<Bus, "client" | "cluster" | "connection" | "backupDirectory" | "log">;
 
 export class BackupServer {
   readonly #parts: Parts;
-  readonly #client: string;
   readonly #closing = new AbortController();
   readonly #stopWatching: () => void;
   /** Each keeper's newest list, until its turn. */
@@ -46,9 +39,8 @@ export class BackupServer {
   #retry: NodeJS.Timeout | undefined;
   #isAnswering = false;
 
-  constructor(parts: Parts, client: string) {
+  constructor(parts: Parts) {
     this.#parts = parts;
-    this.#client = client;
     this.#stopWatching = parts.cluster.onRoster(() => this.#subscribe());
     this.#subscribe();
   }
@@ -100,7 +92,7 @@ export class BackupServer {
   }
 
   async #answer(keeper: string, message: Msg): Promise<void> {
-    const { cluster, connection, backupDirectory } = this.#parts;
+    const { client, cluster, connection, backupDirectory } = this.#parts;
     const { signal } = this.#closing;
     const wanted = wantedIn(message, cluster);
     if (wanted.length === 0) return;
@@ -114,7 +106,7 @@ export class BackupServer {
       const bytes = (await readCopy(join(backupDirectory, name))) ?? Buffer.alloc(0);
       const isWanted = bytes.length <= maxCopyBytes && prefixOf(backupHash(bytes)) === prefix;
       if (isWanted && unlessRefused(() => readBackupFile(bytes)) !== undefined)
-        connection.publish(copySubject(keeper, this.#client), bytes);
+        connection.publish(copySubject(keeper, client), bytes);
       const pauseMs = Math.max(leastPauseMs, bytes.length / bytesPerMs);
       await delay(pauseMs, undefined, { signal, ref: false });
     }

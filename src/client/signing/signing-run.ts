@@ -161,7 +161,6 @@ export class SigningRun {
       record: work.record,
       terms: describeInputs(work),
       rid,
-      session: this.#context.session,
       requests: all.map(({ message }) => message),
       answers: contributions.map(({ answer }) => answer),
       accused: accusations,

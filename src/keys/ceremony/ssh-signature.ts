@@ -3,6 +3,8 @@ import { createPublicKey, hash as digestOf, verify, type KeyObject } from "node:
 import { ecdsaJwk } from "../../dns/ecdsa-curves.js";
 import { HsmError, unlessRefused } from "../../base/errors.js";
 import { maxSshSignatureLength } from "../../streams/wire/guards.js";
+import { sha256 } from "../../base/util/sha256.js";
+import { SshReader } from "./ssh-reader.js";
 
 export const approvalNamespace = "thsm-approve";
 export const vetoNamespace = "thsm-veto";
@@ -45,13 +47,13 @@ export function sshSigner(text: string, armoured: string, namespace: string): st
   // Auditors also verify with ssh-keygen, which is stricter than Node's decoder.
   if (armoured.length > maxSshSignatureLength || bytes.toString("base64") !== base64)
     throw malformed();
-  const reader = new Reader(bytes);
-  if (!reader.fixed(6).equals(magic) || reader.fixed(4).readUInt32BE() !== 1) throw malformed();
+  const reader = new SshReader(bytes, malformed);
+  if (!reader.fixed(6).equals(magic) || reader.uint32() !== 1) throw malformed();
   const blob = reader.string();
   const space = reader.text();
   const reserved = reader.text();
   const hash = reader.text();
-  const signature = new Reader(reader.string());
+  const signature = new SshReader(reader.string(), malformed);
   reader.end();
   if (reserved !== "" || (hash !== "sha256" && hash !== "sha512")) throw malformed();
   if (space !== namespace) throw invalid(`its namespace is not ${namespace}`);
@@ -66,7 +68,11 @@ export function sshSigner(text: string, armoured: string, namespace: string): st
   return formatKey(key, blob);
 }
 
-function requireValid({ type, key, application }: SshKey, reader: Reader, message: Buffer): void {
+function requireValid(
+  { type, key, application }: SshKey,
+  reader: SshReader,
+  message: Buffer,
+): void {
   const format = reader.text();
   if (format === webauthnFormat)
     throw invalid("webauthn-sk-ecdsa signatures are not supported: sign with ssh-keygen -Y sign");
@@ -91,7 +97,7 @@ function requireValid({ type, key, application }: SshKey, reader: Reader, messag
 
 /** Converts ECDSA's r and s from two mpints (RFC 5656 §3.1.2). */
 function toFixedWidth(signature: Buffer): Buffer {
-  const reader = new Reader(signature);
+  const reader = new SshReader(signature, malformed);
   const halves = [reader.string(), reader.string()].map((number) => {
     const digits = number[0] === 0 ? number.subarray(1) : number;
     if (digits.length > 32 || (number[0] ?? 0) >= 0x80) throw malformed();
@@ -102,7 +108,7 @@ function toFixedWidth(signature: Buffer): Buffer {
 }
 
 function parseKey(blob: Buffer): SshKey {
-  const reader = new Reader(blob);
+  const reader = new SshReader(blob, malformed);
   const type = reader.text();
   if (!keyTypes.has(type))
     throw invalid("its key is not of type ed25519, ecdsa (256 bits), ed25519-sk or ecdsa-sk");
@@ -132,42 +138,10 @@ function prefixLength(bytes: Buffer): Buffer[] {
   return [length, bytes];
 }
 
-function sha256(bytes: Buffer): Buffer {
-  return digestOf("sha256", bytes, "buffer");
-}
-
 function invalid(reason: string): HsmError {
   return new HsmError("ERR_INVALID_SIGNATURE", `invalid SSH signature: ${reason}`);
 }
 
 function malformed(): HsmError {
   return invalid("it is damaged, or was not written by ssh-keygen -Y sign");
-}
-
-/** Reads the data types of RFC 4251 §5. */
-class Reader {
-  #rest: Buffer;
-
-  constructor(bytes: Buffer) {
-    this.#rest = bytes;
-  }
-
-  fixed(length: number): Buffer {
-    if (length > this.#rest.length) throw malformed();
-    const bytes = this.#rest.subarray(0, length);
-    this.#rest = this.#rest.subarray(length);
-    return bytes;
-  }
-
-  string(): Buffer {
-    return this.fixed(this.fixed(4).readUInt32BE());
-  }
-
-  text(): string {
-    return this.string().toString("latin1");
-  }
-
-  end(): void {
-    if (this.#rest.length > 0) throw malformed();
-  }
 }

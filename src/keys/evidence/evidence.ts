@@ -55,12 +55,7 @@ export interface Weighed {
   readonly messages: readonly ExaminedMessage[];
 }
 
-interface ProvenFault {
-  readonly guilt: Guilt;
-  readonly text: string;
-  readonly shown: readonly string[];
-  readonly maxHostile?: number;
-}
+type ProvenFault = Pick<Weighed, "text" | "shown" | "maxHostile"> & { readonly guilt: Guilt };
 
 /**
  * A proof by other nodes' shares assumes that no more nodes are hostile than the key tolerates. An ECDSA key tolerates

@@ -114,9 +114,7 @@ export class Ledger {
 
 /** The event's evidence, without malformed messages. */
 export function messagesOf({ messages = [] }: Misbehaviour): SignedMessage[] {
-  return messages.flatMap((one) => {
-    return unlessRefused(() => [unpack(one)]) ?? [];
-  });
+  return messages.flatMap((one) => unlessRefused(() => unpack(one)) ?? []);
 }
 
 function dateOf({ time }: { readonly time: string }): number {

@@ -9,6 +9,7 @@ import type { Cluster } from "../../identity/cluster.js";
 import type { ThresholdKey } from "../../scheme/index.js";
 import { verifyReceipt } from "../../streams/wire/rounds.js";
 import { bytesOf, type PartyShares } from "./signing-job.js";
+import { ascending } from "../../base/util/threshold.js";
 
 /** An answer to a request that needed a round between the nodes. */
 export interface RoundAnswer extends PartyShares {
@@ -51,7 +52,7 @@ export function judgeRoundMessages(
   for (const answer of answers) {
     const { party, attempt, hash, heard = [] } = answer;
     const { request } = attempt;
-    const asked = attempt.parties.toSorted((one, other) => one - other);
+    const asked = ascending(attempt.parties);
     for (const [at, words] of (roundMessagesIn(key, answer) ?? []).entries()) {
       const [by = 0, receipt = ""] = [asked[at], heard[at]];
       const node = nodes[by - 1] ?? "";
