@@ -75,3 +75,10 @@ export async function atMost(timeMs: number, promises: Iterable<Promise<unknown>
   await Promise.race([Promise.allSettled(promises), late]);
   clearTimeout(timer);
 }
+
+/** Keeps a promise in a set until it settles. The caller remains responsible for its rejection. */
+export function track(set: Set<Promise<unknown>>, promise: Promise<unknown>): void {
+  set.add(promise);
+  const leave = (): void => void set.delete(promise);
+  promise.then(leave, leave);
+}

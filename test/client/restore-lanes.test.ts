@@ -69,7 +69,7 @@ describe("a redeal or restore of many keys", () => {
     beforeEach(async () => {
       directory = await mkdtemp(join(tmpdir(), "thsm-exchange-"));
       verify = stepWith(true);
-      const dealers = { areAlive: true, of: () => ({ takePart: verify.run }) };
+      const dealers = { areAlive: true, of: () => ({ ask: verify.run }) };
       exchange = new Exchange({ exchange: directory, onAnswer: () => undefined }, dealers as never);
       const halves = [Buffer.from(identity.publicKey.text, "base64url"), Buffer.alloc(32, 9)];
       const key = Buffer.concat(halves).toString("base64url");

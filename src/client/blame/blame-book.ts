@@ -27,8 +27,8 @@ import type { Named } from "../../keys/evidence/named.js";
 import type { IdentityLock } from "../identity-lock.js";
 import { Ledger, ledgerSubjects, readLedger } from "../../keys/evidence/ledger.js";
 import type { Written, Fields } from "../../streams/wire/written.js";
-import { track } from "../signing/session-record.js";
-import type { Bus } from "../bus.js";
+import type { BusBase } from "../bus-base.js";
+import { track } from "../deadline.js";
 
 /** A client's accusation of a node. */
 export interface Charge {
@@ -46,10 +46,7 @@ export interface Charge {
   readonly rid?: string;
 }
 
-interface BlameBookOptions extends Pick<
-  Bus,
-  "cluster" | "client" | "connection" | "reader" | "log"
-> {
+interface BlameBookOptions extends BusBase {
   readonly publisher: Pick<Publisher, "publish">;
   readonly identity: Pick<IdentityLock, "require">;
   readonly onChange: (node: string, isAvoided: boolean) => void;

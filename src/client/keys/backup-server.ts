@@ -15,7 +15,7 @@ import {
   wantSubject,
 } from "../../streams/channels/backup-relay.js";
 import { pauseInBackground } from "../../base/util/waiting.js";
-import type { Bus } from "../bus.js";
+import type { BusBase } from "../bus-base.js";
 
 /** With at most one file every 5 ms, answers take under a quarter of a member's budget, and leave the link to signing. */
 const bytesPerMs = 1024;
@@ -27,7 +27,9 @@ const restMs = 1000;
 /** A server denies the subscription until its agent has applied the roster. The pauses double from the first to the last. */
 const deniedMs = { first: 1000, last: 60_000 };
 
-type Parts = Pick<Bus, "client" | "cluster" | "connection" | "backupDirectory" | "log">;
+interface Parts extends BusBase {
+  readonly backupDirectory: string;
+}
 
 export class BackupServer {
   readonly #parts: Parts;

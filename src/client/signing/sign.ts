@@ -8,10 +8,10 @@ import { inquire, type Incident } from "../blame/inquiry.js";
 import type { Bus } from "../bus.js";
 import { chooseParties } from "./attempt-strategies.js";
 import type { SessionEventFields } from "./session-chain.js";
-import { track } from "./session-record.js";
 import { quorumError } from "./shortfall.js";
 import { SigningRun, type RunContext } from "./signing-run.js";
 import type { Outcome, Work } from "./work.js";
+import { track } from "../deadline.js";
 
 /** The session that signs. */
 export interface SignContext extends RunContext {
