@@ -74,10 +74,9 @@ static CK_RV convert(CK_SESSION_HANDLE handle, CK_FLAGS purpose, const uint8_t *
 {
   struct session *session;
   struct operation *operation;
-  CK_RV result = operation_enter(handle, purpose, true, &session, &operation);
-  if (result != CKR_OK) return result;
+  TRY(operation_enter(handle, purpose, true, &session, &operation));
   bool bad = out_size == NULL || (data == NULL && size > 0);
-  result = bad ? null_argument("the data or the output length") : check_input(operation, purpose, size);
+  CK_RV result = bad ? null_argument("the data or the output length") : check_input(operation, purpose, size);
   if (result != CKR_OK) return operation_fail(operation, result);
   CK_ULONG most = purpose == CKF_DECRYPT ? message_max(operation) : operation->signature_size;
   if (out == NULL || (purpose == CKF_ENCRYPT && *out_size < most)) {
@@ -117,14 +116,12 @@ static CK_RV refuse_multi_part(CK_SESSION_HANDLE handle, CK_FLAGS purpose)
 {
   struct session *session;
   struct operation *operation;
-  CK_RV result = operation_enter(handle, purpose, false, &session, &operation);
-  if (result != CKR_OK) return result;
+  TRY(operation_enter(handle, purpose, false, &session, &operation));
   return operation_fail(operation, REFUSE(CKR_FUNCTION_NOT_SUPPORTED,
                                           "RSA takes its data in one part: use C_Encrypt or C_Decrypt"));
 }
 
-#pragma GCC diagnostic ignored "-Wunused-parameter"
-CK_RV C_EncryptUpdate(CK_SESSION_HANDLE h, CK_BYTE *a, CK_ULONG b, CK_BYTE *c, CK_ULONG *d) { return refuse_multi_part(h, CKF_ENCRYPT); }
-CK_RV C_EncryptFinal(CK_SESSION_HANDLE h, CK_BYTE *a, CK_ULONG *b) { return refuse_multi_part(h, CKF_ENCRYPT); }
-CK_RV C_DecryptUpdate(CK_SESSION_HANDLE h, CK_BYTE *a, CK_ULONG b, CK_BYTE *c, CK_ULONG *d) { return refuse_multi_part(h, CKF_DECRYPT); }
-CK_RV C_DecryptFinal(CK_SESSION_HANDLE h, CK_BYTE *a, CK_ULONG *b) { return refuse_multi_part(h, CKF_DECRYPT); }
+CK_RV C_EncryptUpdate(CK_SESSION_HANDLE h, CK_BYTE *, CK_ULONG, CK_BYTE *, CK_ULONG *) { return refuse_multi_part(h, CKF_ENCRYPT); }
+CK_RV C_EncryptFinal(CK_SESSION_HANDLE h, CK_BYTE *, CK_ULONG *) { return refuse_multi_part(h, CKF_ENCRYPT); }
+CK_RV C_DecryptUpdate(CK_SESSION_HANDLE h, CK_BYTE *, CK_ULONG, CK_BYTE *, CK_ULONG *) { return refuse_multi_part(h, CKF_DECRYPT); }
+CK_RV C_DecryptFinal(CK_SESSION_HANDLE h, CK_BYTE *, CK_ULONG *) { return refuse_multi_part(h, CKF_DECRYPT); }

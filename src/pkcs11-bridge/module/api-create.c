@@ -20,10 +20,9 @@ static CK_RV place(const struct session *session, CK_RV result, struct object *o
 
 static CK_RV read_class(const CK_ATTRIBUTE *template, CK_ULONG count, CK_OBJECT_CLASS *class)
 {
-  CK_RV result = template_check(template, count);
-  if (result != CKR_OK) return result;
+  TRY(template_check(template, count));
   const CK_ATTRIBUTE *given = template_find(template, count, CKA_CLASS);
-  result = given == NULL ? attribute_missing(CKA_CLASS) : attribute_number(given, class);
+  CK_RV result = given == NULL ? attribute_missing(CKA_CLASS) : attribute_number(given, class);
   if (result != CKR_OK || *class <= CKO_PRIVATE_KEY) return result;
   return REFUSE(CKR_ATTRIBUTE_VALUE_INVALID, "CKA_CLASS is 0x%lx, but this token holds only data, certificates, public "
                 "keys and private keys, and no secret keys", *class);
@@ -33,15 +32,13 @@ CK_RV C_CreateObject(CK_SESSION_HANDLE handle, CK_ATTRIBUTE_PTR template, CK_ULO
 {
   struct session *session;
   CK_OBJECT_CLASS class = CKO_DATA;
-  CK_RV result = module_enter_session(handle, &session);
-  if (result != CKR_OK) return result;
+  TRY(module_enter_session(handle, &session));
   if (created == NULL || template == NULL) return module_leave_with(null_argument("the template or the new handle"));
-  result = read_class(template, count, &class);
-  if (result != CKR_OK) return module_leave_with(result);
+  TRY_OR_LEAVE(read_class(template, count, &class));
   if (class == CKO_PRIVATE_KEY) return new_key_import(session, template, count, created);
   if (class != CKO_PUBLIC_KEY) return stored_create(session, class, template, count, created);
   struct object object = {0};
-  result = public_key_build(&object, template, count);
+  CK_RV result = public_key_build(&object, template, count);
   return place(session, result, &object, created);
 }
 
@@ -54,12 +51,11 @@ static CK_RV read_only(const CK_ATTRIBUTE *attribute)
 static CK_RV set_copied(struct object *copy, const CK_ATTRIBUTE *attribute)
 {
   bool value;
-  CK_RV result;
   switch (attribute->type) {
   case CKA_TOKEN:
   case CKA_PRIVATE:
-    result = attribute_bool(attribute, &value);
-    return result != CKR_OK || object_set_bool(copy, attribute->type, value) ? result : out_of_memory();
+    TRY(attribute_bool(attribute, &value));
+    return object_set_bool(copy, attribute->type, value) ? CKR_OK : out_of_memory();
   case CKA_LABEL:
   case CKA_ID:
     return object_set(copy, attribute->type, KIND_BYTES, attribute->pValue, attribute->ulValueLen) ? CKR_OK : out_of_memory();
@@ -107,17 +103,15 @@ CK_RV C_CopyObject(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key, CK_ATTRIBUTE_
                    CK_OBJECT_HANDLE_PTR copied)
 {
   struct entered entered;
-  CK_RV result = enter_object(handle, key, &entered);
-  if (result != CKR_OK) return result;
-  result = copied == NULL ? null_argument("the new handle") : template_check(template, count);
-  if (result != CKR_OK) return module_leave_with(result);
+  TRY(enter_object(handle, key, &entered));
+  TRY_OR_LEAVE(copied == NULL ? null_argument("the new handle") : template_check(template, count));
   /* The copy may get the original's handle. Record that first, because recording can fail. */
   struct token *token = &module.tokens[entered.target.slot];
   bool may_share_handle = entered.object->owner == 0 && template_is_true(template, count, CKA_TOKEN);
   if (may_share_handle && !token_note_original(token, key)) return module_leave_with(out_of_memory());
 
   CK_OBJECT_HANDLE copy = key;
-  result = object_is(entered.object, CKA_COPYABLE) ? copy_object(&entered, template, count, &copy)
+  CK_RV result = object_is(entered.object, CKA_COPYABLE) ? copy_object(&entered, template, count, &copy)
                                                    : keep_session_key(&entered, template, count);
   if (result == CKR_OK) *copied = copy;
   if (may_share_handle && (result != CKR_OK || copy != key) && module_enter_again(entered.target.generation) == CKR_OK) {

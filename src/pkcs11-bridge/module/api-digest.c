@@ -12,8 +12,7 @@ static CK_RV finish(CK_SESSION_HANDLE handle, bool whole, const uint8_t *data, s
 {
   struct session *session;
   struct operation *operation;
-  CK_RV result = operation_enter(handle, CKF_DIGEST, whole, &session, &operation);
-  if (result != CKR_OK) return result;
+  TRY(operation_enter(handle, CKF_DIGEST, whole, &session, &operation));
   if (digest_size == NULL || (data == NULL && size > 0)) {
     return operation_fail(operation, null_argument("the data or the digest length"));
   }
@@ -41,13 +40,11 @@ CK_RV C_DigestUpdate(CK_SESSION_HANDLE handle, CK_BYTE_PTR part, CK_ULONG size)
 }
 
 /* No key here has a value that could be digested. */
-CK_RV C_DigestKey(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key)
+CK_RV C_DigestKey(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE)
 {
-  (void)key;
   struct session *session;
   struct operation *operation;
-  CK_RV result = operation_enter(handle, CKF_DIGEST, false, &session, &operation);
-  if (result != CKR_OK) return result;
+  TRY(operation_enter(handle, CKF_DIGEST, false, &session, &operation));
   return operation_fail(operation, REFUSE(CKR_KEY_INDIGESTIBLE, "this token has no secret keys to digest"));
 }
 

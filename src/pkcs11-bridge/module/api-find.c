@@ -100,10 +100,8 @@ static uint64_t repeated_request(const struct token *token, const CK_ATTRIBUTE *
 CK_RV C_FindObjectsInit(CK_SESSION_HANDLE handle, CK_ATTRIBUTE_PTR template, CK_ULONG count)
 {
   struct session *session;
-  CK_RV result = module_enter_session(handle, &session);
-  if (result != CKR_OK) return result;
-  result = template_check(template, count);
-  if (result != CKR_OK) return module_leave_with(result);
+  TRY(module_enter_session(handle, &session));
+  TRY_OR_LEAVE(template_check(template, count));
   if (session->find.active) return module_leave_with(search_active());
   const struct token *token = &module.tokens[session->slot];
   uint64_t since = repeated_request(token, template, count);
@@ -116,8 +114,7 @@ CK_RV C_FindObjectsInit(CK_SESSION_HANDLE handle, CK_ATTRIBUTE_PTR template, CK_
 CK_RV C_FindObjects(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE_PTR objects, CK_ULONG max, CK_ULONG_PTR count)
 {
   struct session *session;
-  CK_RV result = module_enter_session(handle, &session);
-  if (result != CKR_OK) return result;
+  TRY(module_enter_session(handle, &session));
   struct find *find = &session->find;
   if (count == NULL || (objects == NULL && max > 0)) return module_leave_with(null_argument("the handles or their count"));
   if (!find->active) return module_leave_with(no_search());
@@ -130,8 +127,7 @@ CK_RV C_FindObjects(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE_PTR objects, CK_U
 CK_RV C_FindObjectsFinal(CK_SESSION_HANDLE handle)
 {
   struct session *session;
-  CK_RV result = module_enter_session(handle, &session);
-  if (result != CKR_OK) return result;
+  TRY(module_enter_session(handle, &session));
   if (!session->find.active) return module_leave_with(no_search());
   end(&session->find);
   return module_leave_with(CKR_OK);

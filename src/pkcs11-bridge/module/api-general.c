@@ -42,8 +42,8 @@ static CK_RV check_arguments(const CK_C_INITIALIZE_ARGS *arguments)
 /* CKF_LIBRARY_CANT_CREATE_OS_THREADS needs no check: the module creates no threads. */
 CK_RV C_Initialize(CK_VOID_PTR arguments)
 {
-  CK_RV result = check_arguments(arguments);
-  return result == CKR_OK ? module_start() : result;
+  TRY(check_arguments(arguments));
+  return module_start();
 }
 
 CK_RV C_Finalize(CK_VOID_PTR reserved)
@@ -53,8 +53,7 @@ CK_RV C_Finalize(CK_VOID_PTR reserved)
 
 CK_RV C_GetInfo(CK_INFO_PTR info)
 {
-  CK_RV result = module_enter();
-  if (result != CKR_OK) return result;
+  TRY(module_enter());
   module_leave();
   if (info == NULL) return null_argument("the info");
   memset(info, 0, sizeof *info);
@@ -66,11 +65,9 @@ CK_RV C_GetInfo(CK_INFO_PTR info)
 }
 
 /* Every slot always has its token, even without a daemon. */
-CK_RV C_GetSlotList(CK_BBOOL present, CK_SLOT_ID_PTR slots, CK_ULONG_PTR count)
+CK_RV C_GetSlotList(CK_BBOOL, CK_SLOT_ID_PTR slots, CK_ULONG_PTR count)
 {
-  (void)present;
-  CK_RV result = module_enter();
-  if (result != CKR_OK) return result;
+  TRY(module_enter());
   if (count == NULL) return module_leave_with(null_argument("the count"));
   module_retry_config();
   CK_ULONG have = module.config.token_count;
@@ -82,8 +79,7 @@ CK_RV C_GetSlotList(CK_BBOOL present, CK_SLOT_ID_PTR slots, CK_ULONG_PTR count)
 
 CK_RV C_GetSlotInfo(CK_SLOT_ID slot, CK_SLOT_INFO_PTR info)
 {
-  CK_RV result = module_enter_slot(slot);
-  if (result != CKR_OK) return result;
+  TRY(module_enter_slot(slot));
   if (info == NULL) return module_leave_with(null_argument("the info"));
   char text[64];
   (void)snprintf(text, sizeof text, "Threshold HSM %s", module.config.tokens[slot]);
@@ -130,8 +126,7 @@ static CK_FLAGS pin_flags(const struct target *target)
 
 CK_RV C_GetTokenInfo(CK_SLOT_ID slot, CK_TOKEN_INFO_PTR info)
 {
-  CK_RV result = module_enter_slot(slot);
-  if (result != CKR_OK) return result;
+  TRY(module_enter_slot(slot));
   if (info == NULL) return module_leave_with(null_argument("the info"));
   memset(info, 0, sizeof *info);
   pad(info->label, sizeof info->label, module.config.tokens[slot]);
@@ -164,8 +159,7 @@ CK_RV C_GetTokenInfo(CK_SLOT_ID slot, CK_TOKEN_INFO_PTR info)
 
 CK_RV C_GetMechanismList(CK_SLOT_ID slot, CK_MECHANISM_TYPE_PTR types, CK_ULONG_PTR count)
 {
-  CK_RV result = module_enter_slot(slot);
-  if (result != CKR_OK) return result;
+  TRY(module_enter_slot(slot));
   module_leave();
   if (count == NULL) return null_argument("the count");
   struct mechanism_list all = mechanism_list(ANY_PURPOSE);
@@ -177,8 +171,7 @@ CK_RV C_GetMechanismList(CK_SLOT_ID slot, CK_MECHANISM_TYPE_PTR types, CK_ULONG_
 
 CK_RV C_GetMechanismInfo(CK_SLOT_ID slot, CK_MECHANISM_TYPE type, CK_MECHANISM_INFO_PTR info)
 {
-  CK_RV result = module_enter_slot(slot);
-  if (result != CKR_OK) return result;
+  TRY(module_enter_slot(slot));
   module_leave();
   if (info == NULL) return null_argument("the info");
   return mechanism_info(type, info) ? CKR_OK : ANSWER(CKR_MECHANISM_INVALID);

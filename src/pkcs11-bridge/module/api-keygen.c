@@ -7,8 +7,7 @@ CK_RV C_GenerateKeyPair(CK_SESSION_HANDLE handle, CK_MECHANISM_PTR mechanism, CK
                         CK_OBJECT_HANDLE_PTR public_key, CK_OBJECT_HANDLE_PTR private_key)
 {
   struct session *session;
-  CK_RV result = module_enter_session(handle, &session);
-  if (result != CKR_OK) return result;
+  TRY(module_enter_session(handle, &session));
   if (mechanism == NULL || public_key == NULL || private_key == NULL) {
     return module_leave_with(null_argument("the mechanism or a new handle"));
   }
@@ -17,7 +16,7 @@ CK_RV C_GenerateKeyPair(CK_SESSION_HANDLE handle, CK_MECHANISM_PTR mechanism, CK
   /* GnuTLS 3.7, and therefore Knot, requests an Ed25519 key with this mechanism. */
   if (asked.mechanism == CKM_EDDSA) asked.mechanism = CKM_EC_EDWARDS_KEY_PAIR_GEN;
   struct target target = module_target(session->slot);
-  result = mechanism_parse(&parsed, &asked, CKF_GENERATE_KEY_PAIR);
+  CK_RV result = mechanism_parse(&parsed, &asked, CKF_GENERATE_KEY_PAIR);
   if (result == CKR_MECHANISM_INVALID) {
     module_leave();
     return unsupported_mechanism(&target, asked.mechanism, CKF_GENERATE_KEY_PAIR, NULL);

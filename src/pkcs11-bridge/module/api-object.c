@@ -9,16 +9,14 @@
 CK_RV C_GetAttributeValue(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key, CK_ATTRIBUTE_PTR template, CK_ULONG count)
 {
   struct entered entered;
-  CK_RV result = enter_object(handle, key, &entered);
-  if (result != CKR_OK) return result;
+  TRY(enter_object(handle, key, &entered));
   return module_leave_with(template == NULL ? null_argument("the template") : object_get(entered.object, template, count));
 }
 
 CK_RV C_GetObjectSize(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key, CK_ULONG_PTR size)
 {
   struct entered entered;
-  CK_RV result = enter_object(handle, key, &entered);
-  if (result != CKR_OK) return result;
+  TRY(enter_object(handle, key, &entered));
   if (size == NULL) return module_leave_with(null_argument("the size"));
   *size = object_size(entered.object);
   return module_leave_with(CKR_OK);
@@ -48,8 +46,7 @@ static CK_RV check_names(const struct object *object, const CK_ATTRIBUTE *templa
       return REFUSE(CKR_ATTRIBUTE_READ_ONLY, "%s cannot be changed: only CKA_LABEL and CKA_ID can",
                     attribute_name(template[i].type).text);
     }
-    CK_RV result = attribute_within(&template[i], RELABEL_NAME_MAX);
-    if (result != CKR_OK) return result;
+    TRY(attribute_within(&template[i], RELABEL_NAME_MAX));
   }
   return CKR_OK;
 }
@@ -57,18 +54,15 @@ static CK_RV check_names(const struct object *object, const CK_ATTRIBUTE *templa
 CK_RV C_SetAttributeValue(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key, CK_ATTRIBUTE_PTR template, CK_ULONG count)
 {
   struct entered entered;
-  CK_RV result = enter_object(handle, key, &entered);
-  if (result != CKR_OK) return result;
+  TRY(enter_object(handle, key, &entered));
   const struct object *object = entered.object;
-  result = template == NULL ? null_argument("the template") : template_check(template, count);
-  if (result != CKR_OK) return module_leave_with(result);
+  TRY_OR_LEAVE(template == NULL ? null_argument("the template") : template_check(template, count));
   bool on_token = object->owner == 0;
   if (object_is(object, CKA_TOKEN) && !entered.session->writable) return module_leave_with(needs_writable_session());
   if (!object_is(object, CKA_MODIFIABLE)) {
     return module_leave_with(REFUSE(CKR_ACTION_PROHIBITED, "the object has CKA_MODIFIABLE = FALSE: create a new one"));
   }
-  result = check_names(object, template, count);
-  if (result != CKR_OK) return module_leave_with(result);
+  TRY_OR_LEAVE(check_names(object, template, count));
   if (!on_token) return module_leave_with(set_local(&module.tokens[entered.target.slot], object, template, count));
   module_leave();
   return relabel(&entered.target, OP_RELABEL, key, template, count);
@@ -93,8 +87,7 @@ static CK_RV destroy_key(const struct target *target, CK_OBJECT_HANDLE key)
 CK_RV C_DestroyObject(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key)
 {
   struct session *session;
-  CK_RV result = module_enter_session(handle, &session);
-  if (result != CKR_OK) return result;
+  TRY(module_enter_session(handle, &session));
   if (token_take_destroyed(&module.tokens[session->slot], key)) return module_leave_with(CKR_OK);
   bool is_original = token_take_original(&module.tokens[session->slot], key);
   module_leave();
@@ -105,8 +98,7 @@ CK_RV C_DestroyObject(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key)
   }
 
   struct entered entered;
-  result = enter_object(handle, key, &entered);
-  if (result != CKR_OK) return result;
+  TRY(enter_object(handle, key, &entered));
   CK_SLOT_ID slot = entered.target.slot;
   if (entered.object->owner != 0) {
     token_remove_local(&module.tokens[slot], key);
@@ -121,12 +113,10 @@ CK_RV C_DestroyObject(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key)
   bool takes_other = key != other && token_find(&module.tokens[slot], other) != NULL;
   module_leave();
 
-  result = destroy_key(&entered.target, key);
-  if (result != CKR_OK) return result;
+  TRY(destroy_key(&entered.target, key));
   keys_outdated(&entered.target);
-  result = keys_refresh(&entered.target, key, ACCEPTS_CACHED);
-  if (result == CKR_OK) result = module_enter_again(entered.target.generation);
-  if (result != CKR_OK) return result;
+  TRY(keys_refresh(&entered.target, key, ACCEPTS_CACHED));
+  TRY(module_enter_again(entered.target.generation));
   if (takes_other) token_note_destroyed(&module.tokens[slot], other);
   return module_leave_with(CKR_OK);
 }

@@ -11,8 +11,7 @@ static CK_RV take_ticket(const struct target *target, struct reader *body)
 {
   struct bytes ticket = read_bytes(body);
   if (!reader_done(body) || ticket.size != TICKET_SIZE) return rpc_malformed();
-  CK_RV result = module_enter_again(target->generation);
-  if (result != CKR_OK) return result;
+  TRY(module_enter_again(target->generation));
   for (CK_SLOT_ID i = 0; i < module.config.token_count; i++) {
     if (module.tokens[i].logged_in) memcpy(secret_ticket(i), ticket.data, TICKET_SIZE);
   }
@@ -28,8 +27,7 @@ CK_RV C_SetPIN(CK_SESSION_HANDLE handle, CK_UTF8CHAR_PTR old_pin, CK_ULONG old_s
                CK_ULONG new_size)
 {
   struct session *session;
-  CK_RV result = module_enter_session(handle, &session);
-  if (result != CKR_OK) return result;
+  TRY(module_enter_session(handle, &session));
   if (old_pin == NULL || new_pin == NULL) return module_leave_with(null_argument("a PIN"));
   if (!session->writable) return module_leave_with(needs_writable_session());
   /* The recovery passphrase is generated with the identity, and cannot be chosen. */
@@ -53,7 +51,7 @@ CK_RV C_SetPIN(CK_SESSION_HANDLE handle, CK_UTF8CHAR_PTR old_pin, CK_ULONG old_s
   module_leave();
 
   struct reply reply;
-  result = rpc_call(target.generation, &call, &reply);
+  CK_RV result = rpc_call(target.generation, &call, &reply);
   explicit_bzero(buffer, sizeof buffer);
   module_forget_pin_flags(target.generation);
   if (result == CKR_OK) result = take_ticket(&target, &reply.body);
@@ -65,8 +63,7 @@ CK_RV C_SetPIN(CK_SESSION_HANDLE handle, CK_UTF8CHAR_PTR old_pin, CK_ULONG old_s
 CK_RV C_InitPIN(CK_SESSION_HANDLE handle, CK_UTF8CHAR_PTR pin, CK_ULONG pin_size)
 {
   struct session *session;
-  CK_RV result = module_enter_session(handle, &session);
-  if (result != CKR_OK) return result;
+  TRY(module_enter_session(handle, &session));
   CK_SLOT_ID slot = session->slot;
   if (module.tokens[slot].code_size == 0) {
     return module_leave_with(REFUSE(CKR_USER_NOT_LOGGED_IN,
@@ -84,7 +81,7 @@ CK_RV C_InitPIN(CK_SESSION_HANDLE handle, CK_UTF8CHAR_PTR pin, CK_ULONG pin_size
   module_leave();
 
   struct reply reply;
-  result = rpc_call(target.generation, &call, &reply);
+  CK_RV result = rpc_call(target.generation, &call, &reply);
   explicit_bzero(buffer, sizeof buffer);
   reply_free(&reply);
   module_forget_pin_flags(target.generation);

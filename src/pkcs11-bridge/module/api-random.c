@@ -4,26 +4,15 @@
 
 #include "module.h"
 
-static CK_RV check_session(CK_SESSION_HANDLE handle)
+CK_RV C_SeedRandom(CK_SESSION_HANDLE handle, CK_BYTE_PTR, CK_ULONG)
 {
-  struct session *session;
-  CK_RV result = module_enter_session(handle, &session);
-  return result == CKR_OK ? module_leave_with(CKR_OK) : result;
-}
-
-CK_RV C_SeedRandom(CK_SESSION_HANDLE handle, CK_BYTE_PTR seed, CK_ULONG size)
-{
-  (void)seed;
-  (void)size;
-  CK_RV result = check_session(handle);
-  if (result != CKR_OK) return result;
+  TRY(module_check_session(handle));
   return REFUSE(CKR_RANDOM_SEED_NOT_SUPPORTED, "random numbers come from the kernel, which needs no seed");
 }
 
 CK_RV C_GenerateRandom(CK_SESSION_HANDLE handle, CK_BYTE_PTR data, CK_ULONG size)
 {
-  CK_RV result = check_session(handle);
-  if (result != CKR_OK) return result;
+  TRY(module_check_session(handle));
   if (data == NULL && size > 0) return null_argument("the buffer");
   for (CK_ULONG done = 0; done < size;) {
     ssize_t got = getrandom(data + done, size - done, 0);
@@ -35,8 +24,8 @@ CK_RV C_GenerateRandom(CK_SESSION_HANDLE handle, CK_BYTE_PTR data, CK_ULONG size
 
 CK_RV C_GetFunctionStatus(CK_SESSION_HANDLE handle)
 {
-  CK_RV result = check_session(handle);
-  return result == CKR_OK ? ANSWER(CKR_FUNCTION_NOT_PARALLEL) : result;
+  TRY(module_check_session(handle));
+  return ANSWER(CKR_FUNCTION_NOT_PARALLEL);
 }
 
 CK_RV C_CancelFunction(CK_SESSION_HANDLE handle) { return C_GetFunctionStatus(handle); }

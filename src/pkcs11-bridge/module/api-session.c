@@ -5,11 +5,9 @@
 
 enum { END_MS = 1000 };
 
-CK_RV C_OpenSession(CK_SLOT_ID slot, CK_FLAGS flags, CK_VOID_PTR application, CK_NOTIFY notify,
+CK_RV C_OpenSession(CK_SLOT_ID slot, CK_FLAGS flags, CK_VOID_PTR, CK_NOTIFY,
                     CK_SESSION_HANDLE_PTR handle)
 {
-  (void)application;
-  (void)notify;
   CK_RV result = module_enter_slot(slot);
   if (result != CKR_OK) return result;
   if (handle == NULL) return module_leave_with(null_argument("the new handle"));
@@ -46,7 +44,7 @@ static bool close_one(struct session *session)
   CK_SLOT_ID slot = session->slot;
   token_drop_owned(&module.tokens[slot], session->handle);
   session_close(session);
-  if (session_next(slot, NULL) != NULL) return false;
+  if (session_first(slot) != NULL) return false;
   bool ends_login = module.tokens[slot].logged_in;
   module_forget_login(slot);
   return ends_login;
@@ -64,13 +62,12 @@ static CK_RV leave_after_close(CK_SLOT_ID slot, bool ended_login)
 CK_RV C_CloseSession(CK_SESSION_HANDLE handle)
 {
   struct session *session;
-  CK_RV result = module_enter_session(handle, &session);
-  if (result != CKR_OK) return result;
+  TRY(module_enter_session(handle, &session));
   CK_SLOT_ID slot = session->slot;
   bool has_keys = session->has_keys;
   bool ended_login = close_one(session);
   struct target target = module_target(slot);
-  result = leave_after_close(slot, ended_login);
+  CK_RV result = leave_after_close(slot, ended_login);
   /* A logout already destroys all session keys. */
   if (has_keys && !ended_login) send_end_session(&target, handle);
   return result;
@@ -78,18 +75,16 @@ CK_RV C_CloseSession(CK_SESSION_HANDLE handle)
 
 CK_RV C_CloseAllSessions(CK_SLOT_ID slot)
 {
-  CK_RV result = module_enter_slot(slot);
-  if (result != CKR_OK) return result;
+  TRY(module_enter_slot(slot));
   bool ended_login = false;
-  for (struct session *each; (each = session_next(slot, NULL)) != NULL;) ended_login = close_one(each);
+  for (struct session *each; (each = session_first(slot)) != NULL;) ended_login = close_one(each);
   return leave_after_close(slot, ended_login);
 }
 
 CK_RV C_GetSessionInfo(CK_SESSION_HANDLE handle, CK_SESSION_INFO_PTR info)
 {
   struct session *session;
-  CK_RV result = module_enter_session(handle, &session);
-  if (result != CKR_OK) return result;
+  TRY(module_enter_session(handle, &session));
   if (info == NULL) return module_leave_with(null_argument("the info"));
   bool user = module.tokens[session->slot].logged_in;
   *info = (CK_SESSION_INFO){.slotID = session->slot, .flags = CKF_SERIAL_SESSION};

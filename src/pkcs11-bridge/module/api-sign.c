@@ -13,8 +13,7 @@ CK_RV C_SignInit(CK_SESSION_HANDLE handle, CK_MECHANISM_PTR mechanism, CK_OBJECT
 static CK_RV request_signature(struct work *work, uint8_t *signature)
 {
   struct operation *operation = &work->operation;
-  CK_RV result = operation_end_input(operation);
-  if (result != CKR_OK) return result;
+  TRY(operation_end_input(operation));
   size_t capacity = 2 + CONFIG_LABEL_MAX + 8 + operation_encoded_max(operation);
   uint8_t *buffer = malloc(capacity);
   if (buffer == NULL) return out_of_memory();
@@ -24,7 +23,7 @@ static CK_RV request_signature(struct work *work, uint8_t *signature)
   operation_write(operation, &body);
   struct call call = {.op = OP_SIGN, .body = &body, .deadline = work->target.deadline};
   struct reply reply;
-  result = call_as_user(&work->target, &call, &reply);
+  CK_RV result = call_as_user(&work->target, &call, &reply);
   if (result == CKR_OK) {
     struct bytes bytes = read_bytes(&reply.body);
     if (!reader_done(&reply.body) || bytes.size != operation->signature_size) result = rpc_malformed();
@@ -41,8 +40,7 @@ static CK_RV finish(CK_SESSION_HANDLE handle, bool whole, const uint8_t *data, s
 {
   struct session *session;
   struct operation *operation;
-  CK_RV result = operation_enter(handle, CKF_SIGN, whole, &session, &operation);
-  if (result != CKR_OK) return result;
+  TRY(operation_enter(handle, CKF_SIGN, whole, &session, &operation));
   if (signature_size == NULL || (data == NULL && size > 0)) {
     return operation_fail(operation, null_argument("the data or the signature length"));
   }
@@ -52,7 +50,7 @@ static CK_RV finish(CK_SESSION_HANDLE handle, bool whole, const uint8_t *data, s
 
   struct work work;
   operation_take(session, CKF_SIGN, &work);
-  result = operation_feed(&work.operation, data, size);
+  CK_RV result = operation_feed(&work.operation, data, size);
   if (result == CKR_OK) result = request_signature(&work, signature);
   work.operation.stage = STAGE_NONE;
   return operation_give_back(&work, result);

@@ -13,8 +13,7 @@ CK_RV C_VerifyInit(CK_SESSION_HANDLE handle, CK_MECHANISM_PTR mechanism, CK_OBJE
 static CK_RV request_verdict(struct work *work, const uint8_t *signature)
 {
   struct operation *operation = &work->operation;
-  CK_RV result = operation_end_input(operation);
-  if (result != CKR_OK) return result;
+  TRY(operation_end_input(operation));
   size_t capacity = operation->public_key_size + operation_encoded_max(operation) + 2 + operation->signature_size;
   uint8_t *buffer = malloc(capacity);
   if (buffer == NULL) return out_of_memory();
@@ -25,7 +24,7 @@ static CK_RV request_verdict(struct work *work, const uint8_t *signature)
   enum op op = operation->mechanism.key_type == CKK_RSA ? OP_VERIFY : OP_VERIFY_ON_CURVE;
   struct call call = {.op = op, .body = &body, .deadline = work->target.deadline};
   struct reply reply;
-  result = rpc_call(work->target.generation, &call, &reply);
+  CK_RV result = rpc_call(work->target.generation, &call, &reply);
   reply_free(&reply);
   free(buffer);
   return result;
@@ -37,8 +36,7 @@ static CK_RV finish(CK_SESSION_HANDLE handle, bool whole, const uint8_t *data, s
 {
   struct session *session;
   struct operation *operation;
-  CK_RV result = operation_enter(handle, CKF_VERIFY, whole, &session, &operation);
-  if (result != CKR_OK) return result;
+  TRY(operation_enter(handle, CKF_VERIFY, whole, &session, &operation));
   if (signature == NULL || (data == NULL && size > 0)) {
     return operation_fail(operation, null_argument("the data or the signature"));
   }
@@ -50,7 +48,7 @@ static CK_RV finish(CK_SESSION_HANDLE handle, bool whole, const uint8_t *data, s
 
   struct work work;
   operation_take(session, CKF_VERIFY, &work);
-  result = operation_feed(&work.operation, data, size);
+  CK_RV result = operation_feed(&work.operation, data, size);
   if (result == CKR_OK) result = request_verdict(&work, signature);
   work.operation.stage = STAGE_NONE;
   return operation_give_back(&work, result);

@@ -1,6 +1,5 @@
 /* Monotonic time in milliseconds, and timed waits. */
-#ifndef THSM_CLOCK_H
-#define THSM_CLOCK_H
+#pragma once
 
 #include <pthread.h>
 #include <stdint.h>
@@ -12,5 +11,3 @@ void clock_sleep(int64_t until);
 void clock_condition(pthread_cond_t *condition);
 /* pthread_cond_wait() with a deadline. */
 void clock_wait(pthread_cond_t *condition, pthread_mutex_t *lock, int64_t until);
-
-#endif

@@ -1,6 +1,5 @@
 /* The module's configuration file: `key = value` lines. */
-#ifndef THSM_CONFIG_H
-#define THSM_CONFIG_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -26,5 +25,3 @@ const char *config_path(void);
 /* Fills `config` from $THSM_PKCS11_CONF or /etc/thsm/pkcs11.conf. Returns false if the file is missing or
  * invalid. Then `why` has the file, line and problem, and `config` has no tokens. */
 bool config_load(struct config *config, char why[CONFIG_WHY_MAX]);
-
-#endif

@@ -41,11 +41,11 @@ static const struct {
 
 enum curve curve_named(const uint8_t *params, size_t size)
 {
-  for (size_t i = 0; i < sizeof oids / sizeof oids[0]; i++) {
+  for (size_t i = 0; i < COUNT(oids); i++) {
     if (size == oids[i].size && memcmp(params, oids[i].oid, size) == 0) return oids[i].curve;
   }
   if (size < 2 || params[0] != DER_PRINTABLE_STRING || params[1] != size - 2) return CURVE_NONE;
-  for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+  for (size_t i = 0; i < COUNT(names); i++) {
     if (strlen(names[i].text) == size - 2 && memcmp(params + 2, names[i].text, size - 2) == 0) return names[i].curve;
   }
   return CURVE_NONE;
@@ -72,7 +72,7 @@ bool curve_suits(enum curve curve, CK_KEY_TYPE type) { return curves[curve].type
 struct curve_range curve_range(CK_KEY_TYPE type)
 {
   struct curve_range range = {0, 0};
-  for (size_t i = 0; i < sizeof curves / sizeof curves[0]; i++) {
+  for (size_t i = 0; i < COUNT(curves); i++) {
     if (!curve_suits((enum curve)i, type)) continue;
     if (range.min == 0) range.min = curves[i].bits;
     range.max = curves[i].bits;

@@ -1,6 +1,5 @@
 /* The token's elliptic curves: their PKCS#11 names and point encodings. */
-#ifndef THSM_CURVE_H
-#define THSM_CURVE_H
+#pragma once
 
 #include "pkcs11.h"
 #include "wire.h"
@@ -22,5 +21,3 @@ struct curve_range {
 struct curve_range curve_range(CK_KEY_TYPE type);
 /* The refusal of a CKA_EC_PARAMS that does not suit its key type. */
 CK_RV curve_refused(void);
-
-#endif

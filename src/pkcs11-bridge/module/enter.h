@@ -1,6 +1,5 @@
 /* Takes the module's lock, and looks up a session and an object. */
-#ifndef THSM_ENTER_H
-#define THSM_ENTER_H
+#pragma once
 
 #include "module.h"
 
@@ -16,5 +15,3 @@ struct entered {
 CK_RV enter_with(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key, struct entered *entered);
 /* As enter_with(), but returns CKR_OBJECT_HANDLE_INVALID unless the object exists and is visible. */
 CK_RV enter_object(CK_SESSION_HANDLE handle, CK_OBJECT_HANDLE key, struct entered *entered);
-
-#endif

@@ -2,17 +2,7 @@
 
 #include <string.h>
 
-static const uint32_t k32[64] = {
-  0x428a2f98, 0x71374491, 0xb5c0fbcf, 0xe9b5dba5, 0x3956c25b, 0x59f111f1, 0x923f82a4, 0xab1c5ed5,
-  0xd807aa98, 0x12835b01, 0x243185be, 0x550c7dc3, 0x72be5d74, 0x80deb1fe, 0x9bdc06a7, 0xc19bf174,
-  0xe49b69c1, 0xefbe4786, 0x0fc19dc6, 0x240ca1cc, 0x2de92c6f, 0x4a7484aa, 0x5cb0a9dc, 0x76f988da,
-  0x983e5152, 0xa831c66d, 0xb00327c8, 0xbf597fc7, 0xc6e00bf3, 0xd5a79147, 0x06ca6351, 0x14292967,
-  0x27b70a85, 0x2e1b2138, 0x4d2c6dfc, 0x53380d13, 0x650a7354, 0x766a0abb, 0x81c2c92e, 0x92722c85,
-  0xa2bfe8a1, 0xa81a664b, 0xc24b8b70, 0xc76c51a3, 0xd192e819, 0xd6990624, 0xf40e3585, 0x106aa070,
-  0x19a4c116, 0x1e376c08, 0x2748774c, 0x34b0bcb5, 0x391c0cb3, 0x4ed8aa4a, 0x5b9cca4f, 0x682e6ff3,
-  0x748f82ee, 0x78a5636f, 0x84c87814, 0x8cc70208, 0x90befffa, 0xa4506ceb, 0xbef9a3f7, 0xc67178f2,
-};
-
+/* FIPS 180-4 section 4.2.3. SHA-256's constants (section 4.2.2) are the high halves of the first 64. */
 static const uint64_t k64[80] = {
   0x428a2f98d728ae22, 0x7137449123ef65cd, 0xb5c0fbcfec4d3b2f, 0xe9b5dba58189dbbc, 0x3956c25bf348b538,
   0x59f111f1b605d019, 0x923f82a4af194f9b, 0xab1c5ed5da6d8118, 0xd807aa98a3030242, 0x12835b0145706fbe,
@@ -33,10 +23,6 @@ static const uint64_t k64[80] = {
 };
 
 static const uint32_t start_sha1[8] = {0x67452301, 0xefcdab89, 0x98badcfe, 0x10325476, 0xc3d2e1f0};
-static const uint32_t start_sha224[8] = {0xc1059ed8, 0x367cd507, 0x3070dd17, 0xf70e5939,
-                                         0xffc00b31, 0x68581511, 0x64f98fa7, 0xbefa4fa4};
-static const uint32_t start_sha256[8] = {0x6a09e667, 0xbb67ae85, 0x3c6ef372, 0xa54ff53a,
-                                         0x510e527f, 0x9b05688c, 0x1f83d9ab, 0x5be0cd19};
 static const uint64_t start_sha384[8] = {0xcbbb9d5dc1059ed8, 0x629a292a367cd507, 0x9159015a3070dd17,
                                          0x152fecd8f70e5939, 0x67332667ffc00b31, 0x8eb44a8768581511,
                                          0xdb0c2e0d64f98fa7, 0x47b5481dbefa4fa4};
@@ -89,7 +75,7 @@ static void sha256_block(uint32_t state[8], const uint8_t *block)
   memcpy(s, state, sizeof s);
   for (size_t t = 0; t < 64; t++) {
     uint32_t t1 = s[7] + (ror32(s[4], 6) ^ ror32(s[4], 11) ^ ror32(s[4], 25)) +
-                  ((s[4] & s[5]) ^ (~s[4] & s[6])) + k32[t] + w[t];
+                  ((s[4] & s[5]) ^ (~s[4] & s[6])) + (uint32_t)(k64[t] >> 32) + w[t];
     uint32_t t2 = (ror32(s[0], 2) ^ ror32(s[0], 13) ^ ror32(s[0], 22)) +
                   ((s[0] & s[1]) ^ (s[0] & s[2]) ^ (s[1] & s[2]));
     memmove(s + 1, s, 7 * sizeof s[0]);
@@ -141,8 +127,9 @@ void hash_start(struct hash *hash, enum hash_kind kind)
   memset(hash, 0, sizeof *hash);
   hash->kind = kind;
   if (kind == HASH_SHA1) memcpy(hash->state32, start_sha1, sizeof start_sha1);
-  if (kind == HASH_SHA224) memcpy(hash->state32, start_sha224, sizeof start_sha224);
-  if (kind == HASH_SHA256) memcpy(hash->state32, start_sha256, sizeof start_sha256);
+  /* SHA-224 starts from the low halves of SHA-384's words, and SHA-256 from the high halves of SHA-512's. */
+  for (size_t i = 0; kind == HASH_SHA224 && i < 8; i++) hash->state32[i] = (uint32_t)start_sha384[i];
+  for (size_t i = 0; kind == HASH_SHA256 && i < 8; i++) hash->state32[i] = (uint32_t)(start_sha512[i] >> 32);
   if (kind == HASH_SHA384) memcpy(hash->state64, start_sha384, sizeof start_sha384);
   if (kind == HASH_SHA512) memcpy(hash->state64, start_sha512, sizeof start_sha512);
 }

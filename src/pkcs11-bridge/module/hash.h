@@ -1,6 +1,5 @@
 /* SHA-1 and SHA-2 (FIPS 180-4). The module hashes locally, and sends only digests to the daemon. */
-#ifndef THSM_HASH_H
-#define THSM_HASH_H
+#pragma once
 
 #include <stddef.h>
 #include <stdint.h>
@@ -31,5 +30,3 @@ void hash_start(struct hash *hash, enum hash_kind kind);
 void hash_update(struct hash *hash, const uint8_t *data, size_t size);
 /* Writes hash_size(kind) bytes. The hash must be started again before its next use. */
 void hash_finish(struct hash *hash, uint8_t *digest);
-
-#endif

@@ -1,6 +1,5 @@
 /* The first two frames of a connection (docs/reference/pkcs11-protocol.md, "Hello"). */
-#ifndef THSM_HELLO_H
-#define THSM_HELLO_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -18,5 +17,3 @@ enum { FEATURE_IMPORT = 32 };
 enum greeting hello(int fd, const uint8_t application[HELLO_APPLICATION_SIZE], int64_t silence_ms, int64_t deadline);
 /* Whether the most recently connected daemon allows imports. False before the first connection. */
 bool hello_allows_import(void);
-
-#endif

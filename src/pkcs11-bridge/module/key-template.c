@@ -9,8 +9,8 @@
 static CK_RV require_flag(const CK_ATTRIBUTE *attribute, bool wanted, const char *why)
 {
   bool value;
-  CK_RV result = attribute_bool(attribute, &value);
-  if (result != CKR_OK || value == wanted) return result;
+  TRY(attribute_bool(attribute, &value));
+  if (value == wanted) return CKR_OK;
   return REFUSE(CKR_ATTRIBUTE_VALUE_INVALID, "the key's template has %s = %s, but %s: remove the attribute",
                 attribute_name(attribute->type).text, value ? "TRUE" : "FALSE", why);
 }
@@ -18,8 +18,8 @@ static CK_RV require_flag(const CK_ATTRIBUTE *attribute, bool wanted, const char
 static CK_RV require_number(const CK_ATTRIBUTE *attribute, CK_ULONG wanted)
 {
   CK_ULONG value;
-  CK_RV result = attribute_number(attribute, &value);
-  if (result != CKR_OK || value == wanted) return result;
+  TRY(attribute_number(attribute, &value));
+  if (value == wanted) return CKR_OK;
   return REFUSE(CKR_ATTRIBUTE_VALUE_INVALID, "the key's template has %s = 0x%lx, but this key needs 0x%lx",
                 attribute_name(attribute->type).text, value, wanted);
 }
@@ -51,8 +51,8 @@ static CK_RV not_kept(struct key_template *key, const CK_ATTRIBUTE *attribute)
 static CK_RV tolerate_flag(struct key_template *key, const CK_ATTRIBUTE *attribute, bool actual)
 {
   bool value;
-  CK_RV result = attribute_bool(attribute, &value);
-  return result != CKR_OK || value == actual ? result : not_kept(key, attribute);
+  TRY(attribute_bool(attribute, &value));
+  return value == actual ? CKR_OK : not_kept(key, attribute);
 }
 
 static CK_RV take_size_or_curve(struct key_template *key, const CK_ATTRIBUTE *attribute)
@@ -188,11 +188,11 @@ static CK_RV take_private(struct key_template *key, const CK_ATTRIBUTE *attribut
 
 CK_RV key_template_add(struct key_template *key, CK_OBJECT_CLASS class, const CK_ATTRIBUTE *template, CK_ULONG count)
 {
-  CK_RV result = template_check(template, count);
-  for (CK_ULONG i = 0; result == CKR_OK && i < count; i++) {
-    result = class == CKO_PUBLIC_KEY ? take_public(key, &template[i]) : take_private(key, &template[i]);
+  TRY(template_check(template, count));
+  for (CK_ULONG i = 0; i < count; i++) {
+    TRY(class == CKO_PUBLIC_KEY ? take_public(key, &template[i]) : take_private(key, &template[i]));
   }
-  return result;
+  return CKR_OK;
 }
 
 CK_RV key_template_check(const struct key_template *key)

@@ -1,6 +1,5 @@
 /* The templates of a new key pair, generated or imported: which attributes the token honours, tolerates and refuses. */
-#ifndef THSM_KEY_TEMPLATE_H
-#define THSM_KEY_TEMPLATE_H
+#pragma once
 
 #include "curve.h"
 #include "template.h"
@@ -37,5 +36,3 @@ CK_RV key_template_check(const struct key_template *key);
 bool key_template_decrypts(const struct key_template *key);
 /* Logs how the key that was created differs from its templates. */
 void key_template_report(const struct key_template *key);
-
-#endif

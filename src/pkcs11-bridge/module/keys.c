@@ -59,8 +59,7 @@ static CK_RV take_page(struct refresh *refresh, struct reader *body)
   }
   for (uint16_t i = 0; i < count; i++) {
     struct object object;
-    CK_RV result = object_parse(&object, body);
-    if (result != CKR_OK) return result;
+    TRY(object_parse(&object, body));
     memcpy(object.revision, revision, REVISION_SIZE);
     object.request = refresh->is_saved ? 0 : refresh->number;
     refresh->memory += sizeof object + object.size;

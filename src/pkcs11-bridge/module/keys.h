@@ -1,6 +1,5 @@
 /* The module's cache of the token objects that the application has used. Call these functions without the lock. */
-#ifndef THSM_KEYS_H
-#define THSM_KEYS_H
+#pragma once
 
 #include "module.h"
 
@@ -35,5 +34,3 @@ uint64_t keys_recent(const struct token *token, const struct selector *selector)
 CK_RV keys_refresh(const struct target *target, CK_OBJECT_HANDLE handle, enum accepts accepts);
 /* Records that this application has created, changed or destroyed an object. */
 void keys_outdated(const struct target *target);
-
-#endif

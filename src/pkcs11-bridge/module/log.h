@@ -1,6 +1,5 @@
 /* The module's log, which goes to syslog. */
-#ifndef THSM_LOG_H
-#define THSM_LOG_H
+#pragma once
 
 /* Reads the environment. Call it early: getenv() is unsafe while another thread changes the environment. */
 void log_open(void);
@@ -8,5 +7,3 @@ void log_open(void);
  * stderr. It never blocks, raises a signal or keeps a descriptor open, so lines can be dropped. Never pass a PIN
  * or a ticket. */
 void log_line(const char *format, ...) __attribute__((format(printf, 1, 2)));
-
-#endif

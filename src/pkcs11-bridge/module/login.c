@@ -13,8 +13,7 @@ enum { RESUME_STEP_MS = 20, RESUME_DELAY_MAX_MS = 500 };
 /* Ends the login with this stale ticket. A newer login by another thread has a different ticket, and stays. */
 static CK_RV end_stale_login(const struct target *target, const uint8_t *ticket)
 {
-  CK_RV result = module_enter_again(target->generation);
-  if (result != CKR_OK) return result;
+  TRY(module_enter_again(target->generation));
   if (!module.tokens[target->slot].logged_in) return module_leave_with(needs_login());
   if (memcmp(secret_ticket(target->slot), ticket, TICKET_SIZE) != 0) return module_leave_with(CKR_OK);
   module_forget_login(target->slot);
@@ -25,8 +24,7 @@ static CK_RV end_stale_login(const struct target *target, const uint8_t *ticket)
 /* This thread's RESUME may have undone another thread's C_Logout. The logout must prevail. */
 static CK_RV check_still_logged_in(const struct target *target)
 {
-  CK_RV result = module_enter_again(target->generation);
-  if (result != CKR_OK) return result;
+  TRY(module_enter_again(target->generation));
   bool logged_in = module.tokens[target->slot].logged_in;
   module_leave();
   if (logged_in) return CKR_OK;
@@ -38,8 +36,7 @@ static CK_RV resume(const struct target *target, int64_t deadline)
 {
   uint8_t buffer[4 + CONFIG_LABEL_MAX + TICKET_SIZE];
   struct writer body = writer_over(buffer, sizeof buffer);
-  CK_RV result = module_enter_again(target->generation);
-  if (result != CKR_OK) return result;
+  TRY(module_enter_again(target->generation));
   bool logged_in = module.tokens[target->slot].logged_in;
   write_text(&body, target->label);
   write_bytes(&body, secret_ticket(target->slot), TICKET_SIZE);
@@ -47,7 +44,7 @@ static CK_RV resume(const struct target *target, int64_t deadline)
 
   struct call call = {.op = OP_RESUME, .body = &body, .deadline = deadline};
   struct reply reply = {0};
-  result = logged_in ? rpc_call(target->generation, &call, &reply) : needs_login();
+  CK_RV result = logged_in ? rpc_call(target->generation, &call, &reply) : needs_login();
   reply_free(&reply);
   if (result == CKR_OK) result = check_still_logged_in(target);
   else if (result == CKR_PIN_INCORRECT) result = end_stale_login(target, buffer + body.size - TICKET_SIZE);
@@ -146,8 +143,7 @@ static CK_RV accept_login(const struct target *target, CK_SESSION_HANDLE handle,
 {
   struct bytes ticket = read_bytes(body);
   if (!reader_done(body) || ticket.size != TICKET_SIZE) return rpc_malformed();
-  CK_RV result = module_enter_again(target->generation);
-  if (result != CKR_OK) return result;
+  TRY(module_enter_again(target->generation));
   /* Logins are serialized, so the only possible change is that the session was closed. */
   if (session_find(handle) == NULL) {
     module_leave();
@@ -162,12 +158,10 @@ static CK_RV accept_login(const struct target *target, CK_SESSION_HANDLE handle,
 /* Logs in the security officer, and keeps the recovery passphrase for C_InitPIN. */
 static CK_RV accept_officer(uint64_t generation, CK_SESSION_HANDLE handle, const uint8_t *code, size_t size)
 {
-  CK_RV result = module_enter_again(generation);
-  if (result != CKR_OK) return result;
+  TRY(module_enter_again(generation));
   const struct session *session = session_find(handle);
   if (session == NULL) return module_leave_with(session_closed());
-  result = check_user(session->slot, CKU_SO);
-  if (result != CKR_OK) return module_leave_with(result);
+  TRY_OR_LEAVE(check_user(session->slot, CKU_SO));
   memcpy(secret_code(session->slot), code, size);
   module.tokens[session->slot].code_size = size;
   return module_leave_with(CKR_OK);
@@ -177,11 +171,9 @@ static CK_RV accept_officer(uint64_t generation, CK_SESSION_HANDLE handle, const
 CK_RV C_Login(CK_SESSION_HANDLE handle, CK_USER_TYPE user, CK_UTF8CHAR_PTR pin, CK_ULONG pin_size)
 {
   struct session *session;
-  CK_RV result = module_enter_session(handle, &session);
-  if (result != CKR_OK) return result;
+  TRY(module_enter_session(handle, &session));
   CK_SLOT_ID slot = session->slot;
-  result = check_user(slot, user);
-  if (result != CKR_OK) return module_leave_with(result);
+  TRY_OR_LEAVE(check_user(slot, user));
   if (pin == NULL) return module_leave_with(null_argument("the PIN"));
   /* Not CKR_PIN_LEN_RANGE, which is for new PINs. GnuTLS prompts again only after CKR_PIN_INCORRECT. */
   if (pin_size < PIN_MIN || pin_size > (user == CKU_SO ? CODE_MAX : PIN_MAX)) {
@@ -191,7 +183,7 @@ CK_RV C_Login(CK_SESSION_HANDLE handle, CK_USER_TYPE user, CK_UTF8CHAR_PTR pin, 
 
   struct target target = module_target(slot);
   bool is_shared = false;
-  result = await_turn(&target, user, (struct bytes){pin, pin_size}, &is_shared);
+  CK_RV result = await_turn(&target, user, (struct bytes){pin, pin_size}, &is_shared);
   /* Cascade's bridge logs in on each thread that finds no login, and takes any other result for a wrong PIN. */
   if (result == CKR_USER_ALREADY_LOGGED_IN && is_shared) return module_leave_with(CKR_OK);
   if (result != CKR_OK) return module_leave_with(result);
@@ -222,8 +214,7 @@ CK_RV C_Login(CK_SESSION_HANDLE handle, CK_USER_TYPE user, CK_UTF8CHAR_PTR pin, 
 CK_RV C_Logout(CK_SESSION_HANDLE handle)
 {
   struct session *session;
-  CK_RV result = module_enter_session(handle, &session);
-  if (result != CKR_OK) return result;
+  TRY(module_enter_session(handle, &session));
   CK_SLOT_ID slot = session->slot;
   bool is_user = module.tokens[slot].logged_in;
   if (!is_user && module.tokens[slot].code_size == 0) {

@@ -1,6 +1,5 @@
 /* Calls that need a login. They restore the login if the daemon has lost it. */
-#ifndef THSM_LOGIN_H
-#define THSM_LOGIN_H
+#pragma once
 
 #include "module.h"
 #include "rpc.h"
@@ -10,5 +9,3 @@
 CK_RV call_as_user(const struct target *target, struct call *call, struct reply *reply);
 /* Notifies the daemon of a logout. Does not wait for an unreachable daemon. */
 void send_logout(const struct target *target);
-
-#endif

@@ -12,8 +12,7 @@ struct known {
   CK_MECHANISM_TYPE type;
   const char *name;
   CK_FLAGS flags;
-  enum hash_kind hash;
-  bool hashes;
+  enum hash_kind hash; /* that the module computes; HASH_NONE if the application passes a digest */
   enum { PLAIN, PSS, OAEP, EDDSA } parameters;
   CK_KEY_TYPE key_type; /* CKK_RSA also for digests */
 };
@@ -24,42 +23,39 @@ struct known {
 #define PRIME_CURVE (CKF_EC_F_P | CKF_EC_NAMEDCURVE | CKF_EC_UNCOMPRESS)
 /* The last one is CKF_EC_CURVENAME, which older headers lack. */
 #define EDWARDS (CKF_EC_F_P | CKF_EC_NAMEDCURVE | CKF_EC_COMPRESS | 0x04000000UL)
-#define NAMED(type) type, #type
+
 static const struct known table[] = {
-  {NAMED(CKM_RSA_PKCS_KEY_PAIR_GEN), CKF_HW | CKF_GENERATE_KEY_PAIR, HASH_NONE, false, PLAIN, CKK_RSA},
-  {NAMED(CKM_RSA_PKCS), SIGN | CRYPT, HASH_NONE, false, PLAIN, CKK_RSA},
-  {NAMED(CKM_RSA_X_509), SIGN | CRYPT, HASH_NONE, false, PLAIN, CKK_RSA},
-  {NAMED(CKM_RSA_PKCS_OAEP), CRYPT, HASH_NONE, false, OAEP, CKK_RSA},
-  {NAMED(CKM_SHA1_RSA_PKCS), SIGN, HASH_SHA1, true, PLAIN, CKK_RSA},
-  {NAMED(CKM_SHA224_RSA_PKCS), SIGN, HASH_SHA224, true, PLAIN, CKK_RSA},
-  {NAMED(CKM_SHA256_RSA_PKCS), SIGN, HASH_SHA256, true, PLAIN, CKK_RSA},
-  {NAMED(CKM_SHA384_RSA_PKCS), SIGN, HASH_SHA384, true, PLAIN, CKK_RSA},
-  {NAMED(CKM_SHA512_RSA_PKCS), SIGN, HASH_SHA512, true, PLAIN, CKK_RSA},
-  {NAMED(CKM_RSA_PKCS_PSS), SIGN, HASH_NONE, false, PSS, CKK_RSA},
-  {NAMED(CKM_SHA1_RSA_PKCS_PSS), SIGN, HASH_SHA1, true, PSS, CKK_RSA},
-  {NAMED(CKM_SHA224_RSA_PKCS_PSS), SIGN, HASH_SHA224, true, PSS, CKK_RSA},
-  {NAMED(CKM_SHA256_RSA_PKCS_PSS), SIGN, HASH_SHA256, true, PSS, CKK_RSA},
-  {NAMED(CKM_SHA384_RSA_PKCS_PSS), SIGN, HASH_SHA384, true, PSS, CKK_RSA},
-  {NAMED(CKM_SHA512_RSA_PKCS_PSS), SIGN, HASH_SHA512, true, PSS, CKK_RSA},
-  {NAMED(CKM_EC_KEY_PAIR_GEN), CKF_HW | CKF_GENERATE_KEY_PAIR | PRIME_CURVE, HASH_NONE, false, PLAIN, CKK_EC},
-  {NAMED(CKM_ECDSA), SIGN | PRIME_CURVE, HASH_NONE, false, PLAIN, CKK_EC},
-  {NAMED(CKM_ECDSA_SHA256), SIGN | PRIME_CURVE, HASH_SHA256, true, PLAIN, CKK_EC},
-  {NAMED(CKM_ECDSA_SHA384), SIGN | PRIME_CURVE, HASH_SHA384, true, PLAIN, CKK_EC},
-  {NAMED(CKM_ECDSA_SHA512), SIGN | PRIME_CURVE, HASH_SHA512, true, PLAIN, CKK_EC},
-  {NAMED(CKM_EC_EDWARDS_KEY_PAIR_GEN), CKF_HW | CKF_GENERATE_KEY_PAIR | EDWARDS, HASH_NONE, false, PLAIN, CKK_EC_EDWARDS},
-  {NAMED(CKM_EDDSA), SIGN | EDWARDS, HASH_NONE, false, EDDSA, CKK_EC_EDWARDS},
-  {NAMED(CKM_SHA_1), CKF_DIGEST, HASH_SHA1, true, PLAIN, CKK_RSA},
-  {NAMED(CKM_SHA224), CKF_DIGEST, HASH_SHA224, true, PLAIN, CKK_RSA},
-  {NAMED(CKM_SHA256), CKF_DIGEST, HASH_SHA256, true, PLAIN, CKK_RSA},
-  {NAMED(CKM_SHA384), CKF_DIGEST, HASH_SHA384, true, PLAIN, CKK_RSA},
-  {NAMED(CKM_SHA512), CKF_DIGEST, HASH_SHA512, true, PLAIN, CKK_RSA},
+  {NAMED(CKM_RSA_PKCS_KEY_PAIR_GEN), CKF_HW | CKF_GENERATE_KEY_PAIR, HASH_NONE, PLAIN, CKK_RSA},
+  {NAMED(CKM_RSA_PKCS), SIGN | CRYPT, HASH_NONE, PLAIN, CKK_RSA},
+  {NAMED(CKM_RSA_X_509), SIGN | CRYPT, HASH_NONE, PLAIN, CKK_RSA},
+  {NAMED(CKM_RSA_PKCS_OAEP), CRYPT, HASH_NONE, OAEP, CKK_RSA},
+  {NAMED(CKM_SHA1_RSA_PKCS), SIGN, HASH_SHA1, PLAIN, CKK_RSA},
+  {NAMED(CKM_SHA224_RSA_PKCS), SIGN, HASH_SHA224, PLAIN, CKK_RSA},
+  {NAMED(CKM_SHA256_RSA_PKCS), SIGN, HASH_SHA256, PLAIN, CKK_RSA},
+  {NAMED(CKM_SHA384_RSA_PKCS), SIGN, HASH_SHA384, PLAIN, CKK_RSA},
+  {NAMED(CKM_SHA512_RSA_PKCS), SIGN, HASH_SHA512, PLAIN, CKK_RSA},
+  {NAMED(CKM_RSA_PKCS_PSS), SIGN, HASH_NONE, PSS, CKK_RSA},
+  {NAMED(CKM_SHA1_RSA_PKCS_PSS), SIGN, HASH_SHA1, PSS, CKK_RSA},
+  {NAMED(CKM_SHA224_RSA_PKCS_PSS), SIGN, HASH_SHA224, PSS, CKK_RSA},
+  {NAMED(CKM_SHA256_RSA_PKCS_PSS), SIGN, HASH_SHA256, PSS, CKK_RSA},
+  {NAMED(CKM_SHA384_RSA_PKCS_PSS), SIGN, HASH_SHA384, PSS, CKK_RSA},
+  {NAMED(CKM_SHA512_RSA_PKCS_PSS), SIGN, HASH_SHA512, PSS, CKK_RSA},
+  {NAMED(CKM_EC_KEY_PAIR_GEN), CKF_HW | CKF_GENERATE_KEY_PAIR | PRIME_CURVE, HASH_NONE, PLAIN, CKK_EC},
+  {NAMED(CKM_ECDSA), SIGN | PRIME_CURVE, HASH_NONE, PLAIN, CKK_EC},
+  {NAMED(CKM_ECDSA_SHA256), SIGN | PRIME_CURVE, HASH_SHA256, PLAIN, CKK_EC},
+  {NAMED(CKM_ECDSA_SHA384), SIGN | PRIME_CURVE, HASH_SHA384, PLAIN, CKK_EC},
+  {NAMED(CKM_ECDSA_SHA512), SIGN | PRIME_CURVE, HASH_SHA512, PLAIN, CKK_EC},
+  {NAMED(CKM_EC_EDWARDS_KEY_PAIR_GEN), CKF_HW | CKF_GENERATE_KEY_PAIR | EDWARDS, HASH_NONE, PLAIN, CKK_EC_EDWARDS},
+  {NAMED(CKM_EDDSA), SIGN | EDWARDS, HASH_NONE, EDDSA, CKK_EC_EDWARDS},
+  {NAMED(CKM_SHA_1), CKF_DIGEST, HASH_SHA1, PLAIN, CKK_RSA},
+  {NAMED(CKM_SHA224), CKF_DIGEST, HASH_SHA224, PLAIN, CKK_RSA},
+  {NAMED(CKM_SHA256), CKF_DIGEST, HASH_SHA256, PLAIN, CKK_RSA},
+  {NAMED(CKM_SHA384), CKF_DIGEST, HASH_SHA384, PLAIN, CKK_RSA},
+  {NAMED(CKM_SHA512), CKF_DIGEST, HASH_SHA512, PLAIN, CKK_RSA},
 };
 
 /* Unsupported mechanisms that applications commonly request, for log lines. */
-static const struct {
-  CK_MECHANISM_TYPE type;
-  const char *name;
-} foreign[] = {
+static const struct named foreign[] = {
   {NAMED(CKM_DSA_KEY_PAIR_GEN)}, {NAMED(CKM_DH_PKCS_KEY_PAIR_GEN)}, {NAMED(CKM_RSA_X9_31_KEY_PAIR_GEN)},
   {NAMED(CKM_ECDSA_SHA1)}, {NAMED(CKM_ECDSA_SHA224)}, {NAMED(CKM_DSA)}, {NAMED(CKM_MD5)}, {NAMED(CKM_MD5_RSA_PKCS)},
   {NAMED(CKM_SHA256_HMAC)}, {NAMED(CKM_AES_KEY_GEN)}, {NAMED(CKM_AES_CBC)}, {NAMED(CKM_AES_CBC_PAD)},
@@ -76,8 +72,8 @@ static const struct {
   {CKM_SHA512, CKG_MGF1_SHA512, HASH_SHA512},
 };
 
-enum { KNOWN = sizeof table / sizeof table[0] };
-_Static_assert(sizeof table / sizeof table[0] <= (size_t)MECHANISMS_MAX, "a list has room for all");
+enum { KNOWN = COUNT(table) };
+_Static_assert(COUNT(table) <= (size_t)MECHANISMS_MAX, "a list has room for all");
 
 static const struct known *find(CK_MECHANISM_TYPE type)
 {
@@ -96,17 +92,11 @@ struct mechanism_list mechanism_list(CK_FLAGS purposes)
   return list;
 }
 
-void mechanism_name(char name[MECHANISM_NAME_MAX], CK_MECHANISM_TYPE type)
+struct name mechanism_name(CK_MECHANISM_TYPE type)
 {
-  const char *found = NULL;
-  for (size_t i = 0; i < KNOWN; i++) {
-    if (table[i].type == type) found = table[i].name;
-  }
-  for (size_t i = 0; i < sizeof foreign / sizeof foreign[0]; i++) {
-    if (foreign[i].type == type) found = foreign[i].name;
-  }
-  if (found != NULL) (void)snprintf(name, MECHANISM_NAME_MAX, "%s", found);
-  else (void)snprintf(name, MECHANISM_NAME_MAX, "mechanism 0x%lx", type);
+  const struct known *known = find(type);
+  if (known != NULL) return name_in(&(struct named){type, known->name}, 1, type, "");
+  return name_in(foreign, COUNT(foreign), type, "mechanism ");
 }
 
 bool mechanism_info(CK_MECHANISM_TYPE type, CK_MECHANISM_INFO *info)
@@ -123,7 +113,7 @@ bool mechanism_info(CK_MECHANISM_TYPE type, CK_MECHANISM_INFO *info)
 /* HASH_NONE for an unsupported hash. */
 static enum hash_kind hash_of(CK_MECHANISM_TYPE type)
 {
-  for (size_t i = 0; i < sizeof hash_table / sizeof hash_table[0]; i++) {
+  for (size_t i = 0; i < COUNT(hash_table); i++) {
     if (hash_table[i].type == type) return hash_table[i].hash;
   }
   return HASH_NONE;
@@ -131,7 +121,7 @@ static enum hash_kind hash_of(CK_MECHANISM_TYPE type)
 
 static enum hash_kind hash_of_mask(CK_ULONG mgf)
 {
-  for (size_t i = 0; i < sizeof hash_table / sizeof hash_table[0]; i++) {
+  for (size_t i = 0; i < COUNT(hash_table); i++) {
     if (hash_table[i].mgf == mgf) return hash_table[i].hash;
   }
   return HASH_NONE;
@@ -151,8 +141,7 @@ static CK_RV read_parameter(const CK_MECHANISM *given, void *parameter, size_t s
 static CK_RV parse_pss(struct mechanism *mechanism, const CK_MECHANISM *given)
 {
   CK_RSA_PKCS_PSS_PARAMS parameters;
-  CK_RV result = read_parameter(given, &parameters, sizeof parameters, "CK_RSA_PKCS_PSS_PARAMS");
-  if (result != CKR_OK) return result;
+  TRY(read_parameter(given, &parameters, sizeof parameters, "CK_RSA_PKCS_PSS_PARAMS"));
   enum hash_kind hash = hash_of(parameters.hashAlg);
   /* The nodes use one hash per signature, so the mask generation and the mechanism must match it. */
   bool agrees = hash != HASH_NONE && hash_of_mask(parameters.mgf) == hash && (!mechanism->hashes || mechanism->hash == hash);
@@ -168,8 +157,7 @@ static CK_RV parse_pss(struct mechanism *mechanism, const CK_MECHANISM *given)
 static CK_RV parse_oaep(struct mechanism *mechanism, const CK_MECHANISM *given)
 {
   CK_RSA_PKCS_OAEP_PARAMS parameters;
-  CK_RV result = read_parameter(given, &parameters, sizeof parameters, "CK_RSA_PKCS_OAEP_PARAMS");
-  if (result != CKR_OK) return result;
+  TRY(read_parameter(given, &parameters, sizeof parameters, "CK_RSA_PKCS_OAEP_PARAMS"));
   mechanism->hash = hash_of(parameters.hashAlg);
   mechanism->mask = hash_of_mask(parameters.mgf);
   if (mechanism->hash == HASH_NONE || mechanism->mask == HASH_NONE) {
@@ -214,29 +202,29 @@ bool mechanism_serves(CK_MECHANISM_TYPE type, CK_FLAGS purpose)
 
 CK_RV mechanism_refused(CK_MECHANISM_TYPE type, CK_FLAGS purpose, const struct mechanism_list *allowed)
 {
-  char name[MECHANISM_NAME_MAX], all[500] = "no mechanism for this operation";
+  char all[500] = "no mechanism for this operation";
   struct mechanism_list offered = mechanism_list(purpose);
   const struct mechanism_list *list = allowed != NULL ? allowed : &offered;
   for (size_t i = 0, size = 0; i < list->count && size < sizeof all; i++) {
-    mechanism_name(name, list->types[i]);
-    size += (size_t)snprintf(all + size, sizeof all - size, "%s%s", i == 0 ? "" : ", ", name);
+    size += (size_t)snprintf(all + size, sizeof all - size, "%s%s", i == 0 ? "" : ", ",
+                             mechanism_name(list->types[i]).text);
   }
-  mechanism_name(name, type);
+  struct name name = mechanism_name(type);
   if (allowed != NULL) {
-    return REFUSE(CKR_MECHANISM_INVALID, "the application requested %s, but the key's policy allows %s", name, all);
+    return REFUSE(CKR_MECHANISM_INVALID, "the application requested %s, but the key's policy allows %s", name.text, all);
   }
   if (purpose != CKF_GENERATE_KEY_PAIR) {
-    return REFUSE(CKR_MECHANISM_INVALID, "the application requested %s, but this token supports %s", name, all);
+    return REFUSE(CKR_MECHANISM_INVALID, "the application requested %s, but this token supports %s", name.text, all);
   }
   return REFUSE(CKR_MECHANISM_INVALID, "the application requested a key pair with %s, but this token supports %s: "
-                "configure the application for one of these, such as the algorithm in Knot's policy", name, all);
+                "configure the application for one of these, such as the algorithm in Knot's policy", name.text, all);
 }
 
 CK_RV mechanism_parse(struct mechanism *mechanism, const CK_MECHANISM *given, CK_FLAGS purpose)
 {
   const struct known *known = find(given->mechanism);
   if (known == NULL || (known->flags & purpose) == 0) return mechanism_refused(given->mechanism, purpose, NULL);
-  *mechanism = (struct mechanism){.type = known->type, .hash = known->hash, .hashes = known->hashes,
+  *mechanism = (struct mechanism){.type = known->type, .hash = known->hash, .hashes = known->hash != HASH_NONE,
                                    .key_type = known->key_type};
   if (known->parameters == PSS) return parse_pss(mechanism, given);
   if (known->parameters == OAEP) return parse_oaep(mechanism, given);
@@ -268,7 +256,7 @@ CK_MECHANISM_TYPE mechanism_with_hash(const struct mechanism *mechanism)
 {
   if (mechanism->type != CKM_RSA_PKCS_PSS) return mechanism->type;
   for (size_t i = 0; i < KNOWN; i++) {
-    if (table[i].parameters == PSS && table[i].hashes && table[i].hash == mechanism->hash) return table[i].type;
+    if (table[i].parameters == PSS && table[i].hash != HASH_NONE && table[i].hash == mechanism->hash) return table[i].type;
   }
   return mechanism->type;
 }

@@ -1,14 +1,14 @@
 /* The mechanisms of this token, and what their parameters mean. */
-#ifndef THSM_MECHANISM_H
-#define THSM_MECHANISM_H
+#pragma once
 
 #include <stdbool.h>
 
 #include "curve.h"
 #include "hash.h"
+#include "names.h"
 #include "pkcs11.h"
 
-enum { OAEP_LABEL_MAX = 256, MECHANISMS_MAX = 32, MECHANISM_NAME_MAX = 40 };
+enum { OAEP_LABEL_MAX = 256, MECHANISMS_MAX = 32 };
 /* Of an RSA modulus. */
 enum { BITS_MIN = 1024, BITS_MAX = 4096 };
 
@@ -34,7 +34,7 @@ struct mechanism_list {
 /* The mechanisms that support any of the purposes; see mechanism_parse(). */
 struct mechanism_list mechanism_list(CK_FLAGS purposes);
 /* The standard name, even of an unsupported mechanism. Uncommon ones are written as numbers. */
-void mechanism_name(char name[MECHANISM_NAME_MAX], CK_MECHANISM_TYPE type);
+struct name mechanism_name(CK_MECHANISM_TYPE type);
 
 /*
  * Checks mechanism and parameter for a purpose: CKF_SIGN, CKF_VERIFY, CKF_ENCRYPT, CKF_DECRYPT,
@@ -48,5 +48,3 @@ CK_RV mechanism_refused(CK_MECHANISM_TYPE type, CK_FLAGS purpose, const struct m
 size_t mechanism_overhead(const struct mechanism *mechanism);
 /* The equivalent mechanism that names its hash, as a key's policy lists it. */
 CK_MECHANISM_TYPE mechanism_with_hash(const struct mechanism *mechanism);
-
-#endif

@@ -91,8 +91,7 @@ void module_retry_config(void)
 
 CK_RV module_stop(void)
 {
-  CK_RV result = module_enter();
-  if (result != CKR_OK) return result;
+  TRY(module_enter());
   pool_close();
   session_close_all();
   for (size_t i = 0; i < CONFIG_TOKENS_MAX; i++) token_clear(&module.tokens[i]);
@@ -119,18 +118,23 @@ CK_RV module_enter_again(uint64_t generation)
 
 CK_RV module_enter_session(CK_SESSION_HANDLE handle, struct session **session)
 {
-  CK_RV result = module_enter();
-  if (result != CKR_OK) return result;
+  TRY(module_enter());
   *session = session_find(handle);
   if (*session != NULL) return CKR_OK;
   return module_leave_with(REFUSE(CKR_SESSION_HANDLE_INVALID,
                                   "the session is closed, or was never opened: open one with C_OpenSession"));
 }
 
+CK_RV module_check_session(CK_SESSION_HANDLE handle)
+{
+  struct session *session;
+  TRY(module_enter_session(handle, &session));
+  return module_leave_with(CKR_OK);
+}
+
 CK_RV module_enter_slot(CK_SLOT_ID slot)
 {
-  CK_RV result = module_enter();
-  if (result != CKR_OK) return result;
+  TRY(module_enter());
   if (slot < module.config.token_count) return CKR_OK;
   return module_leave_with(REFUSE(CKR_SLOT_ID_INVALID,
                                   "there is no slot %lu: pkcs11.conf has %zu tokens, whose slots are numbered from 0",

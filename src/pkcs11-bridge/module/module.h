@@ -1,8 +1,7 @@
 /* The module's state and its lock. Every API function takes the lock with module_enter(), and releases it with
  * module_leave() before it contacts the daemon. Pointers into the state are then invalid, so the function must
  * look them up again after it retakes the lock. */
-#ifndef THSM_MODULE_H
-#define THSM_MODULE_H
+#pragma once
 
 #include "config.h"
 #include "pkcs11.h"
@@ -43,8 +42,16 @@ CK_RV module_enter_again(uint64_t generation);
 CK_RV module_enter_session(CK_SESSION_HANDLE handle, struct session **session);
 CK_RV module_enter_slot(CK_SLOT_ID slot);
 void module_leave(void);
+/* Fails as module_enter_session() does, but never keeps the lock. */
+CK_RV module_check_session(CK_SESSION_HANDLE handle);
 /* Releases the lock, and returns `result`. */
 CK_RV module_leave_with(CK_RV result);
+/* TRY() for a caller that holds the lock: a failure releases it. */
+#define TRY_OR_LEAVE(call) \
+  do { \
+    CK_RV tried = (call); \
+    if (tried != CKR_OK) return module_leave_with(tried); \
+  } while (0)
 /* Releases the lock until module_wake() or `until`. The module may have been finalized when it returns. */
 void module_wait(int64_t until);
 /* Wakes all threads in module_wait(). Needs the lock. */
@@ -54,5 +61,3 @@ void module_wake(void);
 void module_forget_pin_flags(uint64_t generation);
 /* Ends the user's or security officer's login on a slot, and erases its secrets. Needs the lock. */
 void module_forget_login(CK_SLOT_ID slot);
-
-#endif

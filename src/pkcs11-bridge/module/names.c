@@ -2,12 +2,6 @@
 
 #include <stdio.h>
 
-struct named {
-  CK_ULONG number;
-  const char *text;
-};
-
-#define NAMED(number) number, #number
 static const struct named results[] = {
   {NAMED(CKR_ACTION_PROHIBITED)}, {NAMED(CKR_ARGUMENTS_BAD)}, {NAMED(CKR_ATTRIBUTE_READ_ONLY)},
   {NAMED(CKR_ATTRIBUTE_SENSITIVE)}, {NAMED(CKR_ATTRIBUTE_TYPE_INVALID)}, {NAMED(CKR_ATTRIBUTE_VALUE_INVALID)},
@@ -48,7 +42,7 @@ static const struct named attributes[] = {
   {NAMED(CKA_WRAP_WITH_TRUSTED)},
 };
 
-static struct name name_in(const struct named *table, size_t count, CK_ULONG number, const char *kind)
+struct name name_in(const struct named *table, size_t count, CK_ULONG number, const char *kind)
 {
   struct name name;
   (void)snprintf(name.text, sizeof name.text, "%s0x%lx", kind, number);
@@ -58,9 +52,9 @@ static struct name name_in(const struct named *table, size_t count, CK_ULONG num
   return name;
 }
 
-struct name result_name(CK_RV result) { return name_in(results, sizeof results / sizeof results[0], result, ""); }
+struct name result_name(CK_RV result) { return name_in(results, COUNT(results), result, ""); }
 
 struct name attribute_name(CK_ATTRIBUTE_TYPE type)
 {
-  return name_in(attributes, sizeof attributes / sizeof attributes[0], type, "attribute ");
+  return name_in(attributes, COUNT(attributes), type, "attribute ");
 }

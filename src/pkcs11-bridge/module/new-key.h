@@ -1,6 +1,5 @@
 /* Requests a new key pair from the daemon. */
-#ifndef THSM_NEW_KEY_H
-#define THSM_NEW_KEY_H
+#pragma once
 
 #include "key-template.h"
 #include "module.h"
@@ -13,5 +12,3 @@ struct key_handles {
 CK_RV new_key_generate(struct session *session, struct key_template *key, struct key_handles *handles);
 /* C_CreateObject for CKO_PRIVATE_KEY. Needs the lock, and releases it. */
 CK_RV new_key_import(struct session *session, const CK_ATTRIBUTE *template, CK_ULONG count, CK_OBJECT_HANDLE *created);
-
-#endif

@@ -1,6 +1,5 @@
 /* PKCS#11 objects as lists of attributes. The daemon supplies the attributes of token objects. */
-#ifndef THSM_OBJECT_H
-#define THSM_OBJECT_H
+#pragma once
 
 #include <stdbool.h>
 
@@ -59,5 +58,3 @@ CK_ULONG object_size(const struct object *object);
 bool object_matches(const struct object *object, const CK_ATTRIBUTE *wanted, CK_ULONG count);
 /* C_GetAttributeValue, PKCS#11 v2.40 section 5.7. */
 CK_RV object_get(const struct object *object, CK_ATTRIBUTE *wanted, CK_ULONG count);
-
-#endif

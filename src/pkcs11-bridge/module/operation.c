@@ -132,27 +132,23 @@ static CK_RV init(struct operation *operation, const struct token *token, const 
 {
   if (operation->stage != STAGE_NONE) return operation_active();
   struct mechanism parsed = {0};
-  char name[MECHANISM_NAME_MAX];
-  CK_RV result = mechanism_parse(&parsed, mechanism, purpose);
-  if (result != CKR_OK) return result;
+  TRY(mechanism_parse(&parsed, mechanism, purpose));
   if (key == NULL) return REFUSE(CKR_KEY_HANDLE_INVALID, "the key does not exist, or was destroyed: search for it again");
   if (!token_is_visible(token, key)) return needs_login();
   if (!object_is(key, permission_for(purpose))) return not_permitted(key, purpose);
   struct operation begun = {.stage = STAGE_NONE, .mechanism = parsed, .key = key->handle};
   if (!take_public_key(&begun, key)) {
-    mechanism_name(name, parsed.type);
     return REFUSE(CKR_KEY_TYPE_INCONSISTENT, "%s needs %s key, but this key has another type",
-                  name, parsed.key_type == CKK_RSA ? "an RSA" : parsed.key_type == CKK_EC ? "an ECDSA" : "an Ed25519");
+                  mechanism_name(parsed.type).text, parsed.key_type == CKK_RSA ? "an RSA" : parsed.key_type == CKK_EC ? "an ECDSA" : "an Ed25519");
   }
   if (policy != NULL && !has(policy, parsed.type)) return mechanism_refused(parsed.type, purpose, policy);
   /* CKM_RSA_PKCS_PSS names the hash in its parameter. The policy's hashes do not restrict verification. */
   if (policy != NULL && purpose == CKF_SIGN && !has(policy, mechanism_with_hash(&parsed))) {
-    mechanism_name(name, mechanism_with_hash(&parsed));
     return REFUSE(CKR_MECHANISM_PARAM_INVALID,
-                  "the key's policy does not allow the hash of %s: thsm key show lists the hashes that it allows", name);
+                  "the key's policy does not allow the hash of %s: thsm key show lists the hashes that it allows",
+                  mechanism_name(mechanism_with_hash(&parsed)).text);
   }
-  result = check_padding_fits(&begun);
-  if (result != CKR_OK) return result;
+  TRY(check_padding_fits(&begun));
   begun.sends_preimage = purpose == CKF_SIGN && parsed.hashes && needs_preimage(policy);
   *operation = begun;
   if (parsed.hashes) hash_start(&operation->hash, parsed.hash);
@@ -162,18 +158,14 @@ static CK_RV init(struct operation *operation, const struct token *token, const 
 
 CK_RV operation_start(CK_SESSION_HANDLE handle, const CK_MECHANISM *mechanism, CK_OBJECT_HANDLE key, CK_FLAGS purpose)
 {
-  struct session *session;
-  CK_RV result = module_enter_session(handle, &session);
-  if (result != CKR_OK) return result;
-  module_leave();
+  TRY(module_check_session(handle));
   if (mechanism == NULL) return null_argument("the mechanism");
   struct entered entered;
-  result = enter_with(handle, key, &entered);
-  if (result != CKR_OK) return result;
+  TRY(enter_with(handle, key, &entered));
   const struct token *token = &module.tokens[entered.target.slot];
   struct mechanism_list allowed;
   const struct mechanism_list *policy = read_policy(entered.object, &allowed) ? &allowed : NULL;
-  result = init(operation_of(entered.session, purpose), token, mechanism, entered.object, policy, purpose);
+  CK_RV result = init(operation_of(entered.session, purpose), token, mechanism, entered.object, policy, purpose);
   module_leave();
   if (result != CKR_MECHANISM_INVALID) return result;
   bool is_ours = mechanism_serves(mechanism->mechanism, purpose);
@@ -183,13 +175,12 @@ CK_RV operation_start(CK_SESSION_HANDLE handle, const CK_MECHANISM *mechanism, C
 CK_RV operation_start_digest(CK_SESSION_HANDLE handle, const CK_MECHANISM *mechanism)
 {
   struct session *session;
-  CK_RV result = module_enter_session(handle, &session);
-  if (result != CKR_OK) return result;
+  TRY(module_enter_session(handle, &session));
   if (mechanism == NULL) return module_leave_with(null_argument("the mechanism"));
   struct operation *operation = &session->digest;
   if (operation->stage != STAGE_NONE) return module_leave_with(operation_active());
   struct mechanism parsed;
-  result = mechanism_parse(&parsed, mechanism, CKF_DIGEST);
+  CK_RV result = mechanism_parse(&parsed, mechanism, CKF_DIGEST);
   if (result != CKR_OK) {
     struct target target = module_target(session->slot);
     module_leave();
@@ -203,8 +194,7 @@ CK_RV operation_start_digest(CK_SESSION_HANDLE handle, const CK_MECHANISM *mecha
 CK_RV operation_enter(CK_SESSION_HANDLE handle, CK_FLAGS purpose, bool whole, struct session **session,
                       struct operation **operation)
 {
-  CK_RV result = module_enter_session(handle, session);
-  if (result != CKR_OK) return result;
+  TRY(module_enter_session(handle, session));
   *operation = operation_of(*session, purpose);
   enum stage stage = (*operation)->stage;
   if (stage == STAGE_NONE) {
@@ -297,13 +287,12 @@ CK_RV operation_update(CK_SESSION_HANDLE handle, CK_FLAGS purpose, const uint8_t
 {
   struct session *session;
   struct operation *operation;
-  CK_RV result = operation_enter(handle, purpose, false, &session, &operation);
-  if (result != CKR_OK) return result;
+  TRY(operation_enter(handle, purpose, false, &session, &operation));
   if (part == NULL && size > 0) return operation_fail(operation, null_argument("the data"));
   /* Long documents are hashed outside the lock. */
   struct work work;
   operation_take(session, purpose, &work);
-  result = operation_feed(&work.operation, part, size);
+  CK_RV result = operation_feed(&work.operation, part, size);
   work.operation.stage = result == CKR_OK ? STAGE_UPDATED : STAGE_NONE;
   return operation_give_back(&work, result);
 }

@@ -1,7 +1,6 @@
 /* Code shared by all cryptographic operations. A thread takes an operation from its session, works on it without
  * the lock, and gives it back. */
-#ifndef THSM_OPERATION_H
-#define THSM_OPERATION_H
+#pragma once
 
 #include "module.h"
 #include "wire.h"
@@ -40,5 +39,3 @@ CK_RV operation_end_input(struct operation *operation);
 /* Writes mechanism, hash, salt, data and any preimage for SIGN and VERIFY. The second function bounds their size. */
 void operation_write(const struct operation *operation, struct writer *body);
 size_t operation_encoded_max(const struct operation *operation);
-
-#endif

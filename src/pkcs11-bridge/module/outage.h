@@ -1,6 +1,5 @@
 /* Tracks outages, so that only the first calls wait for the timeout. All functions are thread-safe. */
-#ifndef THSM_OUTAGE_H
-#define THSM_OUTAGE_H
+#pragma once
 
 #include <stdbool.h>
 
@@ -14,5 +13,3 @@ void outage_over(enum op op);
 /* Records whether the daemon is reachable. A change suggests a new daemon, and clears the known outages. That
  * happens only once per outage, because a daemon may restart repeatedly. */
 void outage_saw_daemon(bool is_reachable);
-
-#endif

@@ -1,7 +1,6 @@
 /* The pool of connections to the daemon. A connection carries one call at a time. Threads queue if none is idle
  * and no more can be opened. The pool's lock is never held while waiting. */
-#ifndef THSM_POOL_H
-#define THSM_POOL_H
+#pragma once
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -41,5 +40,3 @@ void pool_release(struct connection *connection);
 void pool_discard(struct connection *connection);
 /* Closes idle connections. If no call is in flight, the daemon then ends the application's login. */
 void pool_close_idle(void);
-
-#endif

@@ -16,14 +16,14 @@ static CK_RV set_integer(struct object *object, const CK_ATTRIBUTE *attribute, C
     number.pValue = (uint8_t *)number.pValue + 1;
     number.ulValueLen--;
   }
-  CK_RV result = number.ulValueLen == 0 ? attribute_malformed(attribute, "a positive number") : attribute_within(&number, max);
-  return result == CKR_OK ? set_bytes(object, number.type, number.pValue, number.ulValueLen) : result;
+  if (number.ulValueLen == 0) return attribute_malformed(attribute, "a positive number");
+  TRY(attribute_within(&number, max));
+  return set_bytes(object, number.type, number.pValue, number.ulValueLen);
 }
 
 static CK_RV set_attribute(struct object *object, const CK_ATTRIBUTE *attribute)
 {
   bool value;
-  CK_RV result;
   switch (attribute->type) {
   case CKA_MODULUS:
     return set_integer(object, attribute, MODULUS_MAX);
@@ -31,8 +31,8 @@ static CK_RV set_attribute(struct object *object, const CK_ATTRIBUTE *attribute)
     return set_integer(object, attribute, EXPONENT_MAX);
   case CKA_START_DATE:
   case CKA_END_DATE:
-    result = attribute_date(attribute);
-    return result == CKR_OK ? set_bytes(object, attribute->type, attribute->pValue, attribute->ulValueLen) : result;
+    TRY(attribute_date(attribute));
+    [[fallthrough]];
   case CKA_LABEL:
   case CKA_ID:
   case CKA_SUBJECT:
@@ -46,15 +46,15 @@ static CK_RV set_attribute(struct object *object, const CK_ATTRIBUTE *attribute)
   case CKA_PUBLIC_KEY_INFO:
     return CKR_OK;
   case CKA_TRUSTED:
-    result = attribute_bool(attribute, &value);
-    if (result != CKR_OK || !value) return result;
+    TRY(attribute_bool(attribute, &value));
+    if (!value) return CKR_OK;
     return REFUSE(CKR_ATTRIBUTE_VALUE_INVALID, "this token marks no public key as trusted: remove CKA_TRUSTED = TRUE");
   case CKA_TOKEN:
   case CKA_PRIVATE:
   case CKA_VERIFY:
   case CKA_ENCRYPT:
-    result = attribute_bool(attribute, &value);
-    return result != CKR_OK || object_set_bool(object, attribute->type, value) ? result : out_of_memory();
+    TRY(attribute_bool(attribute, &value));
+    return object_set_bool(object, attribute->type, value) ? CKR_OK : out_of_memory();
   case CKA_WRAP:
   case CKA_VERIFY_RECOVER:
   case CKA_DERIVE:
@@ -75,9 +75,9 @@ static bool set_defaults(struct object *object)
   static const CK_ATTRIBUTE_TYPE empty[] = {CKA_LABEL, CKA_ID, CKA_SUBJECT, CKA_START_DATE, CKA_END_DATE};
   bool good = object_set_number(object, CKA_CLASS, CKO_PUBLIC_KEY) &&
               object_set_number(object, CKA_KEY_GEN_MECHANISM, CK_UNAVAILABLE_INFORMATION);
-  for (size_t i = 0; i < sizeof yes / sizeof yes[0]; i++) good = good && object_set_bool(object, yes[i], true);
-  for (size_t i = 0; i < sizeof no / sizeof no[0]; i++) good = good && object_set_bool(object, no[i], false);
-  for (size_t i = 0; i < sizeof empty / sizeof empty[0]; i++) good = good && object_set(object, empty[i], KIND_BYTES, NULL, 0);
+  for (size_t i = 0; i < COUNT(yes); i++) good = good && object_set_bool(object, yes[i], true);
+  for (size_t i = 0; i < COUNT(no); i++) good = good && object_set_bool(object, no[i], false);
+  for (size_t i = 0; i < COUNT(empty); i++) good = good && object_set(object, empty[i], KIND_BYTES, NULL, 0);
   return good;
 }
 
@@ -108,21 +108,19 @@ static CK_RV finish_on_curve(struct object *object, CK_KEY_TYPE type)
 CK_RV public_key_build(struct object *object, const CK_ATTRIBUTE *template, CK_ULONG count)
 {
   CK_KEY_TYPE type;
-  CK_RV result = template_key_type(template, count, &type);
-  if (result != CKR_OK) return result;
+  TRY(template_key_type(template, count, &type));
   if (!set_defaults(object) || !object_set_number(object, CKA_KEY_TYPE, type)) return out_of_memory();
-  for (CK_ULONG i = 0; result == CKR_OK && i < count; i++) result = set_attribute(object, &template[i]);
-  if (result != CKR_OK) return result;
+  for (CK_ULONG i = 0; i < count; i++) TRY(set_attribute(object, &template[i]));
   return type == CKK_RSA ? finish_rsa(object) : finish_on_curve(object, type);
 }
 
 CK_RV public_key_store(const struct session *session, struct object *object, CK_OBJECT_HANDLE *created)
 {
   static const CK_ATTRIBUTE_TYPE sent[] = {CKA_LABEL, CKA_ID, CKA_SUBJECT, CKA_MODULUS, CKA_PUBLIC_EXPONENT, CKA_EC_POINT};
-  struct attribute attributes[sizeof sent / sizeof sent[0]], params;
+  struct attribute attributes[COUNT(sent)], params;
   size_t count = 0;
   enum curve curve = object_find(object, CKA_EC_PARAMS, &params) ? curve_named(params.value, params.size) : CURVE_NONE;
-  for (size_t i = 0; i < sizeof sent / sizeof sent[0]; i++) {
+  for (size_t i = 0; i < COUNT(sent); i++) {
     struct attribute *each = &attributes[count];
     if (!object_find(object, sent[i], each)) continue;
     /* The daemon recognises the curve by the length of the bare point. */

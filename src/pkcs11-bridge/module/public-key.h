@@ -1,6 +1,5 @@
 /* Public keys that applications create, for a session or on the token (PKCS#11 v2.40 section 4.8). */
-#ifndef THSM_PUBLIC_KEY_H
-#define THSM_PUBLIC_KEY_H
+#pragma once
 
 #include "module.h"
 
@@ -8,5 +7,3 @@
 CK_RV public_key_build(struct object *object, const CK_ATTRIBUTE *template, CK_ULONG count);
 /* Stores the key on the token, and clears `object`. Needs the lock, and releases it. */
 CK_RV public_key_store(const struct session *session, struct object *object, CK_OBJECT_HANDLE *created);
-
-#endif

@@ -3,8 +3,7 @@
  * other than CKR_OK originates in REFUSE() or ANSWER(). test/pkcs11-bridge/refusal-paths.test.ts enforces this, and
  * reaches every REFUSE().
  */
-#ifndef THSM_REFUSAL_H
-#define THSM_REFUSAL_H
+#pragma once
 
 #include "pkcs11.h"
 
@@ -30,6 +29,12 @@ void refusal_record_answer(CK_RV code);
 #define REFUSE(code, ...) (refusal_record(code, __VA_ARGS__), (CK_RV)(code))
 /* Evaluates to `code`, a normal answer of the protocol such as a required length. Nothing is logged. */
 #define ANSWER(code) (refusal_record_answer(code), (CK_RV)(code))
+/* Returns the result of `call` from the calling function, unless it is CKR_OK. It releases no lock. */
+#define TRY(call) \
+  do { \
+    CK_RV tried = (call); \
+    if (tried != CKR_OK) return tried; \
+  } while (0)
 
 /* Logs that a successful call did less than was requested. The same rate limit applies. */
 void notice(const char *format, ...) __attribute__((format(printf, 1, 2)));
@@ -60,5 +65,3 @@ static inline CK_RV finalized_meanwhile(void)
 {
   return REFUSE(CKR_CRYPTOKI_NOT_INITIALIZED, "another thread called C_Finalize during this call");
 }
-
-#endif

@@ -1,6 +1,5 @@
 /* One call to the daemon, over any number of connections, until an answer or the deadline. */
-#ifndef THSM_RPC_H
-#define THSM_RPC_H
+#pragma once
 
 #include "pkcs11.h"
 #include "wire.h"
@@ -56,5 +55,3 @@ CK_RV rpc_call(uint64_t generation, struct call *call, struct reply *reply);
 void reply_free(struct reply *reply);
 /* For replies that do not parse: the refusal, CKR_DEVICE_ERROR. */
 CK_RV rpc_malformed(void);
-
-#endif

@@ -1,6 +1,5 @@
 /* Memory for resume tickets and recovery passphrases: locked, not dumped, zero in a forked child. */
-#ifndef THSM_SECRET_H
-#define THSM_SECRET_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -18,5 +17,3 @@ uint8_t *secret_ticket(size_t slot);
 uint8_t *secret_code(size_t slot);
 /* Erases every secret. Safe in a forked child and before secret_open(). */
 void secret_wipe(void);
-
-#endif

@@ -73,10 +73,9 @@ void session_close(struct session *session)
   free(session);
 }
 
-struct session *session_next(CK_SLOT_ID slot, const struct session *after)
+struct session *session_first(CK_SLOT_ID slot)
 {
-  size_t index = after == NULL ? 0 : (after->handle & (SESSIONS_MAX - 1)) + 1;
-  for (; index < capacity; index++) {
+  for (size_t index = 0; index < capacity; index++) {
     if (table[index] != NULL && table[index]->slot == slot) return table[index];
   }
   return NULL;

@@ -1,6 +1,5 @@
 /* PKCS#11 sessions. The daemon holds none of their state. All functions need the module's lock. */
-#ifndef THSM_SESSION_H
-#define THSM_SESSION_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -57,12 +56,10 @@ struct session *session_open(CK_SLOT_ID slot, bool writable, CK_RV *result);
 /* NULL unless the handle belongs to an open session. Handles are never reused. */
 struct session *session_find(CK_SESSION_HANDLE handle);
 void session_close(struct session *session);
-/* The first open session of a slot after `after` (NULL to begin); NULL at the end. */
-struct session *session_next(CK_SLOT_ID slot, const struct session *after);
+/* NULL if the slot has no session. */
+struct session *session_first(CK_SLOT_ID slot);
 /* Open sessions of a slot, and how many of them are read-write. */
 void session_count(CK_SLOT_ID slot, CK_ULONG *open, CK_ULONG *writable);
 void session_close_all(void);
 /* In a forked child: forgets the sessions without touching what another thread was changing. */
 void session_abandon(void);
-
-#endif

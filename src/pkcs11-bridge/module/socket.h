@@ -1,6 +1,5 @@
 /* Unix sockets with a deadline on every step: no SIGPIPE, nothing inherited by exec. */
-#ifndef THSM_SOCKET_H
-#define THSM_SOCKET_H
+#pragma once
 
 #include <stddef.h>
 #include <stdint.h>
@@ -16,5 +15,3 @@ enum io socket_connect(int fd, const char *path);
 enum io socket_send(int fd, struct iovec *pieces, size_t count, int64_t deadline);
 /* Receives exactly `size` bytes, or fails. */
 enum io socket_receive(int fd, void *data, size_t size, int64_t deadline);
-
-#endif

@@ -49,7 +49,7 @@ static const struct known {
   {CKA_COPYABLE, KIND_BOOL, CK_TRUE, BOTH, false},
   {CKA_DESTROYABLE, KIND_BOOL, CK_TRUE, BOTH, false},
 };
-enum { KNOWN = sizeof table / sizeof table[0] };
+enum { KNOWN = COUNT(table) };
 
 static bool belongs(const struct known *known, CK_OBJECT_CLASS class)
 {
@@ -86,10 +86,7 @@ static bool is_empty(const CK_ATTRIBUTE *template, CK_ULONG count, CK_ATTRIBUTE_
 
 static CK_RV check_template(CK_OBJECT_CLASS class, const CK_ATTRIBUTE *template, CK_ULONG count)
 {
-  for (CK_ULONG i = 0; i < count; i++) {
-    CK_RV result = check_attribute(class, &template[i]);
-    if (result != CKR_OK) return result;
-  }
+  for (CK_ULONG i = 0; i < count; i++) TRY(check_attribute(class, &template[i]));
   bool on_token = template_is_true(template, count, CKA_TOKEN);
   if (on_token && template_is_true(template, count, CKA_PRIVATE)) {
     return REFUSE(CKR_ATTRIBUTE_VALUE_INVALID, "certificates and data on the token are readable in the audit log, so they "
@@ -127,9 +124,8 @@ static CK_RV write_stored(struct writer *body, const char *label, CK_OBJECT_CLAS
   write_fixed(body, operation, sizeof operation);
   write_u32(body, (uint32_t)class);
   write_u16(body, (uint16_t)count);
-  CK_RV result = CKR_OK;
-  for (size_t i = 0; result == CKR_OK && i < count; i++) result = write_attribute(body, &attributes[i]);
-  return result;
+  for (size_t i = 0; i < count; i++) TRY(write_attribute(body, &attributes[i]));
+  return CKR_OK;
 }
 
 static CK_RV store(const struct target *target, const struct writer *body, CK_OBJECT_HANDLE *created)
@@ -214,8 +210,7 @@ static bool build(struct object *object, CK_OBJECT_CLASS class, const CK_ATTRIBU
 CK_RV stored_create(struct session *session, CK_OBJECT_CLASS class, const CK_ATTRIBUTE *template, CK_ULONG count,
                     CK_OBJECT_HANDLE *created)
 {
-  CK_RV result = check_template(class, template, count);
-  if (result != CKR_OK) return module_leave_with(result);
+  TRY_OR_LEAVE(check_template(class, template, count));
   if (template_is_true(template, count, CKA_TOKEN)) return create_on_token(session, class, template, count, created);
   struct token *token = &module.tokens[session->slot];
   if (template_is_true(template, count, CKA_PRIVATE) && !token->logged_in) return module_leave_with(needs_login());

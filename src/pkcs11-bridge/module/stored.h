@@ -1,6 +1,5 @@
 /* Certificates and data (PKCS#11 v2.40 sections 4.5 and 4.6), as public token objects or as session objects. */
-#ifndef THSM_STORED_H
-#define THSM_STORED_H
+#pragma once
 
 #include "module.h"
 
@@ -10,5 +9,3 @@ CK_RV stored_create(struct session *session, CK_OBJECT_CLASS class, const CK_ATT
 /* Stores an object with these attributes on the token. Needs the lock, and releases it. */
 CK_RV stored_send(const struct session *session, CK_OBJECT_CLASS class, const struct attribute *attributes, size_t count,
                   CK_OBJECT_HANDLE *created);
-
-#endif

@@ -1,6 +1,5 @@
 /* Typed reading of the attribute templates that applications pass in, and the refusals that name an attribute. */
-#ifndef THSM_TEMPLATE_H
-#define THSM_TEMPLATE_H
+#pragma once
 
 #include <stdbool.h>
 
@@ -26,5 +25,3 @@ CK_RV attribute_within(const CK_ATTRIBUTE *attribute, CK_ULONG max);
 CK_RV attribute_malformed(const CK_ATTRIBUTE *attribute, const char *expected);
 CK_RV attribute_unknown(const CK_ATTRIBUTE *attribute, const char *object);
 CK_RV attribute_missing(CK_ATTRIBUTE_TYPE type);
-
-#endif

@@ -1,6 +1,5 @@
 /* A slot's token: its login state and objects. All functions need the module's lock. */
-#ifndef THSM_TOKEN_H
-#define THSM_TOKEN_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -94,5 +93,3 @@ bool token_note_original(struct token *token, CK_OBJECT_HANDLE handle);
 /* Removes one record of the handle, and returns whether there was one. */
 bool token_take_original(struct token *token, CK_OBJECT_HANDLE handle);
 void token_clear(struct token *token);
-
-#endif

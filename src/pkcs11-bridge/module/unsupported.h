@@ -1,7 +1,6 @@
 /* Refusals of mechanisms, curves and imports. They are also reported to the daemon, because operators read its
  * log first. Mechanisms and curves are reported once each. Call these functions without the lock. */
-#ifndef THSM_UNSUPPORTED_H
-#define THSM_UNSUPPORTED_H
+#pragma once
 
 #include "module.h"
 
@@ -10,5 +9,3 @@ CK_RV unsupported_mechanism(const struct target *target, CK_MECHANISM_TYPE type,
                             const struct mechanism_list *allowed);
 CK_RV unsupported_curve(const struct target *target, CK_MECHANISM_TYPE type);
 CK_RV unsupported_import(const struct target *target);
-
-#endif

@@ -1,7 +1,6 @@
 /* The protocol's primitive values (docs/reference/pkcs11-protocol.md): big-endian numbers, and strings with a two-byte
  * length. After an overrun, every further read or write fails, so callers check once at the end. */
-#ifndef THSM_WIRE_H
-#define THSM_WIRE_H
+#pragma once
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -45,5 +44,3 @@ void write_u64(struct writer *writer, uint64_t value);
 void write_fixed(struct writer *writer, const void *data, size_t size);
 void write_bytes(struct writer *writer, const void *data, size_t size);
 void write_text(struct writer *writer, const char *text);
-
-#endif
