@@ -1,4 +1,5 @@
 /** @module Starts and stops the daemon. It listens early, and retries the cluster connection indefinitely. */
+import { once } from "node:events";
 import type { HsmClient } from "../client/index.js";
 import { describeError, HsmError } from "../base/errors.js";
 import { serveMetrics, type MetricsEndpoint } from "../base/metrics/endpoint.js";
@@ -55,9 +56,7 @@ export async function runDaemon(options: DaemonOptions): Promise<void> {
       log.info({ event: "connected", tokens: client.tokens }, "connected");
       void server.keepObjectsSaved(client, signal);
     }
-    if (!signal.aborted) {
-      await new Promise((resolve) => signal.addEventListener("abort", resolve, { once: true }));
-    }
+    if (!signal.aborted) await once(signal, "abort");
   } finally {
     log.info({ event: "stopping" }, "stopping");
     refreshes.close();

@@ -2,25 +2,16 @@
 import {
   defaultPolicyOf,
   hashes as allHashes,
-  type Hash,
   type KeyAlgorithm,
   type KeyPolicy,
 } from "../client/index.js";
 import { ckm, ckr } from "./ckr.js";
 import { CkrError } from "./ckr-error.js";
-import { mechanismName } from "./mechanisms.js";
+import { hashMechanisms, mechanismName } from "./mechanisms.js";
 
 type Scope = Pick<KeyPolicy, "encodings" | "hashes">;
 
 const { RSA_PKCS, RSA_PKCS_PSS, RSA_X_509, RSA_PKCS_OAEP } = ckm;
-
-const hashMechanisms: Readonly<Record<Hash, { pkcs1: number; pss: number; ecdsa?: number }>> = {
-  sha1: { pkcs1: ckm.SHA1_RSA_PKCS, pss: ckm.SHA1_RSA_PKCS_PSS },
-  sha224: { pkcs1: ckm.SHA224_RSA_PKCS, pss: ckm.SHA224_RSA_PKCS_PSS },
-  sha256: { pkcs1: ckm.SHA256_RSA_PKCS, pss: ckm.SHA256_RSA_PKCS_PSS, ecdsa: ckm.ECDSA_SHA256 },
-  sha384: { pkcs1: ckm.SHA384_RSA_PKCS, pss: ckm.SHA384_RSA_PKCS_PSS, ecdsa: ckm.ECDSA_SHA384 },
-  sha512: { pkcs1: ckm.SHA512_RSA_PKCS, pss: ckm.SHA512_RSA_PKCS_PSS, ecdsa: ckm.ECDSA_SHA512 },
-};
 
 /** The mechanisms that the nodes serve under a policy. */
 export function mechanismsOf({ encodings, hashes }: Scope): number[] {

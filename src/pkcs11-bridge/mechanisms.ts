@@ -19,24 +19,19 @@ const wireHashes: readonly (Hash | undefined)[] = [
   "sha512",
 ];
 
-const pkcs1: ReadonlySet<number> = new Set([
-  ckm.SHA1_RSA_PKCS,
-  ckm.SHA224_RSA_PKCS,
-  ckm.SHA256_RSA_PKCS,
-  ckm.SHA384_RSA_PKCS,
-  ckm.SHA512_RSA_PKCS,
-]);
-
-const pss: ReadonlySet<number> = new Set([
-  ckm.RSA_PKCS_PSS,
-  ckm.SHA1_RSA_PKCS_PSS,
-  ckm.SHA224_RSA_PKCS_PSS,
-  ckm.SHA256_RSA_PKCS_PSS,
-  ckm.SHA384_RSA_PKCS_PSS,
-  ckm.SHA512_RSA_PKCS_PSS,
-]);
-
-const ecdsa: ReadonlySet<number> = new Set([ckm.ECDSA_SHA256, ckm.ECDSA_SHA384, ckm.ECDSA_SHA512]);
+export const hashMechanisms: Readonly<
+  Record<Hash, { pkcs1: number; pss: number; ecdsa?: number }>
+> = {
+  sha1: { pkcs1: ckm.SHA1_RSA_PKCS, pss: ckm.SHA1_RSA_PKCS_PSS },
+  sha224: { pkcs1: ckm.SHA224_RSA_PKCS, pss: ckm.SHA224_RSA_PKCS_PSS },
+  sha256: { pkcs1: ckm.SHA256_RSA_PKCS, pss: ckm.SHA256_RSA_PKCS_PSS, ecdsa: ckm.ECDSA_SHA256 },
+  sha384: { pkcs1: ckm.SHA384_RSA_PKCS, pss: ckm.SHA384_RSA_PKCS_PSS, ecdsa: ckm.ECDSA_SHA384 },
+  sha512: { pkcs1: ckm.SHA512_RSA_PKCS, pss: ckm.SHA512_RSA_PKCS_PSS, ecdsa: ckm.ECDSA_SHA512 },
+};
+const hashing = Object.values(hashMechanisms);
+const pkcs1 = new Set(hashing.map((one) => one.pkcs1));
+const pss = new Set([ckm.RSA_PKCS_PSS, ...hashing.map((one) => one.pss)]);
+const ecdsa = new Set(hashing.map((one) => one.ecdsa));
 
 const wireAlgorithms: readonly KeyAlgorithm[] = ["rsa", "p256", "ed25519", "p384"];
 /** In place of a salt length: the length follows in two bytes. */

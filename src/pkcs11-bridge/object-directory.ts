@@ -23,7 +23,7 @@ import {
 } from "./object-index.js";
 import { privateObject, publicObject, storedObject } from "./objects.js";
 import { Writer } from "./rpc/codec.js";
-import type { Requests } from "./rpc/ops.js";
+import type { ListRequest } from "./rpc/ops.js";
 import type { SavedObjects } from "./saved-objects.js";
 
 /** A page of a KEYS reply stays far below the frame limit. */
@@ -130,7 +130,7 @@ export class ObjectDirectory {
   }
 
   /** The body of a KEYS reply: one page of objects from index `first`, or "unchanged". */
-  async page(context: ListingContext, request: Requests["keys"]): Promise<Buffer> {
+  async page(context: ListingContext, request: ListRequest): Promise<Buffer> {
     const { token, known, first, selector } = request;
     const nameOf = (index: number): string => [token, index, selector].join(" ");
     const reading = this.#reading.get(context.application) ?? [];
@@ -155,10 +155,7 @@ export class ObjectDirectory {
       .finish();
   }
 
-  async #liveList(
-    context: ListingContext,
-    { token, known, selector }: Requests["keys"],
-  ): Promise<List> {
+  async #liveList(context: ListingContext, { token, known, selector }: ListRequest): Promise<List> {
     await this.#update(context.client, context.options);
     // Read the revision first: a concurrent change then marks this list as stale, never as current.
     const current = new Writer().fixed(this.#boot).u64(BigInt(this.#revision)).finish();
@@ -173,7 +170,7 @@ export class ObjectDirectory {
   /** Undefined if the module accepts none, if there is none, or if the client has read the keys. */
   async #savedList(
     context: ListingContext,
-    { token, known, selector }: Requests["keys"],
+    { token, known, selector }: ListRequest,
   ): Promise<List | undefined> {
     if (this.#catalog !== undefined || !savedPrefix.equals(known.subarray(0, 8))) return undefined;
     if (this.#file === undefined) return undefined;

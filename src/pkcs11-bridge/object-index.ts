@@ -86,8 +86,6 @@ export class ObjectIndex {
     }
     if (entry === undefined) return void this.#byId.delete(id);
     this.#byId.set(id, entry);
-    for (const name of entry.names) {
-      if (this.#byName.get(name)?.push(entry) === undefined) this.#byName.set(name, [entry]);
-    }
+    for (const name of entry.names) this.#byName.getOrInsert(name, []).push(entry);
   }
 }

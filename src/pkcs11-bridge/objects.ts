@@ -17,6 +17,7 @@ interface KeyHandles {
 const kinds = { bytes: 0, bool: 1, number: 2, sensitive: 3, numbers: 4 } as const;
 
 const unavailable = 2n ** 64n - 1n;
+const empty = new Uint8Array(0);
 
 /** For each curve: the key type, the generation mechanism, and the DER of the curve's OID. */
 const onCurve: Readonly<Partial<Record<KeyAlgorithm, readonly [number, number, Uint8Array]>>> = {
@@ -50,8 +51,12 @@ class AttributeWriter {
     return this;
   }
 
-  bytes(type: number, value: Uint8Array): this {
+  bytes(type: number, value: Uint8Array = empty): this {
     return this.#add(type, kinds.bytes, value);
+  }
+
+  text(type: number, value: string): this {
+    return this.bytes(type, Buffer.from(value, "utf8"));
   }
 
   number(type: number, value: number | bigint): this {
@@ -70,7 +75,7 @@ class AttributeWriter {
   }
 
   sensitive(...types: number[]): this {
-    for (const type of types) this.#add(type, kinds.sensitive, new Uint8Array(0));
+    for (const type of types) this.#add(type, kinds.sensitive, empty);
     return this;
   }
 
@@ -88,19 +93,18 @@ export function handleOf({ objectId }: TokenObject): bigint {
 export function storedObject(object: TokenObject): Buffer {
   const publicKey = storedPublicKey(object);
   if (publicKey !== undefined) return storedPublicObject(object, publicKey);
-  const empty = new Uint8Array(0);
   const { kind, label, value, id, fields, description = {} } = object;
   const { url = "", startDate = "", endDate = "" } = description;
   const writer = new AttributeWriter()
-    .bytes(cka.LABEL, Buffer.from(label, "utf8"))
+    .text(cka.LABEL, label)
     .bytes(cka.VALUE, value)
     .bools(true, cka.TOKEN, cka.MODIFIABLE, cka.COPYABLE, cka.DESTROYABLE)
     .bools(false, cka.PRIVATE);
   if (kind === "data") {
     writer
       .number(cka.CLASS, cko.DATA)
-      .bytes(cka.APPLICATION, fields.application ?? empty)
-      .bytes(cka.OBJECT_ID, fields.objectId ?? empty);
+      .bytes(cka.APPLICATION, fields.application)
+      .bytes(cka.OBJECT_ID, fields.objectId);
   } else {
     writer
       .number(cka.CLASS, cko.CERTIFICATE)
@@ -108,30 +112,29 @@ export function storedObject(object: TokenObject): Buffer {
       .number(cka.CERTIFICATE_CATEGORY, description.category ?? 0)
       .number(cka.JAVA_MIDP_SECURITY_DOMAIN, description.javaDomain ?? 0)
       .bytes(cka.CHECK_VALUE, createHash("sha1").update(value).digest().subarray(0, 3))
-      .bytes(cka.URL, Buffer.from(url, "utf8"))
-      .bytes(cka.HASH_OF_SUBJECT_PUBLIC_KEY, description.subjectKeyHash ?? empty)
-      .bytes(cka.HASH_OF_ISSUER_PUBLIC_KEY, description.issuerKeyHash ?? empty)
+      .text(cka.URL, url)
+      .bytes(cka.HASH_OF_SUBJECT_PUBLIC_KEY, description.subjectKeyHash)
+      .bytes(cka.HASH_OF_ISSUER_PUBLIC_KEY, description.issuerKeyHash)
       .number(cka.NAME_HASH_ALGORITHM, description.keyHashMechanism ?? ckm.SHA_1)
-      .bytes(cka.PUBLIC_KEY_INFO, description.publicKeyInfo ?? empty)
+      .bytes(cka.PUBLIC_KEY_INFO, description.publicKeyInfo)
       .bools(false, cka.TRUSTED)
       .bytes(cka.ID, id)
-      .bytes(cka.SUBJECT, fields.subject ?? empty)
-      .bytes(cka.ISSUER, fields.issuer ?? empty)
-      .bytes(cka.SERIAL_NUMBER, fields.serialNumber ?? empty)
-      .bytes(cka.START_DATE, Buffer.from(startDate, "ascii"))
-      .bytes(cka.END_DATE, Buffer.from(endDate, "ascii"));
+      .bytes(cka.SUBJECT, fields.subject)
+      .bytes(cka.ISSUER, fields.issuer)
+      .bytes(cka.SERIAL_NUMBER, fields.serialNumber)
+      .text(cka.START_DATE, startDate)
+      .text(cka.END_DATE, endDate);
   }
   return writer.finish(handleOf(object));
 }
 
 function storedPublicObject(object: TokenObject, key: PublicNumbers): Buffer {
-  const empty = new Uint8Array(0);
   const writer = numbersOf(key, cko.PUBLIC_KEY);
   if (key.algorithm === "rsa") writer.number(cka.MODULUS_BITS, key.modulusBits);
   return writer
-    .bytes(cka.LABEL, Buffer.from(object.label, "utf8"))
+    .text(cka.LABEL, object.label)
     .bytes(cka.ID, object.id)
-    .bytes(cka.SUBJECT, object.fields.subject ?? empty)
+    .bytes(cka.SUBJECT, object.fields.subject)
     .bytes(cka.START_DATE, empty)
     .bytes(cka.END_DATE, empty)
     .number(cka.KEY_GEN_MECHANISM, unavailable)
@@ -148,7 +151,7 @@ function numbersOf(key: PublicNumbers, objectClass: number): AttributeWriter {
     writer.bytes(cka.MODULUS, key.modulus).bytes(cka.PUBLIC_EXPONENT, key.publicExponent);
   } else {
     // The private key also has the point, because some applications read it there.
-    const point = octetString(key.point ?? new Uint8Array(0));
+    const point = octetString(key.point ?? empty);
     writer.bytes(cka.EC_PARAMS, params).bytes(cka.EC_POINT, point);
   }
   return writer.number(cka.KEY_TYPE, type);
@@ -159,12 +162,11 @@ function common(
   objectClass: number,
   { label, id }: Required<Names> = key,
 ): AttributeWriter {
-  const empty = new Uint8Array(0);
   const [, generationMechanism = ckm.RSA_PKCS_KEY_PAIR_GEN] = onCurve[key.algorithm] ?? [];
   const needsData = key.needsPreimage === true && objectClass === cko.PRIVATE_KEY;
   const mechanisms = needsData ? hashingMechanismsOf(key.policy) : mechanismsOf(key.policy);
   return numbersOf(key, objectClass)
-    .bytes(cka.LABEL, Buffer.from(label, "utf8"))
+    .text(cka.LABEL, label)
     .bytes(cka.ID, id)
     .number(cka.KEY_GEN_MECHANISM, key.isImported === true ? unavailable : generationMechanism)
     .numbers(cka.ALLOWED_MECHANISMS, mechanisms)

@@ -3,7 +3,12 @@ import * as fc from "fast-check";
 import { Reader, Writer } from "../../src/pkcs11-bridge/rpc/codec.js";
 import { frame, FrameReader, maxRequestBytes } from "../../src/pkcs11-bridge/rpc/framing.js";
 import { parseHello, parseRequest } from "../../src/pkcs11-bridge/rpc/messages.js";
-import { opNames, parsers } from "../../src/pkcs11-bridge/rpc/ops.js";
+import { opNames } from "../../src/pkcs11-bridge/rpc/ops.js";
+import { silentLogger } from "../../src/base/log.js";
+import { Applications } from "../../src/pkcs11-bridge/application.js";
+import { allCalls } from "../../src/pkcs11-bridge/calls/all.js";
+import { DaemonConfig } from "../../src/pkcs11-bridge/config.js";
+import { ObjectDirectory } from "../../src/pkcs11-bridge/object-directory.js";
 import { HsmError } from "../../src/base/errors.js";
 import { helloPayload } from "./raw-module.js";
 
@@ -62,10 +67,13 @@ describe("the codec of the protocol between the PKCS#11 module and the daemon", 
   });
 
   it("throws only ERR_INVALID_MESSAGE or a parameter error when it decodes arbitrary bytes", async () => {
+    const directory = new ObjectDirectory();
+    const applications = new Applications(new DaemonConfig(), silentLogger, directory);
+    const calls = allCalls(applications, directory, {});
     const parse: readonly ((bytes: Uint8Array) => unknown)[] = [
       parseHello,
       parseRequest,
-      ...opNames.map((name) => (bytes: Uint8Array) => parsers[name](new Reader(bytes))),
+      ...opNames.map((name) => calls[name]),
     ];
     await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 80 }), fc.nat(parse.length - 1), (bytes, which) => {

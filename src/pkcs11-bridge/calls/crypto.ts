@@ -4,9 +4,15 @@ import type { KeyInfo, PublicKey } from "../../client/index.js";
 import { ckr } from "../ckr.js";
 import { CkrError } from "../ckr-error.js";
 import type { ObjectDirectory } from "../object-directory.js";
-import { toPadding, toSignInput } from "../mechanisms.js";
+import {
+  readCurve,
+  readEncryption,
+  readMechanism,
+  toPadding,
+  toSignInput,
+  type MechanismInput,
+} from "../mechanisms.js";
 import { Writer } from "../rpc/codec.js";
-import { parsers, type Requests } from "../rpc/ops.js";
 import { noModulus } from "../stored-public-key.js";
 import { assertLoggedIn, noBody, parseThenHandle, type CallContext, type Calls } from "./call.js";
 
@@ -28,44 +34,83 @@ export function cryptoCalls(
   }
 
   return {
-    sign: parseThenHandle(parsers.sign, async ({ token, handle, input, preimage }, context) => {
-      const { application, client, options } = context;
-      const { keyId, modulus } = await privateKey(token, handle, context);
-      const session = await application.session(client, token);
-      const signed = toSignInput(keyId, modulus.length, input);
-      const signature = await session.sign(preimage ? { ...signed, preimage } : signed, options);
-      return new Writer().bytes(signature).finish();
-    }),
-
-    verify: parseThenHandle(parsers.verify, async (request) =>
-      verify(givenKey(request.modulus, request.publicExponent), request),
+    sign: parseThenHandle(
+      (reader) => ({
+        token: reader.text(),
+        handle: reader.u64(),
+        input: readMechanism(reader),
+        // The data that the module has hashed, if the key allows no digest mechanism.
+        preimage: reader.isAtEnd ? undefined : reader.bytes(),
+      }),
+      async ({ token, handle, input, preimage }, context) => {
+        const { application, client, options } = context;
+        const { keyId, modulus } = await privateKey(token, handle, context);
+        const session = await application.session(client, token);
+        const signed = toSignInput(keyId, modulus.length, input);
+        const signature = await session.sign(preimage ? { ...signed, preimage } : signed, options);
+        return new Writer().bytes(signature).finish();
+      },
     ),
 
-    "verify-on-curve": parseThenHandle(parsers["verify-on-curve"], async (request) =>
-      verify({ algorithm: request.algorithm, point: request.point, ...noModulus }, request),
+    verify: parseThenHandle(
+      (reader) => ({
+        modulus: reader.bytes(),
+        publicExponent: reader.bytes(),
+        input: readMechanism(reader),
+        signature: reader.bytes(),
+      }),
+      async (request) => verify(givenKey(request.modulus, request.publicExponent), request),
     ),
 
-    decrypt: parseThenHandle(parsers.decrypt, async ({ token, handle, input }, context) => {
-      const { application, client, options } = context;
-      const { keyId } = await privateKey(token, handle, context);
-      const session = await application.session(client, token);
-      const padding = toPadding(input);
-      const message = await session.decrypt({ keyId, ...padding, ciphertext: input.data }, options);
-      const body = new Writer().bytes(message).finish();
-      message.fill(0);
-      return body;
-    }),
+    "verify-on-curve": parseThenHandle(
+      (reader) => ({
+        algorithm: readCurve(reader),
+        point: reader.bytes(),
+        input: readMechanism(reader),
+        signature: reader.bytes(),
+      }),
+      async (request) =>
+        verify({ algorithm: request.algorithm, point: request.point, ...noModulus }, request),
+    ),
 
-    encrypt: parseThenHandle(parsers.encrypt, async ({ modulus, publicExponent, input }) => {
-      const key = givenKey(modulus, publicExponent);
-      return new Writer().bytes(encryptTo(key, toPadding(input), input.data)).finish();
-    }),
+    decrypt: parseThenHandle(
+      (reader) => ({
+        token: reader.text(),
+        handle: reader.u64(),
+        input: readEncryption(reader),
+      }),
+      async ({ token, handle, input }, context) => {
+        const { application, client, options } = context;
+        const { keyId } = await privateKey(token, handle, context);
+        const session = await application.session(client, token);
+        const padding = toPadding(input);
+        const message = await session.decrypt(
+          { keyId, ...padding, ciphertext: input.data },
+          options,
+        );
+        const body = new Writer().bytes(message).finish();
+        message.fill(0);
+        return body;
+      },
+    ),
+
+    encrypt: parseThenHandle(
+      (reader) => ({
+        modulus: reader.bytes(),
+        publicExponent: reader.bytes(),
+        input: readEncryption(reader),
+      }),
+      async ({ modulus, publicExponent, input }) => {
+        const key = givenKey(modulus, publicExponent);
+        return new Writer().bytes(encryptTo(key, toPadding(input), input.data)).finish();
+      },
+    ),
   };
 }
 
 function verify(
   key: PublicKey,
-  { input, signature }: Pick<Requests["verify"], "input" | "signature">,
+  { input, signature }: { readonly input: MechanismInput; readonly signature: Uint8Array },
 ): Uint8Array {
   if (verifySignature(key, toSignInput("", key.modulus.length, input), signature)) return noBody;
   throw new CkrError(ckr.SIGNATURE_INVALID, "the signature is invalid");

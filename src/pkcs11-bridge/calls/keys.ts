@@ -8,7 +8,15 @@ import type { ObjectDirectory } from "../object-directory.js";
 import { handlesOf } from "../objects.js";
 import { importRefusal, keyFileOf } from "../private-key.js";
 import { Writer } from "../rpc/codec.js";
-import { parsers, type OpName, type Requests } from "../rpc/ops.js";
+import {
+  readAttributes,
+  readGenerate,
+  readListRequest,
+  readPair,
+  readRestricted,
+  type NewKeyRequest,
+  type OpName,
+} from "../rpc/ops.js";
 import { leaseOf, endSessionKeys } from "../session-keys.js";
 import { toHex } from "../../base/util/encoding.js";
 import {
@@ -20,6 +28,7 @@ import {
   type CallContext,
   type Calls,
 } from "./call.js";
+import { readCurve } from "../mechanisms.js";
 
 const maxIdBytes = 255;
 const maxLabelCharacters = 64;
@@ -32,15 +41,6 @@ export interface KeyCallsOptions {
 type KeyOp = "keys" | "end-session" | "import" | Extract<OpName, `generate${string}`>;
 type CreateKey = (options: GenerateKeyOptions) => Promise<KeyInfo>;
 
-/** Values of the fields that older ops lack. */
-const requestDefaults = {
-  algorithm: "rsa",
-  publicLabel: noBody,
-  publicId: noBody,
-  session: 0n,
-  mechanisms: [],
-} as const;
-
 export function keyCalls(
   directory: ObjectDirectory,
   { allowSha1 = false, allowImport = false }: KeyCallsOptions,
@@ -49,7 +49,7 @@ export function keyCalls(
   const generations = new Map<string, Promise<KeyInfo>>();
 
   function start(
-    request: Requests["generate-restricted"],
+    request: NewKeyRequest,
     context: CallContext,
     createKey: CreateKey,
   ): Promise<KeyInfo> {
@@ -86,7 +86,7 @@ export function keyCalls(
   }
 
   async function create(
-    request: Requests["generate-restricted"],
+    request: NewKeyRequest,
     context: CallContext,
     createKey: CreateKey = (options) => context.client.generateKey(options),
   ): Promise<Uint8Array> {
@@ -107,10 +107,10 @@ export function keyCalls(
     return handles(key);
   }
 
-  const generate = (request: Requests["generate"], context: CallContext): Promise<Uint8Array> =>
-    create({ ...requestDefaults, ...request }, context);
-
-  async function importKey(request: Requests["import"], context: CallContext): Promise<Uint8Array> {
+  async function importKey(
+    request: NewKeyRequest & { readonly components: ReadonlyMap<number, Uint8Array> },
+    context: CallContext,
+  ): Promise<Uint8Array> {
     if (!allowImport) throw new CkrError(ckr.ATTRIBUTE_VALUE_INVALID, importRefusal);
     return await create(request, context, async (options) => {
       const content = keyFileOf(request.algorithm, request.components);
@@ -125,22 +125,31 @@ export function keyCalls(
   }
 
   return {
-    keys: parseThenHandle(parsers.keys, async (request, context) => {
+    keys: parseThenHandle(readListRequest, async (request, context) => {
       assertToken(context.client, request.token);
       return await directory.page(context, request);
     }),
 
-    generate: parseThenHandle(parsers.generate, generate),
-    "generate-pair": parseThenHandle(parsers["generate-pair"], generate),
-    "generate-on-curve": parseThenHandle(parsers["generate-on-curve"], generate),
-    "generate-restricted": parseThenHandle(parsers["generate-restricted"], create),
-    import: parseThenHandle(parsers.import, importKey),
+    generate: parseThenHandle(readGenerate, create),
+    "generate-pair": parseThenHandle(readPair, create),
+    "generate-on-curve": parseThenHandle(
+      (reader) => ({ ...readPair(reader), algorithm: readCurve(reader) }),
+      create,
+    ),
+    "generate-restricted": parseThenHandle(readRestricted, create),
+    import: parseThenHandle(
+      (reader) => ({ ...readRestricted(reader), components: readAttributes(reader, "secret") }),
+      importKey,
+    ),
 
-    "end-session": parseThenHandle(parsers["end-session"], async ({ token, session }, context) => {
-      assertLoggedIn(context, token);
-      await endSessionKeys(context.client, context.application, token, session);
-      return noBody;
-    }),
+    "end-session": parseThenHandle(
+      (reader) => ({ token: reader.text(), session: reader.u64() }),
+      async ({ token, session }, context) => {
+        assertLoggedIn(context, token);
+        await endSessionKeys(context.client, context.application, token, session);
+        return noBody;
+      },
+    ),
   };
 }
 

@@ -6,7 +6,6 @@ import type { Application, Applications } from "../application.js";
 import { ckr } from "../ckr.js";
 import { CkrError } from "../ckr-error.js";
 import { Writer } from "../rpc/codec.js";
-import { parsers } from "../rpc/ops.js";
 import { assertToken, noBody, parseThenHandle, utf8, type Calls } from "./call.js";
 
 export function loginCalls(
@@ -33,7 +32,7 @@ export function loginCalls(
 
   return {
     login: parseThenHandle(
-      parsers.login,
+      (reader) => ({ token: reader.text(), pin: reader.secret() }),
       async ({ token, pin }, { application, client, disconnected }) => {
         assertToken(client, token);
         if (!isUtf8(pin)) throw notUtf8();
@@ -44,53 +43,79 @@ export function loginCalls(
       },
     ),
 
-    resume: parseThenHandle(parsers.resume, async ({ token, ticket }, { application, client }) => {
-      assertToken(client, token);
-      await logIn(application, client, token, () => client.unlockWithTicket(ticket));
-      return noBody;
-    }),
+    resume: parseThenHandle(
+      (reader) => ({ token: reader.text(), ticket: reader.secret() }),
+      async ({ token, ticket }, { application, client }) => {
+        assertToken(client, token);
+        await logIn(application, client, token, () => client.unlockWithTicket(ticket));
+        return noBody;
+      },
+    ),
 
     /** All applications of this client share the PIN, so a change invalidates their tickets. */
-    "set-pin": parseThenHandle(parsers["set-pin"], async ({ token, oldPin, newPin }, context) => {
-      const { application, client, disconnected } = context;
-      assertToken(client, token);
-      try {
-        const ticket = await client.changePin(pinText(oldPin), newPinText(newPin), disconnected);
-        application.log.info({ event: "pin-changed", token }, "PIN changed");
-        return ticketBody(ticket);
-      } finally {
-        void applications.lockIfUnused(client);
-      }
-    }),
+    "set-pin": parseThenHandle(
+      (reader) => ({
+        token: reader.text(),
+        oldPin: reader.secret(),
+        newPin: reader.secret(),
+      }),
+      async ({ token, oldPin, newPin }, context) => {
+        const { application, client, disconnected } = context;
+        assertToken(client, token);
+        try {
+          const ticket = await client.changePin(pinText(oldPin), newPinText(newPin), disconnected);
+          application.log.info({ event: "pin-changed", token }, "PIN changed");
+          return ticketBody(ticket);
+        } finally {
+          void applications.lockIfUnused(client);
+        }
+      },
+    ),
 
-    "pin-state": parseThenHandle(parsers["pin-state"], async ({ token }, { client }) => {
-      assertToken(client, token);
-      const { wrong, left } = await client.pinState();
-      return new Writer().u32(wrong).u32(left).finish();
-    }),
+    "pin-state": parseThenHandle(
+      (reader) => ({ token: reader.text() }),
+      async ({ token }, { client }) => {
+        assertToken(client, token);
+        const { wrong, left } = await client.pinState();
+        return new Writer().u32(wrong).u32(left).finish();
+      },
+    ),
 
     /** The security officer logs in with the recovery passphrase. The module keeps the code for C_InitPIN. */
-    "check-code": parseThenHandle(parsers["check-code"], async ({ token, code }, { client }) => {
-      assertToken(client, token);
-      await client.checkRecoveryCode(pinText(code));
-      return noBody;
-    }),
+    "check-code": parseThenHandle(
+      (reader) => ({ token: reader.text(), code: reader.secret() }),
+      async ({ token, code }, { client }) => {
+        assertToken(client, token);
+        await client.checkRecoveryCode(pinText(code));
+        return noBody;
+      },
+    ),
 
-    "reset-pin": parseThenHandle(parsers["reset-pin"], async ({ token, code, newPin }, context) => {
-      const { application, client } = context;
-      assertToken(client, token);
-      (await client.resetPin(pinText(code), newPinText(newPin))).fill(0);
-      application.log.info(
-        { event: "pin-set-with-the-recovery-code", token },
-        "PIN set with the recovery passphrase",
-      );
-      return noBody;
-    }),
+    "reset-pin": parseThenHandle(
+      (reader) => ({
+        token: reader.text(),
+        code: reader.secret(),
+        newPin: reader.secret(),
+      }),
+      async ({ token, code, newPin }, context) => {
+        const { application, client } = context;
+        assertToken(client, token);
+        (await client.resetPin(pinText(code), newPinText(newPin))).fill(0);
+        application.log.info(
+          { event: "pin-set-with-the-recovery-code", token },
+          "PIN set with the recovery passphrase",
+        );
+        return noBody;
+      },
+    ),
 
-    logout: parseThenHandle(parsers.logout, async ({ token }, { application, client }) => {
-      applications.logOut(application, token, client);
-      return noBody;
-    }),
+    logout: parseThenHandle(
+      (reader) => ({ token: reader.text() }),
+      async ({ token }, { application, client }) => {
+        applications.logOut(application, token, client);
+        return noBody;
+      },
+    ),
   };
 }
 

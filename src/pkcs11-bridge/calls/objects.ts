@@ -16,7 +16,7 @@ import type { Selector } from "../object-index.js";
 import { handleOf, handlesOf, publicNames } from "../objects.js";
 import { importRefusal } from "../private-key.js";
 import { Reader, Writer } from "../rpc/codec.js";
-import { parsers, type Requests } from "../rpc/ops.js";
+import { readAttributes, readNames, type NamesRequest } from "../rpc/ops.js";
 import {
   isSamePublicKey,
   publicKeyInfoOf,
@@ -62,7 +62,7 @@ export function objectCalls(
   }
 
   return {
-    relabel: parseThenHandle(parsers.relabel, async (request, context) => {
+    relabel: parseThenHandle(readNames, async (request, context) => {
       const { token, handle } = request;
       const found = await find(token, handle, context);
       const names = namesIn(request);
@@ -75,7 +75,7 @@ export function objectCalls(
       return noBody;
     }),
 
-    keep: parseThenHandle(parsers.keep, async (request, context) => {
+    keep: parseThenHandle(readNames, async (request, context) => {
       const { token, handle } = request;
       const { client, options, application } = context;
       const found = await find(token, handle, context);
@@ -94,107 +94,123 @@ export function objectCalls(
       return noBody;
     }),
 
-    store: parseThenHandle(parsers.store, async (request, context) => {
-      const { token, operationId, objectClass, attributes } = request;
-      assertLoggedIn(context, token);
-      if (objectClass > cko.PUBLIC_KEY) {
-        throw new CkrError(
-          ckr.ATTRIBUTE_VALUE_INVALID,
-          `objects of class ${objectClass} cannot be stored on this token`,
-        );
-      }
-      const fields: Record<string, Uint8Array> = {};
-      for (const [type, value] of attributes) {
-        const name = fieldOf.get(type);
-        if (name !== undefined) fields[name] = value;
-      }
-      const nothing = new Uint8Array(0);
-      const isPublicKey = objectClass === cko.PUBLIC_KEY;
-      const isCertificate = objectClass === cko.CERTIFICATE;
-      const wanted: StoreObjectOptions = {
-        ...context.options,
-        token,
-        operationId,
-        kind: isCertificate ? "certificate" : "data",
-        label: labelText(attributes.get(cka.LABEL) ?? nothing),
-        id: attributes.get(cka.ID) ?? nothing,
-        value: isPublicKey ? publicKeyInfoOf(attributes) : (attributes.get(cka.VALUE) ?? nothing),
-        fields: isPublicKey ? { ...fields, application: publicKeyMarker } : fields,
-        ...(isCertificate ? { description: descriptionOf(attributes) } : {}),
-      };
-      const present = isPublicKey ? await keyWithPublicKey(directory, wanted, context) : undefined;
-      if (present !== undefined)
-        return new Writer().u64(handlesOf(present.keyId).publicKey).finish();
-      const object = await context.client.storeObject(wanted);
-      const { objectId, kind, label } = object;
-      context.application.log.info(
-        { event: "object-stored", token, object: objectId, kind, label },
-        "object stored",
-      );
-      return new Writer().u64(handleOf(object)).finish();
-    }),
-
-    destroy: parseThenHandle(parsers.destroy, async ({ token, handle }, context) => {
-      const { client, options, application } = context;
-      const found = await find(token, handle, context);
-      if (found.half === "neither") {
-        const { objectId } = found.object;
-        await client.removeObject(objectId, options);
-        application.log.info(
-          { event: "object-removed", token, object: objectId },
-          "object removed",
-        );
-        return noBody;
-      }
-      const { key, half } = found;
-      const { keyId } = key;
-      if (key.isUndestroyable === true) {
-        throw new CkrError(ckr.ACTION_PROHIBITED, "the key was generated as undestroyable");
-      }
-      if (half === "public") {
-        await client.removePublicHalf(keyId, options);
-        application.log.info(
-          { event: "public-half-removed", token, key: keyId },
-          "public key object removed",
-        );
-        return noBody;
-      }
-      if (key.owner !== undefined) {
-        // Another thread may be copying the session object, and the copy must survive.
-        if (await client.endSessionKey(keyId, key.owner, options)) {
-          application.log.info(
-            { event: "session-key-destroyed", token, key: keyId },
-            "session key destroyed",
+    store: parseThenHandle(
+      (reader) => ({
+        token: reader.text(),
+        operationId: Buffer.from(reader.fixed(16)),
+        objectClass: reader.u32(),
+        attributes: readAttributes(reader, "bytes"),
+      }),
+      async (request, context) => {
+        const { token, operationId, objectClass, attributes } = request;
+        assertLoggedIn(context, token);
+        if (objectClass > cko.PUBLIC_KEY) {
+          throw new CkrError(
+            ckr.ATTRIBUTE_VALUE_INVALID,
+            `objects of class ${objectClass} cannot be stored on this token`,
           );
         }
-        return noBody;
-      }
-      const days = keepDaysOf(client, key, keepDays);
-      if (days > 0) {
-        const ends = new Date(Date.now() + days * dayMs);
-        await client.letKeyGo(keyId, ends, options);
+        const fields: Record<string, Uint8Array> = {};
+        for (const [type, value] of attributes) {
+          const name = fieldOf.get(type);
+          if (name !== undefined) fields[name] = value;
+        }
+        const nothing = new Uint8Array(0);
+        const isPublicKey = objectClass === cko.PUBLIC_KEY;
+        const isCertificate = objectClass === cko.CERTIFICATE;
+        const wanted: StoreObjectOptions = {
+          ...context.options,
+          token,
+          operationId,
+          kind: isCertificate ? "certificate" : "data",
+          label: labelText(attributes.get(cka.LABEL) ?? nothing),
+          id: attributes.get(cka.ID) ?? nothing,
+          value: isPublicKey ? publicKeyInfoOf(attributes) : (attributes.get(cka.VALUE) ?? nothing),
+          fields: isPublicKey ? { ...fields, application: publicKeyMarker } : fields,
+          ...(isCertificate ? { description: descriptionOf(attributes) } : {}),
+        };
+        const present = isPublicKey
+          ? await keyWithPublicKey(directory, wanted, context)
+          : undefined;
+        if (present !== undefined)
+          return new Writer().u64(handlesOf(present.keyId).publicKey).finish();
+        const object = await context.client.storeObject(wanted);
+        const { objectId, kind, label } = object;
+        context.application.log.info(
+          { event: "object-stored", token, object: objectId, kind, label },
+          "object stored",
+        );
+        return new Writer().u64(handleOf(object)).finish();
+      },
+    ),
+
+    destroy: parseThenHandle(
+      (reader) => ({ token: reader.text(), handle: reader.u64() }),
+      async ({ token, handle }, context) => {
+        const { client, options, application } = context;
+        const found = await find(token, handle, context);
+        if (found.half === "neither") {
+          const { objectId } = found.object;
+          await client.removeObject(objectId, options);
+          application.log.info(
+            { event: "object-removed", token, object: objectId },
+            "object removed",
+          );
+          return noBody;
+        }
+        const { key, half } = found;
+        const { keyId } = key;
+        if (key.isUndestroyable === true) {
+          throw new CkrError(ckr.ACTION_PROHIBITED, "the key was generated as undestroyable");
+        }
+        if (half === "public") {
+          await client.removePublicHalf(keyId, options);
+          application.log.info(
+            { event: "public-half-removed", token, key: keyId },
+            "public key object removed",
+          );
+          return noBody;
+        }
+        if (key.owner !== undefined) {
+          // Another thread may be copying the session object, and the copy must survive.
+          if (await client.endSessionKey(keyId, key.owner, options)) {
+            application.log.info(
+              { event: "session-key-destroyed", token, key: keyId },
+              "session key destroyed",
+            );
+          }
+          return noBody;
+        }
+        const days = keepDaysOf(client, key, keepDays);
+        if (days > 0) {
+          const ends = new Date(Date.now() + days * dayMs);
+          await client.letKeyGo(keyId, ends, options);
+          application.log.info(
+            { event: "key-let-go", token, key: keyId, ends },
+            "key scheduled for deletion: other clients can use it until then; cancel with thsm key keep",
+          );
+          return noBody;
+        }
+        const { erased, pending } = await client.destroyKey(keyId, options);
         application.log.info(
-          { event: "key-let-go", token, key: keyId, ends },
-          "key scheduled for deletion: other clients can use it until then; cancel with thsm key keep",
+          { event: "key-destroyed", token, key: keyId, erased, pending },
+          "key destroyed",
         );
         return noBody;
-      }
-      const { erased, pending } = await client.destroyKey(keyId, options);
-      application.log.info(
-        { event: "key-destroyed", token, key: keyId, erased, pending },
-        "key destroyed",
-      );
-      return noBody;
-    }),
+      },
+    ),
 
-    note: parseThenHandle(parsers.note, async ({ token, what }, { application, client }) => {
-      assertToken(client, token);
-      application.log.warn(
-        { event: "refused-by-the-module", token, reason: notes[what] ?? "unknown" },
-        "the PKCS#11 module refused an application's call",
-      );
-      return noBody;
-    }),
+    note: parseThenHandle(
+      (reader) => ({ token: reader.text(), what: reader.u8() }),
+      async ({ token, what }, { application, client }) => {
+        assertToken(client, token);
+        application.log.warn(
+          { event: "refused-by-the-module", token, reason: notes[what] ?? "unknown" },
+          "the PKCS#11 module refused an application's call",
+        );
+        return noBody;
+      },
+    ),
   };
 }
 
@@ -220,7 +236,7 @@ async function keyWithPublicKey(
   return (await directory.keys(context, token, selector, isSame))[0];
 }
 
-function namesIn({ label, id }: Requests["relabel"]): Names {
+function namesIn({ label, id }: NamesRequest): Names {
   return {
     ...(label === undefined ? {} : { label: labelText(label) }),
     ...omitUndefined({ id }),
