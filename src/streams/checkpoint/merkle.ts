@@ -141,7 +141,8 @@ export function isConsistent(
   proof: readonly Uint8Array[],
 ): boolean {
   if (older.size < 1 || older.size > newer.size) return false;
-  if (older.size === newer.size) return proof.length === 0 && isSame(older.root, newer.root);
+  if (older.size === newer.size)
+    return proof.length === 0 && Buffer.compare(older.root, newer.root) === 0;
   const isWholeSubtree = onesOf(older.size) === 1;
   const [first, ...rest] = isWholeSubtree ? [older.root, ...proof] : proof;
   if (first === undefined) return false;
@@ -181,8 +182,4 @@ function half(value: number): number {
 
 function onesOf(value: number): number {
   return value.toString(2).replaceAll("0", "").length;
-}
-
-function isSame(one: Uint8Array, other: Uint8Array): boolean {
-  return Buffer.from(one).equals(other);
 }

@@ -23,6 +23,7 @@ import { StreamReader } from "../access/read.js";
 import { keepExpiringCertificate } from "../connection/renewals.js";
 import { syncRosters } from "../topics/topic-reader.js";
 import { waitAtMost } from "../../base/util/waiting.js";
+import { combineDecorators } from "../wire/fields.js";
 
 /** The setting `acceptKeyLoss`. */
 export function AcceptedKeyLoss(): PropertyDecorator {
@@ -39,10 +40,12 @@ export function AcceptedCustodians(): PropertyDecorator {
 }
 
 function TextList(meaning: string): PropertyDecorator {
-  const all = [Setting(meaning, "none"), IsOptional(), IsArray(), IsString({ each: true })];
-  return (target, name) => {
-    for (const decorate of all) decorate(target, name);
-  };
+  return combineDecorators(
+    Setting(meaning, "none"),
+    IsOptional(),
+    IsArray(),
+    IsString({ each: true }),
+  );
 }
 
 /** What client.toml, operator.toml and auditor.toml have in common. */

@@ -5,22 +5,18 @@
 import { custodianKey, maxCustodians } from "../../identity/custodian.js";
 import { memberName } from "../../identity/names.js";
 import { Equals, IsInt, Max, Min } from "../../base/validation/validators.js";
-import { IsList, IsMessageHash, IsUnique } from "./fields.js";
+import { combineDecorators, IsList, IsMessageHash, IsUnique } from "./fields.js";
 import { ClientEvent } from "./key-event.js";
 
 export const IsCustodianNames = (): PropertyDecorator => IsDistinct(memberName, 64);
 /** The keys must be distinct, so that no custodian counts twice. */
 export const IsCustodianKeys = (): PropertyDecorator => IsDistinct(custodianKey, 86);
 /** The custodian threshold. It is at least 2, so that no custodian can open a backup alone. */
-export const IsCustodianThreshold = (): PropertyDecorator => (target, key) => {
-  for (const decorate of [IsInt(), Min(2), Max(maxCustodians)]) decorate(target, key);
-};
+export const IsCustodianThreshold = (): PropertyDecorator =>
+  combineDecorators(IsInt(), Min(2), Max(maxCustodians));
 
 function IsDistinct(pattern: RegExp, longest: number): PropertyDecorator {
-  return (target, key) => {
-    IsList(pattern, 2, maxCustodians, longest)(target, key);
-    IsUnique()(target, key);
-  };
+  return combineDecorators(IsList(pattern, 2, maxCustodians, longest), IsUnique());
 }
 
 /**

@@ -12,6 +12,7 @@ import {
 import { strictUtf8 } from "../../base/util/encoding.js";
 import { assembleMessage, type SignedMessage } from "./envelope.js";
 import { parseSubject, streamNames, type StreamName } from "./subjects.js";
+import { combineDecorators } from "./fields.js";
 
 /** `payload` is the payload's UTF-8 text. */
 export interface CarriedMessage {
@@ -44,11 +45,8 @@ export function unpack({ stream, subject, payload, signature }: CarriedMessage):
   return assembleMessage(known, subject, Buffer.from(payload, "utf8"), signature);
 }
 
-export const IsCarriedList = (): PropertyDecorator => (target, key) => {
-  for (const decorate of [IsArray(), ArrayMinSize(1), ArrayMaxSize(maxMessages), areCarried]) {
-    decorate(target, key);
-  }
-};
+export const IsCarriedList = (): PropertyDecorator =>
+  combineDecorators(IsArray(), ArrayMinSize(1), ArrayMaxSize(maxMessages), areCarried);
 
 const areCarried = ValidateBy({
   name: "areCarried",

@@ -34,13 +34,9 @@ export class EncryptedShare {
 }
 
 /** HPKE's `info`: binds an encrypted share to its dealing and its receiver. Public. */
-export function shareInfo(share: {
-  key: string;
-  epoch: number;
-  node: string;
-  party: number;
-  proposal: string;
-}): Uint8Array {
+export function shareInfo(
+  share: Pick<EncryptedShare, "key" | "epoch" | "node" | "party" | "proposal">,
+): Uint8Array {
   const { key, epoch, node, party, proposal } = share;
   return Buffer.from(
     ["thsm/v1 deal", key, String(epoch), node, String(party), proposal].join("\0"),

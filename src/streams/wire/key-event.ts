@@ -10,6 +10,7 @@ import {
   ValidateIf,
 } from "../../base/validation/validators.js";
 import {
+  combineDecorators,
   canonical,
   formatVersion,
   IsAbsentUnless,
@@ -44,9 +45,7 @@ const IsShoupNumber = (isValid: PropertyDecorator): PropertyDecorator => {
   const isRequired = ValidateIf(
     ({ scheme }: Proposal, value) => scheme === "shoup" || value !== undefined,
   );
-  return (target, key) => {
-    for (const decorate of [isRequired, isValid]) decorate(target, key);
-  };
+  return combineDecorators(isRequired, isValid);
 };
 
 /**

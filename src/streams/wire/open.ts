@@ -21,7 +21,7 @@ import { objectEvents, type TokenObjectEvent } from "./objects.js";
 import { hasParts, mapParts, partOf, splitParts, withPartHash, type NonEmpty } from "./parts.js";
 import { SignRequest } from "./requests.js";
 import { ShareMessage } from "./shares.js";
-import { parseSubject, type RequestAddress } from "./subjects.js";
+import { parseSubject, type RequestAddress, type Subject } from "./subjects.js";
 import { requiringVersion, unknownField } from "./key-event.js";
 
 const code = "ERR_INVALID_MESSAGE";
@@ -214,12 +214,7 @@ export function readHeartbeat(message: SignedMessage): Heartbeat | NodeReport {
 export function verifySender(
   cluster: Cluster,
   message: SignedMessage,
-  body: {
-    readonly client?: string;
-    readonly node?: string;
-    readonly operator?: string;
-    readonly auditor?: string;
-  },
+  body: { readonly [Name in Role]?: string },
   role: Role,
   verify: typeof verifyMessage = verifyMessage,
 ): Member {
@@ -233,10 +228,10 @@ export function verifySender(
   return sender;
 }
 
-export function requireSubject<K extends ReturnType<typeof parseSubject>["kind"]>(
+export function requireSubject<K extends Subject["kind"]>(
   message: SignedMessage,
   kind: K,
-): Extract<ReturnType<typeof parseSubject>, { kind: K }> {
+): Extract<Subject, { kind: K }> {
   const subject = parseSubject(message.subject);
   if (!isKind(subject, kind)) {
     throw new HsmError(code, `expected a ${kind} subject, got ${message.subject}`);
