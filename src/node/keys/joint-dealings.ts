@@ -17,33 +17,27 @@ import {
   type Vault,
 } from "../vault/index.js";
 import { subShareTimeoutMs, turnMs, whyNotAdmitted } from "./admission.js";
-import { KeyEventPublisher } from "./event-publisher.js";
+import { KeyEventPublisher, type KeyEventPublisherOptions } from "./event-publisher.js";
 import type { KeyEntry } from "./key-directory.js";
 import type { Redeals } from "./redeals.js";
 import type { NatsConnection } from "nats";
 import type { Cluster } from "../../identity/cluster.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
-import type { Logger } from "../../base/log.js";
 import type { HistoryCheck } from "../storage/history-check.js";
 import type { IgnoredMessages } from "../monitoring/ignored.js";
 import type { ShareIndex } from "../vault/index.js";
 import type { KeyDirectory } from "./key-directory.js";
-import type { NodeOutbox } from "../storage/outbox.js";
 import type { GuardChecks } from "./guard-checks.js";
 
-export interface JointDealingsOptions {
-  readonly node: string;
+export interface JointDealingsOptions extends KeyEventPublisherOptions {
   readonly key: IdentityKey;
   readonly cluster: Cluster;
   readonly connection: Pick<NatsConnection, "publish" | "subscribe">;
   readonly directory: KeyDirectory;
   readonly store: ShareIndex;
   readonly guardChecks: GuardChecks;
-  readonly outbox: NodeOutbox;
   readonly historyCheck: Pick<HistoryCheck, "isIntact" | "require" | "breach">;
   readonly ignored: IgnoredMessages;
-  readonly log: Logger;
-  readonly now: () => number;
   readonly onProgress: (entry: KeyEntry) => void;
   readonly vault: Pick<Vault, "joinDealing">;
   readonly redeals: Pick<Redeals, "whyNoResharing">;

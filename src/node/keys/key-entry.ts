@@ -111,10 +111,7 @@ export class KeyEntry {
    * @throws HsmError `ERR_INVALID_MESSAGE`, `ERR_UNSUPPORTED_MECHANISM`
    */
   key(): PartyKey {
-    const { proposal } = this.dealing;
-    const key = opened.get(proposal) ?? openProposedKey(proposal);
-    opened.set(proposal, key);
-    return key;
+    return opened.getOrInsertComputed(this.dealing.proposal, openProposedKey);
   }
 
   get #signs(): boolean {

@@ -212,9 +212,7 @@ export class Rosters {
     const { byRoster } = this.#warnings;
     const keys = (): KeyRecord[] =>
       directory.table.outlines().filter((one) => one.state === "active");
-    const warnings = byRoster.get(next.hash) ?? warningsOn(cluster, next, keys());
-    byRoster.set(next.hash, warnings);
-    return warnings;
+    return byRoster.getOrInsertComputed(next.hash, () => warningsOn(cluster, next, keys()));
   }
 
   #describe(

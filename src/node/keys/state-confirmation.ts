@@ -5,7 +5,7 @@
 import { HsmError } from "../../base/errors.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { Logger } from "../../base/log.js";
-import { publishRecovery } from "../monitoring/recovery-event.js";
+import { publishRecovery } from "../storage/node-events.js";
 import type { NodeOutbox } from "../storage/outbox.js";
 import type { ShareIndex } from "../vault/index.js";
 import { Mailbox } from "../../identity/approvals/mailbox.js";

@@ -17,14 +17,8 @@ import { hasCode, HsmError, reasonOf } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import type { IdentityKey } from "../../identity/identity-key.js";
 import type { Logger } from "../../base/log.js";
-import type {
-  NodeCheckpoint,
-  NodeInconsistent,
-  NodeTree,
-} from "../../streams/wire/audit-events.js";
-import { formatVersion } from "../../streams/wire/fields.js";
+import type { NodeCheckpoint, NodeTree } from "../../streams/wire/audit-events.js";
 import type { Entry } from "../../streams/access/read.js";
-import { formatSubject, streamNames } from "../../streams/wire/subjects.js";
 import { toHex } from "../../base/util/encoding.js";
 import {
   checkpointFiles,
@@ -37,7 +31,7 @@ import {
 import type { Leaf } from "./leaf-file.js";
 import type { NodeOutbox } from "./outbox.js";
 import { RequestLog, type TimedLeaf } from "./request-log.js";
-import type { Unchained } from "../../streams/wire/written.js";
+import { publishNodeEvent, type NodeEventFields } from "./node-events.js";
 
 /** How many of its latest checkpoints a node will also sign with the cluster's key. */
 const keptHeads = 64;
@@ -239,18 +233,7 @@ export class Checkpoints {
     );
     this.#then(async () => {
       await this.#save(this.#saved.tree, this.#saved.signed);
-      const event: Unchained<NodeInconsistent> = {
-        ...this.#head(),
-        type: "inconsistent",
-        seq,
-        reason: error.message,
-      };
-      const { node } = this.#options;
-      await this.#outbox?.append(
-        streamNames.audit,
-        formatSubject({ kind: "node-audit", node }),
-        event,
-      );
+      await this.#append({ type: "inconsistent", seq, reason: error.message });
     });
   }
 
@@ -283,7 +266,7 @@ export class Checkpoints {
 
   /** A checkpoint is signed, alone or with the cluster's key, only once it is on disk. */
   async #publish(type: (NodeCheckpoint | NodeTree)["type"]): Promise<void> {
-    const { node, cluster, key } = this.#options;
+    const { cluster, key } = this.#options;
     const { tree } = this.#saved;
     const { size, skipped } = tree;
     const text = checkpointText({
@@ -292,12 +275,11 @@ export class Checkpoints {
       root: tree.root(),
     });
     const note = formatNote({ text, signatures: [signCheckpoint(text, this.#noteKey, key)] });
-    const event: Unchained<NodeCheckpoint> | Unchained<NodeTree> =
+    await this.#append(
       type === "checkpoint"
-        ? { ...this.#head(), type, size, note }
-        : { ...this.#head(), type, size, note, subtrees: tree.subtrees.map((one) => toHex(one)) };
-    const subject = formatSubject({ kind: "node-checkpoint", node });
-    await this.#outbox?.append(streamNames.audit, subject, event);
+        ? { type, size, note }
+        : { type, size, note, subtrees: tree.subtrees.map((one) => toHex(one)) },
+    );
   }
 
   async #save(tree: RequestTree, signed: readonly SignedHead[]): Promise<void> {
@@ -313,8 +295,8 @@ export class Checkpoints {
     });
   }
 
-  #head(): { version: number; node: string; time: string } {
-    const { node, now } = this.#options;
-    return { version: formatVersion, node, time: new Date(now()).toISOString() };
+  async #append(fields: NodeEventFields): Promise<void> {
+    const outbox = this.#outbox;
+    if (outbox !== undefined) await publishNodeEvent({ ...this.#options, outbox }, fields);
   }
 }

@@ -2,7 +2,7 @@
  * @module Handles a full disk. The node cannot answer, because every answer is journaled first. It waits for
  * free space and then restarts from its files, which alone show which of the last writes succeeded.
  */
-import { open, rm } from "node:fs/promises";
+import { rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describeError } from "../../base/errors.js";
 import type { Logger } from "../../base/log.js";
@@ -68,13 +68,7 @@ async function waitForSpace({ directory, signal, pollMs }: FullDiskOptions): Pro
 async function hasSpace(directory: string): Promise<boolean> {
   const path = join(directory, ".room");
   try {
-    const file = await open(path, "w", 0o600);
-    try {
-      await file.writeFile(Buffer.alloc(minFreeBytes));
-      await file.sync();
-    } finally {
-      await file.close();
-    }
+    await writeFile(path, Buffer.alloc(minFreeBytes), { mode: 0o600, flush: true });
     return true;
   } catch (error) {
     if (isDiskFull(error)) return false;

@@ -239,9 +239,7 @@ export async function setAside(files: readonly Segment[], folder: string): Promi
 
 /** Oldest first. */
 export async function allOf(journal: Journal, wanted: JournalQuery): Promise<WrittenEntry[]> {
-  const entries: WrittenEntry[] = [];
-  for await (const entry of journal.read(wanted)) entries.push(entry);
-  return entries.toReversed();
+  return (await Array.fromAsync(journal.read(wanted))).toReversed();
 }
 
 /**

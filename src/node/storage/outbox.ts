@@ -145,8 +145,7 @@ export class NodeOutbox {
   /** Publishes or republishes a journal entry. */
   publish(entry: JournalEntry): Promise<void> {
     const { stream } = entry.message;
-    const lane = this.#lanes.get(stream) ?? { queue: [], inFlight: 0, error: undefined };
-    this.#lanes.set(stream, lane);
+    const lane = this.#lanes.getOrInsert(stream, { queue: [], inFlight: 0, error: undefined });
     const stored = this.publishing.during(
       new Promise<void>((resolve, reject) => {
         lane.queue.push({ entry, resolve, reject });
