@@ -9,6 +9,7 @@ import { expect } from "chai";
 import type { BackupWish, GenerateKeyOptions, KeygenProgress } from "../../src/client/api.js";
 import { openBus, type Bus } from "../../src/client/bus.js";
 import { connect, readClientConfig, type HsmClient } from "../../src/client/index.js";
+import { succeed } from "../support/run.js";
 import { Dealer } from "../../src/client/dealer/dealer.js";
 import { destroyKey } from "../../src/client/keys/destroy.js";
 import { sharesFromDealer } from "../../src/client/changes/share-delivery.js";
@@ -416,6 +417,19 @@ describe("a client that generates or destroys a key", () => {
       await failure(making, "ERR_ABORTED");
       await eventually("their end", () => own().length === 0 || undefined);
     });
+  });
+
+  it("fails only the call if no descriptor is left for a dealing process", async () => {
+    const file = new URL("../../src/client/dealer/dealing-process.js", import.meta.url);
+    const program = `import { openSync } from "node:fs";
+      import { DealingProcess } from "${file.href}";
+      const out = process.stdout;
+      try { for (;;) openSync("/dev/null"); } catch {}
+      for (const keyFile of [undefined, new Uint8Array(1)])
+        await new DealingProcess(keyFile).deal(3, 2, new AbortController().signal).catch(({ code }) => out.write(code + " "));`;
+    const script = 'ulimit -n 64; exec "$0" --input-type=module -e "$1"';
+    const { text } = await succeed("sh", ["-c", script, process.execPath, program]);
+    expect(text).to.equal("ERR_KEY_ABANDONED ERR_KEY_ABANDONED ");
   });
 
   it("ends the dealing process when its parent is killed", async () => {

@@ -34,7 +34,8 @@ export class DealingProcess {
       detached: isImpersonating(),
       stdio: ["ignore", "ignore", "ignore", "ipc", input],
     });
-    const pipe = this.#child.stdio[keyFileDescriptor];
+    // Without a free descriptor, Node.js starts no child, and leaves `stdio` unset despite its type.
+    const pipe: unknown = this.#child.stdio?.[keyFileDescriptor];
     // Unlike a message, a pipe leaves no copy in this process. A child that fails to read is reported by `ask`.
     if (pipe instanceof Writable) pipe.on("error", () => undefined).end(keyFile);
     this.#child.setMaxListeners(0);
