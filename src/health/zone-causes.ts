@@ -130,7 +130,7 @@ export const zoneCauses = {
     "unknown",
     "has not been checked recently, because its name server does not report",
   ],
-  loading: ["pending", "is being loaded and signed for the first time"],
+  loading: ["pending", "is being loaded and signed for the first time, or awaits its first keys"],
   "no-skr": ["pending", "awaits its first SKR"],
   stopped: ["pending", "has never been served, because Knot is not running"],
   removed: ["removed", "was removed: to destroy its keys, run thsm key destroy --zone ZONE"],

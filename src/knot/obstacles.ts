@@ -24,7 +24,8 @@ const adopt = {
 };
 
 export const nsec3Obstacle: Obstacle = {
-  reason: "the zone uses NSEC3, but this signer's policy would let anyone list its names",
+  reason:
+    "the zone uses NSEC3, or that could not be checked, and this signer's policy would let anyone list its names",
   remedy: "Add nsec3=on to the policy of both signers. You can change it after the takeover.",
 };
 

@@ -16,7 +16,7 @@ import {
   unloadedObstacle,
   type Obstacle,
 } from "./obstacles.js";
-import { readReport, watchUnit, writeReport } from "./report.js";
+import { readLastReport, readReport, watchUnit, writeReport } from "./report.js";
 import { Roles } from "./roles.js";
 import { isAfter, isFarAfter, latestOf, serialAfter, takeoverLead } from "./serials.js";
 import type { Remote } from "./settings.js";
@@ -257,7 +257,6 @@ export class Takeover {
         ({ name, policy }) =>
           !policy.hasNsec3 &&
           !survey.state.lists.has(name) &&
-          !this.#forced.includes(name) &&
           survey.published(name).versions.length > 0,
       ),
       survey.setup.secondaries.filter(({ id }) => !this.#options.without.includes(id)),
@@ -425,7 +424,13 @@ export class Takeover {
         if (!this.#wasWatched && (await readReport(setup.directory)) === undefined) {
           const reason = "without its service, this signer becomes a standby when Knot reloads";
           this.#obstacles.push({ reason, remedy: `Run systemctl start ${watchUnit}` });
-        } else await this.#signer.exclusively(() => writeReport(setup.directory, round));
+        } else {
+          await this.#signer.exclusively(async () => {
+            // Only the service judges this. Without it, status would page for the failed signer until the next round.
+            round.standsIn = (await readLastReport(setup.directory))?.standsIn;
+            await writeReport(setup.directory, round);
+          });
+        }
         return this.#obstacles.length === 0 ? "complete" : "incomplete";
       }
       const [first] = this.#obstacles;

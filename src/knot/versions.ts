@@ -132,7 +132,7 @@ export async function serialsOf(
   return serials;
 }
 
-/** Those of the zones that no server has shown to use plain NSEC. */
+/** The zones for which a server shows NSEC3, or none answers. */
 export async function mayUseNsec3(
   zones: readonly Zone[],
   servers: readonly Remote[],
@@ -142,7 +142,8 @@ export async function mayUseNsec3(
   if (servers.length === 0) return names;
   for (const [zone, replies] of await askEach(zones, () => servers, queryTypes.nsec3param)) {
     const found = Array.from(replies.values(), (reply) => readApex(absolute(zone, "."), reply));
-    if (!found.some((one) => Array.isArray(one) && one.every(({ type }) => type !== "NSEC3PARAM")))
+    const apexes = found.filter((one) => typeof one === "object");
+    if (apexes.length === 0 || apexes.flat().some(({ type }) => type === "NSEC3PARAM"))
       names.add(zone);
   }
   return names;

@@ -40,13 +40,20 @@ needs(newerKnot).describe("a catalog's zones on the two signers of the manual", 
     // The standby's next report shows its service that NATS has not heard the other signer for long enough.
     await sleep(9000);
     expect(await expectQuiet()).to.include("signer-down");
+    const first = await dns.reportOf(standby, ({ tookOverMs }) => tookOverMs !== undefined);
+    expect(first.standsIn).to.equal(true);
     await until("the secondaries have the update", () => dns.hasAllUpdates());
-    await dns.reportOf(standby, ({ tookOverMs }) => tookOverMs !== undefined);
     expect(await expectQuiet()).to.include("signer-replaced");
   }
 
+  step("do not fail on a new signer that awaits its keys", async () => {
+    await dns.prepare("a", "b");
+    const { status } = await dns.status();
+    expect(status.zones?.map(({ state }) => state)).to.deep.equal(["pending", "pending"]);
+  });
+
   step("are signed, published and watched", async () => {
-    await dns.start("a", "b");
+    await dns.activate();
     await dns.expectUpdates();
     const { status, pages } = await dns.status();
     expect(pages).to.deep.equal([]);

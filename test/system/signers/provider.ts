@@ -68,6 +68,12 @@ export class Provider {
 
   /** Follows the page from top to bottom. */
   async start(...names: string[]): Promise<void> {
+    await this.prepare(...names);
+    await this.activate();
+  }
+
+  /** Ends with a first signer that has no keys yet. */
+  async prepare(...names: string[]): Promise<void> {
     const cluster = this.#cluster;
     const ports = Object.fromEntries(
       await Promise.all(roles.map(async (one) => [one, await reservePort()])),
@@ -133,9 +139,12 @@ END`);
     await this.add(...names);
     await this.boot("signer1");
     await this.reportOf("signer1", ({ zones }) => zones.length === names.length);
-    await signer1.guide("setup").follow("Activate the first signer");
+  }
+
+  async activate(): Promise<void> {
+    await this.servers.signer1.guide("setup").follow("Activate the first signer");
     await this.boot("signer2");
-    for (const name of names) await this.delegate(name);
+    for (const name of this.zones) await this.delegate(name);
     this.#judging = this.#judge();
     await this.inStep();
   }

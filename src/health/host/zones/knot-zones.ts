@@ -139,11 +139,11 @@ async function askKnot(
     const listing = keystores.length > 0 ? listings.get(name) : undefined;
     if (!isSigned) return [name, { listing, isRelayed: true }];
     const keys = isOnToken ? "token" : keystores.length === 0 ? "elsewhere" : undefined;
-    const hint = waiting.has(name) ? "no-skr" : isRunning ? hintOf(zone) : "stopped";
     const isOffline = policy.get("offline-ksk") === "on";
     const refreshMs = 1000 * Number(policy.get("rrsig-refresh") ?? 0) || undefined;
     const rolls = policy.get("manual") !== "on";
     const paired = pair && pairedZone(knot, zone.entry, pair.get(name), saved.get(name));
+    const hint = waiting.has(name) ? "no-skr" : isRunning ? hintOf(zone, paired?.role) : "stopped";
     return [
       name,
       { refreshMs, isScheduled: true, keys, hint, isOffline, listing, rolls, ...paired },
@@ -202,7 +202,9 @@ function isStuck(zone: KnotZone): boolean {
 }
 
 /** Knot may not have read a new zone's settings yet, or have no control socket while it signs its first zones. */
-function hintOf(zone: KnotZone): SignedZone["hint"] {
+function hintOf(zone: KnotZone, role: SignedZone["role"]): SignedZone["hint"] {
+  // A new signer of a pair gets its keys only from a takeover, or from the other signer.
+  if (role === "shadow" && !isLoaded(zone)) return "loading";
   if (isStuck(zone)) return "stalled";
   return isLoaded(zone) ? undefined : "loading";
 }

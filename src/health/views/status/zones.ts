@@ -82,7 +82,14 @@ export function zoneTable(status: ClusterStatus): Table {
   };
 }
 
-function signerItem({ machine, role, state, cause = "" }: ZoneStatus): Item {
+function signerItem(own: ZoneStatus, _: number, all: readonly ZoneStatus[]): Item {
+  const { machine, state, cause = "" } = own;
+  // A dead signer's last report still calls it active.
+  const isReplaced =
+    own.role === "active" &&
+    own.serial === undefined &&
+    all.some((one) => one.role === "active" && one.checked > own.checked);
+  const role = isReplaced ? "formerly active" : own.role;
   if (state === "valid" || ofOtherServers.test(cause))
     return { text: machine, tone: "good", remark: role };
   const { tone, text } =
