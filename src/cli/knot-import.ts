@@ -77,9 +77,11 @@ async function importAll(
         ? undefined
         : `the token has another key with the id ${id}`;
     if (file === undefined) return `${path} does not exist`;
+    // The custodians know a key only by its label, which has room for 64 characters.
+    const label = `${wantedKey.zones[0]?.slice(0, 54)} ${wantedKey.isKsk ? "KSK" : "ZSK"} ${tag}`;
     const { key } = await client.importKey({
       token,
-      label: id,
+      label,
       id: Buffer.from(id, "hex"),
       file: path,
       content: file.fd,
@@ -88,7 +90,7 @@ async function importAll(
       policy: policyOf({ proofs: "on-failure", allowSha1: rsaHashes.get(algorithm) === "sha1" }),
       signal,
       onWarning: (text) => {
-        const general = text.replace(id, "");
+        const general = text.replace(label, "");
         if (!warned.has(general)) printWarning(text);
         warned.add(general);
       },

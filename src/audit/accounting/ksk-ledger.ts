@@ -157,7 +157,7 @@ export class KskLedger {
         stream: "THSM_KEY",
         seq: [],
         time: timeOf(keys[0][1].firstMs),
-        text: `each of these keys ${doubt}: ${listText(names, 5)}`,
+        text: `${names.length === 1 ? "this key" : `each of these ${names.length} keys`} ${doubt}: ${listText(names, 5)}`,
         basis: hash("sha256", [names, keys.map(([, key]) => key.firstMs)].join()),
       });
       if (isOpen(finding)) findings.push(finding);

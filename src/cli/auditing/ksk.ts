@@ -54,6 +54,10 @@ export function linesOf({ checked, findings, zones }: KskReport): string[] {
     ),
     ...findings.map((one) => `${shortId(one)} ${formatFinding(one)}`),
     `${counted(zones.length, "zone")}, ${counted(findings.length, "finding")}${checked === undefined ? "" : ` in the requests until ${checked}`}`,
+    ...presentLines([
+      findings.some(({ code, seq }) => code === "AUDIT_KSK_UNKNOWN_KEY" && seq.length === 0) &&
+        "If you have imported exactly these keys, thsm audit acknowledge AUDIT_KSK_UNKNOWN_KEY settles that finding.",
+    ]),
     // A stopped service or an unseen zone concerns no request, so there is nothing to investigate.
     ...(findings.every(({ code, seq }) => code === "AUDIT_KSK_UNCHECKED" && seq.length === 0)
       ? []

@@ -28,7 +28,7 @@ export function custodianScreen(
       onKeys?.(("exports" in request ? request.exports : request.restores).length);
       printMessage(describeRequest(request, zone));
       requestText = `request for the custodians: ${file}\n  fingerprint ${fingerprint}`;
-      printMessage(requestText);
+      printMessage(`waiting for the custodians' answers\n${requestText}`);
     },
     // Answer files are untrusted and could show a false fingerprint, so always print the real one last.
     onRemark: (text) =>

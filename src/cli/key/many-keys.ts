@@ -42,10 +42,12 @@ export function describeChanges<Change extends { readonly failure?: string }>(
   changes: readonly Change[],
   describe: (change: Change) => string,
 ): Result {
+  const done = changes.filter(({ failure }) => failure === undefined).length;
   return {
     value: changes,
     text: changes.map((one) => oneLine(describe(one))),
-    hasFailed: changes.some(({ failure }) => failure !== undefined),
+    notes: changes.length > fewKeys ? [`${done} of ${changes.length} keys are done`] : [],
+    hasFailed: done < changes.length,
   };
 }
 

@@ -93,7 +93,8 @@ describe("importing keys", function () {
     const said = await importKsk();
     expect(said.stdout.toString("utf8")).to.match(/^[0-9a-f]{32}\n$/);
     expect(said.text).to.contain(`tag ${tagOf(ksk)} as a KSK of ${zone}. (RSASHA256)`);
-    for (const copy of ["", "~"]) expect(said.text).to.contain(`shred -u ${ksk}.private${copy}\n`);
+    for (const copy of [`${ksk}.private`, `'${ksk}.private~'`])
+      expect(said.text).to.contain(`shred -u ${copy}\n`);
     const all = await cluster.thsmJson<{ id: string; isImported?: boolean }[]>("key", "list");
     expect(all.find(({ id }) => id === "01")?.isImported).to.equal(true);
   });
@@ -319,6 +320,8 @@ zone:
       for (const name of zones) expect(text).to.include(name);
       expect(text).to.include("manual: on").and.not.include("catalog.test");
       expect(await held()).to.have.length(6);
+      const labels = await cluster.thsmJson<{ label: string }[]>("key", "list");
+      expect(labels.filter(({ label }) => /^a\.test\. [KZ]SK \d+$/.test(label))).to.have.length(2);
     });
 
     step("names each key that it cannot import, and imports the others", async () => {
