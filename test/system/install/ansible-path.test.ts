@@ -97,8 +97,8 @@ needs(bootableHosts(), installed("go")).describe("the short path to production",
     expect(await site.on("ns1", `${shred} || echo $?`)).to.match(/no rehearsal[^]*3$/);
     expect(await files()).to.equal(`${site.zones.length}`);
 
-    const pin = [/PIN: $/, await site.on("ns1", "cat /var/lib/thsm.pin")] as const;
-    const rehearsal = new Terminal(site, "ns1", destroy.command("thsm backup restore"), [pin]);
+    const rehearse = destroy.command("THSM_PIN=", { THSM_PIN: "THSM_PIN" });
+    const rehearsal = new Terminal(site, "ns1", rehearse, []);
     const request = await rehearsal.shows(/request for the custodians: \/tmp\/rehearsal\/(.*)\n/);
     const fingerprint = await rehearsal.shows(/custodians: .*\n +fingerprint (.*)\n/);
     await site.tool("copy", `ns1:/tmp/rehearsal/${request}`, "ctl:");
@@ -126,11 +126,8 @@ needs(bootableHosts(), installed("go")).describe("the short path to production",
       s/\(signer1.*address: \)[0-9.]*/\1${first}/; s/\(signer2.*address: \)[0-9.]*/\1${second}/
       s/source: .*/source: ${ns1}/; s/secondaries: .*/secondaries: [${sec}]/; s/parents: .*/parents: [${ctl}]/`;
     await site.on("ctl", `sed -i '${edits}' clone/inventory.yml`);
-    const output = await play();
-    const printed = (name: string): string =>
-      (
-        JSON.parse(new RegExp(`"${name}": (\\[\\n[^]*?\\n +\\])`).exec(output)![1]!) as string[]
-      ).join("\n");
+    await play();
+    const saved = (name: string): Promise<string> => site.on("ctl", `cat clone/knot-${name}.conf`);
     for (const [host, key] of Object.entries({ ns1: "source", sec: "secondaries" })) {
       await site.tool("copy", `signer1:/etc/knot/${key}.tsig`, `${host}:/etc/knot`);
       await site.on(host, "chgrp knot /etc/knot/*.tsig; chmod 640 /etc/knot/*.tsig");
@@ -139,11 +136,11 @@ needs(bootableHosts(), installed("go")).describe("the short path to production",
       "ns1",
       String.raw`s/keystore: hsm/&\n    manual: on/; s/\[sec/&, signer1, signer2/`,
     );
-    await prependToKnot(printed("source").split("template:")[0]!);
+    await prependToKnot((await saved("source")).split("template:")[0]!);
     await site.on("ns1", "knotc reload");
     await site.on(
       "sec",
-      `sed -i '/^remote:/,$d' /etc/knot/knot.conf; cat >>/etc/knot/knot.conf <<'END'\n${printed("secondary")}\nEND\nknotc reload`,
+      `sed -i '/^remote:/,$d' /etc/knot/knot.conf; cat >>/etc/knot/knot.conf <<'END'\n${await saved("secondary")}\nEND\nknotc reload`,
     );
     const takeover = section("Add a pair of signers").command("thsm knot takeover");
     await site.until("signer1", `knotc zone-status ${site.zones.at(-1)}`);

@@ -84,7 +84,10 @@ needs(newerKnot, installed("ansible-playbook")).describe("the Ansible role", fun
     await dns.inStep();
     const before = await keys();
     for (const [parity, signer] of signers.entries()) {
-      expect(await play(signer)).to.match(/"include: source.tsig"[^]*changed=2 .*failed=0/);
+      // Only the first signer saves the settings for the other servers.
+      expect(await play(signer)).to.match(new RegExp(`changed=${3 - parity} .*failed=0`));
+      if (parity === 0)
+        expect(await signer.shell("cat knot-source.conf")).to.include("include: source.tsig\n");
       expect(await signer.shell("cat /run/systemctl.log /etc/knot/thsm.conf"))
         .to.include("restart knot")
         .and.include(`serial-modulo: ${parity}/2`)

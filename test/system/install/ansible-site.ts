@@ -126,23 +126,20 @@ export class AnsibleSite extends Hosts {
     return this.on("ctl", `echo ${address(host)}`);
   }
 
-  /** The source, a secondary and the parent run on the controller, at the ports 5301 to 5303, with the settings that the role has printed. */
+  /** The source, a secondary and the parent run on the controller, at the ports 5301 to 5303, with the settings that the role has saved. */
   async serveAroundSigners(): Promise<void> {
     await this.on("ctl", "apt-get install -y knot; mkdir /srv/{source,secondary,parent}");
     await this.tool("copy", "ns1:/etc/knot/source.tsig", "ctl:/srv/source");
     await this.tool("copy", "ns1:/etc/knot/secondaries.tsig", "ctl:/srv/secondary");
-    const log = await this.on("ctl", "cat ansible.log");
-    const printed = (name: string): string => {
-      const [, lines = ""] = new RegExp(`"${name}": (\\[\\n[^]*?\\n +\\])`).exec(log) ?? [];
-      return (JSON.parse(lines) as string[]).join("\n");
-    };
+    const saved = (name: string): Promise<string> =>
+      this.on("ctl", `find -name knot-${name}.conf -exec cat {} +`);
     await this.on(
       "ctl",
       String.raw`printf '@ SOA ns1.example.net. root 1 1h 15m 1w 1h\n@ NS ns1.example.net.\n' |
         tee /srv/source/example.com.zone >/srv/parent/com.zone
       echo 'example NS ns1.example.net.' >>/srv/parent/com.zone
-      ${startKnot("source", "0.0.0.0@5301", printed("source"))}
-      ${startKnot("secondary", "0.0.0.0@5302", printed("secondary"))}
+      ${startKnot("source", "0.0.0.0@5301", await saved("source"))}
+      ${startKnot("secondary", "0.0.0.0@5302", await saved("secondary"))}
       ${startKnot("parent", "0.0.0.0@5303", "zone:\n  - domain: com\n    storage: /srv/parent")}`,
     );
   }

@@ -65,8 +65,12 @@
         name: knot
         state: restarted
 
-    - name: Show what the source and the secondaries need, as in docs/guides/setup.md
-      ansible.builtin.debug:
-        msg:
-          source: "{{ (thsm_setup.stdout | from_json).source.splitlines() }}"
-          secondary: "{{ (thsm_setup.stdout | from_json).secondary.splitlines() }}"
+    - name: Save the settings for the source and the secondaries beside the inventory
+      ansible.builtin.copy:
+        content: "{{ (thsm_setup.stdout | from_json)[item] }}\n"
+        dest: "{{ thsm_fixed.lines_file | dirname }}/knot-{{ item }}.conf"
+        mode: "0644"
+      loop: [source, secondary]
+      delegate_to: localhost
+      become: false
+      when: thsm_fixed.host == thsm_signers[0]
