@@ -6,7 +6,7 @@
 import { concealProcess } from "../../base/process/conceal.js";
 import { type BackupSubject, publicKeyText, encryptBackup } from "../../keys/custodians/backup.js";
 import { readBackupFile } from "../../keys/custodians/joint-backup.js";
-import { asHsmError, describeError, HsmError } from "../../base/errors.js";
+import { asHsmError, describeError, HsmError, reasonOf } from "../../base/errors.js";
 import {
   type PublicRecord,
   type SchemeName,
@@ -187,7 +187,7 @@ async function gather<T>(key: string, use: (one: GatheredKey) => Promise<T>): Pr
   try {
     return await use(gatheredFor(key));
   } catch (error) {
-    throw new HsmError("ERR_INVALID_KEY_SHARE", describeError(error));
+    throw new HsmError("ERR_INVALID_KEY_SHARE", reasonOf(error));
   }
 }
 
