@@ -89,8 +89,8 @@ describe("thsm doctor, run on a host with untrusted users,", function () {
   }
 
   /** A shell that waits for its input. */
-  async function start(args: string[], options: SpawnOptions): Promise<number> {
-    const child = spawn("sh", ["-s", "--", ...args], { cwd: "/", ...options });
+  async function start(args: string[], options: SpawnOptions, shell = "sh"): Promise<number> {
+    const child = spawn(shell, ["-s", "--", ...args], { cwd: "/", ...options });
     children.push(child);
     // The event "spawn" can come before /proc shows the new command line.
     child.stdin!.write("echo\n");
@@ -156,9 +156,7 @@ describe("thsm doctor, run on a host with untrusted users,", function () {
     const installedKnot = put("knot.conf", "server:\n  user: nobody\n");
     fs.copyFileSync("/bin/sh", at("knotd"));
     const userAfter = async (uid: number): Promise<string | undefined> => {
-      const child = spawn(at("knotd"), ["-s", "--", "--config", installedKnot], { uid, gid: uid });
-      children.push(child);
-      await once(child, "spawn");
+      await start(["--config", installedKnot], { uid, gid: uid }, at("knotd"));
       const watch = { saved: new Map(), settings: {} };
       return (await examineKnot(new DoctorRun(), [installedKnot], watch, { installedKnot }))?.user
         .name;
