@@ -28,13 +28,17 @@ const pages: Readonly<Record<string, readonly string[]>> = {
 const sectionsOf = (page: string): Map<string, string> =>
   sectionsIn(readFileSync(`docs/${page}.md`, "utf8"));
 
+const folder = "test/system/procedures";
+const sources = readdirSync(folder).map((file) => readFileSync(`${folder}/${file}`, "utf8"));
+
+const sectionsNamedIn = (source: string): [page: string, title: string][] =>
+  [...source.matchAll(/\.section\(\s*"(.+?)",\s*"(.+?)"/g)].map(([, page, title]) => [
+    page!,
+    title!,
+  ]);
+
 function followed(): string[] {
-  const folder = "test/system/procedures";
-  return readdirSync(folder).flatMap((file) =>
-    [
-      ...readFileSync(`${folder}/${file}`, "utf8").matchAll(/\.section\(\s*"(.+?)",\s*"(.+?)"/g),
-    ].map(([, page, title]) => `${page}: ${title}`),
-  );
+  return sources.flatMap(sectionsNamedIn).map((names) => names.join(": "));
 }
 
 /** A link with the section's title lists all of that section. Any other text describes a variant. */
@@ -73,5 +77,24 @@ describe("the list of untested procedures", () => {
       return !sectionsOf(page).has(title);
     });
     expect(missing).to.deep.equal([]);
+  });
+});
+
+// The procedures run only in `test:all`, long after an edit of a page.
+describe("the tested procedures", () => {
+  it("name only commands that their sections have", () => {
+    const call = /\.(?:command\(\s*("[^"]+")|skip\(([^)]+)\))/g;
+    const found = sources
+      .flatMap((source) => source.split(/^ {2}step\(|^(?:export )?(?:async )?function /m))
+      .flatMap((part) => {
+        const sections = sectionsNamedIn(part).map(
+          ([page, title]) => new Section(title, sectionsOf(page).get(title) ?? ""),
+        );
+        return [...part.matchAll(call)]
+          .flatMap(([, one, several]) => (one ?? several!).match(/(?<=")[^",][^"]*(?=")/g) ?? [])
+          .map((start) => ({ start, isThere: sections.some((section) => section.has(start)) }));
+      });
+    expect(found).to.have.length.above(100);
+    expect(found.filter(({ isThere }) => !isThere)).to.deep.equal([]);
   });
 });

@@ -58,6 +58,10 @@ export class Section {
     return this.#change(`set -e\n${parts.join("")}`, changes);
   }
 
+  has(start: string): boolean {
+    return this.#commands.some((one) => one.startsWith(start));
+  }
+
   /** Declares commands that the test does not run, such as an alternative or a mere mention. */
   skip(...starts: string[]): this {
     for (const start of starts) this.#handled.add(this.#find(start));

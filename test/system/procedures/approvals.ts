@@ -17,7 +17,6 @@ export async function approveChange(
   code: string,
 ): Promise<void> {
   const section = site.section("operate/members", "Approve a change");
-  section.skip("thsm node reject");
   const replies: Replies = [[/only list the change: $/, code], ...yes, [/skip it: $/, ""]];
   await Promise.all(
     nodes.map(async (node) => {
