@@ -5,7 +5,7 @@ import { machineRules } from "../../src/health/cluster/rules/machines.js";
 import { applyRules } from "../../src/health/cluster/rules/rule.js";
 import { zoneRules } from "../../src/health/cluster/rules/zones.js";
 import { faultOf } from "../../src/health/faults.js";
-import { viewOf, zoneOf, type Planted } from "./view-fixture.js";
+import { clusterOf, viewOf, zoneOf, type Planted } from "./view-fixture.js";
 
 const zonesOf = (...all: object[]) =>
   all.map((more, index) => zoneOf(`z${index}`, { token: undefined, ...more }));
@@ -68,6 +68,23 @@ describe("the standby's view of the other signer", () => {
     const ns = { zones: zonesOf(active) };
     expect(viewWith(ns, { silences: new Map([["ns", 7000]]) })).to.deep.equal([7000, undefined]);
     expect(viewWith(ns)).to.deep.equal([0, undefined]);
+  });
+
+  it("has the silence of a signer that died before it could report its first takeover", () => {
+    const silences = new Map([["ns", 400_000]]);
+    for (const zones of [zonesOf({ role: "shadow" }), []])
+      expect(viewWith({ zones }, { silences })).to.deep.equal([400_000, undefined]);
+    expect(viewWith({ zones: [], findings: found("daemon-away") })).to.deep.equal([0, undefined]);
+  });
+
+  it("has no silence while a client that may be the other signer is heard", () => {
+    const cluster = clusterOf({ token: [{ name: "dns", clients: ["ns", "ns2", "web"] }] });
+    const silences = new Map(Object.entries({ ns: 400_000, web: 5 }));
+    expect(viewWith({ zones: [] }, { cluster, silences })).to.deep.equal([5, undefined]);
+    expect(viewWith({ zones: zonesOf(active) }, { cluster, silences })).to.deep.equal([
+      400_000,
+      undefined,
+    ]);
   });
 
   it("does not call it broken for a fault that this host reports too", () => {
