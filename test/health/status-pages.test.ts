@@ -201,6 +201,19 @@ describe("the DNS zones in thsm status and on the dashboard", () => {
       );
   });
 
+  it("call a dead signer formerly active once the other one reports that it has taken over", () => {
+    const dead = zone("a", {
+      role: "active",
+      state: "unknown",
+      cause: "no-report",
+      checked: "2000-01-01T00:00:00.000Z",
+    });
+    const beside = (role: "active" | "standby"): string =>
+      shown(dead, zone("a", { machine: "ns2", role }))[0]!;
+    expect(beside("active")).to.include("formerly active");
+    expect(beside("standby")).to.include("active").and.not.include("formerly");
+  });
+
   it("are summarised if there are many, and only the first faulty zones are listed", () => {
     expect(shown(...many(20)).slice(10)).to.deep.equal(["10 further zones: 10 valid"]);
     const rows = shown(...many(1993), ...many(12, failing));
