@@ -75,7 +75,15 @@
   ansible.builtin.import_tasks: knot.yml
   when: "'thsm_clients' in group_names and not ansible_check_mode"
 
-# An import would print its skipped tasks after the message NOT JOINED.
 - name: Set up the signers
   ansible.builtin.include_tasks: standby.yml
   when: thsm_signers != [] and not ansible_check_mode
+
+# This comes last, so that no skipped task scrolls it away.
+- name: Show what a host needs before it can join
+  ansible.builtin.debug:
+    msg: >-
+      {{ thsm_review.stdout_lines + ['NOT JOINED. Check every line, compare the code with the other administrators, and set thsm_code.']
+         if thsm_fixed.bundle != '' else
+         'NOT JOINED. Send ' ~ thsm_fixed.lines_file ~ ' to the admin workstation, and set thsm_bundle to the bundle that you get back.' }}
+  when: thsm_is_new and not ansible_check_mode and not thsm_ready.stat.exists

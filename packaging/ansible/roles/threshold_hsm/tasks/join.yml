@@ -55,14 +55,6 @@
   changed_when: false
   when: thsm_is_new and not thsm_ready.stat.exists and thsm_fixed.bundle != ''
 
-- name: Show what a host needs before it can join
-  ansible.builtin.debug:
-    msg: >-
-      {{ thsm_review.stdout_lines + ['NOT JOINED. Check every line, compare the code with the other administrators, and set thsm_code.']
-         if thsm_fixed.bundle != '' else
-         'NOT JOINED. Send ' ~ thsm_fixed.lines_file ~ ' to the admin workstation, and set thsm_bundle to the bundle that you get back.' }}
-  when: thsm_is_new and not thsm_ready.stat.exists
-
 - name: Join with the confirmed code
   when: thsm_ready.stat.exists
   vars:
