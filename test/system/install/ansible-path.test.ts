@@ -168,10 +168,12 @@ needs(bootableHosts(), installed("go")).describe("the short path to production",
 
   step("signs a new zone, and survives the active signer and then a node", async () => {
     await site.addZones(["new.test"]);
+    await site.until("signer2", "thsm knot status | grep 'new.test. *standby'");
     await site.tool("kill", "signer1");
     await site.on(
       "signer2",
-      "for _ in $(seq 120); do thsm knot status | grep -q 'new.test. *active' && exit; sleep 5; done; false",
+      `for _ in $(seq 120); do thsm knot status | grep -q 'new.test. *active' && exit; sleep 5; done
+      { thsm knot status; cat /var/lib/thsm-report/peer.json; thsm --json status; } >&2 || :; false`,
     );
     await update("standby");
     await site.tool("kill", "n1");
