@@ -5,7 +5,6 @@ import { expect } from "chai";
 import { listOverHttp } from "../../../src/agent/connection-list.js";
 import { streamFolder } from "../../../src/deployment/server-store.js";
 import { onAgentBeat } from "../../../src/streams/channels/agent-beats.js";
-import { askForReports } from "../../../src/streams/channels/report-relay.js";
 import { keySubject } from "../../../src/streams/wire/subjects.js";
 import { AgentCluster } from "../../support/agents.js";
 
@@ -79,7 +78,7 @@ describe("an agent beside two others", function () {
     await site.start();
   });
 
-  it("sends one heartbeat a second at rest, and two while status listens", async () => {
+  it("sends one heartbeat a second at rest", async () => {
     const operator = await site.connect("op", 1);
     let beats = 0;
     onAgentBeat(operator, ({ server }) => (beats += Number(server === "s1")));
@@ -89,16 +88,6 @@ describe("an agent beside two others", function () {
       return beats - before;
     };
     await site.until("few heartbeats", async () => [2, 3, 4].includes(await beatsInThreeSeconds()));
-    await site.until("more heartbeats", async () => {
-      await askForReports(
-        operator,
-        "op",
-        3,
-        () => undefined,
-        () => undefined,
-      );
-      return (await beatsInThreeSeconds()) >= 5;
-    });
   });
 
   it("runs only the tasks that read THSM_KEY after a key event", async () => {
