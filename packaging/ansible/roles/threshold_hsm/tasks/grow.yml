@@ -3,7 +3,7 @@
   when: thsm_fixed.creates | bool
   vars:
     thsm_present: "{{ ((thsm_before.stdout | from_json).tokens | selectattr('name', '==', thsm_token) | first).clients }}"
-    thsm_is_due: "{{ thsm_new_name not in thsm_present }}"
+    thsm_is_due: "{{ thsm_present is not contains(thsm_new_name) }}"
   block:
     - name: Read the token's clients
       ansible.builtin.command: &status

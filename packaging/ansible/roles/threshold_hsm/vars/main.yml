@@ -25,7 +25,8 @@ thsm_members: >-
   {{ thsm_all_roles | map(attribute='group') | select('in', groups) | map('extract', groups) | flatten | unique | sort }}
 # Has the bundle and its code until the host has joined, so that the next run can finish an interrupted one.
 thsm_pending: /var/lib/thsm-ansible
-thsm_newcomers: "{{ thsm_members | zip(thsm_members | map('extract', hostvars) | map(attribute='thsm_lines', default=[])) | selectattr('1') | map('first') | list }}"
+thsm_newcomers: >-
+  {{ thsm_members | zip(thsm_members | map('extract', hostvars) | map(attribute='thsm_lines', default=[])) | selectattr('1') | map('first') | list }}
 thsm_workstation: "{{ groups.get('thsm_workstation', []) | first | default('') }}"
 thsm_lead: "{{ hostvars[thsm_workstation].thsm_fixed | default({}) if thsm_workstation else {} }}"
 thsm_is_local: "{{ '://' not in thsm_fixed.repository and not thsm_fixed.repository.startswith('file:') }}"
