@@ -158,8 +158,9 @@ needs(bootableHosts(), installed("go")).describe("the short path to production",
   step("retires the former primary", async () => {
     const retire = "runuser -u thsm-admin -- thsm --json cluster change --retire ns1 --wait 0";
     const { code } = JSON.parse(await site.on("ctl", `cd /; ${retire}`)) as { code: string };
+    const approve = section("Add a pair of signers").command("thsm node approve");
     for (const node of ["n1", "n2", "n3"])
-      await site.until(node, `thsm node approve --code '${code}' --confirm`);
+      await site.until(node, `${approve} --code '${code}' --confirm`);
     await editKnot("ns1", "/^keystore:/,/config:/d; /keystore: hsm/d");
     await site.on("ns1", "apt-get purge -y 'threshold-hsm*'; systemctl restart knot");
     await update("retired");
