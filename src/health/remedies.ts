@@ -58,7 +58,7 @@ const remedies = {
   redealByDealer: "thsm key redeal {KEY} --dealer    # on a name server",
   reviewRedeal:
     "thsm key show {KEY}    # if nobody ordered this redeal, veto it on a node with thsm node reject, and treat the client as compromised",
-  refresh: "thsm key refresh {KEY}    # on a name server",
+  refresh: "thsm key refresh {KEY}    # on a client of the key's token",
   requireTags: "thsm key refresh --require-tags    # on a client of the key's token",
   verifyBackups: "thsm backup verify /var/lib/thsm-pkcs11d/backup    # on that client",
   copyBackups: "thsm audit archive    # on that auditor's host, while the client runs",

@@ -401,7 +401,7 @@ describe("the warnings of thsm status on members and unfinished work", () => {
     expect([codes(-1), codes(1)]).to.deep.equal([["redeal-unfinished"], ["refresh-unfinished"]]);
   });
 
-  it("name a key that a daemon should have refreshed long ago", () => {
+  it("name a key that a daemon or a person should have refreshed long ago", () => {
     const [record] = recordsAfter();
     const dealtMs = Date.parse(record!.dealing.proposal.time);
     const backups = [{ dealing: record!.dealing.hash, opening: 1, custodians: [] }] as never;
@@ -411,18 +411,12 @@ describe("the warnings of thsm status on members and unfinished work", () => {
         dealtMs + days * 86_400_000,
         production,
       ).map(({ code }) => code);
-    expect(codes(181)).to.deep.equal(["refresh-unfinished"]);
+    for (const wasGuarded of [false, true])
+      expect(codes(181, true, { wasGuarded })).to.deep.equal(["refresh-unfinished"]);
     const imported = {
       proposal: { ...examples["proposed"]?.body, algorithm: "rsa", imported: true },
     };
-    expect(
-      [
-        codes(179),
-        codes(181, false),
-        codes(181, true, { wasGuarded: true }),
-        codes(181, true, imported),
-      ].flat(),
-    ).to.deep.equal([]);
+    expect([codes(179), codes(181, false), codes(181, true, imported)].flat()).to.deep.equal([]);
   });
 
   it("name a joint refresh and a resharing that have expired", () => {

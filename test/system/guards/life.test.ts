@@ -291,14 +291,21 @@ describe("a KSK's guard:", function () {
     },
   );
 
+  step("the commands refresh the guarded key without approvals, and its guard stays", async () => {
+    expect(await thsm(0, "key refresh ksk")).to.include("no older share is left");
+    await failure(signRrset(client, key, rrset(8)), "ERR_REFUSED_BY_POLICY");
+    await signs("refreshed");
+  });
+
   step(
-    "the commands restore a guarded key as a locked key, which stays locked after a redeal, and signs once it has a new guard",
+    "the commands restore a guarded key as a locked key, which stays locked after a redeal and a refresh, and signs once it has a new guard",
     async () => {
       expect(await restore("x1", "old"))
         .to.include("is locked")
         .and.include("thsm node erase");
       await expectLocked();
       await thsm(0, "key redeal ksk --threshold 3");
+      await thsm(0, "key refresh ksk");
       await expectLocked();
       await thsm(0, "ceremony guard ksk --dir g3");
       const { text } = await approve("g3", "ann", "ben");

@@ -146,14 +146,13 @@ function describeRefresh(record: KeyRecord, { nowMs }: View): KeyText {
   );
 }
 
-/** Daemons refresh these keys every 90 days by default. The client of a guarded key is usually offline. */
+/** Daemons refresh these keys every 90 days by default. An offline KSK has no daemon, so this is its reminder. */
 function describeAge(record: KeyRecord, view: View): KeyText {
-  const { proposal, dealing, wasGuarded } = record;
+  const { proposal, dealing } = record;
   const isRefreshed =
     view.cluster.isProduction &&
     isPrecious(record, view) &&
     presentBackup(record) !== undefined &&
-    !wasGuarded &&
     !(proposal.algorithm === "rsa" && isImportedProposal(proposal));
   return (
     isRefreshed &&
