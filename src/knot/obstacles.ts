@@ -1,10 +1,13 @@
 /** @module The reasons for which a takeover would break a zone, each with its way out. */
+import { listText } from "../base/util/key-groups.js";
 import { isAnchored } from "../dns/apex.js";
 import { absolute } from "../dns/names.js";
 import { conflictOf, isAuthentic, misfitOf, tagsOf } from "./fit.js";
 import type { ListedKey } from "./key-lists.js";
+import type { Report } from "./report.js";
 import type { Policy, Zone } from "./setup.js";
-import { newestOf, type Delegation, type Version } from "./versions.js";
+import type { Survey } from "./signer.js";
+import { mayUseNsec3, newestOf, type Delegation, type Version } from "./versions.js";
 
 export interface Obstacle {
   readonly zone?: string;
@@ -28,6 +31,22 @@ export const nsec3Obstacle: Obstacle = {
     "the zone uses NSEC3, or that could not be checked, and this signer's policy would let anyone list its names",
   remedy: "Add nsec3=on to the policy of both signers. You can change it after the takeover.",
 };
+
+/** Only a zone's first takeover refuses this, because a later one ends an outage. A standby must therefore report it beforehand. */
+export async function nsec3Faults(
+  { setup, published }: Survey,
+  { zones }: Report,
+): Promise<string[]> {
+  const standby = new Set(zones.flatMap(({ zone, role }) => (role === "standby" ? zone : [])));
+  const plain = setup.zones.filter(({ name, policy }) => standby.has(name) && !policy.hasNsec3);
+  // A silent secondary would delay the round, and is a problem of its own.
+  const silent = new Set(plain.flatMap(({ name }) => published(name).silent));
+  const answering = setup.secondaries.filter(({ id }) => !silent.has(id));
+  const found = await mayUseNsec3(plain, answering);
+  const names = [...found].flatMap(([zone, use]) => (use === "shown" ? zone : []));
+  const text = `the secondaries serve ${listText(names)} with NSEC3, but a takeover would let anyone list the names: add nsec3=on to this signer's policy`;
+  return names.length > 0 ? [text] : [];
+}
 
 /** Only a zone that nobody serves or validates yet may lack keys. */
 export function unloadedObstacle(

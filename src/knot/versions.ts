@@ -136,15 +136,15 @@ export async function serialsOf(
 export async function mayUseNsec3(
   zones: readonly Zone[],
   servers: readonly Remote[],
-): Promise<Set<string>> {
-  const names = new Set<string>();
+): Promise<Map<string, "shown" | "unknown">> {
+  const names = new Map<string, "shown" | "unknown">();
   // A single signer without secondaries publishes its own version.
   if (servers.length === 0) return names;
   for (const [zone, replies] of await askEach(zones, () => servers, queryTypes.nsec3param)) {
     const found = Array.from(replies.values(), (reply) => readApex(absolute(zone, "."), reply));
     const apexes = found.filter((one) => typeof one === "object");
-    if (apexes.length === 0 || apexes.flat().some(({ type }) => type === "NSEC3PARAM"))
-      names.add(zone);
+    if (apexes.length === 0) names.set(zone, "unknown");
+    else if (apexes.flat().some(({ type }) => type === "NSEC3PARAM")) names.set(zone, "shown");
   }
   return names;
 }

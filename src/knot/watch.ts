@@ -5,6 +5,7 @@ import { pause } from "../base/util/waiting.js";
 import type { ZoneStatus } from "./control.js";
 import type { Failover } from "./failover.js";
 import { marks } from "./marks.js";
+import { nsec3Faults } from "./obstacles.js";
 import { failureOf, problemOf, type Problem } from "./problems.js";
 import {
   lockWatchFile,
@@ -26,7 +27,7 @@ const [usualSeconds, retriesSeconds] = [10, 30];
 const shortSeconds = 2;
 /** A boot or a step of a rollover causes problems for a few rounds. */
 const passingMs = 45_000;
-const fileCheckMs = 60_000;
+const slowCheckMs = 60_000;
 
 /** A zone's problem keeps its age while its text or its cause changes. */
 const subjectOf = ({ zone, cause }: Omit<Trouble, "sinceMs">): string => zone ?? cause;
@@ -47,7 +48,8 @@ export class Watch {
   #templates = "";
   #lock: FileHandle | undefined;
   #logged = new Set<string>();
-  #file = { checkedMs: -Infinity, faults: [] as string[] };
+  /** The result of the checks that are too costly for every round. */
+  #slow = { checkedMs: -Infinity, faults: [] as string[] };
 
   constructor(signer: Signer, failover: Failover, log: Logger) {
     this.#failover = failover;
@@ -139,14 +141,15 @@ export class Watch {
     if (!this.#isResumed) this.#since = agesOf((await this.#lastReport())?.troubles ?? []);
     this.#isResumed = true;
     const { report, survey, problems: found, hasChanged } = await this.#roles.round();
-    if (performance.now() > this.#file.checkedMs + fileCheckMs || this.#file.faults.length > 0) {
+    if (performance.now() > this.#slow.checkedMs + slowCheckMs || this.#slow.faults.length > 0) {
       const faults = await this.#signer
         .startFaults(survey.setup)
         .catch(() => [`Knot cannot read ${this.#signer.configFile}: run knotc conf-check`]);
-      this.#file = { checkedMs: performance.now(), faults };
+      faults.push(...(await nsec3Faults(survey, report)));
+      this.#slow = { checkedMs: performance.now(), faults };
     }
     const own = [
-      ...this.#file.faults.map((text) => problemOf("setup", text)),
+      ...this.#slow.faults.map((text) => problemOf("setup", text)),
       ...(await this.#failover.observe(survey, report)),
     ];
     problems.push(...found, ...own);

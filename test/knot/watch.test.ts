@@ -28,7 +28,7 @@ describe("the rounds of thsm knot watch", () => {
       if (next instanceof Error) return Promise.reject(next);
       return Promise.resolve({
         report: { timeMs: nowMs, stamp: "", zones: [], problems: [] },
-        survey: { setup: { directory }, state: {} },
+        survey: { setup: { directory, zones: [], secondaries: [] }, state: {} },
         problems: next ? [{ ...problemOf("secondary-stuck", next), zone: "a." }] : [],
       } as never);
     });

@@ -185,17 +185,30 @@ needs(newerKnot).describe(
     });
 
     describe("if the old signer uses NSEC3", () => {
+      const step = procedure();
       after(() => dns?.close());
+      const useNsec3 = (signer: Server): Promise<string> =>
+        signer.shell(String.raw`sed -i 's/manual: on/&\n    nsec3: on/' /etc/knot/*.conf
+          knotc reload`);
 
-      it("is not taken over with a policy that would reveal its names", async () => {
+      step("is not taken over with a policy that would reveal its names", async () => {
         await startShadow(undefined, "nsec3: on");
         await prepareSwitch();
         const { signer1 } = dns.servers;
         expect(await refusal(signer1)).to.include("the zone uses NSEC3");
-        await signer1.shell(String.raw`sed -i 's/manual: on/&\n    nsec3: on/' /etc/knot/*.conf
-          knotc reload`);
+        await useNsec3(signer1);
         await dns.follow("shadow", "Switch");
         expect(await dig(dns.secondaries[0]!.port, "none.example.com A")).to.include("NSEC3");
+      });
+
+      step("has a standby that reports such a policy, until it is corrected", async () => {
+        await dns.boot(dns.standby);
+        const { problems } = await dns.reportOf(dns.standby, (one) =>
+          one.problems.join().includes("NSEC3"),
+        );
+        expect(problems.join()).to.include("example.com.").and.include("nsec3=on");
+        await useNsec3(dns.standby);
+        await dns.inStep();
       });
     });
 
