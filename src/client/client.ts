@@ -228,6 +228,7 @@ export class Client implements HsmClient {
       get: (keyId) => keys.activeInfo(keys.record(keyId)),
       summaries: () => keys.summaries(),
       onChange: (listener) => keys.onChange(listener),
+      catchUp: () => keys.catchUp(),
     };
   }
 

@@ -34,6 +34,8 @@ const savedPrefix = Buffer.alloc(8, 0xff);
 const startMs = 3000;
 /** The longest wait for a slow disk, and for the cluster in a call that the module repeats until its own deadline. */
 const briefMs = 1000;
+/** Searches must also work while NATS is silent. */
+const catchUpMs = 500;
 /** Work on many keys lets other calls run after this long. */
 const turnMs = 5;
 /** For this many of an application's latest pages, the list is kept from which the next page is cut. */
@@ -156,7 +158,12 @@ export class ObjectDirectory {
   }
 
   async #liveList(context: ListingContext, { token, known, selector }: ListRequest): Promise<List> {
-    await this.#update(context.client, context.options);
+    const { client, options } = context;
+    const catalog = await this.#follow(client, options);
+    // A caller takes a missing key as final, although another process may just have made it.
+    if (client.connected && !(selector && this.#index.select(token, selector).length > 0))
+      await waitAtMost(catchUpMs, catalog.catchUp()).catch(() => undefined);
+    await this.#update(client, options);
     // Read the revision first: a concurrent change then marks this list as stale, never as current.
     const current = new Writer().fixed(this.#boot).u64(BigInt(this.#revision)).finish();
     if (!selector && current.equals(known)) return { current, objects: [] };

@@ -94,6 +94,7 @@ export class FakeClient implements HsmClient {
   readonly closedUnlocked: boolean[] = [];
   /** How long the end of a session takes until it is signed. */
   closeDelayMs = 0;
+  catchUp = (): Promise<void> => Promise.resolve();
   #held: Promise<void> | undefined;
   pin: string;
   /** Every call but lock() fails with this while it is set. */
@@ -199,6 +200,7 @@ export class FakeClient implements HsmClient {
         this.#listeners.add(listener);
         return () => void this.#listeners.delete(listener);
       },
+      catchUp: () => this.catchUp(),
     };
   }
 
