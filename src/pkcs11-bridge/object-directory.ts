@@ -112,7 +112,7 @@ export class ObjectDirectory {
     selector: Selector | undefined,
     test: (key: KeyInfo) => boolean = () => true,
   ): Promise<KeyInfo[]> {
-    const catalog = await this.#follow(context.client, context.options);
+    const catalog = await this.#catalogFor(context, token, selector);
     const keys: KeyInfo[] = [];
     await inTurns(visible(this.#index, context, token, selector), ({ id }) => {
       const key = catalog.get(id);
@@ -158,12 +158,8 @@ export class ObjectDirectory {
   }
 
   async #liveList(context: ListingContext, { token, known, selector }: ListRequest): Promise<List> {
-    const { client, options } = context;
-    const catalog = await this.#follow(client, options);
-    // A caller takes a missing key as final, although another process may just have made it.
-    if (client.connected && !(selector && this.#index.select(token, selector).length > 0))
-      await waitAtMost(catchUpMs, catalog.catchUp()).catch(() => undefined);
-    await this.#update(client, options);
+    await this.#catalogFor(context, token, selector);
+    await this.#update(context.client, context.options);
     // Read the revision first: a concurrent change then marks this list as stale, never as current.
     const current = new Writer().fixed(this.#boot).u64(BigInt(this.#revision)).finish();
     if (!selector && current.equals(known)) return { current, objects: [] };
@@ -194,6 +190,19 @@ export class ObjectDirectory {
     this.#savedIndex ??= new ObjectIndex(this.#file.entries.values());
     const objects = this.#savedIndex.select(token, selector).flatMap((one) => one.objects ?? []);
     return { current: Buffer.concat([savedPrefix, this.#boot]), objects };
+  }
+
+  /** A caller takes a missing key as final, although another process may just have made it. */
+  async #catalogFor(
+    context: ListingContext,
+    token: string,
+    selector: Selector | undefined,
+  ): Promise<KeyCatalog> {
+    const catalog = await this.#follow(context.client, context.options);
+    const named = selector ? visible(this.#index, context, token, selector) : [];
+    if (context.client.connected && named.every(({ id }) => this.#stored.has(id)))
+      await waitAtMost(catchUpMs, catalog.catchUp()).catch(() => undefined);
+    return catalog;
   }
 
   async #update(client: HsmClient, options: CallOptions): Promise<void> {

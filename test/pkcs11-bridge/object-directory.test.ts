@@ -11,10 +11,11 @@ describe("a search of the daemon's objects", () => {
     await search();
   });
 
+  const context = () => ({ client, application: { tag: "a" }, options: {} });
+
   async function search(selector?: Selector): Promise<string> {
-    const context = { client, application: { tag: "a" }, options: {} };
     const request = { token: "dns", known: Buffer.alloc(16), first: 0, selector };
-    return (await directory.page(context, request)).toString("latin1");
+    return (await directory.page(context(), request)).toString("latin1");
   }
 
   for (const selector of [["label", "key 1"], undefined] as const) {
@@ -33,6 +34,19 @@ describe("a search of the daemon's objects", () => {
       expect(await search(selector)).to.equal(usual);
     });
   }
+
+  it("finds such a key although a certificate has its name", async () => {
+    const names = { token: "dns", label: "key 1", id: Buffer.of(1) };
+    await client.storeObject({ ...names, kind: "certificate", value: Buffer.of(0) } as never);
+    const before = await search(["label", "key 1"]);
+    client.catchUp = async () => client.addKeysForShow(1);
+    expect(await search(["label", "key 1"])).to.have.length.above(before.length);
+  });
+
+  it("finds such a key before an application stores a second public key for it", async () => {
+    client.catchUp = async () => client.addKeysForShow(1);
+    expect(await directory.keys(context(), "dns", ["label", "key 1"])).to.have.length(1);
+  });
 
   it("does not ask NATS for a known name, or without a connection", async () => {
     let asked = 0;

@@ -3,7 +3,8 @@
   vars:
     thsm_seen: "{{ thsm_status.stdout | default('{}', true) | from_json }}"
     # These make no restart unsafe, and all but the first can last for days.
-    thsm_harmless: [restart-needed, ds-awaited, ksk-finding, ksk-unchecked, rehearsal-due]
+    thsm_harmless:
+      [restart-needed, ds-awaited, ksk-finding, ksk-unchecked, rehearsal-due, refresh-unfinished]
     thsm_findings: "{{ thsm_seen.findings | default([]) | rejectattr('code', 'in', thsm_harmless + thsm_accepted_warnings) | list }}"
     # An edited configuration has another code than replaced files, but the same cause.
     thsm_warnings: >-
