@@ -107,7 +107,7 @@ describe("npm run bench", function () {
         "--delegations",
         "20",
       );
-      expect(text).to.match(/^\| \. \| 20 \| p256 \| nsec3 \| 32 \| \d+ \| [\d.]+ \|/m);
+      expect(text).to.match(/^\| \. \| 20 \| p256 \| nsec3 \| 256 \| \d+ \| [\d.]+ \|/m);
     },
   );
 });
