@@ -6,7 +6,15 @@ import { reservePort } from "../support/ports.js";
 import { succeed } from "../support/run.js";
 
 /** Each has stored a development cluster. */
-export const releases: readonly string[] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"];
+export const releases: readonly string[] = [
+  "0.1.0",
+  "0.2.0",
+  "0.3.0",
+  "0.4.0",
+  "0.5.0",
+  "0.6.0",
+  "0.7.0",
+];
 /** These have also stored a production cluster, `RELEASE-roster`. So are `0.6.0-no-roster` and `0.6.0-no-keys`. */
 export const releasesWithRoster: readonly string[] = releases.slice(releases.indexOf("0.3.0"));
 /** These archives have a state file beside each key's backups. */
@@ -14,7 +22,7 @@ export const archivesWithStateFiles: readonly string[] = ["0.5.0", "0.5.0-roster
 export const releasedFolder: string = join(packageFolder, "test/released");
 
 /** Rolling upgrades start from this release. `bin/setup --with-released` builds it. */
-export const previous = { version: "0.6.0", commit: "b90899f" } as const;
+export const previous = { version: "0.7.0", commit: "76d645e" } as const;
 export const previousBuild: string = join(packageFolder, ".tools/released", previous.commit);
 
 /** The gate opens the stored production clusters of these releases, and `test:all` opens all. */
