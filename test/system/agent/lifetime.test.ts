@@ -13,6 +13,7 @@ import { limitsFor } from "../../../src/streams/layout/settings.js";
 import { dayMs } from "../../../src/base/util/durations.js";
 import { AgentCluster } from "../../support/agents.js";
 import { natsServers } from "../../support/nats-servers.js";
+import { killFlag } from "../../support/interrupt.js";
 import { isSlow } from "../../support/slow.js";
 import { procedure } from "../../support/steps.js";
 import { clusterStatus } from "../../../src/health/index.js";
@@ -216,11 +217,9 @@ describe("an agent that is killed", function () {
       await site.changeRoster(await site.adding("client", `c${point}`));
       // Each renewal must end at least a second later.
       await daysAgo(-point / 86_400, () => renewCertificates(site.root));
-      const preload = `--import=${new URL("kill-at-write.js", import.meta.url).href}`;
-      const agent = site.startAgent("s1", [], {
-        NODE_OPTIONS: preload,
-        THSM_TEST_KILL_AT: `${point}`,
-      });
+      // The number of writes of agent-state.json depends on timing, and no agent reads them.
+      const flag = killFlag(point, /^renamed? (?!.*agent-state\.json)/);
+      const agent = site.startAgent("s1", [], { NODE_OPTIONS: flag });
       await site.until(`the kill at ${point}`, () => agent.signalCode === "SIGKILL");
       site.startAgent("s1");
       await site.applied();

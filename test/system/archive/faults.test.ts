@@ -24,10 +24,9 @@ import { Receipts } from "../../../src/streams/topics/receipts.js";
 import { rotatedStreams } from "../../../src/streams/layout/eviction.js";
 import { infoOf, isShrunk, shrink } from "../../../src/streams/layout/shrink.js";
 import { dayMs } from "../../../src/base/util/durations.js";
-import { thsmProgram } from "../../support/dev-cluster.js";
 import { failure } from "../../support/errors.js";
 import { eventually } from "../../support/eventually.js";
-import { run } from "../../support/run.js";
+import { interrupt } from "../../support/interrupt.js";
 import { isSlow } from "../../support/slow.js";
 import { procedure } from "../../support/steps.js";
 import { messageHeaders } from "../../../src/streams/connection/headers.js";
@@ -192,19 +191,8 @@ describe("thsm audit archive", function () {
     await rig.sign(5);
     let kills = 0;
     for (let at = 1; ; at += isSlow ? 1 : 4, kills++) {
-      const preload = new URL(`kill-at-write.js?at=${at}`, import.meta.url).href;
-      const { code, text } = await run(process.execPath, [
-        "--import",
-        preload,
-        thsmProgram,
-        "audit",
-        "archive",
-        "--now",
-        "--jobs",
-        "1",
-        "--as",
-        rig.auditorFile,
-      ]);
+      const words = ["audit", "archive", "--now", "--jobs", "1", "--as", rig.auditorFile];
+      const { code, text } = await interrupt(words, at, { only: /^(rename |rm |sync)/ });
       if (code === 0) break;
       expect(code, text).to.equal(-1);
       expect(textOf((await now()).audit), `kill ${at}`).to.equal("");
