@@ -6,7 +6,7 @@ const base = "base/util base/process base/native base/validation base/metrics";
 const formats = `${base} dns identity keys/ceremony`;
 const streams = "streams streams/wire";
 const rules = `${formats} scheme ${streams} keys`;
-const member = `${rules} streams/checkpoint streams/members keys/custodians keys/evidence`;
+const member = `${rules} streams/checkpoint streams/members keys/custodians keys/evidence keys/copies`;
 const tools = `${member} client audit deployment health identity/approvals knot`;
 const views = "base/html health/views admin/views";
 
@@ -36,6 +36,7 @@ const layers = {
   keys: `${formats} scheme streams/wire`,
   "keys/custodians": rules,
   "keys/evidence": rules,
+  "keys/copies": `${rules} keys/custodians`,
   deployment: `${base} identity ${streams}`,
   "node/vault": `${base} identity scheme streams/wire keys keys/custodians`,
   node: `${base} identity identity/approvals scheme ${streams} streams/checkpoint keys keys/ceremony keys/custodians node/vault`,

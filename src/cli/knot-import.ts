@@ -2,14 +2,16 @@
 import { dnskeyOf, publicKeyObject, type KeyInfo } from "../client/index.js";
 import { rsaHashes } from "../dns/dnskey.js";
 import { codeOf, reasonOf } from "../base/errors.js";
+import { explainDanger } from "../health/cluster/safety.js";
 import { Control } from "../knot/control.js";
-import { isSameKey, openKeyFiles, type OpenKey } from "../knot/key-files.js";
+import { isSameKey, openKeyFiles, type KnotKeys, type OpenKey } from "../knot/key-files.js";
 import { chooseToken } from "../admin/key/choose-key.js";
 import { noteUncopiedBackup } from "../admin/backup/copy-notice.js";
+import { configFile } from "../admin/member-config.js";
 import { policyOf } from "../admin/key/policy.js";
 import { asUserFor } from "../base/process/service-user.js";
 import { printWarning } from "../base/process/terminal.js";
-import { keysText, listText } from "../base/util/key-groups.js";
+import { groupKeys, keysText, listText } from "../base/util/key-groups.js";
 import { oneLine } from "../base/util/one-line.js";
 import { command, type Context, type Row } from "./row.js";
 import { openUnlockedClient } from "./login.js";
@@ -36,11 +38,28 @@ See docs/guides/move.md.`,
   exitCodes: { 3: "do not switch the keystore yet" },
   async run({ socket, token, allowShort = false }, context) {
     // Root opens the files as Knot's user, and then becomes the client's. Only the dealer processes read them.
-    const { keys, rolling } = await asUserFor(socket, [], () =>
+    const { keys, directories, rolling } = await asUserFor(socket, [], () =>
       openKeyFiles(Control.atSocket(socket)),
     );
-    const problems = await importAll(context, keys, token, allowShort).finally(() =>
-      Promise.all(keys.flatMap(({ file }) => file?.close() ?? [])),
+    const { problems, held } = await importAll(
+      context,
+      { keys, directories },
+      token,
+      allowShort,
+    ).finally(() => Promise.all(keys.flatMap(({ file }) => file?.close() ?? [])));
+    // THSM_KEY still lists a key whose shares are gone.
+    const { readMargins } = await import("../health/jobs/token-keys.js");
+    const margins = await readMargins(configFile(context));
+    const idle = held.filter(({ keyId }) => {
+      const { spare = -1, safety } = margins.get(keyId) ?? {};
+      return spare < 0 || safety === "deleted";
+    });
+    if (idle.length > 0)
+      problems.push(
+        `the cluster cannot sign with ${keysText(idle)} now, or not for long: run thsm status`,
+      );
+    const dangers = groupKeys(held, ({ keyId }) => explainDanger(margins.get(keyId))).map(
+      ([danger, same]) => `${keysText(same)}: ${danger}`,
     );
     if (rolling.length > 0)
       problems.push(
@@ -48,35 +67,43 @@ See docs/guides/move.md.`,
       );
     const isClean = problems.length === 0;
     const verdict = isClean
-      ? `The token has all ${keys.length} keys, so you can switch the keystore. Until you run thsm knot shred, anyone who reads the key files can sign.`
+      ? `The token has all ${keys.length} keys, so you can switch the keystore. Keep the key files until thsm knot shred destroys them, although anyone who reads them can sign.`
       : "Do not switch the keystore yet. Correct these problems, and repeat the command.";
-    const value = { version: 1, keys: keys.length, problems };
-    return { value, text: [...problems.map(oneLine), verdict], isClean };
+    const value = { version: 1, keys: keys.length, problems, dangers };
+    return { value, text: [...dangers, ...problems, verdict].map(oneLine), isClean };
   },
 });
 
-/** Returns a line for each key that the token still lacks. */
+/** Returns the keys that the token now has, and a line for each that it still lacks. */
 async function importAll(
   context: Context,
-  keys: readonly OpenKey[],
+  { keys, directories }: Pick<KnotKeys<OpenKey>, "keys" | "directories">,
   wanted: string | undefined,
   allowShort: boolean,
-): Promise<string[]> {
+): Promise<{ held: KeyInfo[]; problems: string[] }> {
   const client = await openUnlockedClient(context);
   const token = chooseToken(client, wanted);
-  const held = Map.groupBy(await client.keys(token), ({ id }) => Buffer.from(id).toString("hex"));
+  const known = Map.groupBy(await client.keys(token), ({ id }) => Buffer.from(id).toString("hex"));
   const signal = untilInterrupted();
   const warned = new Set<string>();
-  const [imported, problems]: [KeyInfo[], string[]] = [[], []];
+  const [imported, earlier, problems]: [KeyInfo[], KeyInfo[], string[]] = [[], [], []];
 
   const importKey = async (wantedKey: OpenKey): Promise<string | undefined> => {
-    const { id, path, file, tag, algorithm } = wantedKey;
-    const same = held.get(id);
-    if (same !== undefined)
-      return same.every((one) => isSameKey(wantedKey, dnskeyOf(publicKeyObject(one), []).key))
-        ? undefined
-        : `the token has another key with the id ${id}`;
-    if (file === undefined) return `${path} does not exist`;
+    const {
+      id,
+      paths: [path],
+      file,
+      tag,
+      algorithm,
+    } = wantedKey;
+    const same = known.get(id);
+    if (same !== undefined) {
+      if (!same.every((one) => isSameKey(wantedKey, dnskeyOf(publicKeyObject(one), []).key)))
+        return `the token has another key with the id ${id}`;
+      return void earlier.push(...same);
+    }
+    if (file === undefined || path === undefined)
+      return `${id}.pem does not exist in ${directories.join(" or ")}`;
     // The custodians know a key only by its label, which has room for 64 characters.
     const label = `${wantedKey.zones[0]?.slice(0, 54)} ${wantedKey.isKsk ? "KSK" : "ZSK"} ${tag}`;
     const { key } = await client.importKey({
@@ -112,10 +139,7 @@ async function importAll(
   // Every import must end before the client closes, or its proposal would block the next run.
   const ended = await Promise.allSettled(Array.from({ length: parallelImports }, work));
   context.endProgress(`imported ${imported.length} keys`);
-  const partial = imported.filter(({ lacking }) => lacking.length > 0);
-  if (partial.length > 0)
-    printWarning(`a node has no share of ${keysText(partial)}: run thsm status`);
   if (imported.some(({ backup }) => backup)) noteUncopiedBackup(client);
   for (const one of ended) if (one.status === "rejected") throw one.reason;
-  return problems;
+  return { held: [...earlier, ...imported], problems };
 }

@@ -2,17 +2,18 @@
 import { lstatSync, statSync } from "node:fs";
 import { dirname } from "node:path";
 import { HsmError, reasonOf } from "../base/errors.js";
-import type { SavedKey } from "../knot/fit.js";
 import { Failover } from "../knot/failover.js";
 import { hasProblem, readReport, watchUnit } from "../knot/report.js";
-import { shredKeyFiles } from "../knot/shred.js";
+import { parentDelaySeconds } from "../knot/running.js";
+import { shredKeyFiles, surveyKeyFiles } from "../knot/shred.js";
+import type { Job } from "../health/jobs/jobs.js";
 import { Control } from "../knot/control.js";
 import { Signer, type KnotPaths } from "../knot/signer.js";
 import { Takeover, type TakeoverResult } from "../knot/takeover.js";
 import { Watch } from "../knot/watch.js";
 import { createLogger } from "../base/log.js";
 import { chosenConfig } from "../admin/member-config.js";
-import { actingUser } from "../base/process/service-user.js";
+import { actingUser, asUserFor } from "../base/process/service-user.js";
 import { becomeUser, userWith } from "../base/process/users.js";
 import { counted } from "../base/util/format.js";
 import { alignColumns } from "../base/util/columns.js";
@@ -67,7 +68,8 @@ becomes the standby by itself. See docs/guides/standby.md.`,
     3: "the takeover was refused, or is not complete yet",
   },
   async run(flags, context) {
-    const token = flags.adoptKeys === true ? await tokenKeys(context) : undefined;
+    const token =
+      flags.adoptKeys === true ? await askClient(context, (await jobs()).readTokenKeys) : undefined;
     becomeKnot(flags);
     const terms = { without: [], except: [], force: [], ...flags };
     const result = await new Takeover({ ...terms, token, onProgress: context.progress }).run();
@@ -101,6 +103,15 @@ const watch = command({
       ...durationFlag("how long the active signer must have failed", "seconds", 1, 86_400),
       default: 300,
     },
+    "--parent-delay <duration>": {
+      ...durationFlag(
+        "raise a shorter parent-delay of Knot to this",
+        "seconds",
+        0,
+        parentDelaySeconds,
+      ),
+      default: parentDelaySeconds,
+    },
   },
   help: `
 Without systemd, run it beside knotd, as Knot's user.
@@ -112,7 +123,7 @@ Example:
     becomeKnot(flags);
     const log = createLogger("knot-watch");
     const service = new Watch(
-      new Signer(flags),
+      Object.assign(new Signer(flags), { leastParentDelay: flags.parentDelay }),
       new Failover(flags, flags.takeoverAfter, log),
       log,
     );
@@ -124,25 +135,38 @@ const shred = command({
   description: "destroy the key files that the cluster has replaced",
   flags: socketFlag,
   help: `
-A file is destroyed only if Knot loads its zone's keys from the token, every
-node has a share of its key, and the key has a backup. A KSK's backup must have
-passed a rehearsal. You cannot undo this.
+It looks in the directory of each keystore in Knot's configuration, and destroys
+all of a zone's files or none. Knot must load the zone's keys from the token.
+Each key must be safe in the cluster now: all its nodes confirm their shares,
+and two running machines report its backup. That backup must have passed a
+rehearsal. You cannot undo this.
 
 Example:
   thsm knot shred`,
   exitCodes: { 3: "a key file remains" },
   async run({ socket }, context) {
-    const token = await tokenKeys(context);
+    context.progress("asking Knot to load its keys");
+    const survey = await asUserFor(socket, [], () => surveyKeyFiles(Control.atSocket(socket)));
+    context.progress("asking the nodes for their shares");
+    const token = await askClient(context, (await jobs()).readSavedKeys);
     becomeKnot({ socket });
-    const { destroyed, kept } = await shredKeyFiles(Control.atSocket(socket), token);
+    context.progress("destroying the key files");
+    const { destroyed, kept } = await shredKeyFiles(survey, token);
+    const { directories } = survey;
     const reasons = Array.from(
       groupKeys(kept, ({ reason }) => reason),
       ([reason, same]) =>
         `kept ${listText([...new Set(same.map(({ name }) => name))], 5)}: ${reason}`,
     );
-    const verdict = `Destroyed ${counted(destroyed, "key file")}. Anyone who has a copy, such as a backup of this host, can still sign.`;
-    const text = [...reasons.map(oneLine), verdict];
-    return { value: { version: 1, destroyed, kept }, text, isClean: kept.length === 0 };
+    const where = directories.join(" and ");
+    const verdict =
+      destroyed + kept.length === 0
+        ? `Found no key file in ${where}. If Knot has had another keystore, put it back in the configuration, and repeat the command.`
+        : `Destroyed ${counted(destroyed, "key file")} in ${where}.`;
+    const caveat = "Anyone who has a copy, such as a backup of this host, can still sign.";
+    const text = [...reasons, `${verdict} ${caveat}`].map(oneLine);
+    const value = { version: 1, destroyed, kept, directories };
+    return { value, text, isClean: kept.length === 0 };
   },
 });
 
@@ -151,12 +175,13 @@ export const knotGroup: Group = {
   commands: { setup: knotSetup, takeover, status, watch, import: knotImport, shred },
 };
 
+const jobs = () => import("../health/jobs/jobs.js");
+
 /** Another process becomes the client's user, because this one must still become Knot's. */
-async function tokenKeys(options: GlobalOptions): Promise<SavedKey[]> {
-  const { readTokenKeys } = await import("../health/jobs/jobs.js");
+async function askClient<T>(options: GlobalOptions, job: Job<string, T>): Promise<T> {
   const { runJob } = await import("../health/jobs/run-job.js");
   const configFile = chosenConfig(options);
-  return await runJob(actingUser(configFile), readTokenKeys, configFile);
+  return await runJob(actingUser(configFile), job, configFile);
 }
 
 function linesOf({ outcome, zones, adopted, doubtful, obstacles }: TakeoverResult): string[] {

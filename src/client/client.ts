@@ -75,6 +75,7 @@ import { redealKeys } from "./redeal/redeal.js";
 import type { RestoreContext } from "./restore/context.js";
 import { restoreKeys } from "./restore/restore.js";
 import { refreshKeys } from "./refresh/refresh.js";
+import { BackupKeeper } from "./keys/backup-keeper.js";
 import { SavedStates } from "./keys/saved-states.js";
 import { awaitRevival, reviveKey } from "./keys/revive.js";
 import { Session } from "./session.js";
@@ -114,6 +115,7 @@ export class Client implements HsmClient {
   #stopPulses: (() => void) | undefined;
   #watcher: ChangeWatcher | undefined;
   #states: SavedStates | undefined;
+  #keeper: BackupKeeper | undefined;
   /** Redeals, restores and refreshes in progress in this process. */
   readonly #changes = new Set<Promise<unknown>>();
   readonly #closing = new AbortController();
@@ -578,6 +580,7 @@ export class Client implements HsmClient {
     await Promise.all([...this.#sessions].map((session) => session.close()));
     this.#replacements?.close();
     this.#stopPulses?.();
+    this.#keeper?.close();
     this.#closing.abort();
     this.#dealers.close();
     // Let key generations and redeals record their cancellation before the connection closes.
@@ -657,6 +660,7 @@ export class Client implements HsmClient {
       this.#replacements = new Replacements(bus, this);
       if (this.#cluster.roster) this.#stopPulses = sendPulses(bus.connection, this.name);
       void this.#states.sweep();
+      this.#keeper = new BackupKeeper(bus.backups, this.#config.loginFile, this.#log);
     }
     this.#bus = bus;
     bus.orphanedFiles.takeOver();

@@ -51,7 +51,7 @@ export interface ConnectOptions {
   readonly configFile: string;
   /** Receives the client's log events. Default: nothing is logged. */
   readonly log?: Logger;
-  /** While it is unlocked, the client reshares the keys of nodes that the roster has replaced, as the daemon does. */
+  /** While it is unlocked, the client reshares the keys of nodes that the roster has replaced, as the daemon does. It also fetches the backups that it lacks. */
   readonly followsReplacements?: boolean;
   /**
    * Without this function, a call waits only briefly for the client's first reading of the keys. With it, a call waits

@@ -341,7 +341,8 @@ export const faultTable = {
     remedy: "verifyBackups",
   },
   "backup-not-copied": {
-    meaning: "An auditor that keeps copies has lacked a key's current backup for five minutes.",
+    meaning:
+      "A key's current backup is on fewer than two running machines, only on nodes, or not on an auditor.",
     remedy: "copyBackups",
   },
   "key-lacks-tags": { meaning: "A key does not require round tags.", remedy: "requireTags" },

@@ -61,7 +61,7 @@ const remedies = {
   refresh: "thsm key refresh {KEY}    # on a client of the key's token",
   requireTags: "thsm key refresh --require-tags    # on a client of the key's token",
   verifyBackups: "thsm backup verify /var/lib/thsm-pkcs11d/backup    # on that client",
-  copyBackups: "thsm audit archive    # on that auditor's host, while the client runs",
+  copyBackups: "thsm audit archive    # on the auditor's host, while the clients' daemons run",
   guardHelp: "thsm ceremony guard --help    # on the ceremony host",
   approveGuard: "thsm node approve    # on each node; get the id from an approver",
   listStatements: "thsm ceremony list    # on the ceremony host",

@@ -1,6 +1,12 @@
 /** @module Applies a round's permissions, and the members of the catalogs, to the running Knot. */
 import { readMembers, storeMembers } from "./catalog.js";
-import { memberChanges, permissionChanges, type Change, type Permissions } from "./running.js";
+import {
+  delayChanges,
+  memberChanges,
+  permissionChanges,
+  type Change,
+  type Permissions,
+} from "./running.js";
 import type { Zone } from "./setup.js";
 import type { Signer, Survey } from "./signer.js";
 
@@ -11,7 +17,9 @@ export async function applyPermissions(
   wanted: ReadonlyMap<string, Permissions>,
 ): Promise<boolean> {
   const { settings, zones } = survey.setup;
-  if (!(await configure(signer, survey, permissionChanges(settings, wanted)))) return false;
+  const delays = delayChanges(settings, signer.leastParentDelay);
+  if (!(await configure(signer, survey, [...delays, ...permissionChanges(settings, wanted)])))
+    return false;
   await tell(
     survey,
     "zone-notify",

@@ -15,13 +15,6 @@ export interface TokenKey {
   readonly created: number;
 }
 
-export interface SavedKey extends TokenKey {
-  /** Every node has a share, and the key has a backup. */
-  readonly isSafe: boolean;
-  /** The custodians have opened that backup in a rehearsal. */
-  readonly isRehearsed: boolean;
-}
-
 export function signersOf({ zoneSigners, keySigners }: Version): string[] {
   return [...zoneSigners, ...keySigners];
 }

@@ -3,6 +3,7 @@ import { join } from "node:path";
 import { membersFile } from "./catalog.js";
 import { signingSeconds } from "./control.js";
 import { marks, secondariesGroup } from "./marks.js";
+import { parentDelaySeconds } from "./running.js";
 import { directoryIn, keyZones } from "./setup.js";
 
 /** Each address is `ADDRESS`, `ADDRESS@PORT` or `ADDRESS@PORT@tls`. */
@@ -91,7 +92,12 @@ export function signerConfig(layout: Layout, knot: number, former: string = ""):
       secondary.length > 0 ? [{ id: "serials", remote: secondariesGroup, action: "query" }] : [],
     ),
     section("submission", [
-      { id: "parent", parent: idsOf(parents), "check-interval": "10m", "parent-delay": "1h" },
+      {
+        id: "parent",
+        parent: idsOf(parents),
+        "check-interval": "10m",
+        "parent-delay": `${parentDelaySeconds / 86_400}d`,
+      },
     ]),
     section("policy", [
       { id: "threshold", ...policyFor(knot, former, layout.hasLargeZone), ...layout.policy },

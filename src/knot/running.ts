@@ -14,6 +14,22 @@ export interface Permissions {
   readonly rolls: boolean;
 }
 
+/**
+ * Knot keeps the old KSK for the DS record's TTL plus this time. A resolver that omits RRSIGs tells Knot only what is left of
+ * that TTL in its cache. So this alone covers the longest TTL that resolvers honour, a week (RFC 8767, section 4), and a day
+ * for the parent's servers.
+ */
+export const parentDelaySeconds: number = 8 * 86_400;
+
+/** Raises each shorter `parent-delay` to `seconds`. */
+export function delayChanges(settings: KnotSettings, seconds: number): Change[] {
+  return [...settings.section("submission")].flatMap(([id, entry]) =>
+    Number(entry.get("parent-delay") ?? 0) < seconds
+      ? [["conf-set", `submission[${id}].parent-delay`, String(seconds)]]
+      : [],
+  );
+}
+
 /** A signed zone that `wanted` lacks gets no permission. */
 export function permissionChanges(
   settings: KnotSettings,
@@ -104,6 +120,7 @@ export function withoutPermissions(settings: KnotSettings): string {
   const lines = Iterator.from(settings.all()).flatMap(({ section, id, item, value }) => {
     const isOurs =
       item === "manual" ||
+      (item === "parent-delay" && Number(value) <= parentDelaySeconds) ||
       id !== unpaused(id) ||
       (item === "notify" && [secondariesGroup, ""].includes(value));
     if (item === "domain")

@@ -48,6 +48,8 @@ export class Signer {
   readonly configFile: string;
   /** Known from the first lock on. */
   directory: string | undefined;
+  /** In seconds. Only the service sets it, so that a takeover does not override the service's flag. */
+  leastParentDelay: number = 0;
   readonly #without: readonly string[];
   /** The stored configuration for which this process has just reloaded Knot. If that has not helped, it must not loop. */
   #reloaded = "";

@@ -2,65 +2,86 @@
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { createUser } from "@nats-io/nkeys";
 import { expect } from "chai";
 import type { Msg, NatsConnection, PublishOptions } from "nats";
-import { selectionOf } from "../../src/audit/backups/fetch.js";
-import { Allowances } from "../../src/audit/backups/store.js";
+import { selectionOf } from "../../src/keys/copies/fetch.js";
+import { Allowances } from "../../src/keys/copies/store.js";
 import { listBackups } from "../../src/keys/custodians/backup-directory.js";
 import { backupHash } from "../../src/keys/custodians/backup.js";
 import { withAgent, type AgentInput } from "../../src/deployment/agent-permissions.js";
 import { permissionsByRole } from "../../src/deployment/nats-permissions.js";
 import type { Role } from "../../src/identity/cluster.js";
+import type { IdentityKey } from "../../src/identity/identity-key.js";
+import { loginKeyOf } from "../../src/streams/connection/login.js";
 import { writeFileDurably } from "../../src/identity/secret-file.js";
 import { keptBackupsOf } from "../../src/streams/members/member.js";
 import {
-  copySubject,
   mostWanted,
   prefixOf,
   publishWant,
   wantedIn,
-  wantSubject,
+  type Keeper,
 } from "../../src/streams/channels/backup-relay.js";
-import { keyOf, rosterCluster } from "../support/rosters.js";
+import { entryOf, keyOf, rosterCluster } from "../support/rosters.js";
 
 const hash = "ab".repeat(32);
 
-function wantOf(keeper: string, signer: string): Msg {
+function wantOf(keeper: Keeper, key: IdentityKey): Msg {
   let message: unknown;
   const publish = (subject: string, data: Buffer, options: PublishOptions): void => {
     message = { subject, data, ...options, string: () => data.toString() };
   };
-  publishWant({ publish } as unknown as NatsConnection, keeper, keyOf(signer), [hash]);
+  publishWant({ publish } as unknown as NatsConnection, keeper, key, [hash]);
   return message as Msg;
 }
 
-describe("the list of backup files that an auditor asks a client to send", () => {
-  const cluster = rosterCluster({ roster: { quorum: 3, archiving: ["aud"], backupCopies: true } });
+describe("the list of backup files that a keeper asks the others to send", () => {
+  const login = loginKeyOf(createUser().getSeed());
+  const client = [{ ...entryOf("alice"), login: login.nkey }];
+  const token = [{ name: "dns", clients: ["alice"] }];
+  const roster = { quorum: 3, archiving: ["aud"] };
+  const cluster = rosterCluster({ client, token, roster: { ...roster, backupCopies: true } });
 
-  it("is accepted only if an auditor that keeps backups has signed and sent the list", () => {
-    const want = wantOf("aud", "aud");
-    expect(wantedIn(want, cluster)).to.deep.equal([prefixOf(hash)]);
-    expect(wantedIn(wantOf("aud", "eve"), cluster)).to.deep.equal([]);
-    expect(wantedIn({ ...want, reply: "" }, cluster)).to.deep.equal([]);
-    expect(wantedIn({ ...want, headers: undefined } as unknown as Msg, cluster)).to.deep.equal([]);
-    expect(wantedIn(want, rosterCluster())).to.deep.equal([]);
-  });
+  for (const [keeper, key] of [
+    [{ name: "aud", role: "auditor" }, keyOf("aud")],
+    [{ name: "alice", role: "client" }, login.key],
+  ] as const)
+    it(`is accepted only if the ${keeper.role} keeps backups, and has signed and sent the list`, () => {
+      const want = wantOf(keeper, key);
+      expect(wantedIn(want, cluster)).to.deep.equal([prefixOf(hash)]);
+      for (const other of [
+        wantOf(keeper, keyOf("eve")),
+        wantOf({ ...keeper, role: keeper.role === "client" ? "auditor" : "client" }, key),
+        { ...want, reply: "" },
+        { ...want, headers: undefined },
+      ])
+        expect(wantedIn(other as Msg, cluster)).to.equal(undefined);
+      expect(wantedIn(want, rosterCluster({ client, token, roster }))).to.equal(undefined);
+    });
 
   it("and the files sent in reply use NATS subjects that only clients and backup-keeping auditors may access", () => {
-    const agent = { backupKeepers: ["aud"], nodes: [] } as unknown as AgentInput;
-    const granted = (role: Role, name: string): string[] => {
+    const granted = (role: Role, name: string, backupKeepers?: string[]): string[] => {
+      const agent = { backupKeepers, nodes: [] } as unknown as AgentInput;
       const { publish, subscribe } = withAgent(agent, role, name, permissionsByRole[role](name));
-      return [...publish.allow, ...subscribe.allow].filter((one) =>
-        /^(thsm-backup|[*>])/.test(one),
+      return [publish.allow, subscribe.allow].map((subjects) =>
+        subjects
+          .filter((one) => /^(thsm-backup|[*>])/.test(one))
+          .join(" ")
+          .replaceAll("thsm-backup.v1.", ""),
       );
     };
-    expect(granted("client", "alice")).to.deep.equal([
-      copySubject("aud", "alice"),
-      wantSubject("*"),
+    expect(granted("client", "alice", [])).to.deep.equal([
+      "need.alice copy.*.alice",
+      "need.* copy.alice.* want.* give.alice.*",
     ]);
-    expect(granted("auditor", "aud")).to.deep.equal([wantSubject("aud"), copySubject("aud", "*")]);
+    expect(granted("auditor", "aud", ["aud"])).to.deep.equal([
+      "want.aud give.*.aud",
+      "need.* copy.aud.*",
+    ]);
     for (const role of ["auditor", "node", "operator"] as const)
-      expect(granted(role, "other"), role).to.deep.equal([]);
+      expect(granted(role, "other", ["aud"]), role).to.deep.equal(["", ""]);
+    expect(granted("client", "alice")).to.deep.equal(["", ""]);
   });
 
   it("always names the most urgent files if not all fit, and names each other file sooner or later", () => {
@@ -86,14 +107,14 @@ describe("an auditor's backup directory", () => {
 
   it("limits one client's backups to about a fifth of the disk, which leaves space for other clients", () => {
     const [free, file] = [1000 << 20, 1 << 20];
-    const allowances = new Allowances(free, [], []);
+    const allowances = new Allowances(free);
     let files = 0;
     for (; allowances.hasRoom("eve"); files++) allowances.add("eve", file);
     expect([files, allowances.hasRoom("alice")]).to.deep.equal([200, true]);
 
-    const recorded = { keyId: "", epoch: 0, hash, client: "eve", isCurrent: true };
-    const copy = { name: "", hash, bytes: 200 * file, changedMs: 0, isObsolete: false };
-    expect(new Allowances(800 * file, [recorded], [copy]).hasRoom("eve")).to.equal(false);
+    const later = new Allowances(800 * file);
+    later.count("eve", 200 * file);
+    expect(later.hasRoom("eve")).to.equal(false);
   });
 
   it("is rechecked at once for a changed file, and after a day for an unchanged file", async () => {

@@ -113,3 +113,23 @@ describe("the rollovers of two signers in the status of another machine", () => 
     expect(notesOn(waiting, ["ns"])).to.deep.equal([]);
   });
 });
+
+describe("a signer that the service only monitors", () => {
+  async function warningsFor(submission: string): Promise<string[]> {
+    const run = new DoctorRun();
+    const settings = KnotSettings.running(
+      `policy[p].keystore = hsm\npolicy[p].ksk-submission = s\n${submission}`,
+    );
+    const knot = { settings, keystores: new Map([["hsm", undefined]]), change: "edit" };
+    await checkPair(run.of("signer"), knot as unknown as Knot);
+    return run.warnings.map((one) => publicText(one, run.facts.checked));
+  }
+
+  it("gets a finding if the old KSK could leave before the DS record's TTL has passed", async () => {
+    const parent = "submission[s].parent = resolver\n";
+    for (const delay of ["", "submission[s].parent-delay = 3600"])
+      expect((await warningsFor(parent + delay)).join()).to.include("set parent-delay: 8d");
+    expect(await warningsFor(`${parent}submission[s].parent-delay = 691200`)).to.deep.equal([]);
+    expect(await warningsFor("")).to.deep.equal([]);
+  });
+});

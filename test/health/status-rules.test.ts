@@ -26,11 +26,12 @@ import {
 /** `found` has each warning's code, with its machine if it has one, and `note` for a note. `text` matches their texts. */
 type Row = [what: string, planted: Planted, found: string, text?: RegExp];
 
-function table(title: string, rows: Row[]): void {
+function table(title: string, rows: Row[], ignored?: RegExp): void {
   describe(`the rules of thsm status on ${title}`, () => {
     for (const [what, planted, expected, text = /^/] of rows)
       it(`find ${expected || "nothing"} ${what}`, () => {
-        const { findings, warnings, notes } = judge(viewOf(planted));
+        const { findings, warnings, ...status } = judge(viewOf(planted));
+        const notes = status.notes.filter((one) => ignored?.test(one) !== true);
         const found = findings.map((one) =>
           [one.code, one.machine ?? one.node ?? one.server].join(" ").trim(),
         );
@@ -640,8 +641,24 @@ describe("a doctor's finding on a zone", () => {
 
 const hash = "cd".repeat(32);
 const [has, lacks] = [{ copies: [copyMark(hash)] }, { copies: [copyMark("ef".repeat(32))] }];
-const copying = clusterOf();
+/** A production cluster always has a note on its deletion delay, which these tables do not concern. */
+const [production, onDelay] = [{ tlsCa: "ca.crt" }, /be revived/];
+const copying = clusterOf(production);
 advance(copying, { backupCopies: true });
+
+const madeAgo = (ms: number, client = "ns") => ({
+  keyId,
+  hash,
+  token: "dns",
+  client,
+  sinceMs: nowMs - ms,
+});
+const saved = {
+  ...keyOf(),
+  backups: [{ hash, dealing: keyOf().dealing.hash, time: ago(3600), opening: 2, custodians: [] }],
+};
+const on = (host: string) => ({ ...has, host: `${host}.example.net` });
+const resting = { ...has, time: ago(600), mayBeOffline: true };
 
 /** ns, or a client that is gone, has made the backup an hour ago. */
 const copies = (
@@ -649,7 +666,9 @@ const copies = (
   more: Planted = {},
   client = "ns",
 ): Planted => ({
-  backups: [{ keyId, hash, token: "dns", client, sinceMs: nowMs - hourMs }],
+  cluster: clusterOf(production),
+  records: [saved],
+  backups: [madeAgo(hourMs, client)],
   report,
   ...more,
 });
@@ -660,37 +679,79 @@ const newRoster = {
   events: [{ kind: "roster", time: ago(100), text: "" } as const],
 };
 
-table("the copies of a backup", [
-  ["if the client has lost the file", copies({ ns: lacks }), "backup-missing"],
-  ["if an offline client had lost it", copies({ ns: early(600) }), "backup-missing"],
-  ["if the auditor lacks it too", copies({ ns: lacks, aud: lacks }, keeping), "backup-missing"],
+table(
+  "the copies of a backup",
   [
-    "if the auditor has not reported since",
-    copies({ ns: lacks, aud: early(10) }, keeping),
-    "backup-missing",
+    ["if the client has lost the file", copies({ ns: lacks }), "backup-missing"],
+    ["if an offline client had lost it", copies({ ns: early(600) }), "backup-missing"],
+    ["if the auditor lacks it too", copies({ ns: lacks, aud: lacks }, keeping), "backup-missing"],
+    [
+      "if the auditor has not reported since",
+      copies({ ns: lacks, aud: early(10) }, keeping),
+      "backup-missing",
+    ],
+    [
+      "if only another client has it",
+      copies({ ns: lacks, ns2: has }),
+      "backup-not-copied",
+      /it is on ns2. .* --backup-copies$/,
+    ],
+    ["if its client was replaced", copies({ ns2: lacks }, {}, "gone"), "backup-missing"],
+    [
+      "if the auditor has that client's file",
+      copies({ ns2: lacks, aud: has }, keeping, "gone"),
+      "backup-not-copied",
+      /it is on aud. Check that ns, ns2 run/,
+    ],
+    ["if no machine reports", copies({ ns2: lacks }, { expectsReports: false, reports: [] }), ""],
+    ["if the client's report is too early", copies({ ns: early(25) }), "backup-not-copied"],
+    ["if the client has more files", copies({ ns: { ...lacks, hasMoreCopies: true } }), ""],
+    [
+      "if only another token's client lacks it",
+      copies({ web: lacks }, {}, "gone"),
+      "backup-not-copied",
+    ],
+    [
+      "if an auditor's report is unread",
+      copies({ ns: lacks, aud: { gap: "older" } }),
+      "backup-not-copied, restart-needed aud",
+    ],
+    ["if the keeper lacks it", copies({ ns: has, aud: lacks }, keeping), "backup-not-copied"],
+    ["if only the keeper has reported", copies({ aud: lacks }, keeping), "backup-not-copied"],
+    ["if an auditor that keeps no copies lacks it", copies({ ns: has, ns2: has, aud: lacks }), ""],
+    [
+      "soon after the backup",
+      copies({ ns: has, aud: lacks }, { ...keeping, backups: [madeAgo(200_000)] }),
+      "",
+    ],
+    ["if a client and the auditor have it", copies({ ns: has, aud: has }, keeping), ""],
+    ["if one of those is a node", copies({ ns: has, aud: on("h4") }, keeping), ""],
+    ["if both are nodes", copies({ ns: on("h3"), aud: on("h4") }, keeping), "backup-not-copied"],
+    ["if both are one machine", copies({ ns: has, aud: on("ns1") }, keeping), "backup-not-copied"],
+    [
+      "if one of those is dead",
+      copies({ ns: has, aud: has }, { ...keeping, overdue: ["ns"] }),
+      "backup-not-copied, report-missing ns",
+      /it is on aud\./,
+    ],
+    [
+      "if one of those is a ceremony host that is off",
+      copies({ ns: resting, aud: has }, keeping),
+      "",
+    ],
+    [
+      "if the loss of the token's keys is accepted",
+      copies({ ns: has }, { config: { acceptKeyLoss: ["dns"] } }),
+      "",
+    ],
+    [
+      "soon after a new roster",
+      copies({ ns: has, aud: lacks }, { ...keeping, history: newRoster }),
+      "",
+    ],
   ],
-  ["if only another client has it", copies({ ns: lacks, ns2: has }), "note", /^only one machine/],
-  ["if its client was replaced", copies({ ns2: lacks }, {}, "gone"), "backup-missing"],
-  ["if the auditor has that client's file", copies({ ns2: lacks, aud: has }, keeping, "gone"), ""],
-  ["if only another client lacks it", copies({ ns2: lacks }), ""],
-  ["if the client's report is too early", copies({ ns: early(25) }), ""],
-  ["if the client has more files", copies({ ns: { ...lacks, hasMoreCopies: true } }), ""],
-  ["if only another token's client lacks it", copies({ web: lacks }, {}, "gone"), ""],
-  [
-    "if an auditor's report is unread",
-    copies({ ns: lacks, aud: { gap: "older" } }),
-    "restart-needed aud",
-  ],
-  ["if the keeper lacks it", copies({ ns: has, aud: lacks }, keeping), "backup-not-copied"],
-  ["if only the keeper has reported", copies({ aud: lacks }, keeping), "backup-not-copied"],
-  ["if an auditor that keeps no copies lacks it", copies({ ns: has, ns2: has, aud: lacks }), ""],
-  ["soon after the backup", copies({ ns: has, aud: early(200) }, keeping), ""],
-  [
-    "soon after a new roster",
-    copies({ ns: has, aud: lacks }, { ...keeping, history: newRoster }),
-    "",
-  ],
-]);
+  onDelay,
+);
 
 const daysAgo = (days: number): string => ago(86_400 * days);
 /** The first backup, of a key that has since been destroyed, has this age. */
@@ -701,25 +762,61 @@ const aged = (days: number, ...events: [kind: RecentEvent["kind"], days: number]
   return copies({ ns: has, ns2: has }, { history });
 };
 
-table("the custodians' rehearsal", [
-  ["in the first year", aged(364), ""],
-  ["after a year without one", aged(366, ["destruction", 1]), "rehearsal-due"],
-  ["a year after the last one", aged(800, ["rehearsal", 366]), "rehearsal-due"],
-  ["after a recent one", aged(800, ["rehearsal", 700], ["rehearsal", 364]), ""],
-  ["after a recent restore", aged(800, ["restore", 364]), ""],
-  ["if no active key has a backup", { ...aged(366), backups: [] }, ""],
-]);
+table(
+  "the custodians' rehearsal",
+  [
+    ["in the first year", aged(364), ""],
+    ["after a year without one", aged(366, ["destruction", 1]), "rehearsal-due"],
+    ["a year after the last one", aged(800, ["rehearsal", 366]), "rehearsal-due"],
+    ["after a recent one", aged(800, ["rehearsal", 700], ["rehearsal", 364]), ""],
+    ["after a recent restore", aged(800, ["restore", 364]), ""],
+    ["if no active key has a backup", { ...aged(366), backups: [] }, ""],
+  ],
+  onDelay,
+);
 
 describe("the copies of a backup in thsm status", () => {
-  it("are the machines that have read the file, with a date for one that is offline", () => {
+  it("are the machines that have read the file, with a date for one that is offline, and without a dead one", () => {
     const planted = copies({
-      ns: { ...has, time: ago(600), mayBeOffline: true },
+      ns: resting,
       aud: has,
-      ns2: lacks,
+      ns2: { ...has, time: ago(600) },
     });
     expect(judge(viewOf(planted)).margins[0]?.backupCopies).to.deep.equal([
       { machine: "aud" },
       { machine: "ns", lastRead: ago(600) },
     ]);
   });
+});
+
+describe("whether a key is safe in the cluster now", () => {
+  const both = { ns: has, aud: has };
+  const damaged = { unusable: [{ key: keyId, cause: "in-memory" }] };
+  const faulty = { findings: [{ code: "node-files", text: "its secret is gone" }] };
+  const deleted = { ...newTimes(), deleted: new Map([[keyId, ago(60)]]) };
+  const partial = { ...saved, dealing: { ...saved.dealing, holders: [1, 2, 3] } };
+  const rows: [string, Planted, string][] = [
+    ["all confirm it", copies(both), "safe"],
+    ["the auditor is on a node", copies({ ns: has, aud: on("h4") }), "safe"],
+    ["a node is down", copies(both, { down: ["n4"] }), "shares-unverified"],
+    ["no node sends a report", copies(both, { nodeReports: new Map() }), "shares-unverified"],
+    ["a share is damaged", copies(both, { nodeReport: { n1: damaged } }), "shares-unverified"],
+    [
+      "a node's files have a fault",
+      copies(both, { nodeReport: { n1: faulty } }),
+      "shares-unverified",
+    ],
+    ["a node never got its share", copies(both, { records: [partial] }), "shares-unverified"],
+    ["it is being deleted", copies(both, { history: deleted }), "deleted"],
+    ["it has no backup", { report: both }, "no-backup"],
+    ["no machine reports", copies({}, { reports: [], expectsReports: false }), "too-few-copies"],
+    ["the auditor is dead", copies(both, { overdue: ["aud"] }), "too-few-copies"],
+    ["the client is off", copies({ ns: resting, aud: has }), "too-few-copies"],
+    ["the auditor has an older backup", copies({ ns: has, aud: lacks }), "too-few-copies"],
+    ["only nodes have the backup", copies({ ns: on("h3"), aud: on("h4") }), "too-few-copies"],
+  ];
+  for (const [what, planted, expected] of rows)
+    it(`is ${expected} if ${what}`, () => {
+      expect(judge(viewOf(planted)).margins[0]?.safety).to.equal(expected);
+    });
 });

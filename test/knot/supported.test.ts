@@ -2,7 +2,13 @@
 import { expect } from "chai";
 import { membersIn, readMembers } from "../../src/knot/catalog.js";
 import type { Control } from "../../src/knot/control.js";
-import { memberChanges, permissionChanges, withoutPermissions } from "../../src/knot/running.js";
+import {
+  delayChanges,
+  memberChanges,
+  parentDelaySeconds,
+  permissionChanges,
+  withoutPermissions,
+} from "../../src/knot/running.js";
 import { KnotSettings } from "../../src/knot/settings.js";
 import { setupIn } from "../../src/knot/setup.js";
 import { failure } from "../support/errors.js";
@@ -101,6 +107,23 @@ describe("the changes of Knot's running configuration", () => {
       "conf-set policy[p].manual off",
     ]);
     expect(changes(active, { "a.": all, "b.": all })).to.deep.equal([]);
+  });
+
+  it("raise a parent-delay that a resolver's shortened TTL would make too short", () => {
+    const settings = ["", "3600", "691200", "1209600"].map((delay) =>
+      KnotSettings.running(
+        `submission.id = s\n${delay && `submission[s].parent-delay = ${delay}`}`,
+      ),
+    );
+    const raise = [["conf-set", "submission[s].parent-delay", "691200"]];
+    expect(settings.map((one) => delayChanges(one, parentDelaySeconds))).to.deep.equal([
+      raise,
+      raise,
+      [],
+      [],
+    ]);
+    // The service must not take its own change for a lost reload.
+    expect(new Set(settings.map(withoutPermissions)).size).to.equal(2);
   });
 
   it("give no permission to a zone that the service has not judged", () => {

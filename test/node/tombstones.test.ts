@@ -3,7 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
 import type { NatsConnection } from "nats";
-import { withRecordedBackups } from "../../src/audit/backups/recorded.js";
+import { withKeyChanges } from "../../src/audit/backups/changes.js";
 import { HsmError } from "../../src/base/errors.js";
 import { silentLogger as log } from "../../src/base/log.js";
 import { KeyRecords } from "../../src/client/keys/key-records.js";
@@ -396,13 +396,14 @@ describe("the first start after an upgrade that changes the state of keys", () =
       ],
       "an auditor that keeps backups": [
         ".keys.snapshot",
-        "backups",
-        (reader) =>
-          withRecordedBackups(cluster, reader, dir, async ({ tracker, backups, changed }) => [
-            contentsOf(tracker.table),
-            backups,
-            changed,
-          ]),
+        "copies",
+        async (reader) => {
+          let state: unknown;
+          await withKeyChanges(cluster, reader, dir, async ({ tracker, changed }) => {
+            state = [contentsOf(tracker.table), tracker.times.backups, changed];
+          });
+          return state;
+        },
       ],
     };
     for (const [program, [name, reader, start]] of Object.entries(programs)) {

@@ -1,5 +1,6 @@
 /** @module The output of `thsm status`. Its tables and warnings are those of the dashboard. */
 import type { ClusterStatus } from "../../health/index.js";
+import { explainDanger } from "../../health/cluster/safety.js";
 import { firstLine } from "../../health/cluster/next-step.js";
 import { placeOf, problemsOf, type ProblemGroup } from "../../health/cluster/problems.js";
 import { keyTable } from "../../health/views/status/keys.js";
@@ -87,11 +88,19 @@ function factLines(status: ClusterStatus): string[] {
     );
   const copies = groupKeys(margins, ({ backupCopies: all = [] }) => {
     if (all.length === 0) return undefined;
+    const running = all.flatMap(({ machine, lastRead }) => (lastRead ? [] : machine));
     const dates = all.flatMap(({ machine, lastRead }) =>
-      lastRead === undefined ? [] : `; last read on ${machine} at ${lastRead}`,
+      lastRead === undefined ? [] : `last read on ${machine} at ${lastRead}`,
     );
-    return `${all.length} ${all.length === 1 ? "copy" : "copies"}, on ${all.map(({ machine }) => machine).join(", ")}${dates.join("")}`;
+    const count = `${running.length} ${running.length === 1 ? "copy" : "copies"}, on ${running.join(", ")}`;
+    return [...(running.length > 0 ? [count] : []), ...dates].join("; ");
   });
   for (const [text, same] of copies) lines.push(`backup of ${keysText(same)}: ${text}`);
+  const imported = margins.filter(({ isImported }) => isImported);
+  for (const [text, same] of groupKeys(
+    imported,
+    (one) => explainDanger(one) ?? "safe in the cluster",
+  ))
+    lines.push(`imported ${keysText(same)}: ${text}`);
   return lines;
 }

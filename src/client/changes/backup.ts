@@ -85,9 +85,9 @@ export async function backUp(
   return [path, ...(await copyForKeepers(bus, path, bytes))];
 }
 
-/** Auditors get only the files in the client's own directory. After a failure, status warns that they lack this one. */
+/** The other keepers get only the files in the client's own directory. After a failure, status warns that they lack this one. */
 async function copyForKeepers(bus: Bus, original: string, bytes: Uint8Array): Promise<string[]> {
-  if (bus.cluster.backupKeepers.length === 0) return [];
+  if (bus.cluster.roster?.backupCopies !== true) return [];
   const path = resolve(bus.backupDirectory, basename(original));
   if (path === original) return [];
   try {
@@ -97,7 +97,7 @@ async function copyForKeepers(bus: Bus, original: string, bytes: Uint8Array): Pr
   } catch (error) {
     bus.log.warn(
       { event: "cannot-copy-a-backup", path, error: describeError(error) },
-      "cannot put a copy of the backup where the auditors get it",
+      "cannot put a copy of the backup where the other members get it",
     );
     return [];
   }

@@ -3,8 +3,9 @@
  * cannot tell is never taken to lack a file. Pure.
  */
 import type { BackupCopy } from "../../client/keys/margins.js";
+import { isKeptBy } from "../../keys/current-backups.js";
 import { copyMark, isUnread, type MachineReport } from "../../streams/channels/machine-report.js";
-import { isCurrent } from "./machines.js";
+import { judgeReport } from "./machines.js";
 import { oncePerView, type View } from "./view.js";
 
 /** Covers the difference between two clocks, and the checks between the listing of the directory and the report. */
@@ -13,9 +14,11 @@ const writtenMs = 30_000;
 const copiedMs = 300_000;
 
 interface Whereabouts {
-  /** By key. Empty if no machine has the file, and absent if that is unknown. */
+  /** By key. Empty if no running machine has the file, and absent if that is unknown. */
   readonly copies: Map<string, BackupCopy[]>;
-  /** By key: the keepers that should have a copy by now, and have none. */
+  /** The keys whose file not even a dead machine is known to have. */
+  readonly missing: Set<string>;
+  /** By key, once the copies are due and the reports can tell: the members that should have one, and report none. */
   readonly late: Map<string, string[]>;
 }
 
@@ -26,8 +29,18 @@ function mayListFiles(report: MachineReport): boolean {
     : report.copies !== undefined;
 }
 
+/** Undefined for a dead machine. A ceremony host is off on purpose, and one that boots has yet to report. */
+function describeCopy(report: MachineReport, view: View): BackupCopy | undefined {
+  const { name: machine, time: lastRead, role, zoneCount = 0 } = report;
+  const state = judgeReport(report, view);
+  if (state === "reporting") return { machine };
+  const isResting = state === "offline" && role === "client" && zoneCount === 0;
+  return isResting || state === "awaited" ? { machine, lastRead } : undefined;
+}
+
 export const locateBackups: (view: View) => Whereabouts = oncePerView((view) => {
-  const { members, tokens, backupKeepers } = view.cluster;
+  const { cluster } = view;
+  const { members, tokens, backupKeepers } = cluster;
   const serving = members.flatMap(({ name, retired }) => (retired ? [] : name));
   const machines = view.reports
     .filter((report) => serving.includes(report.name) && mayListFiles(report))
@@ -37,30 +50,54 @@ export const locateBackups: (view: View) => Whereabouts = oncePerView((view) => 
       timeMs: Date.parse(report.time),
       marks: new Set(report.copies),
       isWhole: report.copies !== undefined && !report.hasMoreCopies,
-      copy: { machine: report.name, ...(!isCurrent(report, view) && { lastRead: report.time }) },
+      copy: describeCopy(report, view),
     }));
-  // The newest roster may have turned the copies on.
+  // Other warnings name a report that is incomplete. Where no machine reports, none can be expected.
+  const unsure = new Set([
+    ...machines.flatMap(({ name, isWhole, copy }) => (isWhole || !copy ? [] : name)),
+    ...serving.filter(
+      (name) => !view.expectsReports && view.reports.every((one) => one.name !== name),
+    ),
+  ]);
+  // The newest roster may have turned the copies on, or added a keeper.
   const rosterTime = view.history.events.findLast(({ kind }) => kind === "roster")?.time;
   const rosterMs = rosterTime ? Date.parse(rosterTime) : 0;
-  const found: Whereabouts = { copies: new Map(), late: new Map() };
-  for (const { keyId, token, hash, client, sinceMs } of view.backups) {
+  const found: Whereabouts = { copies: new Map(), missing: new Set(), late: new Map() };
+  for (const backup of view.backups) {
+    const { keyId, token, hash, client, sinceMs } = backup;
     const mark = copyMark(hash);
-    const copies = machines.flatMap(({ marks, copy }) => (marks.has(mark) ? copy : []));
+    const holders = machines.filter(({ marks }) => marks.has(mark));
+    const copies = holders.flatMap(({ copy }) => copy ?? []);
     // A machine that has not reported since the backup was made is no reason to assume a copy.
     const recent = machines.filter(({ timeMs }) => sinceMs + writtenMs < timeMs);
     const lacking = recent.filter(({ isWhole, marks }) => isWhole && !marks.has(mark));
+    const { clients = [] } = tokens.find(({ name }) => name === token) ?? {};
     // A retired client's files belong on its successor, which may be any client of the token.
-    const owners = serving.includes(client)
-      ? [client]
-      : tokens.find(({ name }) => name === token)?.clients;
+    const owners = serving.includes(client) ? [client] : clients;
     const isMissing =
-      lacking.length === recent.length && lacking.some(({ name }) => owners?.includes(name));
-    if (copies.length > 0 || isMissing) found.copies.set(keyId, copies);
-    const dueMs = Math.max(sinceMs, rosterMs) + copiedMs;
-    const late = lacking.flatMap(({ name, timeMs }) =>
-      backupKeepers.includes(name) && dueMs < timeMs ? name : [],
-    );
-    if (late.length > 0) found.late.set(keyId, late);
+      holders.length === 0 &&
+      lacking.length === recent.length &&
+      lacking.some(({ name }) => owners.includes(name));
+    if (isMissing) found.missing.add(keyId);
+    if (holders.length > 0 || isMissing) found.copies.set(keyId, copies);
+    const keepers = [...clients.filter((one) => isKeptBy(cluster, one, backup)), ...backupKeepers];
+    const without = keepers.filter((name) => copies.every(({ machine }) => machine !== name));
+    const isDue = Math.max(sinceMs, rosterMs) + copiedMs < view.nowMs;
+    if (isDue && !without.some((name) => unsure.has(name))) found.late.set(keyId, without);
   }
   return found;
+});
+
+/** Whether two machines have these copies, and one of them is no node. The loss of all nodes must leave a backup. */
+export function isSpread(copies: readonly BackupCopy[], view: View): boolean {
+  const { byMember, ofNodes } = listHosts(view);
+  const hosts = new Set(copies.map(({ machine }) => byMember.get(machine)));
+  return hosts.size >= 2 && !hosts.isSubsetOf(ofNodes);
+}
+
+/** Members that report one host name share a machine. */
+const listHosts = oncePerView(({ reports, cluster }) => {
+  const byMember = new Map(reports.map(({ name, host }) => [name, host ?? `member ${name}`]));
+  const ofNodes = new Set(cluster.parties.flatMap(({ name }) => byMember.get(name) ?? []));
+  return { byMember, ofNodes };
 });

@@ -17,6 +17,7 @@ import { rules } from "./rules/index.js";
 import { listOlderShares } from "./rules/keys.js";
 import { describeProposals } from "./rules/nodes.js";
 import { applyRules, listAnswering } from "./rules/rule.js";
+import { judgeSafety } from "./safety.js";
 import { describeStreams } from "./stream-status.js";
 import type { ClusterStatus, Deadline } from "./types.js";
 import type { View } from "./view.js";
@@ -29,6 +30,9 @@ export function judge(view: View): ClusterStatus {
   const keys = { proposed: 0, active: 0, abandoned: 0, destroyed: 0 };
   for (const { state } of records) keys[state] += 1;
   const names = new Map(records.map(({ keyId, name }) => [keyId, name]));
+  const imported = new Set(
+    records.flatMap(({ keyId, proposal }) => (proposal.imported ? keyId : [])),
+  );
   const [zones, guardedKeys] = [listZones(view), listGuardedKeys(view)];
   const approvals = listGuardedZones(view).map(({ approval }) => approval);
   const status: ClusterStatus = {
@@ -42,7 +46,12 @@ export function judge(view: View): ClusterStatus {
     keys,
     margins: listMargins(view).map((one) => {
       const backupTime = one.hasBackup && history.backups.get(one.keyId)?.time;
-      return backupTime ? Object.assign(one, { backupTime }) : one;
+      return Object.assign(
+        one,
+        backupTime && { backupTime },
+        imported.has(one.keyId) && { isImported: true },
+        { safety: judgeSafety(one, view) },
+      );
     }),
     clusterDigest: clusterDigest(cluster),
     ...(cluster.roster && {

@@ -1,9 +1,9 @@
 /** @module Reads the state of all keys for `thsm status`, starting from its own snapshot or that of the host's service. */
 import type { Cluster } from "../../identity/cluster.js";
-import { presentBackup } from "../../keys/backups.js";
+import { listCurrentBackups } from "../../keys/current-backups.js";
 import { needsResharing } from "../../keys/dealing.js";
 import { guardInForce } from "../../keys/guard-record.js";
-import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
+import type { KeyRecord } from "../../keys/key-record.js";
 import { needsRecord } from "../../keys/key-summary.js";
 import type { KeyTimes } from "../../keys/key-times.js";
 import { KeyTracker, type TrackerState } from "../../keys/key-tracker.js";
@@ -19,7 +19,7 @@ import {
 } from "../../streams/files/snapshot-file.js";
 import { Snapshots, type Snapshot, type SnapshotsOptions } from "../../streams/files/snapshots.js";
 import type { KeyNames } from "../key-names.js";
-import type { CurrentBackup, NamedRecord, View } from "./view.js";
+import type { NamedRecord, View } from "./view.js";
 import type { Viewer } from "./viewer.js";
 
 export interface KeysRead {
@@ -155,16 +155,6 @@ export function unpackKeys(
     const name = names.nameOf({ id, zone, guard, isUser: (one) => cluster.mayUse(one, token) });
     return name === undefined ? record : Object.assign({ name }, record);
   });
-  const backups = [...history.backups].flatMap(([keyId, last]): CurrentBackup | [] => {
-    const { state, token = "" } = tracker.table.get(keyId)?.summary ?? {};
-    if (state !== "active") return [];
-    const current = { ...last, keyId, token, sinceMs: Date.parse(last.activeAt ?? last.time) };
-    if (last.activeAt !== undefined) return current;
-    // The history has the backup of a later dealing, which was not activated.
-    const record = tracker.get(keyId);
-    const backup = record && presentBackup(record);
-    const client = backup && dealingWith(record, backup.dealing)?.proposal.client;
-    return backup && client ? { ...current, hash: backup.hash, client } : [];
-  });
+  const backups = listCurrentBackups(tracker);
   return { tracker, history, records, summaries, backups };
 }

@@ -45,6 +45,7 @@ export function withOwn(
       {},
       isOverdue ? fresh : old,
       { findings: [...fresh.findings, ...kept] },
+      fresh.copies && { copies: fresh.copies, hasMoreCopies: fresh.hasMoreCopies },
       isWhole && !isOverdue && { zones, zonesTime, zoneCount, hasOnlyKeys: false },
     );
   });

@@ -7,6 +7,7 @@ import type { BackupWish } from "../../client/api.js";
 import type { ClientConfig } from "../../client/config.js";
 import type { CommonSettings } from "../../deployment/server-settings.js";
 import type { Cluster, Role } from "../../identity/cluster.js";
+import type { CurrentBackup } from "../../keys/current-backups.js";
 import type { KeyRecord } from "../../keys/key-record.js";
 import type { KeySummary } from "../../keys/key-summary.js";
 import { newTimes, type KeyTimes } from "../../keys/key-times.js";
@@ -44,17 +45,6 @@ export interface Archive {
   readonly auditor: string;
   readonly receipt?: StoredReceipt["event"];
   /** The time of that receipt, or else of the first entry of THSM_KEY. */
-  readonly sinceMs: number;
-}
-
-/** The newest backup of an active key. */
-export interface CurrentBackup {
-  readonly keyId: string;
-  readonly token: string;
-  readonly hash: string;
-  /** The client that has written the file. */
-  readonly client: string;
-  /** The file existed at this time. */
   readonly sinceMs: number;
 }
 

@@ -1,6 +1,7 @@
 /** @module Everything that root does with another user's rights. Inputs and results are plain data, apart from functions in an input. */
 import { asHsmError, describeError, isDenial, type HsmError } from "../../base/errors.js";
-import type { SavedKey } from "../../knot/fit.js";
+import type { TokenKey } from "../../knot/fit.js";
+import type { SavedKey } from "../../knot/shred.js";
 import { readStatus, UnseenStatusError } from "../cluster/status.js";
 import type { Standing } from "../cluster/types.js";
 import type { PartName } from "../faults.js";
@@ -26,8 +27,12 @@ import { publishOwnReport } from "./publish.js";
 export type Job<Input, Result> = (input: Input, run: DoctorRun) => Promise<Result>;
 
 /** The other jobs start faster without the client. */
-export async function readTokenKeys(configFile: string): Promise<SavedKey[]> {
+export async function readTokenKeys(configFile: string): Promise<TokenKey[]> {
   return await (await import("./token-keys.js")).listTokenKeys(configFile);
+}
+
+export async function readSavedKeys(configFile: string): Promise<SavedKey[]> {
+  return await (await import("./token-keys.js")).listSavedKeys(configFile);
 }
 
 export const jobs: Readonly<Record<string, Job<never, unknown>>> = {
@@ -47,6 +52,7 @@ export const jobs: Readonly<Record<string, Job<never, unknown>>> = {
   readApexes,
   readLogFiles,
   readOpenDnssec,
+  readSavedKeys,
   readStatus,
   readTokenKeys,
   readWatch,

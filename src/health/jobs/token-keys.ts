@@ -1,25 +1,60 @@
-/** @module The keys that a client can use, by which a signer finds the id of a published key. */
-import { connect, dnskeyOf, publicKeyObject } from "../../client/index.js";
-import type { SavedKey } from "../../knot/fit.js";
+/** @module The keys that a client can use, by which a signer finds the id of a published key, and their present state. */
+import { readClientConfig, servedBackupsOf } from "../../client/config.js";
+import { connect, dnskeyOf, publicKeyObject, type KeyInfo } from "../../client/index.js";
+import type { KeyMargin } from "../../client/keys/margins.js";
+import type { TokenKey } from "../../knot/fit.js";
+import type { SavedKey } from "../../knot/shred.js";
 import { silentLogger } from "../../base/log.js";
+import { explainDanger } from "../cluster/safety.js";
+import { readStatus } from "../cluster/status.js";
+import { DoctorRun } from "../host/doctor-run.js";
+import { noteCopies } from "../host/roles/backups.js";
 
-export async function listTokenKeys(configFile: string): Promise<SavedKey[]> {
+export async function listTokenKeys(configFile: string): Promise<TokenKey[]> {
+  return (await listKeys(configFile)).map(describeKey);
+}
+
+/** The status comes last, so that it is the newest evidence. */
+export async function listSavedKeys(configFile: string): Promise<SavedKey[]> {
+  const keys = await listKeys(configFile);
+  const margins = await readMargins(configFile);
+  return keys.map((key) => {
+    const margin = margins.get(key.keyId);
+    // A refresh may have made another backup between the two readings.
+    const since = margin?.backupTime;
+    const isRehearsed = key.exposures.some(
+      ({ kind, time }) =>
+        kind === "rehearsed" && key.backup && since && time >= key.backup.time && time >= since,
+    );
+    return Object.assign(describeKey(key), { danger: explainDanger(margin), isRehearsed });
+  });
+}
+
+/** By key. This client's own backup files are read now, instead of being taken from its last report. */
+export async function readMargins(configFile: string): Promise<Map<string, KeyMargin>> {
+  const [config, run] = [await readClientConfig(configFile), new DoctorRun()];
+  const { name } = config;
+  await noteCopies(run, name, servedBackupsOf(config));
+  const report = run.facts.reportOf({ name, role: "client", isJoined: false }, []);
+  const own = [Object.assign(report, { copies: report.copies ?? [] })];
+  const { margins } = await readStatus({ configFile, own, isOwnPartial: true });
+  return new Map(margins.map((one) => [one.keyId, one]));
+}
+
+async function listKeys(configFile: string): Promise<KeyInfo[]> {
   const client = await connect({ configFile, log: silentLogger });
   try {
     const keys = await Promise.all(client.tokens.map((token) => client.keys(token)));
-    return keys
-      .flat()
-      .filter(({ state, id }) => state === "active" && id.length > 0)
-      .map((key) => ({
-        id: Buffer.from(key.id).toString("hex"),
-        key: Buffer.from(dnskeyOf(publicKeyObject(key), []).key).toString("base64"),
-        created: Math.floor(Date.parse(key.createdAt) / 1000),
-        isSafe: key.lacking.length === 0 && key.backup !== undefined && key.ends === undefined,
-        isRehearsed: key.exposures.some(
-          ({ kind, time }) => kind === "rehearsed" && key.backup && time >= key.backup.time,
-        ),
-      }));
+    return keys.flat().filter(({ state, id }) => state === "active" && id.length > 0);
   } finally {
     await client.close();
   }
+}
+
+function describeKey(key: KeyInfo): TokenKey {
+  return {
+    id: Buffer.from(key.id).toString("hex"),
+    key: Buffer.from(dnskeyOf(publicKeyObject(key), []).key).toString("base64"),
+    created: Math.floor(Date.parse(key.createdAt) / 1000),
+  };
 }

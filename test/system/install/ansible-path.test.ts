@@ -90,12 +90,13 @@ needs(bootableHosts(), installed("go")).describe("the short path to production",
     await isHealthy();
   });
 
-  step("destroys the KSKs' files only after a rehearsal", async () => {
+  step("destroys the key files only after a rehearsal", async () => {
     const destroy = section("Destroy the key files");
     const files = (): Promise<string> => site.on("ns1", "ls /var/lib/knot/keys/keys | wc -l");
     const shred = destroy.command("thsm knot shred");
+    await site.until("ns1", "thsm status | grep '^imported .*: safe in the cluster' || ! sleep 5");
     expect(await site.on("ns1", `${shred} || echo $?`)).to.match(/no rehearsal[^]*3$/);
-    expect(await files()).to.equal(`${site.zones.length}`);
+    expect(await files()).to.equal(`${2 * site.zones.length}`);
 
     const rehearse = destroy.command("THSM_PIN=", { THSM_PIN: "THSM_PIN" });
     const rehearsal = new Terminal(site, "ns1", rehearse, []);

@@ -1,4 +1,5 @@
-/** @module An archiving auditor's copies of the backups, from a cluster's opt-in onwards. */
+/** @module The auditors' and the clients' copies of the backups, from a cluster's opt-in onwards. */
+import { existsSync } from "node:fs";
 import {
   appendFile,
   readdir,
@@ -12,7 +13,8 @@ import {
 import { join } from "node:path";
 import { expect } from "chai";
 import type { ArchiveRun } from "../../../src/audit/index.js";
-import { readClientConfig, type KeyInfo } from "../../../src/client/index.js";
+import { servedBackupsOf } from "../../../src/client/config.js";
+import { connect, readClientConfig, type KeyInfo } from "../../../src/client/index.js";
 import { readKeyState, stateFileOf } from "../../../src/keys/custodians/key-state.js";
 import type { ClusterStatus, StatusFinding } from "../../../src/health/index.js";
 import { createCustodians } from "../../support/custodians.js";
@@ -98,7 +100,6 @@ describe("an auditor's copies of the clients' key backups", function () {
     );
     old = await generate("old");
     expect((await archive()).backups).to.equal(undefined);
-    expect((await status("client")).notes.join()).to.include("cluster change --backup-copies");
   });
 
   step(
@@ -119,10 +120,21 @@ describe("an auditor's copies of the clients' key backups", function () {
   );
 
   step("are included in the number of copies that thsm status shows for a backup", async () => {
-    const { margins, warnings, notes } = await status("auditor");
+    const { margins, warnings, notes } = await status("client", "auditor");
     expect(margins[0]?.backupCopies).to.have.lengthOf(2);
     expect([...warnings, ...notes].filter((text) => text.includes("backup"))).to.deep.equal([]);
     expect((await cluster.thsm("status")).text).to.match(/^backup of key old .*: 2 copies, on /m);
+  });
+
+  step("replace a file that the client has lost", async () => {
+    await rm(join(own, nameOf(old)));
+    await eventually("the client's copy", async () => {
+      await archive();
+      return (await backupsIn(own)).includes(nameOf(old));
+    });
+    expect(await readFile(join(own, nameOf(old)))).to.deep.equal(
+      await readFile(join(kept, nameOf(old))),
+    );
   });
 
   step(
@@ -159,6 +171,13 @@ describe("an auditor's copies of the clients' key backups", function () {
     expect(await backupsIn(kept)).to.deep.equal(before);
     await rename(cluster.path(name), join(kept, "by hand.backup"));
     expect((await archive()).backups).to.include({ copied: 0, lacking: 1 });
+    // The client gets it back, and leaves the link alone.
+    const copy = name.replace(".backup", ".2.backup");
+    await eventually("the client's copy", async () => {
+      await archive();
+      return (await backupsIn(own)).includes(copy);
+    });
+    await Promise.all([rm(join(own, copy)), rm(join(kept, "by hand.backup"))]);
   });
 
   step(
@@ -171,6 +190,13 @@ describe("an auditor's copies of the clients' key backups", function () {
       expect(await backupsIn(kept)).to.deep.equal(before);
     },
   );
+
+  step("are not made of a destroyed key's backup", async () => {
+    const key = await generate("brief");
+    await cluster.thsmJson("key", "destroy", key.keyId);
+    expect((await archive()).backups).to.include({ copied: 0 });
+    expect(await backupsIn(own)).to.include(nameOf(key));
+  });
 
   step("are made even if the archiving of the audit log fails", async () => {
     const key = await generate("unarchived");
@@ -198,7 +224,6 @@ describe("an auditor's copies of the clients' key backups", function () {
       } finally {
         await client.close();
       }
-      await rm(join(kept, "by hand.backup"));
       await generate("later");
       expect((await archive()).backups).to.include({ copied: 1, lacking: 2 });
       expect(await readKeyState(stateFileOf(kept, keyId))).to.include({ label: "renamed" });
@@ -235,6 +260,26 @@ describe("an auditor's copies of the clients' key backups", function () {
       ]);
     },
   );
+
+  step("give the daemon of a new client the current backups of its token", async () => {
+    await writeSecondConfig(cluster, at("client2"));
+    const configFile = at("client2", "client.toml");
+    const second = await connect({ configFile, followsReplacements: true });
+    try {
+      const keys = await second.keys("dns");
+      const due = keys.filter(({ label }) => !["lost", "linked"].includes(label)).map(nameOf);
+      const directory = servedBackupsOf(await readClientConfig(configFile));
+      await eventually("the copies", async () => {
+        await archive();
+        return existsSync(directory) && (await backupsIn(directory)).length >= due.length;
+      });
+      expect(await backupsIn(directory))
+        .to.have.members(due)
+        .and.have.length(4);
+    } finally {
+      await second.close();
+    }
+  });
 
   step(
     "are stored outside the archive, and a failure to copy does not stop archiving",

@@ -27,10 +27,9 @@ import { writeSmallZone } from "../../support/small-zone.js";
 import { fixture, procedure } from "../../support/steps.js";
 import { installed, needs } from "../../support/needs.js";
 import { findProgram } from "../../../src/base/process/find-program.js";
-import { listTokenKeys } from "../../../src/health/jobs/token-keys.js";
+import { listSavedKeys } from "../../../src/health/jobs/token-keys.js";
 import { Control } from "../../../src/knot/control.js";
-import type { SavedKey } from "../../../src/knot/fit.js";
-import { shredKeyFiles } from "../../../src/knot/shred.js";
+import { shredKeyFiles, surveyKeyFiles, type SavedKey } from "../../../src/knot/shred.js";
 import { dsRecord } from "../../../src/admin/key/ksk.js";
 
 const zone = "threshold.example";
@@ -261,7 +260,9 @@ describe("importing keys", function () {
     let earlier: string[];
     const path = (name: string): string => cluster.path("knot", name);
     const tool = async (name: string, ...args: string[]): Promise<string> =>
-      (await succeed(findProgram(name)!, ["-c", path("knot.conf"), ...args])).stdout.toString();
+      (
+        await succeed(findProgram(name)!, ["-c", path("knot.conf"), ...args], { env: cluster.env })
+      ).stdout.toString();
     const moveIn = (...flags: string[]): Promise<Outcome> =>
       cluster.thsm("knot", "import", "--socket", path("knot.sock"), ...flags);
     const generate = async (name: string, ...attributes: string[]): Promise<string> =>
@@ -374,16 +375,19 @@ zone:
     });
 
     const files = (): string[] => readdirSync(path("keys/keys")).toSorted();
-    /** This cluster has no custodians. test/system/install/ansible-path has real backups and a rehearsal. */
+    /** This cluster has no custodians. shred.test.ts has real backups and a rehearsal. */
     async function shred(change: (key: SavedKey) => Partial<SavedKey>): Promise<string[]> {
-      const token = await listTokenKeys(cluster.env["THSM_CONFIG"]!);
+      const token = await listSavedKeys(cluster.env["THSM_CONFIG"]!);
       const saved = token.map((key) => ({
         ...key,
-        isSafe: true,
+        danger: undefined,
         isRehearsed: true,
         ...change(key),
       }));
-      const { kept } = await shredKeyFiles(Control.atSocket(path("knot.sock")), saved);
+      const { kept } = await shredKeyFiles(
+        await surveyKeyFiles(Control.atSocket(path("knot.sock"))),
+        saved,
+      );
       return [...new Set(kept.map(({ reason }) => reason))];
     }
 
@@ -396,7 +400,7 @@ zone:
       await configure("manual: on\n    keystore: hsm");
       await tool("knotc", "-b", "reload");
       const { code, text } = await cluster.thsm("knot", "shred", "--socket", path("knot.sock"));
-      expect([code, text]).to.match(/^3,kept .*lacks a share or a backup[^]*Destroyed 0 key files/);
+      expect([code, text]).to.match(/^3,kept .*it has no backup[^]*Destroyed 0 key files/);
       expect((await shred(() => ({ id: "00" }))).join()).to.match(/^the token lacks/);
       expect((await shred(() => ({ key: "AAAA" }))).join()).to.match(/^the token lacks/);
       expect(files()).to.deep.equal(before);
@@ -406,15 +410,22 @@ zone:
       const [before, control] = [files(), Control.atSocket(path("knot.sock"))];
       // knotc prints this while a reload holds Knot's lock.
       control.complete = () => Promise.resolve({ text: "OK\n", errors: [] });
-      expect((await rejection(shredKeyFiles(control, []), Error)).message).to.include("busy");
+      expect((await rejection(surveyKeyFiles(control), Error)).message).to.include("busy");
       expect(files()).to.deep.equal(before);
     });
 
-    step("destroys a KSK's file only after a rehearsal, and never an unknown file", async () => {
+    step("destroys all of a zone's files or none, and never an unknown file", async () => {
       await writeFile(path("keys/keys/other.pem"), "");
+      const before = files();
       expect((await shred(() => ({ isRehearsed: false }))).join()).to.include("no rehearsal");
-      // Each zone has a KSK, and two of them share another.
-      expect(files()).to.have.length(5);
+      expect(files()).to.deep.equal(before);
+      // b.test shares a key with a.test, and so keeps its files too.
+      const [zskOfA] = /^\w+(?= .* ZSK)/m.exec(await tool("keymgr", "a.test", "list"))!;
+      await shred(({ id }) => (id === zskOfA ? { danger: "lost" } : {}));
+      const listing = await tool("keymgr", "listed.test", "list");
+      expect(files())
+        .to.deep.equal(before.filter((name) => !listing.includes(name.slice(0, -4))))
+        .and.have.length(before.length - 2);
       expect((await shred(() => ({}))).join()).to.match(/^no zone has this key/);
       expect(files()).to.deep.equal(["other.pem"]);
       await tool("knotc", "-b", "zone-sign", "listed.test", "a.test");

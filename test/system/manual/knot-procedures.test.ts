@@ -11,6 +11,8 @@ import { dsCheck, ServedZone } from "./served-zone.js";
 
 /** One step of a rollover with the guide's policy, and a margin. */
 const rolloverStep = 2 * hour + 60;
+/** The DS record's TTL, `parent-delay` and a margin. */
+const dsWait = (24 + 8 * 24) * hour + 60;
 
 describe("a zone behind a secondary and a caching resolver", function () {
   this.timeout(600_000);
@@ -90,6 +92,18 @@ describe("a zone behind a secondary and a caching resolver", function () {
       await zone.check();
     });
 
+    it("gets a parent-delay that covers any TTL, also in a setup with a shorter one", async () => {
+      const { active } = zone;
+      const delay = (): Promise<string> =>
+        active.shell("knotc conf-read 'submission[parent].parent-delay'");
+      expect(await delay()).to.match(/ 691200$/);
+      await active.shell(
+        "sed -i 's/parent-delay: .*/parent-delay: 1h/' /etc/knot/thsm.conf; knotc reload",
+      );
+      for (let i = 0; i < 2; i++) await active.round();
+      expect(await delay()).to.match(/ 691200$/);
+    });
+
     it("keeps its updates and its SOA serial when Knot is restored from a backup", async () => {
       const { active } = zone;
       await zone.update();
@@ -162,7 +176,7 @@ describe("a zone behind a secondary and a caching resolver", function () {
       await active.shell("knotc reload");
       for (const seconds of [0, rolloverStep, rolloverStep]) await zone.wait(seconds);
       await zone.replaceDs();
-      for (const seconds of [dsCheck, 25 * hour + 60, rolloverStep]) await zone.wait(seconds);
+      for (const seconds of [dsCheck, dsWait, rolloverStep]) await zone.wait(seconds);
       const algorithms = await active.shell("knotc zone-read example.com @ DNSKEY");
       expect(algorithms.match(/(?<=DNSKEY 25\d 3 )\d+/g)).to.deep.equal(["14", "14"]);
     });
@@ -216,6 +230,8 @@ describe("a zone behind a secondary and a caching resolver", function () {
     await zone.replaceDs();
     await afterChange?.();
     for (const seconds of [dsCheck, rolloverStep, 23 * hour + 60]) await zone.wait(seconds);
+    expect(await zone.tags("KSK"), "after the TTL alone").to.include(old);
+    await zone.wait(dsWait - 24 * hour);
     expect(await zone.tags("KSK"))
       .to.have.length(1)
       .and.not.include(old);

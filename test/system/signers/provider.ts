@@ -132,7 +132,7 @@ END`);
     // A KSK rollover must not wait for hours. Here Knot runs as root, but the reports read its configuration as the user knot.
     for (const signer of [signer1, signer2])
       await signer.shell(
-        "sed -i 's/check-interval: 10m/check-interval: 1/; s/parent-delay: 1h/parent-delay: 2/' /etc/knot/thsm.conf; chmod 755 /var/lib/knot/thsm",
+        "sed -i 's/check-interval: 10m/check-interval: 1/; s/parent-delay: 8d/parent-delay: 2/' /etc/knot/thsm.conf; chmod 755 /var/lib/knot/thsm",
       );
     for (const role of ["source", "secondary1", "secondary2"] as const)
       await this.servers[role].start();

@@ -95,9 +95,9 @@ export class Server {
     });
   }
 
-  /** Starts what thsm-knot-watch.service runs. */
+  /** Starts what thsm-knot-watch.service runs. A KSK rollover must not wait for days. */
   startWatch(flags: string = "--interval 1"): void {
-    this.watch = this.#spawn("watch", `thsm knot watch ${flags}`);
+    this.watch = this.#spawn("watch", `thsm knot watch --parent-delay 0 ${flags}`);
   }
 
   async stopWatch(): Promise<void> {

@@ -70,7 +70,7 @@ export function notesOn({ dnskeys, copies }: Pick<ImportedKey, "dnskeys" | "copi
   return [
     `the DNSKEY is unchanged: ${dnskeys.map(dnskeyText).join(", or ")}`,
     "Warning: anyone who has a copy of the private key can sign without the nodes.",
-    `Once the zone is signed through the token, destroy all copies${copies.length > 0 ? ":" : "."}`,
+    `Keep the copies until the zone is signed through the token, thsm status shows the key as "safe in the cluster", and its backup has passed a rehearsal. Then destroy them all${copies.length > 0 ? ":" : "."}`,
     ...copies.map((copy) => `  shred -u ${shellQuote(copy)}`),
     "Remember backups, snapshots, the old signer's disk, and the token that the key was exported from.",
   ];

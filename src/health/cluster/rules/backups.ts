@@ -15,8 +15,8 @@ import {
 import { isExpired } from "../../../keys/redeal.js";
 import { mayHaveOtherCustodians } from "../../../streams/wire/cluster-digest.js";
 import { dayMs } from "../../../base/util/durations.js";
-import { keysText, keyText, listText, titleOf } from "../../../base/util/key-groups.js";
-import { locateBackups } from "../backup-copies.js";
+import { keyText, listText, titleOf } from "../../../base/util/key-groups.js";
+import { isSpread, locateBackups } from "../backup-copies.js";
 import { listMargins } from "../reserves.js";
 import type { KeyGuard } from "../types.js";
 import type { View } from "../view.js";
@@ -37,8 +37,7 @@ export const backupRules: readonly Rule[] = [
   checkRestores,
   checkRehearsal,
   eachKey("backup-missing", describeMissing),
-  eachKey("backup-not-copied", describeUncopied),
-  noteSingleCopies,
+  checkCopies,
 ];
 
 function identify({ opening, custodians }: CustodianSet): string {
@@ -46,7 +45,7 @@ function identify({ opening, custodians }: CustodianSet): string {
 }
 
 function isMissing({ keyId }: KeyRecord, view: View): boolean {
-  return locateBackups(view).copies.get(keyId)?.length === 0;
+  return locateBackups(view).missing.has(keyId);
 }
 
 /** The sets of custodians who can restore keys. */
@@ -140,21 +139,27 @@ function describeMissing(key: KeyRecord, view: View): KeyText {
   return ": no machine reports the current backup in its backupDirectory. Put a copy there on a client, or make a new backup (docs/keys/backup.md)";
 }
 
-function describeUncopied(key: KeyRecord, view: View): KeyText {
-  const { copies, late } = locateBackups(view);
-  const keepers = late.get(key.keyId);
-  if (!keepers || isMissing(key, view)) return false;
-  const source = copies.get(key.keyId)?.[0]?.machine ?? "the client that made it";
-  return `: auditor ${keepers.join(", ")} has no copy of the current backup. Check that thsm-pkcs11d runs on ${source}, then run thsm audit archive on the auditor's host. Or copy the file to its backupDirectory`;
-}
-
-/** Only a note, because the administrators may copy the files to places that make no reports. */
-function* noteSingleCopies(view: View): Findings {
-  const { roster, backupKeepers } = view.cluster;
-  const single = listMargins(view).filter(({ backupCopies }) => backupCopies?.length === 1);
-  if (!roster || backupKeepers.length > 0 || single.length === 0) return;
-  const flags = `${roster.backupCopies ? "" : " --backup-copies"}${roster.archiving.length > 0 ? "" : " --archiving AUDITOR"}`;
-  yield note(
-    `only one machine has the backup of ${keysText(single)}. To let the archiving auditors keep copies, run thsm cluster change${flags}`,
-  );
+/** An auditor's directory is the one that leaves the site, so it needs every backup. A development cluster has only one machine. */
+function* checkCopies(view: View): Findings {
+  const { roster, backupKeepers, isProduction } = view.cluster;
+  const { copies, missing, late } = locateBackups(view);
+  const flags = `${roster?.backupCopies ? "" : " --backup-copies"}${roster?.archiving.length ? "" : " --archiving AUDITOR"}`;
+  yield* warnOfKeys("backup-not-copied", listActive(view), (key) => {
+    const [held = [], without] = [copies.get(key.keyId), late.get(key.keyId)];
+    if (without === undefined || missing.has(key.keyId)) return false;
+    const isFew = isProduction && isPrecious(key, view) && !isSpread(held, view);
+    const auditors = without.filter((name) => backupKeepers.includes(name));
+    if (!isFew && auditors.length === 0) return false;
+    const holders = held.map(({ machine }) => machine).join(", ") || "no running machine";
+    const fault = isFew
+      ? `the current backup needs two running machines, of which one is no node, but it is on ${holders}`
+      : `auditor ${auditors.join(", ")} reports no copy of the current backup`;
+    const remedy =
+      without.length > 0 && roster?.backupCopies
+        ? `Check that ${without.join(", ")} ${without.length === 1 ? "runs and reports" : "run and report"}: a client's thsm-pkcs11d and an auditor's thsm audit archive fetch the file from a machine that has it`
+        : flags
+          ? `To let other machines keep copies, run thsm cluster change${flags}`
+          : "Add an archiving auditor, or a client of the token, on another machine";
+    return `: ${fault}. ${remedy}`;
+  });
 }

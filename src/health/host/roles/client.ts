@@ -114,7 +114,7 @@ async function checkNewKeys(
   const report = (text: string): void =>
     run.report("SETTING_WRONG", `${path}: ${text}`, edit(path));
   // Without either, the client's administrator keeps any backups elsewhere.
-  if (backupDirectory !== undefined || cluster?.backupKeepers.length)
+  if (backupDirectory !== undefined || cluster?.roster?.backupCopies)
     await noteCopies(run, name, servedBackupsOf(config));
   let backup;
   if (backupDirectory !== undefined && (custodians ?? cluster?.keys.custodians)?.length) {

@@ -10,6 +10,7 @@ import {
   type ZoneReport,
 } from "../../../knot/report.js";
 import { secondariesGroup } from "../../../knot/marks.js";
+import { parentDelaySeconds } from "../../../knot/running.js";
 import { directoryIn, isMaintained } from "../../../knot/setup.js";
 import { hostForm } from "../../../streams/channels/machine-report.js";
 import { dayMs } from "../../../base/util/durations.js";
@@ -86,14 +87,23 @@ function reportTakeover(
   run.reportAs("takeover-refused", "KNOT_ZONE", text, refusal);
 }
 
-/** With a timeout, Knot withdraws the old KSK whether or not the parent has the new DS record. */
+/** The service only monitors this signer, so a person must correct what would withdraw the old KSK too early. */
 function checkSubmissions(run: DoctorRun, { settings, keystores, change }: Knot): undefined {
-  const isRisky = (policy: KnotEntry): boolean =>
-    keystores.has(policy.get("keystore") ?? "") &&
-    Number(policy.get("ksk-lifetime")) > 0 &&
-    Number(settings.get("submission", "timeout", policy.get("ksk-submission"))) > 0;
-  const text = publicly`Knot's submission has a timeout, so the next KSK rollover can make its zones bogus: remove that setting`;
-  if (settings.section("policy").values().some(isRisky)) run.reportRisk("KNOT_ZONE", text, change);
+  for (const policy of settings.section("policy").values()) {
+    if (!settings.listIn(policy.get("keystore")).some((id) => keystores.has(id))) continue;
+    const get = (item: string): string | undefined =>
+      settings.get("submission", item, policy.get("ksk-submission"));
+    if (Number(policy.get("ksk-lifetime")) > 0 && Number(get("timeout")) > 0) {
+      const text = publicly`Knot's submission has a timeout, so the next KSK rollover can make its zones bogus: remove that setting`;
+      run.reportRisk("KNOT_ZONE", text, change);
+    }
+    if (get("parent") && Number(get("parent-delay") ?? 0) < parentDelaySeconds) {
+      const delay = `parent-delay: ${parentDelaySeconds / 86_400}d`;
+      run.facts.checked.add(delay);
+      const text = publicly`Knot may learn a shortened TTL of the DS record from its parent, so the next KSK rollover can make its zones bogus: set ${delay} in Knot's submission`;
+      run.reportRisk("KNOT_ZONE", text, change);
+    }
+  }
 }
 
 /** Knot's configuration names the other servers of such a zone. Without a report, the zone keeps its role. */

@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { absolute, keymgrZone } from "../../../dns/names.js";
 import type { WireRecord } from "../../../dns/query.js";
-import { codeOf } from "../../../base/errors.js";
+import { codeOf, reasonOf } from "../../../base/errors.js";
 import {
   Control,
   runTool,
@@ -10,6 +10,7 @@ import {
   statesIn,
   type ZoneStatus,
 } from "../../../knot/control.js";
+import { findKeyFiles } from "../../../knot/key-files.js";
 import { keyLinesIn, roleOf, type KeyLine } from "../../../knot/key-lines.js";
 import type { KnotEntry } from "../../../knot/settings.js";
 import { open } from "../../../base/process/files.js";
@@ -100,7 +101,11 @@ async function askKnot(
   const ageOf = (zone: KnotZone): number =>
     isStuck(zone) ? -1 : (listings.get(zone.name)?.listedMs ?? 0);
   const waiting = new Map<string, "KNOT_NO_SKR" | "KNOT_ZONE">();
-  const keyFiles = join(database, "keys");
+  const { directories, files } = await findKeyFiles(settings).catch((error: unknown) => {
+    const text = publicly`could not look for Knot's key files: ${reasonOf(error)}`;
+    run.report("UNCHECKED", text, knot.change);
+    return { directories: [], files: new Map() };
+  });
   const withFiles: string[] = [];
   // Stuck zones come first, but must not keep the others from their turn.
   const byAge = ours.toSorted((a, b) => ageOf(a) - ageOf(b));
@@ -114,7 +119,7 @@ async function askKnot(
     const skr = isOffline ? await keymgr(keymgrZone(name), "show-offline") : undefined;
     const skrEndMs = skrEndOf(list, skr);
     listings.set(name, { ...listingOf(knot, zone, list), skrEndMs, listedMs });
-    const hasFile = ({ id }: KeyLine): boolean => statOf(join(keyFiles, `${id}.pem`)) !== undefined;
+    const hasFile = ({ id }: KeyLine): boolean => files.has(`${id}.pem`);
     if (zone.isOnToken && keyLinesIn(list).some(hasFile)) withFiles.push(name);
     const isNew = !isLoaded(zone) && (saved.get(name)?.keys.length ?? 0) === 0;
     if (isNew && skr?.trim() === "")
@@ -123,7 +128,7 @@ async function askKnot(
   reportWaiting(run, waiting);
   if (withFiles.length > 0) {
     run.note(
-      `Knot still has private key files of ${run.facts.named(withFiles)} in ${keyFiles}, and anyone who reads them can sign. Run thsm knot shred`,
+      `Knot still has private key files of ${run.facts.named(withFiles)} in ${directories.join(" or ")}, and anyone who reads them can sign. Run thsm knot shred`,
     );
   }
   const idle = ours.filter(

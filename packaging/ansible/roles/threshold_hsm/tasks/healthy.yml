@@ -4,7 +4,13 @@
     thsm_seen: "{{ thsm_status.stdout | default('{}', true) | from_json }}"
     # These make no restart unsafe, and all but the first can last for days.
     thsm_harmless:
-      [restart-needed, ds-awaited, ksk-finding, ksk-unchecked, rehearsal-due, refresh-unfinished]
+      - restart-needed
+      - backup-not-copied
+      - ds-awaited
+      - ksk-finding
+      - ksk-unchecked
+      - rehearsal-due
+      - refresh-unfinished
     thsm_findings: "{{ thsm_seen.findings | default([]) | rejectattr('code', 'in', thsm_harmless + thsm_accepted_warnings) | list }}"
     # An edited configuration has another code than replaced files, but the same cause.
     thsm_warnings: >-

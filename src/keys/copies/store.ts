@@ -1,11 +1,10 @@
-/** @module Adds files to an auditor's backup directory. It never replaces or deletes one. */
+/** @module Adds files to a keeper's backup directory. It never replaces or deletes one. */
 import { randomBytes } from "node:crypto";
 import { join } from "node:path";
-import { readCopy, type BackupCopy } from "../../keys/custodians/backup-directory.js";
+import { readCopy } from "../custodians/backup-directory.js";
 import { codeOf } from "../../base/errors.js";
 import { syncDirectory } from "../../identity/secret-file.js";
 import { link, rm, writeFile } from "../../base/process/files.js";
-import type { Recorded } from "./recorded.js";
 
 /** The files of one client may take this fraction of the space that is still free, so no client can fill the disk. */
 const allowedFraction = 0.25;
@@ -18,9 +17,7 @@ export class Allowances {
   readonly #used = new Map<string, number>();
   #free: number;
 
-  constructor(freeBytes: number, recorded: readonly Recorded[], copies: readonly BackupCopy[]) {
-    const sizes = new Map(copies.map(({ hash, bytes }) => [hash, bytes]));
-    for (const { client, hash } of recorded) this.#count(client, sizes.get(hash) ?? 0);
+  constructor(freeBytes: number) {
     this.#free = freeBytes;
   }
 
@@ -29,10 +26,11 @@ export class Allowances {
   }
 
   add(client: string, bytes: number): void {
-    this.#free -= this.#count(client, bytes);
+    this.#free -= this.count(client, bytes);
   }
 
-  #count(client: string, bytes: number): number {
+  /** For a file that is on the disk already. Returns the space that it takes. */
+  count(client: string, bytes: number): number {
     const taken = Math.ceil(bytes / blockBytes) * blockBytes;
     this.#used.set(client, (this.#used.get(client) ?? 0) + taken);
     return taken;
@@ -42,7 +40,7 @@ export class Allowances {
 /** Uses the name that the client gave the file, or a numbered one if a damaged copy has that. @throws what `node:fs` throws */
 export async function storeCopy(
   directory: string,
-  { keyId, epoch }: Pick<Recorded, "keyId" | "epoch">,
+  { keyId, epoch }: { readonly keyId: string; readonly epoch: number },
   bytes: Uint8Array,
 ): Promise<void> {
   const draft = join(directory, `.${randomBytes(6).toString("hex")}.tmp`);
