@@ -180,13 +180,8 @@ export class Hosts {
     await Promise.all(
       custodians.map((name) => this.asAdmin(`thsm custodian create --name ${name} --out ${name}`)),
     );
-    // Release 0.6.0 accepts this layout without the flag, which it lacks.
-    const flag = await this.on(
-      "admin",
-      "thsm cluster new --help | grep -o -e --allow-no-spare || :",
-    );
     const created = await this.asAdmin(
-      `thsm --json cluster new --out my-cluster --name zones --token dns=ns --storage 2GiB ${flag} ${parts.join(" ")} --custodians */*.custodian.toml`,
+      `thsm --json cluster new --out my-cluster --name zones --token dns=ns --storage 2GiB --allow-no-spare ${parts.join(" ")} --custodians */*.custodian.toml`,
     );
     this.#code = (JSON.parse(created) as { code: string }).code;
     await this.join("nats");

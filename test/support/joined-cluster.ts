@@ -7,6 +7,7 @@ import { clusterNew } from "../../src/cli/cluster-new.js";
 import { register } from "../../src/cli/register.js";
 import { packageFolder } from "../../src/base/package.js";
 import { createCluster, type ClusterFlags } from "../../src/admin/cluster/create.js";
+import { createCustodians } from "./custodians.js";
 import { TestCluster } from "./dev-cluster.js";
 import { Knot } from "./knot.js";
 import { eventually } from "./eventually.js";
@@ -89,7 +90,11 @@ export class Machines {
     lines.push(await this.identity("auditor", "aud"));
     const place = ["--out", this.at("admin"), "--name", "zones", "--port", `${port}`];
     const words = ["new", ...lines, ...place, "--token", `dns=${clients.join()}`, ...flags];
-    await (this.build === packageFolder ? createAnyLayout(words) : this.ok("cluster", ...words));
+    if (this.build === packageFolder) await createAnyLayout(words);
+    else {
+      const custodians = await createCustodians(this.root, ["anna", "bert"]);
+      await this.ok("cluster", ...words, "--allow-no-spare", "--custodians", ...custodians);
+    }
     // Three servers cannot share the monitoring port of one machine.
     for (const file of ["plan.toml", "cluster.bundle"])
       await this.edit(`admin/${file}`, /^.*monitorPort.*\n/m, "");

@@ -20,7 +20,7 @@ export async function listSavedKeys(configFile: string): Promise<SavedKey[]> {
   const margins = await readMargins(configFile);
   return keys.map((key) => {
     const margin = margins.get(key.keyId);
-    // A refresh may have made another backup between the two readings.
+    // A redeal may have made another backup between the two readings.
     const since = margin?.backupTime;
     const isRehearsed = key.exposures.some(
       ({ kind, time }) =>

@@ -70,7 +70,7 @@ needs(bootableHosts(), installed("go"), installed("gpg"), releasedBuild(previous
     step("updates every machine to this version", async () => {
       await site.publishThisVersion();
       const before = await Promise.all(nodes.map(processOf));
-      expect((await succeeds("update")).text).to.match(/\brefuse\b/);
+      await succeeds("update");
       const after = await Promise.all(nodes.map(processOf));
       expect(after.filter((id, i) => id === before[i])).to.deep.equal([]);
       for (const host of machines) {

@@ -97,7 +97,8 @@ function opens(suite: Mocha.Suite, release: string): void {
     await machines.ok("agent", "set", "--retention", "365d", ...agent);
     await machines.edit("n2/node.toml", /(?<=^destroyDelayDays = ).*/m, "0");
     for (const flags of [[], ["--yes", "--dry-run"], ["--yes", "--skip", "destroyDelayDays"]]) {
-      expect((await upgradeOn(machines, "n2", ...flags)).code).to.equal(3);
+      const isDone = release >= "0.7.0" && flags.includes("--skip");
+      expect((await upgradeOn(machines, "n2", ...flags)).code).to.equal(isDone ? 0 : 3);
       expect(await read("n2/node.toml")).to.include("destroyDelayDays = 0");
     }
     await finishUpgrade(machines, true);
@@ -105,7 +106,7 @@ function opens(suite: Mocha.Suite, release: string): void {
     expect(await read("n2/node.toml")).to.include("destroyDelayDays = 7");
     const { nats } = JSON.parse(await read("admin/cluster.bundle")) as { nats: object };
     expect(nats).not.to.have.property("whenFull");
-    if (release !== "0.6.0") expect(nats).to.include({ retention: "365d" });
+    if (release < "0.6.0") expect(nats).to.include({ retention: "365d" });
     expect(await read("s1/agent.toml")).to.not.include("evict");
     expect(await read("s1/server.conf")).to.match(/^ *sync_interval: always/m);
     await expectSigning(machines, "p256", "sha256");
@@ -154,6 +155,8 @@ function opens(suite: Mocha.Suite, release: string): void {
       }
     },
   );
+
+  if (release >= "0.7.0") return;
 
   it("gives a new ECDSA key large requests once the nodes have approved that", () =>
     allowLargeRequests(machines));

@@ -41,12 +41,6 @@ function returns(suite: Mocha.Suite, servers: readonly string[], nodes: readonly
   const shares = (): Promise<string[][]> =>
     Promise.all(nodes.map((name) => readdir(machines.at(`${name}-state`, "keys"))));
   async function expectHealth(): Promise<void> {
-    // This cluster has no custodians.
-    await machines.edit(
-      "admin/workstation/operator.toml",
-      /^(acceptKeyLoss.*\n)?/,
-      'acceptKeyLoss = ["dns"]\n',
-    );
     const status = ["status", "--as", machines.at("admin/workstation/operator.toml")];
     const isSilent = async (): Promise<boolean> => (await machines.thsm(...status)).code === 0;
     await eventually("a status without warnings", isSilent, 60_000).catch(() =>

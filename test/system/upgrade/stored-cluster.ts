@@ -34,7 +34,7 @@ export async function unpackStored(machines: Machines, archive: string): Promise
   if (/^0\.[34]/.test(archive)) await extendCertificates(machines);
   Object.assign(machines.root.env, {
     THSM_NATS_SERVER: findNatsServer(),
-    THSM_PIN: "48291673",
+    THSM_PIN: archive < "0.7.0" ? "48291673" : (await readFile(machines.at("pin"), "utf8")).trim(),
     THSM_CONFIG: machines.at("ns/client.toml"),
     THSM_AUDITOR_CONFIG: machines.at("aud/auditor.toml"),
     XDG_STATE_HOME: machines.at("xdg"),
@@ -67,10 +67,10 @@ export async function allowLargeRequests(machines: Machines): Promise<void> {
   expect(await machines.ok("--json", "key", "generate", ...made)).to.match(/"maxInputs": ?256/);
 }
 
-/** Does what `thsm cluster upgrade` prints on each host, until no host has a step left. `mayReturn` skips what 0.6.0 rejects. */
-export async function finishUpgrade(machines: Machines, mayReturn = false): Promise<void> {
+/** Does what `thsm cluster upgrade` prints on each host, until no host has a step left. `skipsLarge` leaves that step to a later test. */
+export async function finishUpgrade(machines: Machines, skipsLarge = false): Promise<void> {
   await machines.ok("audit", "archive", "--now");
-  const skipped = mayReturn ? ["--skip", "largeRequests"] : [];
+  const skipped = skipsLarge ? ["--skip", "largeRequests"] : [];
   const hosts = ["admin", "ns", ...nodes, "s1"];
   const flags = ["--yes", "--accept", "automaticBackups,stayUnlocked", "--wait", "0"];
   for (const host of hosts) {
@@ -88,7 +88,7 @@ export async function finishUpgrade(machines: Machines, mayReturn = false): Prom
       await machines.start(host);
   }
   await machines.status(/^SIGNING WORKS; nodes: 3 of 3/);
-  if (!mayReturn) await allowLargeRequests(machines);
+  if (!skipsLarge) await allowLargeRequests(machines);
   for (const host of [...hosts, "aud"]) {
     const { code, text } = await upgradeOn(machines, host, "--dry-run", ...skipped);
     expect(code, text).to.equal(0);

@@ -5,7 +5,6 @@ import { join } from "node:path";
 import { expect } from "chai";
 import type { HsmClient, KeyInfo } from "../../../src/client/index.js";
 import { packageFolder, softwareVersion } from "../../../src/base/package.js";
-import { evicts } from "../../../src/streams/layout/eviction.js";
 import type { ClusterStatus } from "../../../src/health/index.js";
 import { previous, previousBuild } from "../../released/releases.js";
 import { eventually } from "../../support/eventually.js";
@@ -15,7 +14,6 @@ import { needs, releasedBuild } from "../../support/needs.js";
 import { run } from "../../support/run.js";
 import { procedure } from "../../support/steps.js";
 import { guardKey, holdCeremony } from "../guards/guarded-key.js";
-import { streamsThat, withWorkstation } from "./workstation.js";
 
 const title = `an upgrade from release ${previous.version} while Knot signs`;
 needs(releasedBuild(previous.commit)).describe(title, function () {
@@ -85,36 +83,29 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
       .to.include("nodes: 5 of 5 work")
       .and.to.include(`version ${now}`)
       .and.not.to.include("the agent of");
-    const unread = (await status()).findings.flatMap(({ code, node, server }) =>
-      code === "restart-needed" ? (node ?? server ?? []) : [],
-    );
-    expect(unread).to.have.members(agents.slice(1).map(({ server }) => server));
+    expect((await status()).findings.map(({ code }) => code)).not.to.include("restart-needed");
     // Only a node's report has this digest.
     const { nodes: seen, clusterDigest } = await status();
     expect(seen.map((one) => one.clusterDigest)).to.deep.equal(Array(5).fill(clusterDigest));
-    // Release 0.6.0 still gets the figures that only a node's report has.
     const older = JSON.parse(await old("--json", "status", ...asOperator())) as ClusterStatus;
     expect(older.nodes[0]).to.include({ isSealed: true, clusterDigest: older.clusterDigest });
   });
 
-  step(
-    "shows a report that either release cannot read as a warning that stops no update",
-    async () => {
-      await machines.ok("doctor", "--report", machines.at("n1"));
-      await old("doctor", "--report", machines.at("n3"));
-      const before = JSON.parse(await old("--json", "status", ...asOperator())) as ClusterStatus;
-      for (const [seen, name] of [
-        [before, "n1"],
-        [await status(), "n3"],
-      ] as const) {
-        expect(seen.machines?.find((one) => one.name === name)?.state).to.equal("reporting");
-        expect(
-          seen.findings.flatMap(({ machine, code }) => (machine === name ? code : [])),
-        ).to.deep.equal(["restart-needed"]);
-        expect(seen.standing.signing).to.equal("works");
-      }
-    },
-  );
+  step("shows each release the other's reports", async () => {
+    await machines.ok("doctor", "--report", machines.at("n1"));
+    await old("doctor", "--report", machines.at("n3"));
+    const before = JSON.parse(await old("--json", "status", ...asOperator())) as ClusterStatus;
+    for (const [seen, name] of [
+      [before, "n1"],
+      [await status(), "n3"],
+    ] as const) {
+      expect(seen.machines?.find((one) => one.name === name)?.state).to.equal("reporting");
+      expect(
+        seen.findings.flatMap(({ machine, code }) => (machine === name ? code : [])),
+      ).to.deep.equal([]);
+      expect(seen.standing.signing).to.equal("works");
+    }
+  });
 
   step("generates, refreshes and signs with nodes of both releases", async () => {
     await old("key", "generate", "--label", "ed", "--algorithm", "ed25519");
@@ -138,20 +129,20 @@ needs(releasedBuild(previous.commit)).describe(title, function () {
     },
   );
 
-  step("keeps eviction on until thsm cluster upgrade ends it, while Knot signs", async () => {
-    await machines.ok("audit", "archive", "--now");
-    await withWorkstation(machines, async (connection) => {
-      const evicting = async (): Promise<number> => (await streamsThat(connection, evicts)).length;
-      expect(await evicting()).to.equal(3);
-      // The earlier release audits this cluster below.
-      const flags = ["--yes", "--skip", "largeRequests"];
-      await knot.whileSigning(async () => {
-        for (const host of ["admin", ...servers])
-          await machines.ok("cluster", "upgrade", ...flags, "--dir", machines.at(host));
-        await eventually("streams that refuse", async () => (await evicting()) === 0, 120_000);
+  step("gives an auditor of either release the backups", async () => {
+    for (const [i, thsm] of [old, (...words: string[]) => machines.ok(...words)].entries()) {
+      await machines.ok("key", "generate", "--label", `copied-${i}`, "--algorithm", "ed25519");
+      await eventually("the auditor's copy", async () => {
+        const text = await thsm("--json", "audit", "archive");
+        return /"copied": ?[1-9][^]*"lacking": ?0/.test(text);
       });
-    });
-    await machines.ok("key", "refresh", "ed");
+    }
+  });
+
+  step("needs no step of thsm cluster upgrade", async () => {
+    await machines.ok("audit", "archive", "--now");
+    for (const host of ["admin", ...servers, "n2"])
+      await machines.ok("cluster", "upgrade", "--dry-run", "--dir", machines.at(host));
   });
 
   step("has a sealed node that signs with the guarded key", async () => {

@@ -5,7 +5,7 @@ import { openMember } from "../../../src/streams/members/member.js";
 import { eventually } from "../../support/eventually.js";
 import type { Machines } from "../../support/joined-cluster.js";
 
-export async function withWorkstation<T>(
+async function withWorkstation<T>(
   machines: Machines,
   work: (connection: NatsConnection) => Promise<T>,
 ): Promise<T> {
@@ -18,7 +18,7 @@ export async function withWorkstation<T>(
 }
 
 /** The names of the streams that have a property. */
-export async function streamsThat(
+async function streamsThat(
   connection: NatsConnection,
   has: (config: StreamConfig) => unknown,
 ): Promise<string[]> {
