@@ -1,4 +1,4 @@
-/** @module The package does not replace programs that run without a roster, or that are older than release 0.6.0. systemd is a stand-in. */
+/** @module The package does not replace programs that run without a roster, or that are older than release 0.7.0. systemd is a stand-in. */
 import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -16,7 +16,7 @@ describe("the preinst script of the package", () => {
     kind: string,
     action: string,
     isActive: boolean,
-    from = "0.6.0+git1",
+    from = "0.7.0+git1",
   ): Promise<unknown> {
     await succeed("tar", ["-C", dir, "-xzf", join(releasedFolder, `0.6.0-${kind}.tar.gz`), "./n1"]);
     await mkdir(join(dir, "bin"), { recursive: true });
@@ -35,8 +35,8 @@ describe("the preinst script of the package", () => {
     expect(await exitCode("roster", "upgrade", true)).to.equal(0);
   });
 
-  it("refuses to replace a running member of a release before 0.6.0", async () => {
-    expect(await exitCode("roster", "upgrade", true, "0.5.0+git1")).to.equal(1);
-    expect(await exitCode("roster", "upgrade", false, "0.5.0+git1")).to.equal(0);
+  it("refuses to replace a running member of a release before 0.7.0", async () => {
+    expect(await exitCode("roster", "upgrade", true, "0.6.0+git1")).to.equal(1);
+    expect(await exitCode("roster", "upgrade", false, "0.6.0+git1")).to.equal(0);
   });
 });
