@@ -793,7 +793,7 @@ describe("whether a key is safe in the cluster now", () => {
   const both = { ns: has, aud: has };
   const damaged = { unusable: [{ key: keyId, cause: "in-memory" }] };
   const faulty = { findings: [{ code: "node-files", text: "its secret is gone" }] };
-  const deleted = { ...newTimes(), deleted: new Map([[keyId, ago(60)]]) };
+  const history = { ...newTimes(), deleted: new Map([[keyId, ago(60)]]) };
   const partial = { ...saved, dealing: { ...saved.dealing, holders: [1, 2, 3] } };
   const rows: [string, Planted, string][] = [
     ["all confirm it", copies(both), "safe"],
@@ -807,7 +807,7 @@ describe("whether a key is safe in the cluster now", () => {
       "shares-unverified",
     ],
     ["a node never got its share", copies(both, { records: [partial] }), "shares-unverified"],
-    ["it is being deleted", copies(both, { history: deleted }), "deleted"],
+    ["it is being deleted", copies(both, { history }), "deleted"],
     ["it has no backup", { report: both }, "no-backup"],
     ["no machine reports", copies({}, { reports: [], expectsReports: false }), "too-few-copies"],
     ["the auditor is dead", copies(both, { overdue: ["aud"] }), "too-few-copies"],

@@ -14,9 +14,20 @@ import { join } from "node:path";
 import { expect } from "chai";
 import type { ArchiveRun } from "../../../src/audit/index.js";
 import { servedBackupsOf } from "../../../src/client/config.js";
-import { connect, readClientConfig, type KeyInfo } from "../../../src/client/index.js";
+import {
+  connect,
+  readClientConfig,
+  type HsmClient,
+  type KeyInfo,
+} from "../../../src/client/index.js";
 import { readKeyState, stateFileOf } from "../../../src/keys/custodians/key-state.js";
 import type { ClusterStatus, StatusFinding } from "../../../src/health/index.js";
+import { silentLogger } from "../../../src/base/log.js";
+import { readCluster } from "../../../src/identity/cluster.js";
+import { backupHash } from "../../../src/keys/custodians/backup.js";
+import { copySubject, publishWant } from "../../../src/streams/channels/backup-relay.js";
+import { connectNats } from "../../../src/streams/connection/connection.js";
+import { readLoginKey } from "../../../src/streams/connection/login.js";
 import { createCustodians } from "../../support/custodians.js";
 import { TestCluster } from "../../support/dev-cluster.js";
 import { eventually } from "../../support/eventually.js";
@@ -27,7 +38,7 @@ import { TestBed } from "../../support/test-bed.js";
 const backupsIn = async (directory: string): Promise<string[]> =>
   (await readdir(directory)).filter((name) => name.endsWith(".backup")).toSorted();
 
-describe("an auditor's copies of the clients' key backups", function () {
+describe("the copies of the clients' key backups", function () {
   this.timeout(180_000);
   const step = procedure();
   let scratch: TestBed, cluster: TestCluster, custodians: string[], old: KeyInfo;
@@ -72,6 +83,16 @@ describe("an auditor's copies of the clients' key backups", function () {
       at("operator", "operator.toml"),
     );
     return JSON.parse(stdout.toString()) as ClusterStatus;
+  }
+
+  async function withSecondDaemon<T>(
+    use: (directory: string, client: HsmClient) => Promise<T>,
+  ): Promise<T> {
+    await writeSecondConfig(cluster, at("client2"));
+    const configFile = at("client2", "client.toml");
+    const directory = servedBackupsOf(await readClientConfig(configFile));
+    const client = await connect({ configFile, followsReplacements: true });
+    return await use(directory, client).finally(() => client.close());
   }
 
   before(async () => {
@@ -136,6 +157,54 @@ describe("an auditor's copies of the clients' key backups", function () {
       await readFile(join(kept, nameOf(old))),
     );
   });
+
+  step(
+    "pass from client to client, but only for the keys with which the other may sign",
+    async () => {
+      const { name } = await readClientConfig(at("client", "client.toml"));
+      const words = [
+        "key",
+        "generate",
+        "--label",
+        "own",
+        "--algorithm",
+        "ed25519",
+        "--client",
+        name,
+      ];
+      const restricted = await cluster.thsmJson<KeyInfo>(...words);
+      const directory = await withSecondDaemon(async (second) => {
+        await eventually("the copy", async () => existsSync(join(second, nameOf(old))));
+        return second;
+      });
+      expect(await backupsIn(directory)).to.deep.equal([nameOf(old)]);
+      await rm(directory, { recursive: true });
+
+      // The first client answers in the order of the list.
+      const config = await readClientConfig(at("client2", "client.toml"));
+      const { servers } = await readCluster(config.cluster);
+      const connection = await connectNats({
+        servers,
+        name: "c2",
+        loginFile: config.loginFile,
+        log: silentLogger,
+      });
+      try {
+        const files = await Promise.all(
+          [restricted, old].map((key) => readFile(join(own, nameOf(key)))),
+        );
+        const answers = connection.subscribe(copySubject("c2", { name, role: "client" }), {
+          max: 1,
+        });
+        const { key } = await readLoginKey(config.loginFile);
+        publishWant(connection, { name: "c2", role: "client" }, key, files.map(backupHash));
+        for await (const { data } of answers) expect(Buffer.from(data)).to.deep.equal(files[1]);
+      } finally {
+        await connection.close();
+      }
+      await cluster.thsmJson("key", "destroy", restricted.keyId);
+    },
+  );
 
   step(
     "include a backup that a command wrote to another directory, even if a different backup file is missing",
@@ -262,13 +331,9 @@ describe("an auditor's copies of the clients' key backups", function () {
   );
 
   step("give the daemon of a new client the current backups of its token", async () => {
-    await writeSecondConfig(cluster, at("client2"));
-    const configFile = at("client2", "client.toml");
-    const second = await connect({ configFile, followsReplacements: true });
-    try {
-      const keys = await second.keys("dns");
+    await withSecondDaemon(async (directory, client) => {
+      const keys = await client.keys("dns");
       const due = keys.filter(({ label }) => !["lost", "linked"].includes(label)).map(nameOf);
-      const directory = servedBackupsOf(await readClientConfig(configFile));
       await eventually("the copies", async () => {
         await archive();
         return existsSync(directory) && (await backupsIn(directory)).length >= due.length;
@@ -276,9 +341,7 @@ describe("an auditor's copies of the clients' key backups", function () {
       expect(await backupsIn(directory))
         .to.have.members(due)
         .and.have.length(4);
-    } finally {
-      await second.close();
-    }
+    });
   });
 
   step(
