@@ -10,7 +10,8 @@ import { syncDirectory } from "../../identity/secret-file.js";
 import { silentLogger } from "../../base/log.js";
 import { connectMember, keptBackupsOf } from "../../streams/members/member.js";
 import { StreamReader } from "../../streams/access/read.js";
-import { fractionOf, rangeOf, Receipts } from "../../streams/topics/receipts.js";
+import { takes } from "../../streams/topics/entry-sizes.js";
+import { rangeOf, Receipts } from "../../streams/topics/receipts.js";
 import { rotatedStreams } from "../../streams/layout/eviction.js";
 import { dayMs, hourMs } from "../../base/util/durations.js";
 import { openAuditorKey, readAuditor } from "../auditor.js";
@@ -243,7 +244,7 @@ async function isSegmentDue({ auditor, archive, reader, receipts }: Archiver): P
   for (const stream of rotatedStreams) {
     const state = await reader.state(stream);
     const { last } = rangeOf(receipt, stream);
-    if (fractionOf(state, (state?.last ?? 0) - last) >= dueFraction) return true;
+    if (await takes(dueFraction, reader, stream, state, last + 1)) return true;
     // A receipt that has waited must not be handed over if its entries were damaged meanwhile.
     if (isWaiting && (await archive.firstLacking(stream, Math.max(1, state?.first ?? 1))) <= last)
       return true;

@@ -10,12 +10,13 @@ import type { Cluster } from "../../identity/cluster.js";
 import { dayMs } from "../../base/util/durations.js";
 import { majorityOf } from "../../base/util/threshold.js";
 import { chainStart, type StoredMessage } from "../wire/envelope.js";
-import type { Entry, StreamReader, StreamState } from "../access/read.js";
+import type { Entry, StreamReader } from "../access/read.js";
 import type { Archived } from "../wire/receipt-event.js";
 import { rotatedStreams } from "../layout/eviction.js";
 import { keptStreams, keySubject, type KeptStream } from "../wire/subjects.js";
 import { SnapshotFile, snapshotPath } from "../files/snapshot-file.js";
 import { openClusterEvent, type ClusterEvent } from "../wire/cluster-events.js";
+import { takes } from "./entry-sizes.js";
 import { TopicReader } from "./topic-reader.js";
 
 /** THSM_KEY is never trimmed, so it takes only this many receipts of an auditor per day, unless the streams grow fast. */
@@ -72,13 +73,6 @@ export async function divergedStream(
   for (const stream of keptStreams)
     if (!(await isContinuedBy(reader, receipt, stream))) return stream;
   return undefined;
-}
-
-/** Estimates the fraction of the stream's capacity that this many entries take. */
-export function fractionOf(state: StreamState | undefined, entries: number): number {
-  if (state?.usage === undefined || state.usage.maxBytes <= 0) return 0;
-  const stored = Math.max(1, state.last - state.first + 1);
-  return (Math.min(1, entries / stored) * state.usage.bytes) / state.usage.maxBytes;
 }
 
 /** The tree of the receipt's checkpoint, if a majority of the nodes of some roster signed it, and nobody else. */
@@ -225,8 +219,8 @@ export class Receipts {
     if (rotatedStreams.some((stream) => growthOf(stream) < 0)) return false;
     for (const stream of rotatedStreams) {
       const state = await this.#reader.state(stream);
-      const untrimmed = rangeOf(receipt, stream).last - (state?.first ?? 1) + 1;
-      if (fractionOf(state, Math.min(growthOf(stream), untrimmed)) >= notableGrowth) return true;
+      const [from, to] = [rangeOf(before, stream).last + 1, rangeOf(receipt, stream).last];
+      if (await takes(notableGrowth, this.#reader, stream, state, from, to)) return true;
     }
     return false;
   }

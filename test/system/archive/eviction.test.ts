@@ -19,7 +19,8 @@ import { readNodeConfig } from "../../../src/node/config.js";
 import { packageFolder } from "../../../src/base/package.js";
 import { rotatedStreams, type RotatedStream } from "../../../src/streams/layout/eviction.js";
 import type { Archived } from "../../../src/streams/wire/receipt-event.js";
-import { fractionOf, rangeOf, Receipts } from "../../../src/streams/topics/receipts.js";
+import { fractionOf } from "../../../src/streams/topics/entry-sizes.js";
+import { rangeOf, Receipts } from "../../../src/streams/topics/receipts.js";
 import { dayMs } from "../../../src/base/util/durations.js";
 import { critical } from "../../../src/agent/trim-plan.js";
 import { programOf } from "../../support/agents.js";
@@ -101,6 +102,9 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
   const receipt = async (): Promise<Archived> =>
     (await new Receipts(rig.cluster, rig.reader).update()).of("aud")!.event;
 
+  const usedOf = async (stream: RotatedStream): Promise<number> =>
+    fractionOf(rig.reader, stream, await stateOf(stream), 1);
+
   async function signZone(): Promise<void> {
     await knot.beginSigning();
     signatures += await knot.finishSigning();
@@ -111,7 +115,8 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
     return Promise.all(
       rotatedStreams.map(async (stream) => {
         const state = await stateOf(stream);
-        return fractionOf(state, 1) * (state.last - rangeOf(start, stream).last);
+        const perEntry = (await usedOf(stream)) / Math.max(1, state.last - state.first + 1);
+        return perEntry * (state.last - rangeOf(start, stream).last);
       }),
     );
   }
@@ -131,7 +136,7 @@ function scenario({ kibibytes, turns: [absent, present], isMigrated }: Sizes): v
 
   async function awaitTrims(): Promise<void> {
     for (const stream of rotatedStreams) {
-      const hasRoom = async () => fractionOf(await stateOf(stream), Infinity) < critical;
+      const hasRoom = async () => (await usedOf(stream)) < critical;
       await rig.hosts.until(`a trim of ${stream}`, hasRoom);
     }
   }
