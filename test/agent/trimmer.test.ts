@@ -9,6 +9,8 @@ import { pause } from "../../src/base/util/waiting.js";
 import { planTrim } from "../../src/agent/trim-plan.js";
 import { Trimmer } from "../../src/agent/trimmer.js";
 import { Warnings } from "../../src/agent/warnings.js";
+import { handOver } from "../../src/audit/archive/hand-over.js";
+import { readClusterEvent } from "../../src/streams/wire/cluster-events.js";
 import { unlessOvertaken } from "../../src/audit/history/overtaken.js";
 import { liveHistory, verifyHistory, type HistorySource } from "../../src/audit/index.js";
 import {
@@ -30,7 +32,12 @@ import { chainStart, signMessage, type SignedMessage } from "../../src/streams/w
 import { developmentLimits, streamSettings } from "../../src/streams/layout/settings.js";
 import { StreamReader } from "../../src/streams/access/read.js";
 import type { Archived } from "../../src/streams/wire/receipt-event.js";
-import { entryHash, witnessedTree } from "../../src/streams/topics/receipts.js";
+import {
+  entryHash,
+  handOverSubject,
+  Receipts,
+  witnessedTree,
+} from "../../src/streams/topics/receipts.js";
 import { rotatedStreams, type RotatedStream } from "../../src/streams/layout/eviction.js";
 import { restoreLimits, shrink } from "../../src/streams/layout/shrink.js";
 import { keptStreams } from "../../src/streams/wire/subjects.js";
@@ -146,12 +153,16 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
   }
 
   /** Stores it past the agents' checks, as any client can. */
-  async function receipt(
+  async function receipt(...terms: Parameters<typeof signedReceipt>): Promise<void> {
+    await store(await signedReceipt(...terms));
+  }
+
+  async function signedReceipt(
     auditor: string,
     segment: number,
     last: number,
     { signer = auditor, hash = "" } = {},
-  ): Promise<void> {
+  ): Promise<SignedMessage> {
     const streams = await Promise.all(
       keptStreams.map(async (stream) =>
         stream === "THSM_KEY"
@@ -165,17 +176,15 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
       bounds: chainStart,
       roster: cluster.roster!.hash,
     };
-    await store(
-      signClusterEvent(keyOf(signer), {
-        type: "archived",
-        auditor,
-        segment,
-        streams,
-        diverged: false,
-        ...hashes,
-        ...checkpointOf(["n1", "n2", "n3"]),
-      }),
-    );
+    return signClusterEvent(keyOf(signer), {
+      type: "archived",
+      auditor,
+      segment,
+      streams,
+      diverged: false,
+      ...hashes,
+      ...checkpointOf(["n1", "n2", "n3"]),
+    });
   }
 
   /**
@@ -255,6 +264,60 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
       adoption(advance(cluster, adding("auditor", "aud3", { archiving: ["aud", "aud3"] })).step!),
     );
     expect(await audit()).to.match(/^(AUDIT_TRIMMED.*\n?){3}$/);
+  });
+
+  it("goes on with valid receipts for which a full THSM_KEY has no room, and stores them once it has", async () => {
+    await receipt("aud2", 1, 200);
+    const { streams } = await jetstreamManager(connection);
+    await streams.update("THSM_KEY", {
+      max_bytes: (await streams.info("THSM_KEY")).state.bytes + 100,
+    });
+    const refusals: object[] = [];
+    const log = { ...silentLogger, warn: (fields: object) => void refusals.push(fields) };
+    let passes = 0;
+    const next = (signal: AbortSignal) => pause(20, signal).finally(() => passes++);
+    const trimmer = new Trimmer({
+      cluster,
+      connection,
+      auditors: connection,
+      name: "agent",
+      pace: { next, hurry: () => undefined, turn: 0 },
+      serverName: connection.info!.server_name,
+      retentionMs: () => 0,
+      log,
+      warnings: new Warnings(log),
+    });
+    const hand = (message: SignedMessage, timeoutMs: number) => {
+      const archiver = {
+        auditor: "aud",
+        connection,
+        reader,
+        receipts: new Receipts(cluster, reader),
+      };
+      return handOver(
+        archiver as never,
+        { message, receipt: readClusterEvent(message) } as never,
+        timeoutMs,
+      );
+    };
+    trimmer.start();
+    try {
+      const forged = await signedReceipt("aud", 1, 200, { signer: "aud2" });
+      connection.publish(handOverSubject("aud"), forged.payload, {
+        headers: messageHeaders(forged),
+      });
+      await eventually("the refusal", () => refusals.length > 0);
+      const seen = passes;
+      await eventually("the end of that pass", () => passes > seen);
+      expect(await firsts()).to.deep.equal([1, 1, 1]);
+      const valid = await signedReceipt("aud", 1, 200);
+      expect(await hand(valid, 0)).to.equal("no-room");
+      await eventually("the trim", async () => (await firsts()).every((first) => first > 1));
+      await streams.update("THSM_KEY", { max_bytes: developmentLimits.keys });
+      expect(await hand(valid, 3_600_000)).to.equal("stored");
+    } finally {
+      await trimmer.stop();
+    }
   });
 
   it("loses no unarchived entry if a tenth of the stream arrives during a trim", async () => {
