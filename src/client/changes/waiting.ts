@@ -1,7 +1,11 @@
 /** @module The waits of a key change. */
 import { setTimeout as delay } from "node:timers/promises";
-import type { Bus } from "../bus.js";
 import { cancelledError } from "../deadline.js";
+import type { KeyRecords } from "../keys/key-records.js";
+
+interface Reader {
+  readonly keys: KeyRecords;
+}
 
 const heartbeatPollMs = 100;
 
@@ -10,7 +14,7 @@ const heartbeatPollMs = 100;
  * @throws HsmError `ERR_ABORTED` or `ERR_DEADLINE` if `signal` fires
  */
 export async function waitFor(
-  { keys }: Pick<Bus, "keys">,
+  { keys }: Reader,
   isDone: () => boolean,
   signal: AbortSignal,
   ...limits: AbortSignal[]
@@ -32,7 +36,7 @@ export async function waitFor(
 
 /** Waits until `isDone` has held for each item. An event costs one test, however many items remain. @throws as `waitFor` */
 export function waitForEach<T>(
-  bus: Pick<Bus, "keys">,
+  bus: Reader,
   items: readonly T[],
   isDone: (item: T) => boolean,
   signal: AbortSignal,

@@ -14,6 +14,7 @@ import {
 import type { PublishLimits } from "../../streams/access/publish.js";
 import { keySubject, streamNames, type StreamName } from "../../streams/wire/subjects.js";
 import type { Bus } from "../bus.js";
+import type { ReserveLimits } from "../changes/key-reserve.js";
 import type { Written } from "../../streams/wire/written.js";
 import type { EncryptedShare } from "../../streams/wire/deals.js";
 import type { TokenObjectEvent } from "../../streams/wire/objects.js";
@@ -59,9 +60,10 @@ export async function publishKeyEvent(
   bus: Bus,
   keyId: string,
   body: Written<ClientKeyEvent>,
+  options?: ReserveLimits,
 ): Promise<SignedMessage> {
   const message = signKeyEvent(bus, keyId, body);
-  await bus.publisher.publish(message);
+  await bus.publisher.publish(message, options);
   return message;
 }
 

@@ -62,8 +62,6 @@ export async function redealKeys(
   let last: RedealRun | undefined;
   // Administrators approve only what their consoles show, so each batch has its own fingerprint.
   const runBatch = async (batch: readonly RedealWish[]): Promise<RedealResult[]> => {
-    // Large RSA keys and backups take more room than the estimate.
-    if (last !== undefined) await requireRoom(bus, batch.length);
     const [plans, refused]: [RedealPlan[], RedealResult[]] = [[], []];
     for (const request of batch) {
       try {

@@ -95,6 +95,32 @@ describe("the last tenth of THSM_KEY, which is reserved for repairing and destro
     });
   });
 
+  step("is not available for a rehearsal or a token object", async () => {
+    await fill(0.9);
+    const [name = ""] = readdirSync(cluster.path("backups")).filter((one) =>
+      one.endsWith(".backup"),
+    );
+    const exchange = cluster.path("rehearsal");
+    const file = cluster.path("backups", name);
+    const rehearsing = cluster.thsm(
+      "backup",
+      "restore",
+      "--rehearse",
+      "--exchange",
+      exchange,
+      file,
+    );
+    expect((await rehearsing).text).to.include("ERR_STREAM_FULL");
+    const object = {
+      token: "dns",
+      kind: "data",
+      id: new Uint8Array(),
+      label: "note",
+      value: Buffer.from("text"),
+    } as const;
+    await failure(client.storeObject(object), "ERR_STREAM_FULL");
+  });
+
   step("is available for a redeal", async () => {
     await fill(0.9);
     const running = thsm("key", "redeal", key.keyId, "--reason", "rescue");
@@ -118,5 +144,12 @@ describe("the last tenth of THSM_KEY, which is reserved for repairing and destro
       await thsm("custodian", "approve", ...own, ...code, "--fingerprint", fingerprint, request);
     }
     await restoring;
+  });
+
+  step("keeps its last hundredth from a redeal, but not from a destruction", async () => {
+    await fill(0.99 - 16_400 / capacity);
+    const wishes = [{ keyId: key.keyId, nodes: key.parties }];
+    await failure(client.redealKeys({ wishes, reason: "late" }), "ERR_STREAM_FULL");
+    await thsm("key", "destroy", "first");
   });
 });
