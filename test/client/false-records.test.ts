@@ -114,10 +114,11 @@ describe("a false key record that another client has published", () => {
     expect((await failure(restore({}), "ERR_CONFLICT")).message).to.include("--unguarded");
     await failure(restore({ locked: true }), "ERR_ABORTED");
     expect(requires).to.include("guard");
-    for (const answer of [{ locked: false }, { isRehearsal: true }]) {
-      await failure(restore(answer), "ERR_ABORTED");
-      expect(requires).to.equal(undefined);
-    }
+    await failure(restore({ locked: false }), "ERR_ABORTED");
+    expect(requires).to.equal(undefined);
+    // Without a record, nothing shows that no zone uses the key.
+    const rehearsal = { isRehearsal: true, named: [path], findUse: () => Promise.resolve() };
+    await failure(restore(rehearsal), "ERR_REFUSED_BY_POLICY");
   });
 
   it("does not block a restore by using the key's id, whereas the genuine key does", async () => {

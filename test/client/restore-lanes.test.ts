@@ -40,6 +40,8 @@ describe("a redeal or restore of many keys", () => {
     const { cluster } = history;
     const bus = {
       identity: { require: () => identity },
+      reader: { state: () => Promise.resolve(undefined) },
+      cluster,
       publisher: { publish: publish.run },
       keys: { catchUp: () => Promise.resolve(), record: () => undefined },
     };
@@ -58,6 +60,41 @@ describe("a redeal or restore of many keys", () => {
       }),
     );
     expect([listen.most, publish.most, asked]).to.deep.equal([4, 4, keyIds]);
+  });
+
+  it("publishes a rehearsal's request only once it is answered, and again after an outage", async () => {
+    const { cluster } = history;
+    const steps: string[] = [];
+    const publish = async (): Promise<void> => {
+      if (steps.push("publish") === 3) throw new HsmError("ERR_BROKER_UNREACHABLE", "test");
+      await turn();
+    };
+    const keys = {
+      catchUp: turn,
+      record: () => (steps.includes("complete") ? undefined : { state: "active", changes: [] }),
+    };
+    const bus = {
+      identity: { require: () => identity },
+      reader: { state: () => Promise.resolve(undefined) },
+      cluster,
+      publisher: { publish },
+      keys: { ...keys, until: () => turn() },
+    };
+    const options = { reason: "a rehearsal", isRehearsal: true };
+    const run = new RedealRun({ bus, cluster, client: "c1" } as never, options, signal);
+    replace.value(run.relays, "of", () => ({ listen: () => turn("A".repeat(43)) }) as never);
+    const terms = { nodes: cluster.partyNames, threshold: 2, lost: [], approvers: [], needed: 2 };
+    const record = { keyId: keyIds[0], dealing: { hash: "0".repeat(64) } };
+    await run.execute([{ ...terms, record } as never], () => ({
+      pollMs: 1,
+      ask: async () => void steps.push(await turn("ask")),
+      collect: async () => void (steps.length === 1 && steps.push(await turn("answer"))),
+      isAnswered: () => steps.includes("answer"),
+      reasonNotReady: () => undefined,
+      complete: async () => void steps.push(await turn("complete")),
+      close: () => undefined,
+    }));
+    expect(steps).to.deep.equal(["ask", "answer", "publish", "publish", "complete"]);
   });
 
   describe("with a custodian's answer", () => {

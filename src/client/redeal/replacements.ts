@@ -3,6 +3,7 @@ import { describeError, unlessRefused } from "../../base/errors.js";
 import { redealsOf, type KeyRecord } from "../../keys/key-record.js";
 import { countKeys, type KeyGroup } from "../../keys/key-table.js";
 import { isExpired } from "../../keys/redeal.js";
+import { isRehearsal } from "../../keys/rehearsal.js";
 import { nodesAfterMove, whyNotAutomatic } from "../../keys/replacement.js";
 import { dayMs } from "../../base/util/durations.js";
 import { Countdown } from "../../base/util/countdown.js";
@@ -198,6 +199,7 @@ export class Replacements {
         one.end === undefined &&
         one.request.client === this.#client.name &&
         one.request.reason !== reason &&
+        !isRehearsal(one.request) &&
         !isExpired(one, Date.now()),
     );
     if (isManual) return undefined;

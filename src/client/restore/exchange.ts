@@ -16,7 +16,7 @@ import { describeError, hasCode, HsmError, wrapError } from "../../base/errors.j
 import { requestFingerprint } from "../../identity/approvals.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
 import { custodianSetText } from "../../identity/custodian.js";
-import { groupKeys, listText } from "../../base/util/key-groups.js";
+import { groupKeys, keysText, listText } from "../../base/util/key-groups.js";
 import type { RedealProgress, RestoreOptions } from "../api.js";
 import type { Bus } from "../bus.js";
 import { inLanes } from "../changes/bulk.js";
@@ -33,6 +33,8 @@ interface CustodianRequest {
 }
 
 export type ExchangeOptions = Pick<RestoreOptions, "exchange" | "onRequest" | "onRemark"> & {
+  /** A custodian's answer has been read. Its parts are not verified yet. */
+  readonly onArrival?: (custodian: string) => void;
   /** `nodes` are the custodians who have answered, and `open` the others. */
   readonly onAnswer: (
     request: CustodianRequest,
@@ -225,10 +227,12 @@ export class Exchange {
 
   /** Removes the request, so that no custodian answers it in vain. */
   async close(): Promise<void> {
-    for (const [hash, { backup }] of this.#asked) {
-      if (!this.#given.has(hash) || this.#answered.has(hash)) continue;
+    const unrecorded = [...this.#asked.values()]
+      .filter(({ hash }) => this.#given.has(hash) && !this.#answered.has(hash))
+      .map(({ backup: { file } }) => ({ keyId: file.key, label: file.label }));
+    if (unrecorded.length > 0) {
       this.#options.onRemark?.(
-        `custodians have answered for key ${backup.file.label} (${backup.file.key}), but thsm key list will not show that exposure`,
+        `custodians have answered for ${keysText(unrecorded)}, but thsm key list will not show that exposure`,
       );
     }
     if (this.#requestFile !== undefined) await removePublicFile(this.#requestFile);
@@ -281,11 +285,21 @@ export class Exchange {
   }
 
   #sort({ custodian, key, parts }: RestoreAnswer): void {
+    let [name, isStranger]: [string | undefined, boolean] = [undefined, false];
     for (const part of parts) {
-      if (!this.#asked.has(part.wish))
+      const { file } = this.#asked.get(part.wish)?.backup ?? {};
+      if (file === undefined)
         return this.#refuse(`the answer of ${custodian}: it belongs to a different request`);
-      this.#given.getOrInsert(part.wish, []).push({ custodian, key, part });
+      // A stranger's answer must not make a request due.
+      const known = file.custodians[file.custodianKeys.indexOf(key)];
+      if (known === undefined) isStranger = true;
+      else this.#given.getOrInsert(part.wish, []).push({ custodian: (name = known), key, part });
     }
+    if (isStranger) {
+      const text = `the backup has no part for this key of custodian ${custodian}`;
+      this.#refuse(`the answer of ${custodian}: ${text}`);
+    }
+    if (name !== undefined) this.#options.onArrival?.(name);
   }
 
   async #verify({ custodian, key, part }: GivenPart, signal: AbortSignal): Promise<void> {
@@ -293,14 +307,9 @@ export class Exchange {
     const asked = this.#asked.get(requestHash);
     const name = `${requestHash} ${key}`;
     if (asked === undefined || this.#verified.has(name)) return;
-    const { file, bytes } = asked.backup;
-    const index = file.custodianKeys.indexOf(key);
+    const { bytes } = asked.backup;
     let isEnough: boolean;
     try {
-      if (index < 0) {
-        const text = `the backup has no part for this key of custodian ${custodian}`;
-        throw new HsmError("ERR_UNKNOWN_SENDER", text);
-      }
       isEnough = await this.#dealers
         .of(asked.key)
         .ask("takePart", [asked.key, key, part, bytes], signal);
@@ -309,8 +318,7 @@ export class Exchange {
       return this.#refuse(`the answer of ${custodian}: ${describeError(error)}`);
     }
     this.#verified.add(name);
-    const known = file.custodians[index] ?? custodian;
-    this.#unrecorded.add({ request: asked, name: known, custodian: key, signature, isEnough });
+    this.#unrecorded.add({ request: asked, name: custodian, custodian: key, signature, isEnough });
   }
 
   #refuse(what: string): void {

@@ -4,12 +4,12 @@ import { requestText } from "../../keys/custodians/restore-request.js";
 import { describeError } from "../../base/errors.js";
 import type { RedealResult, RestoreOptions } from "../api.js";
 import { activeRecord, type ChangeContext } from "../changes/driver.js";
-import { requireRoom } from "../changes/key-reserve.js";
 import { awaitReceipts } from "../changes/receipts.js";
 import { publishDecision } from "../keys/decisions.js";
 import { planSharing, type RedealPlan } from "../redeal/plan.js";
 import { RedealRun, type KeySource, type OpenRedeal, type SignedRedeal } from "../redeal/run.js";
-import { Exchange, exchangePollMs } from "./exchange.js";
+import { Exchange, exchangePollMs, type ExchangeOptions } from "./exchange.js";
+import type { RehearsalCheck } from "./rehearsed-keys.js";
 import { rehearsedReason } from "../../keys/exposure.js";
 
 interface RestorePlan extends RedealPlan {
@@ -18,13 +18,17 @@ interface RestorePlan extends RedealPlan {
 
 /** Generous, because after a timeout the custodians would have to answer again. */
 const enrollmentMs = 60_000;
+const overtaken = "it got new shares while the custodians answered: repeat the command";
+const unrecorded =
+  "the backup opens the key, but THSM_KEY does not record that: repeat the command";
 
-/** @throws HsmError as `HsmClient.restoreKeys` */
+/** Only a rehearsal has a `recheck`. @throws HsmError as `HsmClient.restoreKeys` */
 export async function restoreActive(
   context: ChangeContext,
   keys: readonly { readonly keyId: string; readonly backup: OpenedBackup }[],
   options: RestoreOptions,
   signal: AbortSignal,
+  recheck?: RehearsalCheck,
 ): Promise<RedealResult[]> {
   const { bus, cluster } = context;
   const { lost = [], threshold } = options;
@@ -42,11 +46,10 @@ export async function restoreActive(
     });
   });
   const run = new RedealRun<RestorePlan>(context, options, signal);
-  if (options.isRehearsal === true) {
-    const results = await run.execute(plans, () => new Rehearsal(run, options));
+  if (recheck !== undefined) {
+    const results = await run.execute(plans, () => new Rehearsal(run, options, recheck));
     return results.map((one) => Object.assign(one, { isRehearsed: true } as const));
   }
-  await requireRoom(bus, plans.length);
   const results = await run.execute(plans, () => new Restore(run, options));
   return await awaitReceipts(bus, results, signal);
 }
@@ -57,7 +60,10 @@ class Custodians {
   protected readonly run: RedealRun<RestorePlan>;
   protected readonly exchange: Exchange;
 
-  constructor(run: RedealRun<RestorePlan>, options: RestoreOptions) {
+  constructor(
+    run: RedealRun<RestorePlan>,
+    options: Omit<ExchangeOptions, "onAnswer"> & RestoreOptions,
+  ) {
     this.run = run;
     this.exchange = new Exchange(
       {
@@ -131,7 +137,24 @@ class Restore extends Custodians implements KeySource<RestorePlan> {
 
 /** Tests only the backup: it reconstructs and deals the key, but needs no node and distributes no share. */
 class Rehearsal extends Custodians implements KeySource<RestorePlan> {
-  readonly outlivesRequest = true;
+  readonly #recheck: RehearsalCheck;
+
+  constructor(run: RedealRun<RestorePlan>, options: RestoreOptions, recheck: RehearsalCheck) {
+    // No part is verified until there are enough, so the first custodian's answer would otherwise show no effect.
+    const onArrival = (name: string): void => options.onRemark?.(`${name} has answered`);
+    super(run, { ...options, onArrival });
+    this.#recheck = recheck;
+  }
+
+  /** The custodians have signed a request that names the key's dealing, and THSM_KEY records no answer to an outdated one. */
+  async whyObsolete({ record, backup }: SignedRedeal<RestorePlan>): Promise<string | undefined> {
+    const { keys } = this.run.context.bus;
+    const refusal = await this.#recheck(backup);
+    await keys.catchUp();
+    const { state, dealing } = keys.record(record.keyId) ?? {};
+    if (state !== "active") return `the key is ${state}`;
+    return refusal ?? (dealing?.hash === record.dealing.hash ? undefined : overtaken);
+  }
 
   async complete({ driver, nodes, threshold }: OpenRedeal): Promise<string | undefined> {
     const { signal, relays } = this.run;
@@ -143,6 +166,8 @@ class Rehearsal extends Custodians implements KeySource<RestorePlan> {
       fault = describeError(cause);
     }
     await driver.cancel(fault ?? rehearsedReason);
-    return fault;
+    const { end, custodianApprovals } = driver.change ?? {};
+    const isRecorded = end === rehearsedReason && custodianApprovals?.size !== 0;
+    return fault ?? (isRecorded ? undefined : unrecorded);
   }
 }

@@ -7,12 +7,14 @@ import { requireDealer } from "../../keys/dealers.js";
 import { wasActivated } from "../../keys/dealing.js";
 import { needsGuard } from "../../keys/guard-record.js";
 import type { KeyRecord } from "../../keys/key-record.js";
-import { listText } from "../../base/util/key-groups.js";
+import { isRehearsal, markRehearsal } from "../../keys/rehearsal.js";
+import { keysText, listText } from "../../base/util/key-groups.js";
 import type { RedealResult, RestoreOptions } from "../api.js";
 import { chooseBackups, type ChosenBackup } from "./choose.js";
 import type { IndexedContext, RestoreContext } from "./context.js";
 import { protectionsOf } from "./protections.js";
 import { PublicKeys } from "./public-keys.js";
+import { chooseRehearsed } from "./rehearsed-keys.js";
 import { restoreAsNew } from "./restore-as-new.js";
 import { restoreActive } from "./restore-active.js";
 
@@ -24,8 +26,15 @@ export async function restoreKeys(
 ): Promise<RedealResult[]> {
   // A rehearsal reconstructs the key too.
   requireDealer(context.cluster, context.client, "restore keys or rehearse a restore");
+  if (options.isRehearsal !== true && isRehearsal({ ...options, restores: "" })) {
+    const text = "this reason marks a rehearsal: add --rehearse, or give another --reason";
+    throw new HsmError("ERR_INVALID_ARGUMENT", text);
+  }
+  const reason = options.isRehearsal === true ? markRehearsal(options.reason) : options.reason;
   const publicKeys = new PublicKeys(context.bus.keys);
-  return await restore({ ...context, publicKeys }, options, signal).finally(publicKeys.close);
+  return await restore({ ...context, publicKeys }, { ...options, reason }, signal).finally(
+    publicKeys.close,
+  );
 }
 
 async function restore(
@@ -45,30 +54,33 @@ async function restore(
     if (!isWanted) onRemark?.(`${path}: skipped, because its key is ${state} (${file.label})`);
     return isWanted;
   });
-  const chosen = wanted.filter(({ backup: { path }, record }) => {
-    if (isAsNew || keyIds === undefined || keyIds.has(record?.keyId ?? "")) return true;
-    const why = options.isRehearsal === true ? "is not selected" : "needs no restore";
-    onRemark?.(`${path}: skipped, because key ${record?.label} ${why}`);
-    return false;
-  });
-  if (chosen.length === 0 && wanted.length > 0) {
-    throw new HsmError(
-      "ERR_UNKNOWN_KEY",
-      "no key in these backups needs a restore: thsm status shows how to repair a key that cannot sign. If nodes are permanently gone, specify them with --lost",
-    );
+  const isSelected = ({ record }: ChosenBackup): boolean =>
+    isAsNew || keyIds === undefined || keyIds.has(record?.keyId ?? "");
+  const [selected, others] = [wanted.filter(isSelected), wanted.filter((one) => !isSelected(one))];
+  if (options.isRehearsal !== true) {
+    for (const { backup, record } of others)
+      onRemark?.(`${backup.path}: skipped, because key ${record?.label} needs no restore`);
+  } else if (others.length > 0) {
+    onRemark?.(`skipped ${keysText(others.flatMap(({ record }) => record ?? []))}: not selected`);
   }
-  if (chosen.length === 0) {
+  if (selected.length === 0 && wanted.length > 0) {
+    const text =
+      options.isRehearsal === true
+        ? "no key in these backups is selected: specify the directory that has their backups"
+        : "no key in these backups needs a restore: thsm status shows how to repair a key that cannot sign. If nodes are permanently gone, specify them with --lost";
+    throw new HsmError("ERR_UNKNOWN_KEY", text);
+  }
+  if (selected.length === 0) {
     const text = isAsNew
       ? "every key in these backups is active or was destroyed: to restore a destroyed key, specify its backup file instead of a directory"
       : "no key in these backups is active: use --as-new to restore one as a new key";
     throw new HsmError("ERR_UNKNOWN_KEY", text);
   }
-  for (const { file } of chosen.map(({ backup }) => backup)) {
-    if (options.isRehearsal !== true || file.requires?.includes("dealerless") !== true) continue;
-    onRemark?.(
-      `warning: key ${file.label} was generated without a dealer, and a rehearsal reveals it to this machine. To avoid that, stop now and rehearse with a test key`,
-    );
-  }
+  const { chosen, recheck } =
+    options.isRehearsal === true
+      ? await chooseRehearsed(context.client, selected, options)
+      : { chosen: selected, recheck: undefined };
+  if (chosen.length === 0) return [];
   if (isAsNew) {
     const keys = chosen.map((one) => {
       const found = protectionsOf(one, options);
@@ -87,12 +99,13 @@ async function restore(
         `THSM_KEY has no record of ${listText(doubtful.map(({ protections }) => protections.label))}, and the files cannot show a guard from after their dates. Restore each key that had a guard with its file and --locked. For the others, repeat the command with --unguarded`,
       );
     }
-    return await restoreAsNew(context, keys, options, signal);
+    return await restoreAsNew(context, keys, options, signal, recheck);
   }
   const locked = chosen.flatMap(({ backup, record }) =>
     record && needsGuard(record) ? [backup.file] : [],
   );
-  const request = { ...options, reason: withLockNotice(options.reason, locked) };
+  // A rehearsal locks nothing, and a long notice would cut off its mark.
+  const request = { ...options, reason: withLockNotice(options.reason, recheck ? [] : locked) };
   // The record decides whether the new shares are locked. It may be rolled back, or be that of a decoy with the same public key.
   const open = chosen.find(
     ({ backup, record, states }) =>
@@ -119,7 +132,7 @@ async function restore(
     keyId: record?.keyId ?? backup.file.key,
     backup,
   }));
-  return await restoreActive(context, keys, request, signal);
+  return await restoreActive(context, keys, request, signal, recheck);
 }
 
 function lifeOf({ record, states }: ChosenBackup): KeyRecord["state"] | "not recorded" {

@@ -13,7 +13,11 @@ import { join } from "node:path";
 import { expect } from "chai";
 import type { KeyOperation } from "../../../src/audit/index.js";
 import { startNats } from "../../../src/admin/dev/cluster.js";
-import { readRequest } from "../../../src/keys/custodians/restore-request.js";
+import { openCustodian } from "../../../src/keys/custodians/key-file.js";
+import type { RestoreOptions } from "../../../src/client/index.js";
+import type { ClusterStatus } from "../../../src/health/index.js";
+import { failure } from "../../support/errors.js";
+import { answerText, readRequest } from "../../../src/keys/custodians/restore-request.js";
 import { readCluster } from "../../../src/identity/cluster.js";
 import { succeed, type Outcome } from "../../support/run.js";
 import { TestCluster } from "../../support/dev-cluster.js";
@@ -101,6 +105,7 @@ describe("keys with a custodian backup", function () {
     restore: readonly string[],
     exchange: string,
     meanwhile: () => Promise<void> = async () => {},
+    exitCode = 0,
   ): Promise<string> => {
     let screen = "";
     const restoring = cluster.thsmOnScreen((text) => (screen += text), ...restore);
@@ -128,7 +133,7 @@ describe("keys with a custodian backup", function () {
     }
     renameSync(away, exchange);
     const { code, text } = await restoring;
-    expect(code, text).to.equal(0);
+    expect(code, text).to.equal(exitCode);
     expect(text).to.contain(`fingerprint ${fingerprint}`);
     expect(readdirSync(exchange)).not.to.include(request);
     return text;
@@ -297,7 +302,7 @@ describe("keys with a custodian backup", function () {
       const running = client.redealKeys({ wishes, backup, reason: "bert leaves" });
       void approveAll(cluster, key.parties, approving.signal);
       const results = await running.finally(() => approving.abort());
-      expect(results.flatMap(({ failure }) => failure ?? [])).to.deep.equal([]);
+      expect(results.flatMap((one) => one.failure ?? [])).to.deep.equal([]);
       const after = await client.keys("dns");
       const names = after.map((one) => one.backup?.custodians.map(({ name }) => name).join());
       expect(new Set(names)).to.deep.equal(new Set(["anna,carla"]));
@@ -307,33 +312,171 @@ describe("keys with a custodian backup", function () {
     expect(await run("backup", "verify", backups)).to.match(/^older .*key ed/m);
   });
 
-  step("can have their restore rehearsed, which is logged and changes nothing", async () => {
-    const before = await listed();
-    const exchange = exchangeIn("rehearsal");
-    const restore = ["backup", "restore", "--rehearse", "--exchange", exchange, backups];
-    const text = await answer(restore, exchange);
-    expect(text.match(/can be restored; nothing was changed/g)).to.have.length(before.length);
+  const rehearse = (exchange: string, ...more: string[]): string[] => [
+    "backup",
+    "restore",
+    "--rehearse",
+    "--exchange",
+    exchange,
+    ...more,
+  ];
+  const passedIn = (text: string): number => text.match(/can be restored;/g)?.length ?? 0;
+  const keyEvents = async (): Promise<string[]> =>
+    (await readHistory(cluster))
+      .filter(({ stream }) => stream === "THSM_KEY")
+      .map(({ payload }) => Buffer.from(payload).toString());
+  const requests = async (): Promise<number> =>
+    (await keyEvents()).filter((one) => one.includes('"redeal-wished"')).length;
+  const statusNow = async (): Promise<ClusterStatus> =>
+    JSON.parse((await cluster.thsm("status", "--json")).stdout.toString()) as ClusterStatus;
+
+  /** The library's options for a rehearsal that anna and carla answer. Carla's parts do not open if `isSpoilt`. */
+  const answered = (name: string, isSpoilt = false): RestoreOptions => {
+    const exchange = exchangeIn(name);
+    const give = async (who: string, content: Uint8Array): Promise<void> => {
+      const code = readFileSync(cluster.path(`${who}.code`), "utf8").trim();
+      const custodian = await openCustodian(keyFile(who), () => Promise.resolve(code));
+      const asked = readRequest(content);
+      for (const { request } of isSpoilt && who === "carla" ? asked.restores : [])
+        Object.assign(request, { sealingKey: Buffer.alloc(32, 9).toString("base64url") });
+      const text = await answerText(custodian, asked, Date.now());
+      writeFileSync(join(exchange, `${who}.answer`), text);
+    };
+    return {
+      backups: readdirSync(backups).flatMap((one) =>
+        one.endsWith(".backup") ? join(backups, one) : [],
+      ),
+      exchange,
+      reason: "the yearly check",
+      isRehearsal: true,
+      onRequest: ({ content }) => void give("anna", content).then(() => give("carla", content)),
+    };
+  };
+
+  step(
+    "are refreshed and redealt beside the open requests of a rehearsal, which take one line of status",
+    async () => {
+      const client = await cluster.client();
+      const stop = new AbortController();
+      const rehearsing = client.restoreKeys({ ...answered("stuck", true), signal: stop.signal });
+      const stopped = rehearsing.catch(() => undefined);
+      try {
+        const keys = await client.keys("dns");
+        const warnings = async () =>
+          (await statusNow()).findings.filter(({ code }) => code === "restore-in-progress");
+        const seen = until("the nodes have seen the requests", async () => {
+          const events = await keyEvents();
+          const since = events.slice(events.findIndex((one) => one.includes("the yearly check")));
+          return since.filter((one) => one.includes('"redeal-seen"')).length === 3 * keys.length;
+        });
+        await Promise.race([seen, rehearsing]);
+        expect((await warnings()).map((one) => one.keys?.length)).to.deep.equal([keys.length]);
+        await run("key", "refresh", "ed");
+        const redealing = run("key", "redeal", "ec", "--reason", "beside a rehearsal");
+        for (const node of ["n3", "n4", "n5"])
+          await sayAt(configOf(cluster, node), "beside a rehearsal");
+        await redealing;
+        expect((await warnings()).map((one) => one.keys?.length)).to.deep.equal([keys.length - 2]);
+      } finally {
+        stop.abort();
+        await stopped;
+        await client.close();
+      }
+    },
+  );
+
+  step("can be rehearsed without the keys that were not imported", async () => {
+    // The nodes back a new key up only for the cluster's custodians, so this one gets its backup in a resharing.
+    const config = cluster.env["THSM_CONFIG"] ?? "";
+    const settings = readFileSync(config, "utf8");
+    writeFileSync(config, settings.replaceAll(/^(custodians|backupDirectory) .*\n/gm, ""));
+    await run("key", "generate", "--label", "fresh", "--algorithm", "ed25519", "--dealerless");
+    writeFileSync(config, settings);
+    const approving = new AbortController();
+    void approveAll(cluster, ["n3", "n4", "n5"], approving.signal);
+    await run("key", "redeal", "fresh", "--reason", "a backup", ...guarded()).finally(() =>
+      approving.abort(),
+    );
+    const exchange = exchangeIn("imported");
+    const text = await answer(rehearse(exchange, "--imported", backups), exchange);
+    expect(passedIn(text)).to.equal(1);
+    expect(text).to.match(/key "imported" \S+ can be restored/);
+  });
+
+  step(
+    "are rehearsed only if this client has held them, and a refresh meanwhile spoils only its key",
+    async () => {
+      const [exchange, before] = [exchangeIn("rehearsal"), await requests()];
+      const meanwhile = async (): Promise<void> => {
+        expect(await requests()).to.equal(before);
+        const file = join(`${exchange}.away`, readdirSync(`${exchange}.away`)[0] ?? "");
+        const { text: screen } = await cluster.thsm(
+          "custodian",
+          "approve",
+          ...opening("anna"),
+          file,
+        );
+        expect(screen).to.include("a rehearsal with 4 keys").and.not.include("DNSKEY");
+        const all = await cluster.thsm("custodian", "approve", "--list", ...opening("anna"), file);
+        expect(all.text.match(/^key /gm)).to.have.length(4);
+        await run("key", "refresh", "ed");
+      };
+      const text = await answer(rehearse(exchange, backups), exchange, meanwhile, 2);
+      expect(text)
+        .to.match(/skipped key fresh .*never held/)
+        .and.match(/key "ed" \S+ has NOT passed/);
+      expect([passedIn(text), await requests()]).to.deep.equal([3, before + 3]);
+      expect(await run("key", "show", "fresh")).to.match(/^exposure +none/m);
+    },
+  );
+
+  step("are rehearsed only once, which is logged and changes nothing", async () => {
+    const [exchange, before] = [exchangeIn("repeated"), await listed()];
+    expect(passedIn(await answer(rehearse(exchange, backups), exchange))).to.equal(1);
     const rehearsed = await listed();
     const exceptExposures = (key: Listed): object => ({ ...key, exposures: undefined });
     expect(rehearsed.map(exceptExposures)).to.deep.equal(before.map(exceptExposures));
-    expect(JSON.stringify(rehearsed)).to.contain('"kind":"rehearsed"');
-    const said = (await readHistory(cluster)).map(({ payload }) => Buffer.from(payload).toString());
-    const tried = said.filter((one) =>
-      one.includes("it was a rehearsal: the backup opens the key"),
-    );
-    expect(tried).to.have.length(before.length);
-    const { stdout } = await cluster.thsm("status", "--json");
-    const { events } = JSON.parse(stdout.toString()) as { events: { kind: string }[] };
-    expect(events.filter(({ kind }) => kind === "rehearsal")).to.have.length(before.length);
+    expect(JSON.stringify(rehearsed).match(/"kind":"rehearsed"/g)).to.have.length(5);
+    const { events = [] } = await statusNow();
+    expect(events.filter(({ kind }) => kind === "rehearsal")).to.have.length(5);
+    const spent = await requests();
+    expect(passedIn(await run(...rehearse(exchange, backups)))).to.equal(0);
+    expect(await requests()).to.equal(spent);
   });
 
-  step("can be rehearsed without revealing a key that was not imported", async () => {
-    const exchange = exchangeIn("imported");
-    const flags = ["--rehearse", "--imported", "--exchange", exchange];
-    const text = await answer(["backup", "restore", ...flags, backups], exchange);
-    expect(text.match(/can be restored; nothing was changed/g)).to.have.length(1);
-    expect(text).to.include("key ec is not selected").and.not.include("key imported is not");
-  });
+  step(
+    "are rehearsed by name only while no zone uses them, and only with their current backup",
+    async () => {
+      const keys = await listed();
+      const [fresh = "", outdated = ""] = [
+        ["fresh", 1],
+        ["ed", 0],
+      ].map(([name, epoch]) =>
+        join(backups, `${keys.find(({ label }) => label === name)?.keyId}-${epoch}.backup`),
+      );
+      const client = await cluster.client();
+      try {
+        const restore = (name: string, file: string, more: Partial<RestoreOptions>) =>
+          client.restoreKeys({ ...answered(name), backups: [file], named: [file], ...more });
+        const [used, unused] = [() => Promise.resolve("in use"), () => Promise.resolve(undefined)];
+        await failure(restore("unknown", fresh, {}), "ERR_REFUSED_BY_POLICY");
+        await failure(restore("used", fresh, { findUse: used }), "ERR_REFUSED_BY_POLICY");
+        const unnamed = { findUse: unused, named: [] };
+        await failure(restore("unnamed", fresh, unnamed), "ERR_REFUSED_BY_POLICY");
+        await failure(restore("outdated", outdated, {}), "ERR_REFUSED_BY_POLICY");
+        const disguised = { isRehearsal: false, reason: "a rehearsal" };
+        await failure(restore("disguised", fresh, disguised), "ERR_INVALID_ARGUMENT");
+        let looks = 0;
+        const findUse = () => (looks++ === 0 ? unused() : used());
+        expect((await restore("later", fresh, { findUse }))[0]?.failure).to.include("in use");
+      } finally {
+        await client.close();
+      }
+      expect(await run("key", "show", "fresh")).to.match(/^exposure +none/m);
+      const exchange = exchangeIn("named");
+      expect(passedIn(await answer(rehearse(exchange, fresh), exchange))).to.equal(1);
+    },
+  );
 
   step("are listed in the audit report with every import, restore and destruction", async () => {
     const { operations } = await cluster.thsmJson<{ operations: KeyOperation[] }>(

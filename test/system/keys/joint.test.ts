@@ -417,6 +417,8 @@ describe("joint dealing on real nodes", function () {
         backups: [path],
         exchange,
         reason: "test",
+        named: [path],
+        findUse: () => Promise.resolve(undefined),
         onRequest: ({ content }) => answers.push(...who.map((one) => answer(one, content))),
         ...more,
       });

@@ -162,23 +162,21 @@ describe("a 2-of-3 cluster with custodians", function () {
     expect(keys.map(({ epoch }) => epoch)).to.deep.equal([0, 0, 1]);
   });
 
-  step("also restores healthy keys if --all is given, or in a rehearsal", async () => {
-    for (const words of ["backup restore --all", "backup restore --rehearse"]) {
-      const exchange = cluster.path(words.replaceAll(" ", ""));
-      await mkdir(exchange);
-      const parameters = [thsmProgram, ...words.split(" "), "--exchange", exchange, backups];
-      const child = spawn(process.execPath, parameters, { env: cluster.env });
-      const exited = once(child, "exit");
-      let screen = "";
-      child.stderr.on("data", (text) => (screen += text));
-      try {
-        await eventually("the request", () => screen.includes("fingerprint"), 60_000);
-      } finally {
-        child.kill("SIGINT");
-        await exited;
-      }
-      expect(screen, words).to.include('"healthy" of token');
+  step("also restores healthy keys if --all is given", async () => {
+    const exchange = cluster.path("all");
+    await mkdir(exchange);
+    const parameters = [thsmProgram, "backup", "restore", "--all", "--exchange", exchange, backups];
+    const child = spawn(process.execPath, parameters, { env: cluster.env });
+    const exited = once(child, "exit");
+    let screen = "";
+    child.stderr.on("data", (text) => (screen += text));
+    try {
+      await eventually("the request", () => screen.includes("fingerprint"), 60_000);
+    } finally {
+      child.kill("SIGINT");
+      await exited;
     }
+    expect(screen).to.include('"healthy" of token');
   });
 
   step("prints a note, not a warning, for a client that makes no backups", async () => {

@@ -12,6 +12,8 @@ import {
 import { willBeLocked } from "../../../keys/custodians/lock-notice.js";
 import type { ExportRequest } from "../../../keys/custodians/export-request.js";
 import type { AnyRequest, RestoreRequest } from "../../../keys/custodians/restore-request.js";
+import { isRehearsal } from "../../../keys/rehearsal.js";
+import { groupKeys, listText } from "../../../base/util/key-groups.js";
 import { dsOf, keyTagOf } from "../../../dns/dnskey.js";
 import { algorithmName } from "../../../dns/names.js";
 import { custodianSetText } from "../../../identity/custodian.js";
@@ -22,9 +24,15 @@ import { identityFingerprint } from "../../../identity/approvals.js";
 const noProposal = "0".repeat(64);
 
 /** Omits the fingerprint, which the custodian must hear from the requester. `zone` is used for the DS records. */
-export function describeRequest(request: AnyRequest, zone?: string): string {
+export function describeRequest(request: AnyRequest, zone?: string, listsKeys = false): string {
+  const lines =
+    "exports" in request
+      ? describeExports(request, zone)
+      : zone === undefined && !listsKeys && isBulkRehearsal(request)
+        ? summarize(request)
+        : describeRestores(request, zone);
   return [
-    ...("exports" in request ? describeExports(request, zone) : describeRestores(request, zone)),
+    ...lines,
     // A modified command can write key files from the answers to a restore or a rehearsal too.
     "WARNING    the requester obtains the private keys, and can keep them, whatever the stated purpose",
   ]
@@ -49,6 +57,41 @@ function countOf({ length }: readonly unknown[]): string {
   return length === 1 ? "a key" : `${length} keys`;
 }
 
+function isBulkRehearsal({ restores }: RestoreRequest): boolean {
+  return restores.length > 1 && restores.every(({ request }) => isRehearsal(request));
+}
+
+/** Anybody can call a request a rehearsal, so each kind of key that needs a second look has its own line. */
+function summarize({ restores }: RestoreRequest): string[] {
+  const { client, reason = "" } = restores[0]?.request ?? {};
+  const [expires] = restores.map(({ request }) => request.expires).toSorted();
+  const backups = restores.map(({ backup }) => backup);
+  const listOf = (textOf: (backup: BackupHead) => string): string =>
+    listText([...new Set(backups.map(textOf))], 5);
+  return [
+    `client     ${client} requests a rehearsal with ${countOf(restores)} of token ${listOf(({ token }) => token)}: ${quoted(reason)}`,
+    `expires    ${expires}`,
+    ...groupKeys(backups, (backup) => describeOrigin(backup, client, reason)).map(
+      ([origin, keys]) =>
+        `keys       ${keys.length} ${origin}: ${listText(
+          keys.map(({ label }) => JSON.stringify(label)),
+          3,
+        )}`,
+    ),
+    `backups    can be opened by ${listOf((one) => custodianSetText({ custodians: listCustodians(one), opening: one.opening }))}`,
+    "details    thsm custodian approve --list shows each key",
+  ];
+}
+
+function describeOrigin(backup: BackupHead, client: string | undefined, reason: string): string {
+  if (willBeLocked(reason, backup))
+    return "GUARDED, which the client obtains without the approvers";
+  if (backup.requires?.includes("dealerless") === true)
+    return "GENERATED WITHOUT A DEALER, which this reveals to the client";
+  if (backup.client !== client) return "backed up by ANOTHER CLIENT";
+  return `${backup.imported ? "imported" : "dealt"}, and backed up by this client`;
+}
+
 function describeRestores({ restores }: RestoreRequest, zone: string | undefined): string[] {
   // The entries of one request differ only in their keys.
   const [first] = restores;
@@ -57,7 +100,7 @@ function describeRestores({ restores }: RestoreRequest, zone: string | undefined
   const lost = new Set(restores.flatMap(({ request }) => request.lost ?? []));
   const [expires] = restores.map(({ request }) => request.expires).toSorted();
   return [
-    `client     ${client} requests a restore of ${countOf(restores)}: ${quoted(reason)}`,
+    `client     ${client} requests a ${isRehearsal(first.request) ? "rehearsal with" : "restore of"} ${countOf(restores)}: ${quoted(reason)}`,
     ...parties.map(
       (node, i) => `holder     ${node}, identity ${identityFingerprint(identities[i] ?? "")}`,
     ),
