@@ -32,7 +32,10 @@ interface CustodianRequest {
   readonly backup: OpenedBackup;
 }
 
-export type ExchangeOptions = Pick<RestoreOptions, "exchange" | "onRequest" | "onRemark"> & {
+export type ExchangeOptions = Pick<
+  RestoreOptions,
+  "exchange" | "onRequest" | "onRemark" | "isRehearsal"
+> & {
   /** A custodian's answer has been read. Its parts are not verified yet. */
   readonly onArrival?: (custodian: string) => void;
   /** `nodes` are the custodians who have answered, and `open` the others. */
@@ -230,9 +233,14 @@ export class Exchange {
     const unrecorded = [...this.#asked.values()]
       .filter(({ hash }) => this.#given.has(hash) && !this.#answered.has(hash))
       .map(({ backup: { file } }) => ({ keyId: file.key, label: file.label }));
-    if (unrecorded.length > 0) {
+    // Each key of a restore may be exposed to a client that has never held it, so that list is not cut.
+    const names =
+      this.#options.isRehearsal === true && unrecorded.length > 1
+        ? [keysText(unrecorded)]
+        : unrecorded.map(({ label, keyId }) => `key ${label} (${keyId})`);
+    for (const name of names) {
       this.#options.onRemark?.(
-        `custodians have answered for ${keysText(unrecorded)}, but thsm key list will not show that exposure`,
+        `custodians have answered for ${name}, but thsm key list will not show that exposure`,
       );
     }
     if (this.#requestFile !== undefined) await removePublicFile(this.#requestFile);
