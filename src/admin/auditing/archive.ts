@@ -41,7 +41,7 @@ export async function archiveOnce(
 
 /** Whether a run that has ended must be repeated. */
 export function hasFailed({ receipt, backups }: ArchiveRun): boolean {
-  return receipt === "unanswered" || backups?.error !== undefined;
+  return receipt === "unanswered" || receipt === "no-room" || backups?.error !== undefined;
 }
 
 /**

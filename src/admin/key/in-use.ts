@@ -1,4 +1,4 @@
-/** @module Keeps `thsm key destroy` from stopping a zone. */
+/** @module Keeps `thsm key destroy` from stopping a zone, and a rehearsal from revealing its key. */
 import type { HsmClient, KeyInfo } from "../../client/index.js";
 import { fetchReports, type Relayed } from "../../health/cluster/observe.js";
 import { connectViewer, readMachine, type Machine } from "../../health/cluster/viewer.js";
@@ -27,36 +27,49 @@ export async function readReports(configFile: string): Promise<Machine & Relayed
   }
 }
 
-/**
- * An old report counts too, because a signer that is down needs its keys when it returns.
- * @throws HsmError `ERR_CONFLICT`
- */
+/** @throws HsmError `ERR_CONFLICT` */
 export async function requireUnused(
   client: HsmClient,
   configFile: string,
   keyId: string,
 ): Promise<void> {
   const key = (await client.keyCatalog()).get(keyId);
-  if (key === undefined) return;
+  const need = key && (await whyNeeded(client, configFile, key));
+  if (need === undefined) return;
+  throw new HsmError(
+    "ERR_CONFLICT",
+    `key ${keyId} was not destroyed, because ${need}. For a removed zone, use --zone. To destroy it anyway, add --force`,
+  );
+}
+
+/**
+ * Undefined only if the reports show that no zone uses the key. An old report counts too, because a signer that is down needs
+ * its keys when it returns. `isAnySigner`: also count the signers of other tokens, which may publish an offline KSK.
+ */
+export async function whyNeeded(
+  client: HsmClient,
+  configFile: string,
+  key: KeyInfo,
+  isAnySigner: boolean = false,
+): Promise<string | undefined> {
   const { cluster, dir, isAnswered: isCurrent, reports } = await readReports(configFile);
   const names = isCurrent ? KeyNames.of(reports) : await KeyNames.read(dir);
   const clients = client.clientsOf(key.token);
   const own = isCurrent ? reports.filter(({ name }) => clients.includes(name)) : [];
-  const use = names.get(toHex(key.id), (name) => clients.includes(name)) ?? publication(key, own);
+  const use =
+    names.get(toHex(key.id), (name) => isAnySigner || clients.includes(name)) ??
+    publication(key, isAnySigner ? reports : own);
   const unsure = cluster.isProduction
     ? unsureClients(clients, own, key.createdAt)
     : own.filter(hidesZones).map(({ name }) => name);
-  if (use === undefined && unsure.length === 0) return;
+  if (use === undefined && unsure.length === 0) return undefined;
   const need = use
     ? `the signer on ${use.by} needs it as ${use.name}. Remove it from the signer`
     : `a signer may need it: ${unsure.join(", ")} has not reported the keys of all its zones since the key was made. Check thsm status`;
   const advice = isCurrent
     ? "and wait two minutes for the next report"
     : "and run thsm doctor on the NATS servers, because no agent answers";
-  throw new HsmError(
-    "ERR_CONFLICT",
-    `key ${keyId} was not destroyed, because ${need}, ${advice}. For a removed zone, use --zone. To destroy it anyway, add --force`,
-  );
+  return `${need}, ${advice}`;
 }
 
 /** Every `ALGORITHM.TAG` that the key can have in a zone. */

@@ -89,6 +89,8 @@ function resultOf(run: ArchiveRun): Result {
 const receiptTexts = {
   stored: "its receipt is on THSM_KEY",
   deferred: "a later run hands over its receipt, because the agents take only a few per day",
+  "no-room":
+    "THSM_KEY HAS NO ROOM FOR ITS RECEIPT, so the agents trim without storing it: run thsm agent set --key-storage SIZE on each NATS server",
   unanswered:
     "NO AGENT STORED ITS RECEIPT, so nothing more is trimmed: check the log of thsm-agent on the NATS servers",
 } as const;

@@ -97,7 +97,7 @@ async function replaceShares(
   if (state !== "active") return `the key is ${state}: run thsm key keep ${keyId}`;
   const { waitMs: timeoutMs = defaultWaitMs, enrollmentMs, onFingerprint } = options;
   // Without this refresh, shares from before the guard would stay valid.
-  const refresh = { keyIds: [keyId], mayUseReserve: true };
+  const refresh = { keyIds: [keyId] };
   if (awaits === "refresh") return (await refreshKeys(context, refresh, signal))[0]?.failure;
   const { threshold = dealing.threshold, move } = guardInForce(record)?.statement ?? {};
   const repair = move?.repair?.epoch === dealing.epoch ? move.repair.nodes : [];

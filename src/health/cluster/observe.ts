@@ -21,7 +21,9 @@ import {
 import { fileExpiries, serverExpiries } from "../../streams/connection/certificates.js";
 import type { Greeting } from "../../streams/connection/greetings.js";
 import { overdueCertificate } from "../../streams/connection/renewals.js";
-import { Receipts } from "../../streams/topics/receipts.js";
+import { isRotated } from "../../streams/layout/eviction.js";
+import { fractionOf } from "../../streams/topics/entry-sizes.js";
+import { rangeOf, Receipts } from "../../streams/topics/receipts.js";
 import { readShares } from "../../streams/wire/open.js";
 import { allKeys, answeredSubject, streamNames } from "../../streams/wire/subjects.js";
 import { omitUndefined } from "../../base/util/defined-fields.js";
@@ -33,7 +35,7 @@ import { withOwn } from "./machines.js";
 import { nameReplicas } from "./server-names.js";
 import { areSubscriptionsLimited, lookAtStreams } from "./streams.js";
 import type { BlameStatus, NodeStatus } from "./types.js";
-import { View, type Archive } from "./view.js";
+import { View, type Archive, type StreamView } from "./view.js";
 import { authoritiesOf, type Viewer } from "./viewer.js";
 
 export interface StatusOptions {
@@ -84,7 +86,11 @@ export async function observe(
       fetchReports(viewer, answering),
       settled,
     ]);
-  const { streams = [] } = seen;
+  const streams = await Promise.all(
+    (seen.streams ?? []).map(async (one) =>
+      role === "auditor" && archives?.length ? await measureStream(reader, one, archives) : one,
+    ),
+  );
   nameReplicas(
     streams.flatMap(({ info }) => info?.cluster ?? []),
     greetings,
@@ -131,6 +137,7 @@ export async function observe(
     agents,
     isLimited: await areSubscriptionsLimited(viewer),
     ...seen,
+    streams,
     archives,
     nodes,
     nodeReports,
@@ -142,6 +149,21 @@ export async function observe(
     expectsReports: relayed.reports.some(({ mayBeOffline }) => !mayBeOffline),
     hadZones: !names.isEmpty,
   });
+}
+
+async function measureStream(
+  reader: StreamReader,
+  view: StreamView,
+  archives: readonly Archive[],
+): Promise<StreamView> {
+  const { stream, info } = view;
+  if (info === undefined || !isRotated(stream)) return view;
+  const ends = archives.map(({ receipt }) => rangeOf(receipt ?? { streams: [] }, stream).last);
+  const afterReceipts = await reader
+    .state(stream)
+    .then((state) => fractionOf(reader, stream, state, Math.min(...ends) + 1))
+    .catch(ignore);
+  return { ...view, afterReceipts };
 }
 
 function ignore(): undefined {}

@@ -16,7 +16,7 @@ export function findStreamFaults({ streams, nodeReports, cluster }: View): Fault
 }
 
 export function describeStreams(view: View): StreamStatus[] {
-  return view.streams.flatMap(({ stream, info, lastsMs: forecastMs }) => {
+  return view.streams.flatMap(({ stream, info, lastsMs: forecastMs, afterReceipts }) => {
     if (info === undefined) return [];
     const { config, state, cluster } = info;
     const figures = {
@@ -33,12 +33,16 @@ export function describeStreams(view: View): StreamStatus[] {
       away: cluster?.replicas?.flatMap(({ name, offline }) => (offline ? name : [])) ?? [],
       ...(config.deny_purge && evicts(config) && { deniesPurge: true }),
       ...(config.republish && { republishes: true }),
-      ...measureUnarchived(info, view),
+      ...measureUnarchived(info, view, afterReceipts),
     };
   });
 }
 
-function measureUnarchived(info: StreamInfo, { archives, cluster }: View): Partial<StreamStatus> {
+function measureUnarchived(
+  info: StreamInfo,
+  { archives, cluster }: View,
+  afterReceipts: number | undefined,
+): Partial<StreamStatus> {
   const { config, state } = info;
   const stream = config.name;
   if (!isRotated(stream) || !archives || !cluster.roster) return {};
@@ -52,6 +56,7 @@ function measureUnarchived(info: StreamInfo, { archives, cluster }: View): Parti
   // A receipt that reaches beyond the stream's end is of another history.
   const last = Math.min(...ranges.map((one) => (one.last > state.last_seq ? 0 : one.last)));
   const messages = Math.max(0, state.messages - Math.max(0, last - first + 1));
-  const fraction = (used * messages) / Math.max(1, state.messages);
+  const measured = first === state.first_seq && last > 0 ? afterReceipts : undefined;
+  const fraction = measured ?? (used * messages) / Math.max(1, state.messages);
   return { ...lost, unarchived: { messages, fraction } };
 }

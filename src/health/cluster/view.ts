@@ -32,6 +32,8 @@ export interface StreamView {
   readonly info?: StreamInfo;
   /** Only for THSM_KEY: the time until it reaches its reserve. */
   readonly lastsMs?: number | undefined;
+  /** The fraction of its capacity after the lowest receipt, by bytes. Only auditors may read the entries for that. */
+  readonly afterReceipts?: number | undefined;
   /** The least by which the clock of its server is ahead. NaN before nats-server 2.10. */
   readonly clockMs?: number;
 }

@@ -1,6 +1,12 @@
 /** @module The keys that a client can use, by which a signer finds the id of a published key, and their present state. */
 import { readClientConfig, servedBackupsOf } from "../../client/config.js";
-import { connect, dnskeyOf, publicKeyObject, type KeyInfo } from "../../client/index.js";
+import {
+  connect,
+  dnskeyOf,
+  publicKeyObject,
+  type HsmClient,
+  type KeyInfo,
+} from "../../client/index.js";
 import type { KeyMargin } from "../../client/keys/margins.js";
 import type { TokenKey } from "../../knot/fit.js";
 import type { SavedKey } from "../../knot/shred.js";
@@ -11,22 +17,21 @@ import { DoctorRun } from "../host/doctor-run.js";
 import { noteCopies } from "../host/roles/backups.js";
 
 export async function listTokenKeys(configFile: string): Promise<TokenKey[]> {
-  return (await listKeys(configFile)).map(describeKey);
+  return (await withClient(configFile, listKeys)).map(describeKey);
 }
 
-/** The status comes last, so that it is the newest evidence. */
-export async function listSavedKeys(configFile: string): Promise<SavedKey[]> {
-  const keys = await listKeys(configFile);
-  const margins = await readMargins(configFile);
-  return keys.map((key) => {
-    const margin = margins.get(key.keyId);
-    // A redeal may have made another backup between the two readings.
-    const since = margin?.backupTime;
-    const isRehearsed = key.exposures.some(
-      ({ kind, time }) =>
-        kind === "rehearsed" && key.backup && since && time >= key.backup.time && time >= since,
+export function listSavedKeys(configFile: string): Promise<SavedKey[]> {
+  return withClient(configFile, async (client) => {
+    // The first reading can take minutes, so it comes before the status. A backup from after the status has had no rehearsal.
+    const catalog = await client.keyCatalog();
+    const margins = await readMargins(configFile);
+    await catalog.catchUp();
+    return (await listKeys(client)).map((key) =>
+      Object.assign(describeKey(key), {
+        danger: explainDanger(margins.get(key.keyId)),
+        isRehearsed: key.isRehearsed === true,
+      }),
     );
-    return Object.assign(describeKey(key), { danger: explainDanger(margin), isRehearsed });
   });
 }
 
@@ -41,14 +46,17 @@ export async function readMargins(configFile: string): Promise<Map<string, KeyMa
   return new Map(margins.map((one) => [one.keyId, one]));
 }
 
-async function listKeys(configFile: string): Promise<KeyInfo[]> {
+async function withClient<T>(
+  configFile: string,
+  use: (client: HsmClient) => Promise<T>,
+): Promise<T> {
   const client = await connect({ configFile, log: silentLogger });
-  try {
-    const keys = await Promise.all(client.tokens.map((token) => client.keys(token)));
-    return keys.flat().filter(({ state, id }) => state === "active" && id.length > 0);
-  } finally {
-    await client.close();
-  }
+  return await use(client).finally(() => client.close());
+}
+
+async function listKeys(client: HsmClient): Promise<KeyInfo[]> {
+  const keys = await Promise.all(client.tokens.map((token) => client.keys(token)));
+  return keys.flat().filter(({ state, id }) => state === "active" && id.length > 0);
 }
 
 function describeKey(key: KeyInfo): TokenKey {

@@ -78,7 +78,7 @@ export function askerOf({ subject, reply }: Msg, cluster: Cluster): Keeper | und
   return isKeeper && subject === wantSubject({ name, role }) ? { name, role } : undefined;
 }
 
-/** The prefixes that a keeper asks for, the most urgent first. Undefined unless that keeper has signed the list. */
+/** The prefixes that a keeper asks for. Undefined unless that keeper has signed the list. */
 export function wantedIn(message: Msg, cluster: Cluster): string[] | undefined {
   const asker = askerOf(message, cluster);
   const member = asker && cluster.find(asker.role, asker.name);

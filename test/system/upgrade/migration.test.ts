@@ -14,6 +14,7 @@ import {
   expectSigning,
   finishUpgrade,
   nodes,
+  exportBackups,
   rehearseRestore,
   startAll,
   startStored,
@@ -38,6 +39,7 @@ async function expectWhole(machines: Machines): Promise<void> {
   await machines.ok("key", "refresh", "--all");
   await expectAllSigning(machines);
   await rehearseRestore(machines.root.env, machines.at("kept"), machines.at("ns-state/backup"));
+  await exportBackups(machines);
   await machines.ok("audit", "archive", "--now");
   expect(await machines.ok("audit", "verify")).to.match(/^0 findings/m);
 }

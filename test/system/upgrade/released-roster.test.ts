@@ -16,7 +16,7 @@ import {
   expectSigning,
   allowLargeRequests,
   finishUpgrade,
-  rehearseRestore,
+  exportBackups,
   startAll,
   startStored,
   upgradeOn,
@@ -116,8 +116,7 @@ function opens(suite: Mocha.Suite, release: string): void {
 
   if (release === "0.3.0") return;
 
-  it("has backups that its custodians' keys open", () =>
-    rehearseRestore(machines.root.env, kept(""), machines.at("ns-state/backup")));
+  it("has backups that its custodians' keys open", () => exportBackups(machines));
 
   it("has a sealed node, which opens with its sealing key or its recovery passphrase", async () => {
     // A P-256 signature needs all three nodes.

@@ -108,17 +108,34 @@ export async function expectSigning(
   expect(verify(hash, message, pem, await readFile(kept("again"))), key).to.equal(true);
 }
 
-/** Two custodians, whose files are in `kept`, open the backups of a folder. */
-export async function rehearseRestore(
+/** Opens the backups of the keys that the client has held. */
+export function rehearseRestore(
   env: NodeJS.ProcessEnv,
   kept: string,
   backups: string,
 ): Promise<void> {
+  return withCustodians(env, kept, ["restore", "--rehearse", backups]);
+}
+
+/** Opens the backups of the keys p256 and p384, which a rehearsal leaves alone if the nodes have generated them. */
+export async function exportBackups(machines: Machines): Promise<void> {
+  const out = join(await mkdtemp(machines.at("exported-")), "keys");
+  const keys = ["--zone", "example.com", "--ksk", "p256", "--zsk", "p384", "--out", out];
+  const words = ["export", ...keys, machines.at("ns-state/backup")];
+  await withCustodians(machines.root.env, machines.at("kept"), words);
+  expect((await readdir(out)).filter((name) => name.endsWith(".private"))).to.have.length(2);
+}
+
+/** Runs a command of `thsm backup`, which two custodians answer. Their files are in `kept`. */
+async function withCustodians(
+  env: NodeJS.ProcessEnv,
+  kept: string,
+  words: readonly string[],
+): Promise<void> {
   const exchange = await mkdtemp(join(kept, "exchange-"));
   let screen = "";
-  const restore = ["backup", "restore", "--rehearse", "--exchange", exchange, backups];
   const onScreen = (text: string): void => void (screen += text);
-  const rehearsal = succeedThsm(restore, { env, onScreen });
+  const command = succeedThsm(["backup", ...words, "--exchange", exchange], { env, onScreen });
   const approve = async (): Promise<void> => {
     const fingerprint = await eventually(
       "the fingerprint",
@@ -134,5 +151,5 @@ export async function rehearseRestore(
       await succeedThsm(["custodian", "approve", ...own, join(exchange, request)], { env });
     }
   };
-  await Promise.all([rehearsal, approve()]);
+  await Promise.all([command, approve()]);
 }

@@ -76,6 +76,7 @@ export function plain(key: KeyInfo): Record<string, unknown> {
     usesResharing: key.usesResharing || undefined,
     requiresRoundTags: key.requiresRoundTags || undefined,
     backup: backup?.hash,
+    isRehearsed: key.isRehearsed,
     custodians: backup?.custodians.map(custodianText),
     custodianThreshold: backup?.opening,
     ...(point === undefined

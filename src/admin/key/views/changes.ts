@@ -60,7 +60,7 @@ export function describeRedeal(
   if (isRehearsed === true) {
     return failure === undefined
       ? `key ${name} can be restored; nothing was changed`
-      : `key ${name} can NOT be restored: ${failure}`;
+      : `key ${name} has NOT passed the rehearsal: ${failure}`;
   }
   if (formerly !== undefined) {
     return failure === undefined

@@ -21,7 +21,7 @@ function* checkReceipts({ archives, tracker, nowMs }: View): Findings {
     const what = receipt
       ? `last archived ${Math.floor(ageMs / dayMs)} days ago`
       : "has not archived anything yet";
-    const text = `auditor ${auditor} ${what}, so the streams are not trimmed: run thsm audit archive on its host, and check thsm-archive.timer`;
+    const text = `auditor ${auditor} ${what} according to THSM_KEY, so the streams may not be trimmed: run thsm audit archive on its host, and check thsm-archive.timer`;
     if (ageMs >= (receipt ? receiptMs : firstRunMs))
       yield { code: "archive-overdue", text, runOn: [auditor] };
   }

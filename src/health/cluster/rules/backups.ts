@@ -1,21 +1,14 @@
-/** @module The rules on backups: their custodians, their copies, and restores in progress. */
+/** @module The rules on backups: their custodians and their copies. */
 import { custodianText } from "../../../identity/custodian.js";
 import { isFinished, presentBackup } from "../../../keys/backups.js";
-import {
-  jointsOf,
-  redealsOf,
-  type CustodianSet,
-  type KeyRecord,
-} from "../../../keys/key-record.js";
+import { jointsOf, type CustodianSet, type KeyRecord } from "../../../keys/key-record.js";
 import {
   otherCustodiansRemedy,
   otherCustodiansText,
   unapprovedText,
 } from "../../../keys/other-custodians.js";
-import { isExpired } from "../../../keys/redeal.js";
 import { mayHaveOtherCustodians } from "../../../streams/wire/cluster-digest.js";
-import { dayMs } from "../../../base/util/durations.js";
-import { keyText, listText, titleOf } from "../../../base/util/key-groups.js";
+import { listText, titleOf } from "../../../base/util/key-groups.js";
 import { isSpread, locateBackups } from "../backup-copies.js";
 import { listMargins } from "../reserves.js";
 import type { KeyGuard } from "../types.js";
@@ -34,8 +27,6 @@ import { isPrecious } from "./shares.js";
 export const backupRules: readonly Rule[] = [
   checkUnsaved,
   checkCustodians,
-  checkRestores,
-  checkRehearsal,
   eachKey("backup-missing", describeMissing),
   checkCopies,
 ];
@@ -111,27 +102,6 @@ function* checkCustodians(view: View): Findings {
   });
   const unapproved = unapprovedText(cluster);
   if (unapproved) yield { code: "custodians-unapproved", text: `the custodians ${unapproved}` };
-}
-
-function* checkRestores(view: View): Findings {
-  for (const record of listActive(view)) {
-    for (const redeal of redealsOf(record)) {
-      const { backup, request, end, custodianApprovals } = redeal;
-      if (!backup || end || isExpired(redeal, view.nowMs)) continue;
-      const text = `client ${request.client} is restoring key ${keyText(record)} from a backup to ${request.parties.join(", ")}: ${custodianApprovals.size} of ${backup.opening} custodians have approved; the stated reason is: ${request.reason}`;
-      yield { code: "restore-in-progress", text };
-    }
-  }
-}
-
-/** Custodians lose their key files and passphrases unnoticed. Only a rehearsal or a restore shows that they have not. */
-function* checkRehearsal({ history, backups, nowMs }: View): Findings {
-  const isOld = ({ time }: { time: string }): boolean => Date.parse(time) < nowMs - 365 * dayMs;
-  const proofs = history.events.filter(({ kind }) => kind === "rehearsal" || kind === "restore");
-  if (backups.length === 0 || !history.backups.values().some(isOld) || !proofs.every(isOld)) return;
-  const text =
-    "the custodians have opened no backup for a year, so their key files or passphrases may be lost. Rehearse with a throwaway key: see docs/keys/backup.md, “Check your backups”";
-  yield { code: "rehearsal-due", text };
 }
 
 function describeMissing(key: KeyRecord, view: View): KeyText {

@@ -6,6 +6,7 @@ import { guardRules } from "./guards.js";
 import { keyRules } from "./keys.js";
 import { machineRules } from "./machines.js";
 import { nodeRules } from "./nodes.js";
+import { restoreRules } from "./restores.js";
 import type { Rule } from "./rule.js";
 import { serverRules } from "./servers.js";
 import { shareRules } from "./shares.js";
@@ -22,6 +23,7 @@ export const rules: readonly Rule[] = [
   ...keyRules,
   ...guardRules,
   ...backupRules,
+  ...restoreRules,
   ...deletionRules,
   ...machineRules,
 ];
