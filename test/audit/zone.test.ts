@@ -7,6 +7,8 @@ import { auditZone, formatZoneReport, type ZoneReport } from "../../src/audit/qu
 import { failure } from "../support/errors.js";
 import { memoryHistory } from "./audited.js";
 import { HistoryBuilder, honestHistory, type Asked } from "./history.js";
+import { dnskey, zoneWithUnrecorded } from "./zone-text.js";
+import { decryptingHistory, relabelledHistory } from "../cli/report-history.js";
 
 describe("the comparison of a signed zone with the audit log", () => {
   let directory: string;
@@ -27,17 +29,6 @@ describe("the comparison of a signed zone with the audit log", () => {
   function rrsig(owner: string, signature: string, algorithm = 8): string {
     const base64 = Buffer.from(signature, "base64url").toString("base64");
     return `${owner} 300 IN RRSIG A ${algorithm} 2 300 20260401000000 20260301000000 777 z. (\n\t${base64} )\n`;
-  }
-
-  /** As RFC 3110 has it. */
-  function dnskey(history: HistoryBuilder): string {
-    const [proposed] = history.streams.THSM_KEY;
-    const { modulus, publicExponent } = JSON.parse(
-      Buffer.from(proposed?.payload ?? "").toString("utf8"),
-    ) as { modulus: string; publicExponent: string };
-    const exponent = Buffer.from(publicExponent, "base64url");
-    const bytes = [Buffer.of(exponent.length), exponent, Buffer.from(modulus, "base64url")];
-    return `z. 300 IN DNSKEY 256 3 8 ${Buffer.concat(bytes).toString("base64")}\n`;
   }
 
   async function audited(history: HistoryBuilder, text: string): Promise<ZoneReport> {
@@ -104,6 +95,59 @@ describe("the comparison of a signed zone with the audit log", () => {
     expect(named.findings[0]).to.deep.include({ key: history.key });
   });
 
+  /** The key is made at noon. The cluster then signs with it once a day, from the next noon on. */
+  function switchedHistory(proposal: object, days = 2): HistoryBuilder {
+    const history = new HistoryBuilder();
+    const session = history.openSession();
+    history.makeKey(session, proposal);
+    for (let day = 0; day < days; day++) {
+      history.pause(86_400_000);
+      history.signed(session);
+    }
+    return history;
+  }
+  const inceptions = ["20260201000000", "20260302115959", "20260302120100"];
+
+  it("cannot check an imported key's RRSIGs from before the switch, but finds a later one", async () => {
+    const history = switchedHistory({ imported: true });
+    const report = await audited(history, zoneWithUnrecorded(history, ...inceptions));
+    expect(report).to.include({ rrsigs: 3, matched: 0, uncheckable: 2 });
+    expect(report.findings.map(({ inception }) => inception)).to.deep.equal([inceptions[2]]);
+    expect(report.keys[0]?.uncheckable).to.include({ count: 2, lastExpiration: "20260402000000" });
+    expect(report.keys[0]?.uncheckable?.firstSigned).to.match(/^2026-03-02T12:00:00/);
+    expect(formatZoneReport(report)).to.include("NOT CHECKED 2").and.include("any inception");
+  });
+
+  it("cannot check any RRSIG of an imported key with which the cluster has not signed yet", async () => {
+    const history = switchedHistory({ imported: true }, 0);
+    const report = await audited(history, zoneWithUnrecorded(history, ...inceptions));
+    expect(report).to.deep.include({ uncheckable: 3, findings: [] });
+  });
+
+  it("makes no such allowance for another key, even if a client proposes it again as imported", async () => {
+    const history = switchedHistory({});
+    const text = zoneWithUnrecorded(history, ...inceptions);
+    expect((await audited(history, text)).findings).to.have.length(3);
+    history.key = "ee".repeat(16);
+    history.makeKey(history.openSession(), { imported: true });
+    expect((await audited(history, text)).findings).to.have.length(3);
+  });
+
+  it("does not move the switch when an imported key is restored under a new id", async () => {
+    const history = switchedHistory({ imported: true });
+    history.key = "ee".repeat(16);
+    history.makeKey(history.openSession(), { imported: true });
+    const report = await audited(history, zoneWithUnrecorded(history, ...inceptions));
+    expect(report.findings).to.have.length(1);
+  });
+
+  it("shows a key's present label, and counts no decryption as a signature", async () => {
+    const keyIn = async (history: HistoryBuilder): Promise<unknown> =>
+      (await audited(history, zoneWithUnrecorded(history, "20260101000000"))).keys[0];
+    expect(await keyIn(relabelledHistory())).to.include({ label: "new" });
+    expect(await keyIn(decryptingHistory(1))).to.nested.include({ "elsewhere.count": 1 });
+  });
+
   it("is an error when the zone is not signed: nothing was compared", async () => {
     const { history } = zoneHistory();
     const { message } = await failure(audited(history, dnskey(history)), "ERR_INVALID_ARGUMENT");
@@ -163,6 +207,11 @@ describe("the audit's list of signings", () => {
       application: "knotd 4711",
       elapsedMs: 12,
     });
+  });
+
+  it("has a key's present label in every line", async () => {
+    const lines = await listed(relabelledHistory());
+    expect(lines.map(({ label }) => label)).to.deep.equal(["new", "new", "new"]);
   });
 
   it("can be filtered by node, client, failure and time", async () => {

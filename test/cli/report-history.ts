@@ -1,4 +1,5 @@
 /** @module A history with something of everything in it, for a report to show. */
+import type { SignRequest } from "../../src/streams/wire/requests.js";
 import { HistoryBuilder } from "../audit/history.js";
 
 export const hostile = '</bdi><script>alert(1)</script> \u202Egpj.exe\u2066 & "quoted" \'\u0007';
@@ -46,7 +47,7 @@ export const zsk: string = "b2".repeat(16);
 /** knotd signs twice with the ZSK and once with the KSK. keymgr signs with the KSK, and idle with nothing. The KSK is then destroyed. */
 export function twoKeyHistory(zskLabel = "zsk"): HistoryBuilder {
   const history = new HistoryBuilder();
-  const [knotd, keymgr, idle] = ["knotd 1", "keymgr 2", "idle 3"].map((name) =>
+  const [knotd, keymgr, idle] = ["knotd[1]", "keymgr[2]", "idle[3]"].map((name) =>
     history.openSession("knot", "zones", name),
   );
   history.key = zsk;
@@ -57,5 +58,39 @@ export function twoKeyHistory(zskLabel = "zsk"): HistoryBuilder {
   for (const session of [knotd!, keymgr!]) history.signed(session);
   history.clientKeyEvent("destroyed", {});
   for (const session of [knotd!, keymgr!, idle!]) history.closeSession(session);
+  return history;
+}
+
+/** A key signs, and is then renamed from "old" to "new". A client of another token tries in vain to rename it again. */
+export function relabelledHistory(): HistoryBuilder {
+  const history = new HistoryBuilder();
+  const session = history.openSession();
+  history.makeKey(session, { label: "old" });
+  history.signed(session);
+  history.clientKeyEvent("relabelled", { label: "new" });
+  history.clientKeyEvent("relabelled", { id: "02" });
+  history.clientKeyEvent("relabelled", { label: "refused", client: "bind" });
+  history.signed(session);
+  history.closeSession(session);
+  return history;
+}
+
+class DecryptingHistory extends HistoryBuilder {
+  override encoded(request: SignRequest): Uint8Array[] {
+    if (request.encoding !== "decrypt") return super.encoded(request);
+    return request.inputs.map((input) => Buffer.from(input, "hex"));
+  }
+}
+
+/** One key makes so many signatures, and then five decryptions. */
+export function decryptingHistory(signatures: number): HistoryBuilder {
+  const history = new DecryptingHistory();
+  const session = history.openSession();
+  history.makeKey(session, { encodings: ["pkcs1v15", "raw", "decrypt"] });
+  for (let i = 0; i < signatures; i++) history.signed(session);
+  const inputs = ["1", "2", "3", "4", "5"].map((digit) => digit.repeat(256));
+  const decryption = { encoding: "decrypt", hash: undefined, inputs };
+  history.signed(session, decryption as unknown as Partial<SignRequest>);
+  history.closeSession(session);
   return history;
 }

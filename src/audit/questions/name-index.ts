@@ -9,8 +9,10 @@ import { DealingIndex, type DealingId, type DealingSummary } from "./dealing-ind
 /** Takes the events of a replay in order. A session costs a few hundred bytes. */
 export class NameIndex {
   readonly #keys = new Map<string, Proposal>();
+  readonly #relabelled = new Map<string, string>();
   readonly #dealings = new DealingIndex();
-  readonly #publicKeys = new Map<Proposal, string | undefined>();
+  /** Built when needed, because opening a public key costs as much as several signatures. */
+  #byPublicKey: Map<string | undefined, Proposal[]> | undefined;
   readonly #sessions = new Map<string, SessionOpened>();
 
   see({ body, message, hadNoEffect }: AuditedEvent): void {
@@ -21,22 +23,26 @@ export class NameIndex {
     // It replaces a blank proposal, which has no public key.
     const isGenerated = body.type === "joint-recorded" && body.purpose === "generation";
     if (isGenerated && hadNoEffect !== true) this.#keys.set(body.key, body);
-    if (isDealing(body)) this.#dealings.add(body, message.hash, hadNoEffect !== true);
+    if (body.type === "relabelled" && body.label !== undefined && hadNoEffect !== true)
+      this.#relabelled.set(body.key, body.label);
+    if (!isDealing(body)) return;
+    this.#dealings.add(body, message.hash, hadNoEffect !== true);
+    this.#byPublicKey = undefined;
   }
 
-  key(id: string): Proposal | undefined {
-    return this.#keys.get(id);
+  /** The key's label after the events so far. */
+  label(id: string): string | undefined {
+    return this.#relabelled.get(id) ?? this.#keys.get(id)?.label;
   }
 
   dealing(of: DealingId): DealingSummary | undefined {
     return this.#dealings.find(of);
   }
 
-  /** Finds a key by its public key in the format of `dnskeyNameOf`. */
-  keyOf(publicKey: string): Proposal | undefined {
-    return this.#keys
-      .values()
-      .find((one) => this.#publicKeys.getOrInsertComputed(one, dnskeyNameOf) === publicKey);
+  /** The keys with a public key in the format of `dnskeyNameOf`, the oldest first. A restore can give one a further id. */
+  keysOf(publicKey: string): readonly Proposal[] {
+    this.#byPublicKey ??= Map.groupBy(this.#keys.values(), dnskeyNameOf);
+    return this.#byPublicKey.get(publicKey) ?? [];
   }
 
   session(of: { readonly client: string; readonly session: string }): SessionOpened | undefined {

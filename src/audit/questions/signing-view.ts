@@ -58,7 +58,7 @@ export function viewSigning({ signing, verdict }: JudgedSigning, names: NameInde
       session,
       rid,
       key,
-      label: names.key(key)?.label,
+      label: names.label(key),
       kind,
       encoding,
       hash,

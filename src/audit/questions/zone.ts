@@ -1,6 +1,7 @@
 /**
  * @module Compares a signed zone with the audit log. Every RRSIG with a supported algorithm must be a recorded
- * signature. Recorded signatures that are not in the zone are normal, and are only counted.
+ * signature. Recorded signatures that are not in the zone are normal, and are only counted. An imported key's RRSIGs from before the
+ * switch to the cluster cannot be in the log, so they are neither findings nor good.
  */
 import { hash } from "node:crypto";
 import { HsmError, unlessRefused } from "../../base/errors.js";
@@ -20,9 +21,10 @@ import {
 import { keyRrsetTypes } from "../../dns/verify-rrsig.js";
 import { omitUndefined } from "../../base/util/defined-fields.js";
 import { isDealing } from "../../keys/dealing.js";
-import { dnskeyNameOf } from "../../keys/group-key.js";
+import { dnskeyNameOf, isImportedProposal } from "../../keys/group-key.js";
 import { readKeyEvent } from "../../streams/wire/open.js";
 import { formatReliance, relianceOf } from "../checks/earlier.js";
+import { timeNear } from "../checks/scope.js";
 import { readIn, withKeyEvents, type HistorySource } from "../history/sources.js";
 import { replayHistory, type VerifyOptions } from "../checks/verify.js";
 import { NameIndex } from "./name-index.js";
@@ -40,6 +42,15 @@ export interface ZoneFinding extends Omit<Rrsig, "signature"> {
   readonly text: string;
 }
 
+/** The unrecorded RRSIGs of an imported key whose inception is before the switch. A copy of the key can forge that time. */
+interface Uncheckable {
+  readonly count: number;
+  /** The switch: when the cluster first signed with the key. Absent if it has not yet. */
+  readonly firstSigned?: string;
+  /** The latest expiration, as YYYYMMDDHHmmSS. */
+  readonly lastExpiration: string;
+}
+
 /** The totals for one key. */
 export interface ZoneKeyReport {
   readonly key: string;
@@ -51,12 +62,15 @@ export interface ZoneKeyReport {
   readonly elsewhere: { readonly count: number; readonly first?: string; readonly last?: string };
   /** Requests that ended without signatures. */
   readonly failed: number;
+  readonly uncheckable?: Uncheckable;
 }
 
 export interface ZoneReport {
   readonly version: 1;
   readonly rrsigs: number;
   readonly matched: number;
+  /** Unrecorded RRSIGs that may predate an imported key's use in the cluster. The zone has not passed while it has any. */
+  readonly uncheckable: number;
   /** RRSIGs that verify under one of the `foreignKeyFiles`. */
   readonly foreign: number;
   /** RRSIGs with algorithms that the cluster does not support. */
@@ -77,6 +91,14 @@ interface ZoneOptions extends Pick<VerifyOptions, "threads" | "onProgress" | "si
 }
 
 type Wanted = Omit<Rrsig, "signature"> & { state: "missing" | "found" | "wrong" };
+
+/** The key that an RRSIG names. */
+interface Claim {
+  readonly key?: string;
+  readonly whose: string;
+  /** Set if that key was imported. */
+  readonly imported?: Pick<Uncheckable, "firstSigned">;
+}
 
 interface KeyTally {
   inZone: number;
@@ -178,6 +200,8 @@ class ZoneMatcher {
   readonly #zone: Zone;
   readonly #names = new NameIndex();
   readonly #tallies = new Map<string, KeyTally>();
+  /** By key id: the time of its first valid signature for an application. */
+  readonly #firstSignedMs = new Map<string, number>();
   #historyFindings = 0;
   /** The end of the latest gap, acknowledged or not. */
   #gapUntil = "";
@@ -195,13 +219,22 @@ class ZoneMatcher {
     } else if (item.signing.request.kind === "sign") this.#match(viewSigning(item, this.#names));
   }
 
-  #match({ summary, result, recorded, unrecorded }: SigningView): void {
+  #match({ signing, summary, result, recorded, unrecorded }: SigningView): void {
+    if (unrecorded.length > 0 || recorded.some(({ isValid }) => isValid)) {
+      const ms = Date.parse(timeNear(signing.request, result?.time));
+      this.#firstSignedMs.set(
+        summary.key,
+        Math.min(ms, this.#firstSignedMs.get(summary.key) ?? ms),
+      );
+    }
+    // A client can obtain a signature as a decryption, so only one that is in the zone counts.
+    const isDecryption = summary.encoding === "decrypt";
     const tally = this.#tallyOf(summary.key);
     const made = unrecorded.flatMap((one) => this.#zone.wanted.get(nameOf(one)) ?? []);
     for (const record of made) record.state = "found";
     tally.inZone += made.length;
     if (result === undefined) {
-      if (made.length === 0) tally.failed++;
+      if (made.length === 0 && !isDecryption) tally.failed++;
       return;
     }
     for (const { signature, isValid } of recorded) {
@@ -211,7 +244,7 @@ class ZoneMatcher {
         if (record.state !== "found") record.state = isValid ? "found" : "wrong";
       }
       tally.inZone += records.length;
-      if (records.length > 0) continue;
+      if (records.length > 0 || isDecryption) continue;
       const { count, first = result.time } = tally.elsewhere;
       tally.elsewhere = { count: count + 1, first, last: result.time };
     }
@@ -220,57 +253,81 @@ class ZoneMatcher {
   report(): ZoneReport {
     const { rrsigs, others, wanted, foreign, foreignKeys } = this.#zone;
     for (const { file, keyTag, publicKey } of foreignKeys.all) {
-      const own = this.#names.keyOf(publicKey);
+      const [own] = this.#names.keysOf(publicKey);
       if (own === undefined) continue;
       // Otherwise the signatures of a stolen key would pass.
       const text = `key ${keyTag} in ${file} is the cluster's key ${own.key}, not a foreign key: remove it from the file`;
       throw new HsmError("ERR_INVALID_ARGUMENT", text);
     }
     const records = [...wanted.values()].flat();
+    const [findings, uncheckable] = [[] as ZoneFinding[], new Map<string, Uncheckable>()];
+    for (const record of records) {
+      if (record.state === "found") continue;
+      const claim = this.#claimOf(record);
+      const { key, imported } = claim;
+      if (key === undefined || record.state === "wrong" || !mayPredate(record, imported)) {
+        findings.push(this.#findingOf(record, claim));
+        continue;
+      }
+      const { count = 0, lastExpiration: last = "" } = uncheckable.get(key) ?? {};
+      const lastExpiration = record.expiration > last ? record.expiration : last;
+      uncheckable.set(key, { count: count + 1, ...imported, lastExpiration });
+    }
     return {
       version: 1,
       rrsigs,
       matched: records.filter(({ state }) => state === "found").length,
+      uncheckable: uncheckable.values().reduce((sum, { count }) => sum + count, 0),
       foreign,
       otherAlgorithms: Object.values(others).reduce((sum, count) => sum + count, 0),
       others,
-      findings: records.flatMap((record) => this.#findingOf(record)),
-      keys: this.#keys(),
+      findings,
+      keys: this.#keys(uncheckable),
       historyFindings: this.#historyFindings,
     };
   }
 
-  #findingOf({ state, ...rrsig }: Wanted): ZoneFinding[] {
-    if (state === "found") return [];
+  #findingOf({ state, ...rrsig }: Wanted, { key, whose, imported }: Claim): ZoneFinding {
     const { owner, covered, keyTag, line, inception } = rrsig;
-    const { key, whose } = this.#claimOf(rrsig);
     const what = `line ${line}: the signature of ${owner} ${covered} with inception ${inception} names key ${keyTag}, ${whose}`;
     const isWrong = state === "wrong";
     const unless =
       this.#gapUntil && `, unless its request was evicted, as some were until ${this.#gapUntil}`;
-    return [
-      {
-        ...rrsig,
-        code: isWrong ? "ZONE_SIGNATURE_WRONG" : "ZONE_SIGNATURE_NOT_RECORDED",
-        ...omitUndefined({ key }),
-        text: `${what}; ${isWrong ? "the signature is recorded but does not verify" : `no client of the cluster requested it${unless}`}`,
-      },
-    ];
+    const copy = imported
+      ? `; a copy of this imported key may still have been in use after ${imported.firstSigned}, when the cluster first signed with it`
+      : "";
+    return {
+      ...rrsig,
+      code: isWrong ? "ZONE_SIGNATURE_WRONG" : "ZONE_SIGNATURE_NOT_RECORDED",
+      ...omitUndefined({ key }),
+      text: `${what}; ${isWrong ? "the signature is recorded but does not verify" : `no client of the cluster requested it${unless}${copy}`}`,
+    };
   }
 
   /**
    * The key that the RRSIG names. This is only a claim: the signature is not verified here, and key tags
    * collide.
    */
-  #claimOf(rrsig: Omit<Rrsig, "signature">): { key?: string; whose: string } {
+  #claimOf(rrsig: Omit<Rrsig, "signature">): Claim {
     const { signer, algorithm, keyTag, covered } = rrsig;
     const published = this.#zone.keys.get(selectorOf(signer, algorithm, keyTag));
     if (published !== undefined && published.size > 1) {
       return { whose: `a tag that ${published.size} keys in the zone share` };
     }
     const [only] = published?.keys() ?? [];
-    const key = only === undefined ? undefined : this.#names.keyOf(only)?.key;
-    if (key !== undefined) return { key, whose: `which is the tag of the cluster's key ${key}` };
+    const own = only === undefined ? [] : this.#names.keysOf(only);
+    const key = own[0]?.key;
+    if (key !== undefined) {
+      const whose = `which is the tag of the cluster's key ${key}`;
+      // Any client can propose a generated key again as an imported one.
+      if (!own.every(isImportedProposal)) return { key, whose };
+      const firstMs = own.reduce(
+        (ms, one) => Math.min(ms, this.#firstSignedMs.get(one.key) ?? ms),
+        Infinity,
+      );
+      const imported = firstMs === Infinity ? {} : { firstSigned: new Date(firstMs).toISOString() };
+      return { key, whose, imported };
+    }
     if (this.#zone.foreignKeys.isNamedBy(rrsig)) {
       const isChecked = rsaAlgorithms.has(algorithm) || keyRrsetTypes.has(covered);
       const outcome = isChecked ? "does not verify" : "cannot be verified for this record type";
@@ -283,19 +340,20 @@ class ZoneMatcher {
   }
 
   /** The zone's keys: those that it publishes, and those whose signatures it has. */
-  #keys(): ZoneKeyReport[] {
+  #keys(uncheckable: ReadonlyMap<string, Uncheckable>): ZoneKeyReport[] {
     const all = [...this.#zone.keys.values()].flatMap((same) => [...same.values()]);
     const published = all.flatMap(({ publicKey, keyTag }) => {
-      const proposal = this.#names.keyOf(publicKey);
+      const [proposal] = this.#names.keysOf(publicKey);
       return proposal === undefined ? [] : [{ key: proposal.key, keyTag }];
     });
     const inUse = [...this.#tallies].filter(([, { inZone }]) => inZone > 0).map(([key]) => key);
     return [...new Set([...published.map(({ key }) => key), ...inUse])].map((key) => {
       return {
         key,
-        label: this.#names.key(key)?.label ?? "",
+        label: this.#names.label(key) ?? "",
         keyTags: published.filter((one) => one.key === key).map(({ keyTag }) => keyTag),
         ...this.#tallyOf(key),
+        ...omitUndefined({ uncheckable: uncheckable.get(key) }),
       };
     });
   }
@@ -305,22 +363,45 @@ class ZoneMatcher {
   }
 }
 
+/**
+ * The former signer keeps its key file in use after the import, so the limit is the switch, not the import. Signers backdate
+ * an inception, so an RRSIG from before the switch is within that limit. A backdated forgery is too.
+ */
+function mayPredate({ inception }: Wanted, imported: Claim["imported"]): boolean {
+  if (imported === undefined) return false;
+  const { firstSigned } = imported;
+  return firstSigned === undefined || inception <= firstSigned.replaceAll(/\D/g, "").slice(0, 14);
+}
+
+function uncheckableText({ key, uncheckable }: ZoneKeyReport): string | false {
+  if (uncheckable === undefined) return false;
+  const { count, firstSigned, lastExpiration } = uncheckable;
+  const why =
+    firstSigned === undefined
+      ? "the cluster has not signed with it yet"
+      : `their inceptions are before the cluster's first recorded signature with it, at ${firstSigned}`;
+  return `NOT CHECKED ${count} unrecorded RRSIGs name the imported key ${key}, and ${why}. The last expires at ${lastExpiration}`;
+}
+
 /** Lines, without a line feed at the end. */
 export function formatZoneReport(report: ZoneReport): string {
-  const { rrsigs, matched, otherAlgorithms, findings, keys, historyFindings } = report;
+  const { rrsigs, matched, uncheckable, otherAlgorithms, findings, keys, historyFindings } = report;
   const named = Object.entries(report.others).map(([name, count]) => `${name}: ${count}`);
   const others =
     otherAlgorithms === 0 ? "" : `, ${otherAlgorithms} use other algorithms (${named.join(", ")})`;
   const foreign = report.foreign === 0 ? "" : `, ${report.foreign} are by foreign keys`;
   const lines = presentLines([
     ...findings.map(({ code, text }) => `FINDING ${code} ${text}`),
+    ...keys.map(uncheckableText),
+    uncheckable > 0 &&
+      "The former signer may have made these RRSIGs. So may anyone with a copy of the key file, who can choose any inception. Once the zone signs with the cluster, replace all its RRSIGs, for example with knotc zone-sign, and repeat this check",
     ...keys.map(({ key, label, keyTags, inZone, elsewhere, failed }) => {
       const tags = keyTags.length === 0 ? "not published" : `tag ${keyTags.join(", ")}`;
       const { count, first, last } = elsewhere;
       const when = first === undefined ? "" : `, ${first} to ${last}`;
       return `key ${key} ${JSON.stringify(label)} (${tags}): ${inZone} in the zone; recorded but not in the zone: ${count}${when}; requests without signatures: ${failed}`;
     }),
-    `${rrsigs} RRSIGs: ${matched} are recorded, ${findings.length} findings${foreign}${others}`,
+    `${rrsigs} RRSIGs: ${matched} are recorded, ${findings.length} findings${uncheckable === 0 ? "" : `, ${uncheckable} cannot be checked`}${foreign}${others}`,
     historyFindings > 0 &&
       `the audit log itself has ${historyFindings} findings: run thsm audit verify`,
     report.earlier !== undefined && formatReliance(report.earlier),

@@ -26,6 +26,12 @@ signature, unless it verifies under one of the --foreign-keys. For ECDSA and
 Ed25519, only foreign signatures of DNSKEY, CDS and CDNSKEY RRsets can be
 verified. RRSIGs of other algorithms are only counted.
 
+An imported key's RRSIGs from before the switch to the cluster cannot be in the
+log. An unrecorded RRSIG of such a key is reported as not checked, unless its
+inception is after the cluster's first signature with that key. Anyone with a
+copy of the key can backdate an RRSIG, so the zone passes only when it has none
+of them: replace them, for example with knotc zone-sign.
+
 The file may be the output of dig or kdig for a complete zone transfer. It may
 have any size, but each record is limited to 1 MiB.
 
@@ -37,7 +43,7 @@ Examples:
   thsm audit zone /tmp/zones/example.org.zone`,
   exitCodes: {
     0: "every signature is recorded and valid; 'thsm audit verify' judges the log",
-    3: "a signature is not recorded or is invalid",
+    3: "a signature is not recorded, is invalid, or cannot be checked",
   },
   async run(flags, context) {
     const { source, cluster } = await openLog(flags, context);
@@ -45,8 +51,11 @@ Examples:
       foreignKeyFiles: flags.foreignKeys ?? [],
       ...verifyOptions(flags, context),
     });
-    const isClean = report.findings.length === 0;
-    const ending = isClean ? "every signature is recorded" : "NOT every signature is recorded";
+    const hasFindings = report.findings.length > 0;
+    const isClean = !hasFindings && report.uncheckable === 0;
+    const ending = isClean
+      ? "every signature is recorded"
+      : `NOT every signature ${hasFindings ? "is recorded" : "can be checked"}`;
     return { value: report, text: formatZoneReport(report), ending, isClean };
   },
 });
