@@ -11,6 +11,11 @@ import {
   type ReportedZone,
 } from "../streams/channels/machine-report.js";
 import { readSmallFile } from "../base/util/small-file.js";
+import { absolute, withALabels } from "../dns/names.js";
+import type { Cluster } from "../identity/cluster.js";
+import { wasActivated } from "../keys/dealing.js";
+import { guardInForce } from "../keys/guard-record.js";
+import { dealingsOf, type KeyRecord } from "../keys/key-record.js";
 import { parseJson } from "../base/validation/validate.js";
 
 const fileName = "key-names.json";
@@ -41,6 +46,28 @@ export function zoneKeyName(zone: string, key?: Omit<ZoneKey, "id">): string {
   return [zone.replace(/(?<=.)\.$/, ""), ...(key ? [key.role, key.tag] : [])].join(" ");
 }
 
+/** The one spelling of a zone, whatever its case, final dot, escapes or IDN form. "" if the text is not a name. */
+export function canonicalZone(typed: string): string {
+  const name = withALabels(typed.trim());
+  return name === "" ? "" : zoneKeyName(absolute(name, "."));
+}
+
+/** The zone in a result of `zoneKeyName`. */
+export function zoneIn(name: string): string {
+  return canonicalZone(name.split(" ", 1)[0] ?? "");
+}
+
+/** What the audit calls a key. */
+export interface KeyTitle {
+  readonly label: string;
+  readonly name?: string | undefined;
+  /** The clients that have reported a name for it. */
+  readonly namedBy: readonly string[];
+  /** Every zone that it is known to serve, or to have served. */
+  readonly zones: readonly string[];
+  readonly wasActive: boolean;
+}
+
 export interface AssertedName {
   readonly name: string;
   /** The client that has reported it. */
@@ -60,12 +87,14 @@ type Row = readonly [id: string, name: string, by: string];
 
 export class KeyNames {
   /** By id, and then by client, so that no client can hide another's name. */
-  readonly #names = new Map<string, Map<string, string>>();
+  readonly #names = new Map<string, Map<string, Set<string>>>();
 
-  /** Of a client's rows for one id, the first counts. */
+  /** A client's first row for an id names the key. The others show which zones share it. */
   constructor(rows: Iterable<Row> = []) {
-    for (const [id, name, by] of rows)
-      this.#names.getOrInsertComputed(id, () => new Map()).getOrInsert(by, name);
+    for (const [id, name, by] of rows) {
+      const ofKey = this.#names.getOrInsertComputed(id, () => new Map());
+      ofKey.getOrInsertComputed(by, () => new Set()).add(name);
+    }
   }
 
   /** A key that several zones share is named after the first. */
@@ -100,6 +129,26 @@ export class KeyNames {
     return limit === undefined || reported?.startsWith(`${limit} `) === true ? reported : limit;
   }
 
+  /** By key id. */
+  titlesOf(records: Iterable<KeyRecord>, cluster: Cluster): Map<string, KeyTitle> {
+    const titles = new Map<string, KeyTitle>();
+    for (const record of records) {
+      const { keyId, label, id, proposal } = record;
+      const [zone, guard] = [proposal.zone, guardInForce(record)?.statement];
+      const isUser = (client: string): boolean => cluster.mayUse(client, proposal.token);
+      const claims = [...this.#byClient(id)].filter(([by]) => isUser(by));
+      const names = [zone ?? [], guard?.zone ?? [], ...claims.map(([, all]) => [...all])].flat();
+      titles.set(keyId, {
+        label,
+        name: this.nameOf({ id, zone, guard, isUser }),
+        namedBy: claims.map(([by]) => by),
+        zones: [...new Set(names.map(zoneIn))],
+        wasActive: dealingsOf(record).some(({ state }) => wasActivated(state)),
+      });
+    }
+    return titles;
+  }
+
   /** `id` is CKA_ID in hex. Knot also uses that as the label. */
   get(id: string | undefined, isUser: KeyFacts["isUser"] = () => true): AssertedName | undefined {
     return this.#claimsOn(id).find(({ by }) => isUser(by));
@@ -112,7 +161,11 @@ export class KeyNames {
   }
 
   #claimsOn(id: string = ""): AssertedName[] {
-    return Array.from(this.#names.get(id.slice(0, idDigits)) ?? [], ([by, name]) => ({ by, name }));
+    return Array.from(this.#byClient(id), ([by, [name = ""]]) => ({ by, name }));
+  }
+
+  #byClient(id: string): ReadonlyMap<string, ReadonlySet<string>> {
+    return this.#names.get(id.slice(0, idDigits)) ?? new Map();
   }
 
   get isEmpty(): boolean {
@@ -121,7 +174,7 @@ export class KeyNames {
 
   get #rows(): Row[] {
     return [...this.#names].flatMap(([id, names]) =>
-      [...names].map(([by, name]): Row => [id, name, by]),
+      [...names].flatMap(([by, all]) => Array.from(all, (name): Row => [id, name, by])),
     );
   }
 
@@ -132,7 +185,12 @@ export class KeyNames {
   async update(dir: string): Promise<KeyNames> {
     const [saved, rows] = [await KeyNames.read(dir), this.#rows];
     const all = new KeyNames([...rows, ...saved.#rows]);
-    if (rows.some(([id, name, by]) => saved.#names.get(id)?.get(by) !== name)) {
+    const isSaved = ([id, name, by]: Row): boolean => {
+      const isBy = (client: string): boolean => client === by;
+      const isNamedAlike = saved.get(id, isBy)?.name === this.get(id, isBy)?.name;
+      return isNamedAlike && saved.#byClient(id).get(by)?.has(name) === true;
+    };
+    if (!rows.every(isSaved)) {
       const text = JSON.stringify(all.#rows.slice(0, mostSaved));
       await writeFileDurably(join(dir, fileName), text, 0o644).catch(() => undefined);
     }

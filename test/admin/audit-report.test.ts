@@ -1,9 +1,10 @@
 /** @module `thsm audit report`: what its page says, what it never does, and how it fares in a browser. */
-import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { pathToFileURL } from "node:url";
 import { expect } from "chai";
 import { collectReport, type CollectOptions } from "../../src/admin/auditing/views/collect.js";
 import { renderPage } from "../../src/admin/auditing/views/page.js";
@@ -11,10 +12,19 @@ import { KeyNames } from "../../src/health/key-names.js";
 import { idDigits } from "../../src/streams/channels/machine-report.js";
 import { memoryHistory } from "../audit/audited.js";
 import { HistoryBuilder } from "../audit/history.js";
+import { brokenWords } from "../support/broken-words.js";
 import { run } from "../support/run.js";
-import { busyHistory, hostile, ksk, twoKeyHistory, zsk } from "../cli/report-history.js";
+import {
+  busyHistory,
+  decryptingHistory,
+  hostile,
+  ksk,
+  relabelledHistory,
+  twoKeyHistory,
+  zsk,
+} from "../cli/report-history.js";
 import { needs, need } from "../support/needs.js";
-import { chromium } from "../support/browser.js";
+import { Browser, chromium } from "../support/browser.js";
 
 async function pageOf(history: HistoryBuilder, options: CollectOptions = {}): Promise<string> {
   const report = await collectReport(memoryHistory(history.streams), history.cluster, options);
@@ -134,16 +144,20 @@ describe("thsm audit report", () => {
     const { hadDealer: _, ...reshare } = redeal;
     const operations = [
       { ...reshare, kind: "restore" } as const,
+      { ...reshare, kind: "restore", isUnfinished: true } as const,
+      ...Array.from({ length: 27 }, () => ({ ...reshare, kind: "rehearsal" }) as const),
       redeal,
       reshare,
       ...Array.from({ length: 50 }, () => ({ ...reshare, kind: "destruction" }) as const),
     ];
     const [top = ""] = renderPage({ ...report, operations }).split("<h2>Keys</h2>");
     expect(top)
-      .to.include("1 restore, 1 redeal with a dealer, 50 destructions.")
-      .and.include("5 of the 52");
+      .to.include(
+        "1 restore, 1 key in an unfinished restore or rehearsal, 1 redeal with a dealer, 27 backups tested in a rehearsal, 50 destructions.",
+      )
+      .and.include("9 of the 80");
     expect(top.match(/(?<=<strong class="keep">)\w+/g)?.join(" ")).to.equal(
-      "restore redeal destruction destruction destruction",
+      "restore restore redeal rehearsal rehearsal rehearsal destruction destruction destruction",
     );
   }).timeout(60_000);
 
@@ -151,30 +165,89 @@ describe("thsm audit report", () => {
     const label = "fcb100a783472d11c205e4f9b97e6054726a4197";
     const history = new HistoryBuilder();
     const session = history.openSession();
-    history.makeKey(session, { label });
+    history.makeKey(session, { label, id: label });
     for (let i = 0; i < 2; i++) history.signed(session);
-    const report = await collectReport(memoryHistory(history.streams), history.cluster);
     const origin = { client: "knot", time: "2026-03-01T12:00:00Z", seq: 1, approvedBy: [] };
     const imported = { ...origin, kind: "import", key: history.key, label, text: "" } as const;
     const operations = [imported, imported, imported, imported];
-    const topWith = (names: KeyNames): string =>
-      renderPage({ ...report, operations, names }).split("<h2>Key operations")[0]!;
-    const top = topWith(new KeyNames([[label.slice(0, idDigits), "example.org KSK 1", "knot"]]));
+    const topWith = async (names: KeyNames): Promise<string> => {
+      const report = await collectReport(memoryHistory(history.streams), history.cluster, {
+        names,
+      });
+      return renderPage({ ...report, operations }).split("<h2>Key operations")[0]!;
+    };
+    const top = await topWith(
+      new KeyNames([[label.slice(0, idDigits), "example.org KSK 1", "knot"]]),
+    );
     expect(top).to.include("checked 2 signatures").and.include("Signatures</dt><dd>2 ");
     expect(top).to.include("4 imports.").and.include("as reported by knot");
     expect(top.match(/>import<.*example.org KSK 1/g)).to.have.length(4);
     expect(top).not.to.include(label.slice(0, 8));
-    expect(topWith(new KeyNames())).to.include("fcb100a7…").and.not.include(label);
+    expect(await topWith(new KeyNames()))
+      .to.include("fcb100a7…")
+      .and.not.include(label);
     expect(page).not.to.match(/<th scope="col"[^>]*>THSM_/);
   }).timeout(60_000);
 
-  it("ends the period that it states at the time when the report was made, at the latest", async () => {
+  it("states the times of the first and the last entry", async () => {
     const history = new HistoryBuilder();
-    history.makeKey(history.openSession());
-    const report = await collectReport(memoryHistory(history.streams), history.cluster);
-    const madeAt = new Date("2026-03-01T12:20:00Z");
-    expect(renderPage({ ...report, madeAt })).to.include("to 2026-03-01 12:20.");
-    expect(renderPage(report)).to.include("to 2026-03-01 13:00.");
+    history.pause(35 * 60_000);
+    const session = history.openSession();
+    history.pause(40 * 60_000);
+    history.makeKey(session);
+    expect(await pageOf(history)).to.include("from 2026-03-01 12:35 to 2026-03-01 13:15.");
+  }).timeout(60_000);
+
+  it("states on how many nodes it assumes that nobody has misused root", () => {
+    expect(clean).to.match(/id="verdict".*root access to 2 nodes\./s);
+    expect(page).to.include("root access to 3 nodes.");
+  });
+
+  it("shows a key's present label, and none that the rules have refused", async () => {
+    const { streams, cluster, key } = relabelledHistory();
+    for (const scope of [{}, { key }]) {
+      const report = await collectReport(memoryHistory(streams), cluster, { scope });
+      expect(report.statistics.keys.get(key)?.label).to.equal("new");
+      expect(renderPage(report))
+        .to.include(">new<")
+        .and.not.match(/>(old|refused)</);
+    }
+  }).timeout(60_000);
+
+  it("groups sessions by their application, and takes only a process id off its name", async () => {
+    const history = new HistoryBuilder();
+    const own = ["signer-ns1", "signer-ns2", "bind9", "signer 1", "signer 2"];
+    for (const name of [
+      ...own,
+      "bind9[7]",
+      "knotd[8]",
+      "knotd[9]",
+      "thsm sign 10",
+      "thsm ceremony 11",
+    ])
+      history.openSession("knot", "zones", name);
+    const { statistics } = await collectReport(memoryHistory(history.streams), history.cluster);
+    expect(statistics.applications.values().map(({ application }) => application)).to.deep.equal([
+      ...own,
+      "knotd",
+      "thsm sign",
+      "thsm ceremony",
+    ]);
+  }).timeout(60_000);
+
+  it("counts no decryption as a signature", async () => {
+    for (const signatures of [0, 3]) {
+      const { streams, cluster } = decryptingHistory(signatures);
+      const report = await collectReport(memoryHistory(streams), cluster);
+      const { statistics, summary } = report;
+      expect(summary.findings).to.equal(0);
+      expect(statistics).to.include({ signatures, decryptions: 5 });
+      expect(statistics.hours.values()).to.have.length(1);
+      expect(statistics.hours.values()[0]).to.include({ signatures });
+      expect(statistics.nodes.get("ada")).to.include({ combined: signatures });
+      expect(statistics.latency.count).to.equal(signatures);
+      expect(rowsOf(renderPage(report), "keys")[0]).to.match(new RegExp(` ${signatures} 5 0$`));
+    }
   }).timeout(60_000);
 
   it("names a misbehaving node even if the proof against it comes after the last finding that the report lists", async () => {
@@ -261,12 +334,53 @@ describe("thsm audit report", () => {
     const tables = page.match(/<table>/g) ?? [];
     expect(tables.length).to.be.greaterThan(8);
     expect(page.match(/<table><caption>[^<]/g)).to.have.length(tables.length);
+    expect(page.match(/<div class="scroll" tabindex="0" [^>]*aria-label="[^"]/g)).to.have.length(
+      tables.length,
+    );
     expect(page).to.not.match(/<th(?! scope=)[ >]/);
     const charts = page.match(/<svg[^>]*role="img"/g) ?? [];
     expect(charts.length).to.be.greaterThan(1);
     expect(page.match(/<desc[^>]*>[^<]/g)).to.have.length(charts.length);
     expect(page.match(/<svg(?![^>]*(role="img"|aria-hidden))/g)).to.equal(null);
   });
+
+  needs(need(chromium !== undefined, "Chromium"))
+    .it("breaks no key's name within a word, on a tablet or on paper", async () => {
+      const directory = mkdtempSync(join(tmpdir(), "thsm-report-"));
+      const browser = new Browser();
+      try {
+        const names = new KeyNames([["01", "customerzone.example.org KSK 12345", "knot"]]);
+        const pages = [
+          await pageOf(twoKeyHistory("z".repeat(200)), { names }),
+          await pageOf(decryptingHistory(1), { names }),
+        ];
+        for (const [i, text] of pages.entries()) {
+          const file = join(directory, `${i}.html`);
+          writeFileSync(file, text);
+          await browser.open(pathToFileURL(file).href);
+          await browser.until(
+            `location.href.endsWith("/${i}.html") && document.readyState === "complete"`,
+          );
+          // A4 is 688 pixels wide between the margins.
+          for (const [media, width] of [
+            ["screen", 820],
+            ["print", 688],
+          ] as const) {
+            const screen = { width, height: 900, deviceScaleFactor: 1, mobile: false };
+            await browser.send("Emulation.setEmulatedMedia", { media });
+            await browser.send("Emulation.setDeviceMetricsOverride", screen);
+            expect(await browser.evaluate(brokenWords("bdi:not(.long)")), media).to.deep.equal([]);
+            expect(await browser.evaluate("document.documentElement.scrollWidth"), media).to.equal(
+              width,
+            );
+          }
+        }
+      } finally {
+        await browser.close();
+        rmSync(directory, { recursive: true, force: true });
+      }
+    })
+    .timeout(240_000);
 
   needs(need(chromium !== undefined, "Chromium"))
     .it(

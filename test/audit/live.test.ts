@@ -17,6 +17,7 @@ import { startNatsServer, type NatsServer } from "../support/nats-server.js";
 import { NatsProxy, type Packet } from "../support/proxy.js";
 import { auditedSource, type Audited } from "./audited.js";
 import { historyWithClaimedEpochs, honestHistory, type Streams } from "./history.js";
+import { decryptingHistory, relabelledHistory } from "../cli/report-history.js";
 import { keptStreams } from "../../src/streams/wire/subjects.js";
 
 const mebibyte = 1 << 20;
@@ -71,6 +72,37 @@ describe("an audit of a nats-server", () => {
       ["ada", "bob"],
       ["ada", "bob"],
     ]);
+  });
+
+  it("shows a key's present label in the tail, also after it changes", async () => {
+    const renamed = relabelledHistory();
+    const options = { last: 1000, signal: new AbortController().signal };
+    const labels: unknown[] = [];
+    for await (const line of tailHistory(
+      await publish(renamed.streams),
+      renamed.cluster,
+      options,
+    )) {
+      if (line.key !== undefined) labels.push(line.label);
+      if (line.type === "destroyed") break;
+      if (line.type !== "session-closed") continue;
+      for (const stream of keptStreams) renamed.streams[stream] = [];
+      renamed.clientKeyEvent("relabelled", { label: "newer" });
+      renamed.clientKeyEvent("destroyed", {});
+      await publish(renamed.streams);
+    }
+    expect([...new Set(labels)]).to.deep.equal(["new", "newer"]);
+  });
+
+  it("does not call a decryption a signature in the tail", async () => {
+    const { streams, cluster } = decryptingHistory(1);
+    const options = { last: 1000, signal: new AbortController().signal };
+    const verbs: unknown[] = [];
+    for await (const line of tailHistory(await publish(streams), cluster, options)) {
+      if (line.type === "result") verbs.push(line.text.split(" ")[0]);
+      if (line.type === "session-closed") break;
+    }
+    expect(verbs).to.deep.equal(["signed", "decrypted"]);
   });
 
   it("has no findings in an honest history, live and exported alike", async () => {

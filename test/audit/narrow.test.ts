@@ -5,6 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { gunzipSync, gzipSync } from "node:zlib";
 import { expect } from "chai";
+import { KeyNames } from "../../src/health/key-names.js";
 import { importExport } from "../../src/audit/archive/append.js";
 import { writeIndex } from "../../src/audit/archive/part-index.js";
 import { writeAcknowledgement } from "../../src/audit/history/acknowledgements.js";
@@ -531,10 +532,13 @@ describe("a narrow question to an audited archive", function () {
       [soa(1), signer.keySet, address("www")].map((one) => signer.signed(one, 1e9)).join(""),
     );
     const period = ["--since", "2026-03-03", "--until", "2026-03-04"];
+    await new KeyNames([["01", "z ZSK 777", "knot"]]).update(dir);
     const relies = /all entries after segment 3\. .* audit of 20/;
     for (const [code, answer, ...words] of [
       [0, /signed/, "explain", signature],
       [0, /^(?:.* signed by .*\n){5}Verified/, "list", "--key", "example.org ZSK", ...period],
+      [0, /^(?:.* signed by .*\n){5}Verified/, "list", "--zone", "z", ...period],
+      [0, /0 findings/, "report", "--html", html, "--zone", "z"],
       [0, /0 findings/, "report", "--html", html, ...period],
       [0, /not in the zone: 14,/, "zone", zone],
       [0, /never had a guard/, "key", history.key, "--guards"],

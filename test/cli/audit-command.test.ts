@@ -1,11 +1,22 @@
 /** @module Commands of `thsm audit` themselves, on an export: what they write, print and end with. */
-import { readFile, writeFile } from "node:fs/promises";
+import { readFile, rm, writeFile } from "node:fs/promises";
 import { expect } from "chai";
+import { KeyNames } from "../../src/health/key-names.js";
+import { idDigits } from "../../src/streams/channels/machine-report.js";
 import { HistoryBuilder, honestHistory } from "../audit/history.js";
+import { zoneWithUnrecorded } from "../audit/zone-text.js";
+import { reportedZone } from "../health/reported-zone.js";
 import { thsmProgram } from "../support/commands.js";
 import { run } from "../support/run.js";
 import { AuditCommand } from "./audit-command.js";
-import { busyHistory, ksk, twoKeyHistory, zsk } from "./report-history.js";
+import {
+  busyHistory,
+  decryptingHistory,
+  ksk,
+  relabelledHistory,
+  twoKeyHistory,
+  zsk,
+} from "./report-history.js";
 
 const signedZone = `example. 60 SOA ns.example. host.example. 1 1 1 1 1
 example. 60 RRSIG SOA 13 1 60 20300101000000 20200101000000 1 example. ${"A".repeat(86)}==
@@ -81,6 +92,165 @@ describe("thsm audit", function () {
         expect(outcome.text.replaceAll(/\s/g, ""), `${verb} ${name}`).to.include(expected);
         expect(outcome.code).to.equal(code);
       }
+    } finally {
+      await command.close();
+    }
+  });
+
+  it("list, explain and unexplained show a key's present label, also for earlier requests", async () => {
+    const command = await AuditCommand.over(relabelledHistory());
+    try {
+      const { text } = await command.thsm("list", "--key", "old");
+      expect(text.match(/ "\w+" 01234567/g)).to.deep.equal(Array(3).fill(' "new" 01234567'));
+      const [rid = ""] = /(?<= ms )\S{22}$/m.exec(text) ?? [];
+      await writeFile(command.path("signed.zone"), signedZone);
+      for (const words of [
+        ["explain", rid],
+        ["unexplained", command.path("signed.zone")],
+      ])
+        expect((await command.thsm(...words)).text)
+          .to.include('"new"')
+          .and.not.include('"old"');
+    } finally {
+      await command.close();
+    }
+  });
+
+  it("list, explain and verify do not call a decryption a signature", async () => {
+    const command = await AuditCommand.over(decryptingHistory(0));
+    try {
+      const { text } = await command.thsm("list");
+      const [rid = ""] = /(?<=decrypt x5: decrypted by .* ms )\S{22}$/m.exec(text) ?? [];
+      expect((await command.thsm("verify")).text).to.include("1 signatures and 5 decryptions are");
+      const explained = await command.thsm("explain", rid);
+      expect(explained.text)
+        .to.include("5 decryptions")
+        .and.not.match(/\bsign(ed|ature)/);
+    } finally {
+      await command.close();
+    }
+  });
+
+  describe("--zone", () => {
+    /** As Knot's: the label is the CKA_ID. */
+    const ids = ["a", "b", "c", "d"].map((digit) => digit.repeat(40));
+    const [own = "", shared = "", other = "", former = ""] = ids;
+    const keyOf = (id: string): string => id.slice(0, 32);
+    const zone = "xn--bcher-kva.example";
+    let command: AuditCommand;
+
+    /** As the reports of a name server leave them. */
+    async function report(name: string, zones: Record<string, string[]>): Promise<void> {
+      const reported = Object.entries(zones).map(([one, keys]) =>
+        reportedZone({
+          zone: `${one}.`,
+          keys: keys.map((id) => ({
+            id: id.slice(0, idDigits),
+            role: "ZSK",
+            tag: ids.indexOf(id),
+          })),
+        }),
+      );
+      await KeyNames.of([{ name, zones: reported }]).update(command.path(""));
+    }
+
+    async function listed(name: string): Promise<{ keys: string[]; text: string }> {
+      const { code, stdout, text } = await command.thsm("list", "--zone", name);
+      expect(code, text).to.equal(0);
+      return { keys: [...new Set(stdout.toString().match(/(?<= ").*" \w+/g))], text };
+    }
+
+    before(async () => {
+      const history = new HistoryBuilder();
+      for (const id of ids) {
+        const session = history.openSession("knot", "zones", `signer-${id[0]}`);
+        history.key = keyOf(id);
+        history.makeKey(session, { label: id, id });
+        history.signed(session);
+        history.closeSession(session);
+      }
+      command = await AuditCommand.over(history);
+    });
+    beforeEach(async () => {
+      await rm(command.path("key-names.json"), { force: true });
+      await report("knot", { "example.net": [shared, other], [zone]: [own, shared] });
+    });
+    after(() => command.close());
+
+    it("lists the requests of the zone's keys by their names, however the zone is spelt", async () => {
+      for (const name of [
+        zone,
+        `${zone.toUpperCase()}.`,
+        " Bücher.example. ",
+        "xn--bcher-kva.\\101xample",
+      ])
+        expect((await listed(name)).keys, name).to.deep.equal([
+          `${zone} ZSK 0" aaaaaaaa`,
+          'example.net ZSK 1" bbbbbbbb',
+        ]);
+      expect((await command.thsm("list")).text).to.include('"example.net ZSK 2" cccccccc');
+    });
+
+    it("names the keys that it may have missed, and those that other zones share", async () => {
+      const { text } = await listed(zone);
+      expect(text).to.match(/may be incomplete.* 1 key .*\(dddddddd\)/);
+      expect(text).to.include("as reported by knot");
+      expect(text).to.match(/for other zones.*\(bbbbbbbb\)/);
+      // A client of another token cannot take a key out of that warning.
+      await report("bind", { "example.org": [former] });
+      expect((await listed(zone)).text).to.include("may be incomplete");
+    });
+
+    it("includes the keys that have left the zone since a report named them", async () => {
+      await report("knot", { [zone]: [former] });
+      await report("knot", { [zone]: [own] });
+      const { keys, text } = await listed(zone);
+      expect(keys).to.have.length(3).and.include(`${zone} ZSK 3" dddddddd`);
+      expect(text).not.to.include("may be incomplete");
+    });
+
+    it("limits the report, which states its caveats", async () => {
+      const file = command.path("report.html");
+      const { stdout } = await command.thsm("report", "--json", "--zone", zone, "--html", file);
+      const told = JSON.parse(stdout.toString()) as {
+        statistics: object;
+        names: object;
+        caveats: [];
+      };
+      expect(told.statistics).to.include({ signatures: 2 });
+      expect(told.names).to.have.keys(keyOf(own), keyOf(shared));
+      expect(told.caveats).to.have.length(2);
+      expect(await readFile(file, "utf8"))
+        .to.include(`--zone ${zone}`)
+        .and.include("may be incomplete")
+        .and.include("signer-a")
+        .and.not.match(/signer-[cd]/);
+    });
+
+    it("refuses an unknown zone, and names the known ones", async () => {
+      for (const [verb, name] of [
+        ["list", "example"],
+        ["list", ""],
+        ["list", "."],
+        ["report", "example.org"],
+      ] as const) {
+        const { code, text } = await command.thsm(verb, "--json", "--zone", name);
+        expect(text).to.include(`known zones: example.net, ${zone}`);
+        expect(code).to.equal(2);
+      }
+      expect((await command.thsm("list", "--zone", zone, "--key", own)).code).to.equal(1);
+    });
+  });
+
+  it("zone does not pass a zone whose RRSIGs it cannot check", async () => {
+    const history = new HistoryBuilder();
+    history.makeKey(history.openSession(), { imported: true });
+    const command = await AuditCommand.over(history);
+    try {
+      await writeFile(command.path("z.zone"), zoneWithUnrecorded(history, "20260101000000"));
+      const { code, text } = await command.thsm("zone", command.path("z.zone"));
+      expect(text).to.include("0 findings, 1 cannot be checked").and.not.include("FINDING");
+      expect(code).to.equal(3);
     } finally {
       await command.close();
     }

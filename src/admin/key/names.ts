@@ -2,8 +2,7 @@
 import { dirname } from "node:path";
 import { toHex } from "../../base/util/encoding.js";
 import { type KeyInfo, type HsmClient, readClientConfig } from "../../client/index.js";
-import { plainZone } from "../../health/host/zones/zone-lines.js";
-import { KeyNames, zoneKeyName } from "../../health/key-names.js";
+import { canonicalZone, KeyNames, zoneIn } from "../../health/key-names.js";
 import { readCluster } from "../../identity/cluster.js";
 import type { Namer } from "./views/list.js";
 import { keyText } from "../../base/util/key-groups.js";
@@ -25,7 +24,11 @@ export async function namerOf(configFile: string): Promise<Namer> {
 /** Without a zone, all keys. A key that several zones share belongs to the one after which it is named. */
 export function keysOfZone(keys: KeyInfo[], zone: string | undefined, nameOf: Namer): KeyInfo[] {
   if (zone === undefined) return keys;
-  return keys.filter((key) => nameOf(key)?.split(" ")[0] === zoneKeyName(plainZone(zone)));
+  const wanted = canonicalZone(zone);
+  return keys.filter((key) => {
+    const name = nameOf(key);
+    return name !== undefined && zoneIn(name) === wanted;
+  });
 }
 
 /** Returns what messages call the key with an id. A key that is created later is called by that id. */

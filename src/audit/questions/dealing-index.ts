@@ -12,7 +12,7 @@ export interface DealingId {
   readonly dealing?: string | undefined;
 }
 
-export type DealingSummary = Pick<Proposal, "label" | "threshold" | "parties">;
+export type DealingSummary = Pick<Proposal, "threshold" | "parties">;
 
 interface Indexed extends DealingSummary {
   readonly isAccepted: boolean;
@@ -29,8 +29,8 @@ export class DealingIndex {
   /** A refused dealing stands for its epoch until an accepted one does, because a node's later announcement can validate it. */
   add(proposal: Proposal, hash: string, isAccepted: boolean): void {
     if (!isAccepted && ++this.#refused > maxRefused) return;
-    const { key, epoch, label, threshold, parties } = proposal;
-    const indexed = { label, threshold, parties, isAccepted };
+    const { key, epoch, threshold, parties } = proposal;
+    const indexed = { threshold, parties, isAccepted };
     const byEpoch = `${key} ${epoch}`;
     if (isAccepted || !this.#dealings.has(byEpoch)) this.#dealings.set(byEpoch, indexed);
     this.#dealings.set(`${key} ${hash}`, indexed);

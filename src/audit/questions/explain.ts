@@ -154,6 +154,7 @@ class StoryBuilder {
     string,
     { rid: string; storedMs: number; code: string | undefined; reason: string | undefined }[]
   >();
+  #isDecryption = false;
   #judged: JudgedSigning | undefined;
 
   constructor(target: Target) {
@@ -170,7 +171,9 @@ class StoryBuilder {
     };
     if ("inputs" in body) {
       const nodes = names.parties(body, body.parties).join(", ");
-      const what = { sign: "signature", test: "test signature", explain: "share proof" }[body.kind];
+      if (body.encoding === "decrypt") this.#isDecryption = true;
+      const sign = this.#isDecryption ? "decryption" : "signature";
+      const what = { sign, test: "test signature", explain: "share proof" }[body.kind];
       const text =
         body.attempt > 1
           ? `also asked ${nodes} (attempt ${body.attempt})`
@@ -185,7 +188,7 @@ class StoryBuilder {
       step(`node ${node}`, what);
     } else if (body.type === "result") {
       const quorum = names.parties(body, body.quorum).join(", ");
-      const signed = `signed with the shares of ${quorum} in ${body.elapsedMs} ms`;
+      const signed = `${this.#isDecryption ? "decrypted" : "signed"} with the shares of ${quorum} in ${body.elapsedMs} ms`;
       step(`client ${client}`, `${signed}${namedText(body)}`);
     } else if (body.type === "failure") {
       step(`client ${client}`, `gave up: ${body.reason} (${body.code})`);

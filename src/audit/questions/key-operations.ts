@@ -1,10 +1,10 @@
 /**
- * @module The operations that exposed a private key or put it at risk: imports, backups, redeals, restores and
- * destructions. Only events that count by the life-cycle rules are listed. The audit reports the others as findings.
+ * @module The operations that exposed a private key or put it at risk: imports, backups, redeals, restores,
+ * rehearsals and destructions. Only events that count by the life-cycle rules are listed. The audit reports the others as findings.
  */
 import type { Cluster } from "../../identity/cluster.js";
 import { wasActivated } from "../../keys/dealing.js";
-import { exposuresOf, type KeyExposure } from "../../keys/exposure.js";
+import { exposuresOf, rehearsedReason, type KeyExposure } from "../../keys/exposure.js";
 import { dnskeyNameOf, isImportedProposal } from "../../keys/group-key.js";
 import { isRefusal } from "../../keys/refusal.js";
 import {
@@ -22,7 +22,14 @@ import { unlessRefused } from "../../base/errors.js";
 import { presentLines } from "../../base/util/lists.js";
 
 export interface KeyOperation {
-  readonly kind: "import" | "backup" | "redeal" | "restore" | "destruction" | "revival";
+  readonly kind:
+    | "import"
+    | "backup"
+    | "redeal"
+    | "restore"
+    | "rehearsal"
+    | "destruction"
+    | "revival";
   readonly key: string;
   readonly label: string;
   /** The client that requested the operation. */
@@ -31,17 +38,22 @@ export interface KeyOperation {
   readonly time: string;
   /** The entry of THSM_KEY that began the operation. */
   readonly seq: number;
-  /** The nodes that approved a redeal, or the custodians who approved a restore. */
+  /** The nodes that approved a redeal, or the custodians who approved a restore or a rehearsal. */
   readonly approvedBy: readonly string[];
   /** Set for a redeal in which nodes gave their shares to the client. */
   readonly hadDealer?: true;
+  /** Set for a restore that has led to no new shares. The log cannot tell it from a rehearsal that is open or has failed. */
+  readonly isUnfinished?: true;
   /** Set for a restore under a new id: the first id of the same key. */
   readonly formerKey?: string;
   readonly text: string;
 }
 
 type Origin = Pick<KeyOperation, "client" | "time" | "seq">;
-type Described = Pick<KeyOperation, "kind" | "hadDealer" | "formerKey" | "text"> & {
+type Described = Pick<
+  KeyOperation,
+  "kind" | "hadDealer" | "isUnfinished" | "formerKey" | "text"
+> & {
   readonly approvedBy?: readonly string[];
 };
 
@@ -87,6 +99,11 @@ export class KeyOperations {
     return this.#lives.get(key);
   }
 
+  /** Every key's record after the events so far. */
+  records(): Iterable<KeyRecord> {
+    return this.#lives.all();
+  }
+
   /** By key id: when a machine held the whole key. Keys that never signed are left out. */
   exposures(): Record<string, KeyExposure[]> {
     const used = [...this.#lives.all()].filter(({ dealing }) => wasActivated(dealing.state));
@@ -104,7 +121,11 @@ export class KeyOperations {
         },
       ),
     );
-    return [...recorded, ...this.#completed].toSorted((one, other) => one.seq - other.seq);
+    const completed = this.#completed.map((one) => ({
+      ...one,
+      label: this.#lives.get(one.key)?.label ?? one.label,
+    }));
+    return [...recorded, ...completed].toSorted((one, other) => one.seq - other.seq);
   }
 }
 
@@ -157,7 +178,12 @@ function describeRedeal(record: KeyRecord, redeal: RedealRecord): Described {
   const sources = backup === undefined ? [...released] : names;
   const what = backup === undefined ? "their shares" : "their parts of the backup";
   const dealing = dealingWith(record, redeal.dealing);
-  const outcome = wasActivated(dealing?.state)
+  const isFinished = wasActivated(dealing?.state);
+  if (backup !== undefined && !isFinished && end === rehearsedReason) {
+    const text = `${names.join(", ")} gave ${what} to ${request.client}, which reconstructed the key to test the backup. The nodes' shares did not change.`;
+    return { kind: "rehearsal", approvedBy: names, text };
+  }
+  const outcome = isFinished
     ? `The key then signed with ${request.threshold} of ${request.parties.join(", ")}.`
     : end === undefined
       ? "The operation has not finished."
@@ -174,6 +200,7 @@ function describeRedeal(record: KeyRecord, redeal: RedealRecord): Described {
     kind: backup === undefined ? "redeal" : "restore",
     approvedBy: backup === undefined ? [...approved] : names,
     ...(backup === undefined && sources.length > 0 && { hadDealer: true }),
+    ...(backup !== undefined && !isFinished && { isUnfinished: true }),
     text: sentences.join(" "),
   };
 }

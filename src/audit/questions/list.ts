@@ -6,6 +6,8 @@ import { namedText } from "../../keys/evidence/named.js";
 import { isSigningInScope } from "../checks/scope.js";
 import type { HistorySource } from "../history/sources.js";
 import { replayHistory, type VerifyOptions } from "../checks/verify.js";
+import { titleOf, type NamedKey } from "../../base/util/key-groups.js";
+import { readLabels } from "./key-records.js";
 import { NameIndex } from "./name-index.js";
 import { omitUndefined } from "../../base/util/defined-fields.js";
 import { viewSigning, type SigningSummary, type SigningView } from "./signing-view.js";
@@ -16,7 +18,10 @@ export interface SigningLine extends SigningSummary {
   readonly time: string;
   /** The entry of its first request in THSM_REQ. */
   readonly seq: number;
+  /** The key's label at the end of the log. */
   readonly label: string;
+  /** The key's zone, role and tag, if the caller has supplied them. */
+  readonly name?: string;
   readonly inputs: number;
   readonly attempts: number;
   /** The nodes that were asked, in order. */
@@ -35,6 +40,11 @@ export interface ListFilter {
   readonly failures?: boolean;
 }
 
+interface ListOptions extends VerifyOptions, ListFilter {
+  /** What to call the keys, by their ids. Default: their labels at the end of the log. */
+  readonly titles?: ReadonlyMap<string, Omit<NamedKey, "keyId">>;
+}
+
 export type ListItem =
   | { readonly type: "signing"; readonly line: SigningLine }
   | { readonly type: "finding"; readonly finding: Finding };
@@ -43,8 +53,10 @@ export type ListItem =
 export async function* listSignings(
   source: HistorySource,
   cluster: Cluster,
-  { client, node, failures, ...options }: VerifyOptions & ListFilter = {},
+  { client, node, failures, titles, ...options }: ListOptions = {},
 ): AsyncGenerator<ListItem> {
+  // A key can get another label after its lines have been yielded.
+  const keys = titles ?? (await readLabels(source, cluster));
   const names = new NameIndex();
   const replayed = replayHistory(source, cluster, { ...options, events: true, signings: true });
   for await (const item of replayed) {
@@ -52,7 +64,7 @@ export async function* listSignings(
     else if (item.type === "finding") yield item;
     // Key tests are verified even when out of scope, so filter them here.
     else if (isSigningInScope(options.scope, item.signing)) {
-      const line = buildLine(viewSigning(item, names));
+      const line = buildLine(viewSigning(item, names), keys.get(item.signing.request.key));
       if (line.client !== (client ?? line.client)) continue;
       if (node !== undefined && !line.asked.includes(node)) continue;
       if (failures !== true || line.outcome !== "signed") yield { type: "signing", line };
@@ -62,33 +74,33 @@ export async function* listSignings(
 
 /** Formats a signing as one line, even if a sender's text has control characters. */
 export function formatSigningLine(line: SigningLine): string {
-  const { time, client, label, key, kind, encoding, hash, inputs, asked, quorum, attempts } = line;
+  const { time, client, key, kind, encoding, hash, inputs, asked, quorum, attempts } = line;
   const ended = {
-    signed: `signed by ${quorum.join(",")}${line.elapsedMs === undefined ? "" : ` in ${line.elapsedMs} ms`}`,
+    signed: `${encoding === "decrypt" ? "decrypted" : "signed"} by ${quorum.join(",")}${line.elapsedMs === undefined ? "" : ` in ${line.elapsedMs} ms`}`,
     failed: `FAILED ${line.code}`,
     open: `no result recorded, asked ${asked.join(",")}`,
-    wrong: `INVALID SIGNATURE by ${quorum.join(",")}`,
+    wrong: `INVALID ${encoding === "decrypt" ? "RESULT" : "SIGNATURE"} by ${quorum.join(",")}`,
   }[line.outcome];
   const what = [kind === "sign" ? undefined : kind, encoding, hash].filter(Boolean).join(" ");
   const more = attempts > 1 ? `, ${attempts} attempts` : "";
   const program = line.application === undefined ? "" : ` (${line.application})`;
-  const text = `${time} ${client}${program} ${JSON.stringify(label)} ${key.slice(0, 8)} ${what} x${inputs}: ${ended}${more}${namedText(line)} ${line.rid}`;
+  const text = `${time} ${client}${program} ${JSON.stringify(titleOf(line))} ${key.slice(0, 8)} ${what} x${inputs}: ${ended}${more}${namedText(line)} ${line.rid}`;
   return oneLine(text);
 }
 
-function buildLine(view: SigningView): SigningLine {
+function buildLine(view: SigningView, { label, name }: Omit<NamedKey, "keyId"> = {}): SigningLine {
   const { signing, summary, asked, result } = view;
   const { request, seq, attempts, closing } = signing;
   return {
     time: closing?.body.time ?? request.expires,
     ...summary,
-    label: summary.label ?? "",
+    label: label ?? summary.label ?? "",
     seq,
     inputs: request.inputs.length,
     attempts: attempts.length,
     asked,
     outcome: judgeOutcome(view),
-    ...omitUndefined({ culprits: result?.culprits, suspects: result?.suspects }),
+    ...omitUndefined({ name, culprits: result?.culprits, suspects: result?.suspects }),
   };
 }
 

@@ -10,14 +10,15 @@ export interface SigningCounts {
   requests: number;
   /** Signatures that verify. */
   signatures: number;
+  decryptions: number;
   failed: number;
 }
 
 /** `client` has proposed the key. */
 export interface KeyStatistics
-  extends
-    SigningCounts,
-    Pick<Proposal, "key" | "client" | "token" | "label" | "algorithm" | "threshold"> {
+  extends SigningCounts, Pick<Proposal, "key" | "client" | "token" | "algorithm" | "threshold"> {
+  /** Its latest label. */
+  label: string;
   /** The modulus size of an RSA key. */
   readonly bits: number;
   /** Nodes; party i is the i-th. */

@@ -39,6 +39,9 @@ const maxHours = 100_000;
 const maxSessions = 100_000;
 const maxClearings = 1000;
 
+/** The daemon names an application `knotd[4711]`, and thsm itself `thsm sign 4711`. Any other digits belong to the name. */
+const processId = /\[\d+\]$|(?<=^thsm (?:sign|ceremony)) \d+$/;
+
 interface Session {
   readonly client: string;
   readonly application: string;
@@ -47,6 +50,7 @@ interface Session {
 
 export class Statistics {
   readonly #scope: AuditScope;
+  /** Of the requests for signatures. */
   readonly latency: Durations = new Durations();
   readonly keys: Tally<KeyStatistics> = new Tally(10_000);
   readonly applications: Tally<ApplicationStatistics> = new Tally();
@@ -71,6 +75,8 @@ export class Statistics {
   tests = 0;
   /** Requests for share proofs. */
   explanations = 0;
+  /** When the earliest and the latest entry were stored, by the server's clock. */
+  period: { firstMs: number; lastMs: number } | undefined;
   #counted: Uint8Array | undefined;
 
   /** `nodes` are the cluster's nodes, which are listed even if they published nothing. */
@@ -102,7 +108,12 @@ export class Statistics {
   #event(event: AuditedEvent): void {
     const { stream, message, body } = event;
     const { seq, payload, time } = message;
-    const hour = this.#hour(Date.parse(time));
+    const ms = Date.parse(time);
+    const hour = this.#hour(ms);
+    if (!Number.isNaN(ms)) {
+      const { firstMs = ms, lastMs = ms } = this.period ?? {};
+      this.period = { firstMs: Math.min(firstMs, ms), lastMs: Math.max(lastMs, ms) };
+    }
     // The parts of a message follow each other, and share its bytes.
     if (hour !== undefined && payload !== this.#counted) hour.bytes[stream] += payload.length;
     this.#counted = payload;
@@ -121,8 +132,10 @@ export class Statistics {
   }
 
   #keyEvent(body: KeyEvent, { message: { seq, hash }, hadNoEffect }: AuditedEvent): void {
-    if (body.key !== (this.#scope.key ?? body.key)) return;
+    if (!isInScope(this.#scope, { key: body.key })) return;
     if (body.type === "proposed") this.keys.of(body.key, () => newKey(body));
+    if (body.type === "relabelled" && body.label !== undefined && hadNoEffect !== true)
+      Object.assign(this.keys.get(body.key) ?? {}, { label: body.label });
     if (isDealing(body)) this.#dealings.add(body, hash, hadNoEffect !== true);
     if (body.type !== "activated" && isStep(body, "activate") && hadNoEffect !== true) {
       const { threshold, parties } = this.#dealings.byHash(body.key, body.proposal) ?? {};
@@ -143,13 +156,14 @@ export class Statistics {
     }
   }
 
-  /** With a key in the scope, a session counts only when it uses that key. */
+  /** With keys in the scope, a session counts only when it uses one of them. */
   #opened(body: SessionOpened): void {
     const { client } = body;
-    const application = body.application.replace(/[ [(]*\d+[\])]?$/, "");
+    const application = body.application.replace(processId, "");
     const session = { client, application, isCounted: false };
     this.#sessions.of(`${client} ${body.session}`, () => session);
-    if (this.#scope.key === undefined && isInScope(this.#scope, body)) this.#application(session);
+    const { key, keys } = this.#scope;
+    if ((key ?? keys) === undefined && isInScope(this.#scope, body)) this.#application(session);
   }
 
   /** Counts a session once, and returns its application. */
@@ -200,6 +214,7 @@ export class Statistics {
     const add = (what: keyof SigningCounts, by = 1): void => {
       for (const tally of tallies) tally[what] += by;
     };
+    const isDecryption = request.encoding === "decrypt";
     add("requests");
     this.attempts.set(attempts.length, (this.attempts.get(attempts.length) ?? 0) + 1);
     if (closing === undefined) this.open++;
@@ -207,10 +222,10 @@ export class Statistics {
       add("failed");
       const { code, reason } = closing.body;
       countCode(this.failures, request.client, code, closing.seq, reason);
-    } else this.latency.add(closing.body.elapsedMs);
+    } else if (!isDecryption) this.latency.add(closing.body.elapsedMs);
     const made = verdict?.valid ?? 0;
-    if (request.encoding === "decrypt") this.decryptions += made;
-    else add("signatures", made);
+    add(isDecryption ? "decryptions" : "signatures", made);
+    if (isDecryption) return;
     const hour = this.#hour(Date.parse(closing?.body.time ?? request.expires));
     if (hour !== undefined) hour.signatures += made;
     const quorum = closing?.body.type === "result" ? closing.body.quorum : [];
@@ -266,7 +281,7 @@ export class Statistics {
   }
 }
 
-const noSignings: SigningCounts = { requests: 0, signatures: 0, failed: 0 };
+const noSignings: SigningCounts = { requests: 0, signatures: 0, decryptions: 0, failed: 0 };
 
 /** A key that the nodes generated is activated, abandoned and erased by events with other names. */
 function lifeStepOf({ type }: KeyEvent, life: KeyStatistics["life"]): KeyEvent["type"] {

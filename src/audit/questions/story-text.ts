@@ -7,8 +7,9 @@ import type { NodePart, SigningStory } from "./explain.js";
 export function formatStory(story: SigningStory): string {
   const { client, rid, session, key, encoding, hash, outcome, quorum, signatures } = story;
   const application = story.application ?? "unknown application";
+  const isDecryption = encoding === "decrypt";
   const ended = {
-    signed: `signed in ${story.elapsedMs} ms with the shares of ${quorum.join(", ")}`,
+    signed: `${isDecryption ? "decrypted" : "signed"} in ${story.elapsedMs} ms with the shares of ${quorum.join(", ")}`,
     failed: `failed: ${story.reason} (${story.code})`,
     open: "no result is recorded",
   }[outcome];
@@ -17,7 +18,10 @@ export function formatStory(story: SigningStory): string {
     field("asked by", `client ${client}, ${application}`),
     field("session", `${session} on token ${story.token ?? "unknown"}`),
     field("key", `${key} ${JSON.stringify(story.label ?? "")}, threshold ${story.threshold}`),
-    field("to sign", `${[encoding, hash].filter(Boolean).join(" with ")} (${story.kind})`),
+    field(
+      isDecryption ? "to decrypt" : "to sign",
+      `${[encoding, hash].filter(Boolean).join(" with ")} (${story.kind})`,
+    ),
     ...story.inputs.map((input, index) => field(`  ${index + 1}`, input)),
     "",
     ...story.steps.map(
@@ -28,7 +32,7 @@ export function formatStory(story: SigningStory): string {
     ...story.nodes.map((part) => field(`node ${part.node}`, partText(part, story))),
     ...signatures.map(({ signature, isValid }, index) =>
       field(
-        `signature ${index + 1}`,
+        `${isDecryption ? "result" : "signature"} ${index + 1}`,
         `${signature.slice(0, 24)}… ${isValid ? "verifies under the public key" : "DOES NOT VERIFY"}`,
       ),
     ),
@@ -45,9 +49,10 @@ function partText({ asked, did, code, reason, isInQuorum, node }: NodePart, stor
   });
   if (did === "silence") return "was asked but did not answer";
   if (did === "refusal") return `refused ${when.join(", ")}: ${reason} (${code})`;
-  const use = isInQuorum ? "used in the signature" : "not needed";
+  const used = `used in the ${story.encoding === "decrypt" ? "decryption" : "signature"}`;
+  const use = isInQuorum ? used : "not needed";
   const blame = story.culprits.includes(node) ? "; its share is INVALID" : "";
-  return `sent shares ${when.join(", ")}, ${blame === "" ? use : "not used in the signature"}${blame}`;
+  return `sent shares ${when.join(", ")}, ${blame === "" ? use : `not ${used}`}${blame}`;
 }
 
 function field(name: string, text: string): string {

@@ -41,6 +41,8 @@ export interface TailContext {
   /** By party, from 1. */
   readonly parties: readonly string[];
   readonly application: string | undefined;
+  /** The message belongs to a request for decryptions. A result does not state that itself. */
+  readonly isDecryption?: boolean;
 }
 
 /** The fields of a message that identify what it is about. */
@@ -146,7 +148,7 @@ function describeAuditEvent(body: AuditEvent, names: TailContext): Description {
     case "result": {
       const { quorum: parties, elapsedMs } = body;
       const named = namedText(body);
-      const text = `signed by ${namesOf(parties, names).join(",")} in ${elapsedMs} ms${named}`;
+      const text = `${names.isDecryption === true ? "decrypted" : "signed"} by ${namesOf(parties, names).join(",")} in ${elapsedMs} ms${named}`;
       return { text, isFailure: named !== "", parties };
     }
     case "failure":

@@ -14,7 +14,7 @@ import type { FindingFacts } from "../checks/findings.js";
 import { hadNoEffect } from "../checks/key-effect.js";
 import type { StreamEntry } from "../history/merge.js";
 import { filters, type HistorySource } from "../history/sources.js";
-import { DealingIndex, type DealingId, type DealingSummary } from "./dealing-index.js";
+import { DealingIndex, type DealingId } from "./dealing-index.js";
 import { TailEntries, type TailStep } from "./tail-entries.js";
 import {
   junkLine,
@@ -58,7 +58,7 @@ const pollMs = 1000;
 const positionMs = 1000;
 /** A name cache is cleared when it reaches this size. */
 const maxNames = 4096;
-/** How many entries a lookup reads at most: `maxJunk` for a name, `maxEvents` for a later dealing. */
+/** How many entries a lookup reads at most: `maxJunk` for a session, `maxEvents` for a key. */
 const maxJunk = 8;
 const maxEvents = 1000;
 
@@ -118,6 +118,8 @@ interface KeyReading {
   readonly tracker: KeyTracker;
   readonly dealings: DealingIndex;
   nextSeq: number;
+  /** No later event is known to change the label. */
+  isCurrent: boolean;
 }
 
 /** Turns entries into lines. */
@@ -126,6 +128,8 @@ class Tail {
   readonly #cluster: Cluster;
   readonly #keys = new Map<string, KeyReading>();
   readonly #applications = new Map<string, string>();
+  /** By request id. */
+  readonly #decryptions = new Map<string, true>();
 
   constructor(reader: StreamReader, cluster: Cluster) {
     this.#reader = reader;
@@ -152,6 +156,11 @@ class Tail {
     const lines: TailLine[] = [];
     for (const part of this.#verified(stream, entry, (facts) => (junk = facts))) {
       const topic = topicOf(part);
+      const isRelabelled = part.kind === "key" && part.body.type === "relabelled";
+      const reading = isRelabelled ? this.#keys.get(part.body.key) : undefined;
+      if (reading !== undefined && entry.seq >= reading.nextSeq) reading.isCurrent = false;
+      if (part.kind === "request" && part.body.encoding === "decrypt")
+        remember(this.#decryptions, part.body.rid, true);
       lines.push(tailLine(stream, part, topic, await this.#names(topic, dealingIn(part))));
     }
     if (lines.length > 0) return lines;
@@ -172,31 +181,34 @@ class Tail {
   }
 
   async #names(
-    { client, session, key }: MessageTopic,
+    { client, session, key, rid = "" }: MessageTopic,
     dealing: Omit<DealingId, "key">,
   ): Promise<TailContext> {
-    const named = key === undefined ? undefined : await this.#dealing({ key, ...dealing });
+    const named = key === undefined ? undefined : await this.#key({ key, ...dealing });
     const application =
       client === undefined || session === undefined
         ? undefined
         : await this.#application(client, session);
-    return { label: named?.label, parties: named?.parties ?? [], application };
+    const isDecryption = this.#decryptions.has(rid);
+    return { label: named?.label, parties: named?.parties ?? [], application, isDecryption };
   }
 
-  /** Continues to read the key's events until the life-cycle rules have accepted the dealing. */
-  async #dealing(id: DealingId): Promise<DealingSummary | undefined> {
+  /** Continues to read the key's events until it has the present label, and the life-cycle rules have accepted the dealing. */
+  async #key(id: DealingId): Promise<Omit<TailContext, "application">> {
     const reading =
       this.#keys.get(id.key) ??
       remember(this.#keys, id.key, {
         tracker: new KeyTracker(this.#cluster, { isExcerpt: true }),
         dealings: new DealingIndex(),
         nextSeq: 1,
+        isCurrent: false,
       });
     const { tracker, dealings } = reading;
     const subject = formatSubject({ kind: "key", key: id.key });
-    let left = id.epoch === 0 ? maxJunk : maxEvents;
-    while (dealings.find(id)?.isAccepted !== true && left-- > 0) {
+    let left = maxEvents;
+    while ((!reading.isCurrent || dealings.find(id)?.isAccepted !== true) && left-- > 0) {
       const entry = await this.#reader.nextEntry("THSM_KEY", subject, reading.nextSeq);
+      reading.isCurrent ||= entry === undefined;
       if (entry === undefined) break;
       reading.nextSeq = entry.seq + 1;
       const [admitted] = this.#verified("THSM_KEY", entry);
@@ -206,7 +218,7 @@ class Tail {
       if (!isDealing(body)) continue;
       dealings.add(body, message.hash, !hadNoEffect(body, message.hash, tracker.get(id.key)));
     }
-    return dealings.find(id);
+    return { label: tracker.get(id.key)?.label, parties: dealings.find(id)?.parties ?? [] };
   }
 
   /** The application in the session's first event. */

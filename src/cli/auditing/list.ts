@@ -3,18 +3,28 @@
  *
  * @module
  */
-import { formatFinding, formatSigningLine, listSignings, narrowed } from "../../audit/index.js";
-import { printMessage } from "../../base/process/terminal.js";
-import { withKeyId } from "../../admin/auditing/key-scope.js";
+import {
+  formatFinding,
+  formatSigningLine,
+  listSignings,
+  narrowed,
+  readKeyRecords,
+} from "../../audit/index.js";
+import { printMessage, printWarning } from "../../base/process/terminal.js";
+import { namersLines } from "../../admin/auditing/views/report.js";
+import { oneLine } from "../../base/util/one-line.js";
+import { selectZone, withKeyId } from "../../admin/auditing/key-scope.js";
 import {
   jobsOf,
   scopeOf,
   warnOfUnknownMembers,
   jobsFlag,
+  keyNamesOf,
   openLog,
   relianceLines,
   scopeFlags,
   sourceFlags,
+  zoneFlag,
 } from "./source.js";
 import { command, type Row } from "../row.js";
 import { print } from "../run.js";
@@ -25,6 +35,7 @@ export const auditList: Row = command({
   flags: {
     ...sourceFlags,
     ...scopeFlags,
+    ...zoneFlag,
     "--client <name>": "show only requests from this client",
     "--node <name>": "show only requests that were sent to this node",
     "--failures": "show only requests that did not end with valid signatures",
@@ -32,7 +43,8 @@ export const auditList: Row = command({
   },
   help: `
 --json prints one object per line. Messages and signatures are verified as they
-are listed. Findings go to standard error.
+are listed. Findings go to standard error, as does a warning if --zone may have
+missed keys.
 
 Example:
   thsm audit list --json | jq -r 'select(.elapsedMs > 500) | .rid'`,
@@ -42,8 +54,15 @@ Example:
     const filter = omitUndefined({ client, node, failures });
     const asked = scopeOf(flags);
     const { source: whole, cluster } = await openLog(flags, context);
-    const scope = await withKeyId(asked, whole);
+    const names = await keyNamesOf(flags);
+    const zone =
+      flags.zone === undefined ? undefined : await selectZone(flags.zone, whole, cluster, names);
+    // Before the lines, because the reader of a pipe may stop early.
+    for (const caveat of zone?.caveats ?? []) printWarning(oneLine(caveat));
+    const scope = zone ? { ...asked, keys: zone.keys } : await withKeyId(asked, whole);
     const source = await narrowed(whole, { ...scope, client });
+    const titles = zone?.titles ?? names.titlesOf(await readKeyRecords(source, cluster), cluster);
+    const namers = new Set<string>();
     // The lines are the progress, so only the ending is shown.
     context.progress("");
     let lines = 0;
@@ -51,12 +70,14 @@ Example:
     const items = listSignings(source, cluster, {
       ...filter,
       scope,
+      titles,
       recombine: false,
       threads: jobsOf(flags.jobs),
     });
     for await (const item of items) {
       if (item.type === "signing") {
         lines++;
+        for (const name of titles.get(item.line.key)?.namedBy ?? []) namers.add(name);
         print(context, { value: item.line, text: formatSigningLine(item.line) });
       } else if (item.finding.severity === "finding") {
         findings++;
@@ -65,7 +86,7 @@ Example:
     }
     if (lines === 0) warnOfUnknownMembers(cluster, filter);
     return {
-      notes: relianceLines(source.earlier),
+      notes: [...relianceLines(source.earlier), ...namersLines(namers)],
       ending: `${lines} requests, ${findings} findings`,
       isClean: findings === 0,
     };

@@ -16,7 +16,9 @@ import { printWarning } from "../../base/process/terminal.js";
 import { auditThreads, maxAuditThreads } from "../../base/process/cores.js";
 import { timeOf } from "../../base/util/time.js";
 import type { Context, Input, Parameter, Result } from "../row.js";
-import { withHistory, type SourceFlags } from "../../admin/auditing/history.js";
+import { dirname } from "node:path";
+import { KeyNames } from "../../health/key-names.js";
+import { auditorOf, withHistory, type SourceFlags } from "../../admin/auditing/history.js";
 import { omitUndefined } from "../../base/util/defined-fields.js";
 
 export const auditorFlag = {
@@ -62,6 +64,14 @@ export const scopeFlags: typeof periodFlags & { "--key <key>": Parameter } = {
   },
 };
 
+export const zoneFlag: { "--zone <zone>": Parameter } = {
+  "--zone <zone>": {
+    help: "report only on the keys that are known to have signed this zone",
+    conflicts: ["key"],
+    repeated: "refuse",
+  },
+};
+
 export const jobsFlag: { "--jobs <n>": string } = {
   "--jobs <n>": `number of threads that verify signatures (default: one per core, at most ${maxAuditThreads})`,
 };
@@ -73,6 +83,11 @@ export const recombineFlag = {
 /** Opens the audit log, until the command ends. From here on, root acts as the auditor's user. */
 export function openLog(flags: SourceFlags, context: Context): Promise<OpenHistory> {
   return context.hold((use) => withHistory(flags, use));
+}
+
+/** What the name servers have reported to this auditor. */
+export function keyNamesOf(flags: SourceFlags): Promise<KeyNames> {
+  return KeyNames.read(dirname(auditorOf(flags).configFile));
 }
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` */

@@ -11,16 +11,16 @@ import { count, counted, day, duration, minute, percent } from "../../../base/ut
 import { untrusted, markup, tag, type Content, type Html } from "../../../base/html/markup.js";
 import { keep, quiet, section, tile, when } from "../../../base/html/parts.js";
 import { exposureLines } from "../../key/views/attributes.js";
-import { type Report, keyIn } from "./report.js";
+import { type Report, keyIn, namersLines } from "./report.js";
 import { table } from "../../../base/html/table.js";
 
 /** Each figure is the total of a table below. */
 export function tiles({ statistics }: Report): Html {
   const { requests, signatures, decryptions, failed, open, latency } = statistics;
   const keys = statistics.keys.values();
-  const other = decryptions === 0 ? "" : ` and ${counted(decryptions, "decryption")}`;
+  const other = decryptions === 0 ? "" : `and ${counted(decryptions, "decryption")}, `;
   return markup`<dl class="tiles">
-${tile("Signatures", count(signatures), `in ${counted(requests, "request")}${other}`)}
+${tile("Signatures", count(signatures), `${other}in ${counted(requests, "request")}`)}
 ${tile("Failed requests", count(failed), open === 0 ? "all others have a result" : `${count(open)} more without a recorded result`)}
 ${tile("Keys that signed", count(keys.filter((one) => one.signatures > 0).length), `of ${counted(keys.length, "key")}`)}
 ${latency.count === 0 ? "" : tile("Median time to sign", duration(latency.percentileMs(0.5)), `99 % within ${duration(latency.percentileMs(0.99))}`)}
@@ -29,8 +29,8 @@ ${latency.count === 0 ? "" : tile("Median time to sign", duration(latency.percen
 
 export function latencySection({ statistics: { latency, hours, attempts } }: Report): Html {
   const perHour = hours.values().filter(({ signatures }) => signatures > 0);
+  if (latency.count === 0 || perHour.length === 0) return markup``;
   const series = columnsOf(perHour.map(({ startMs, signatures }) => [startMs, signatures]));
-  if (latency.count === 0) return markup``;
   const most = series.columns.reduce((one, other) => (other.value > one.value ? other : one));
   const edges = [0, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000, 10_000, Infinity];
   const columns = edges.slice(1).map((to, index): Column => {
@@ -118,6 +118,18 @@ export function nodesSection({
   );
 }
 
+/** Most clusters never decrypt, and their reports need no column for that. */
+function countColumns({ statistics }: Report): {
+  titles: string[];
+  of: (one: Pick<KeyStatistics, "signatures" | "decryptions" | "failed">) => number[];
+} {
+  const only = <T>(one: T): T[] => (statistics.decryptions === 0 ? [] : [one]);
+  return {
+    titles: ["#Signatures", ...only("#Decryptions"), "#Failed"],
+    of: ({ signatures, decryptions, failed }) => [signatures, ...only(decryptions), failed],
+  };
+}
+
 /** An algorithm from a later release is shown by its recorded name. */
 function kindOf({ algorithm, bits }: KeyStatistics): string {
   if (algorithm === "rsa") return `RSA ${bits}`;
@@ -132,21 +144,24 @@ export function keysSection(report: Report): Html {
     exposures: byKey,
   } = report;
   const all = keys.values().toSorted((one, other) => other.signatures - one.signatures);
-  const namers = new Set(all.flatMap(({ label }) => report.names?.get(label)?.by ?? []));
-  const source =
-    namers.size === 0
+  const namers = new Set(all.flatMap(({ key }) => report.titles.get(key)?.namedBy ?? []));
+  const source = namersLines(namers)
+    .map((line) => ` ${line}`)
+    .join("");
+  const left =
+    keys.left === 0
       ? ""
-      : ` The zones, roles and key tags are as reported by ${[...namers].join(", ")}. The audit does not verify them.`;
+      : ` Not listed: ${counted(keys.left, "key")}. Select them with --zone or --key.`;
+  const counts = countColumns(report);
   return section("keys", "Keys", [
     table(
-      `Signatures by key.${source}`,
-      ["Key", "Token", "Algorithm", "#Signatures", "#Failed"],
+      `Signatures by key.${source}${left}`,
+      ["Key", "Token", "Algorithm", ...counts.titles],
       all.map((one) => [
         keyIn(report, one),
         one.token,
         [untrusted(kindOf(one)), ", ", keep(`${one.threshold} of ${one.parties.length}`)],
-        one.signatures,
-        one.failed,
+        ...counts.of(one),
       ]),
     ),
     table(
@@ -163,6 +178,7 @@ export function keysSection(report: Report): Html {
 
 export function usesSection(report: Report): Html {
   const { uses, keys } = report.statistics;
+  const counts = countColumns(report);
   const left = uses.left === 0 ? "" : ` Not listed: ${counted(uses.left, "request")}.`;
   const rows = uses
     .values()
@@ -172,22 +188,12 @@ export function usesSection(report: Report): Html {
       one.client,
       one.application ?? quiet("unknown"),
       one.requests,
-      one.signatures,
-      one.failed,
+      ...counts.of(one),
       when(one.first),
       when(one.last),
     ]);
   const caption = `Client names are verified; application names are self-reported.${left}`;
-  const titles = [
-    "Key",
-    "Client",
-    "Application",
-    "#Requests",
-    "#Signatures",
-    "#Failed",
-    "First",
-    "Last",
-  ];
+  const titles = ["Key", "Client", "Application", "#Requests", ...counts.titles, "First", "Last"];
   return section(
     "uses",
     "Who signed with which key",
@@ -237,7 +243,9 @@ function step(
   return [when(time), quiet([` entry ${seq}, `, untrusted([...by].join(", ")), " "])];
 }
 
-export function usersSection({ statistics: { applications } }: Report): Html {
+export function usersSection(report: Report): Html {
+  const { applications } = report.statistics;
+  const counts = countColumns(report);
   const all = applications.values().toSorted((one, other) => other.signatures - one.signatures);
   const left =
     applications.left === 0
@@ -248,14 +256,13 @@ export function usersSection({ statistics: { applications } }: Report): Html {
     "Applications",
     table(
       `Requests by application.${left}`,
-      ["Application", "Client", "#Sessions", "#Requests", "#Signatures", "#Failed"],
+      ["Application", "Client", "#Sessions", "#Requests", ...counts.titles],
       all.map((one) => [
         one.application,
         one.client,
         one.sessions,
         one.requests,
-        one.signatures,
-        one.failed,
+        ...counts.of(one),
       ]),
     ),
   );

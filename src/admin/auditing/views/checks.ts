@@ -36,7 +36,7 @@ function checksOf({ summary, statistics, isRecombined }: Report): Check[] {
     ],
     [
       /WRONG_SIGNATURE|RESULT_NOT_JUDGED/,
-      `Every signature verifies under its public key. Together with the test signatures of new keys, which the other figures omit, ${count(signaturesValid)} are valid. ${isRecombined ? `${count(signaturesRecombined)} were recombined from the recorded shares` : "They were not recombined from their shares"}.`,
+      `Every signature verifies under its public key. Together with the test signatures of new keys, which the other figures omit, ${statistics.decryptions === 0 ? "" : "and with the decryptions, "}${count(signaturesValid)} are valid. ${isRecombined ? `${count(signaturesRecombined)} were recombined from the recorded shares` : "They were not recombined from their shares"}.`,
       lacksSignatures,
     ],
     [
@@ -80,7 +80,7 @@ export function checksSection(report: Report): Html {
       rows,
     ),
     markup`<p>An audit detects a truncated audit log only by comparing it with an earlier audit or a checkpoint.
-It cannot detect a signature that k colluding nodes produced without recording it.</p>`,
+It cannot detect a signature that colluding nodes, or the holder of a whole key, produced without recording it.</p>`,
     table(
       "Head of each node's hash chain. Save these hashes: the audit log must still contain them later.",
       ["Node", "#Messages", "Hash of the newest message"],

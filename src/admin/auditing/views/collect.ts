@@ -15,6 +15,11 @@ import {
   type VerifyOptions,
 } from "../../../audit/index.js";
 import type { Cluster } from "../../../identity/cluster.js";
+import { isInScope } from "../../../audit/checks/scope.js";
+import { KeyNames } from "../../../health/key-names.js";
+import { wasActivated } from "../../../keys/dealing.js";
+import { toleratedCompromises } from "../../../keys/group-key.js";
+import { dealingsOf, type KeyRecord } from "../../../keys/key-record.js";
 import type { Report } from "./report.js";
 
 export interface CollectOptions extends Pick<
@@ -23,6 +28,8 @@ export interface CollectOptions extends Pick<
 > {
   /** The scope flags as the user typed them. */
   readonly asked?: readonly string[];
+  readonly caveats?: readonly string[];
+  readonly names?: KeyNames;
 }
 
 /** The limit on listed findings, per severity. */
@@ -39,7 +46,7 @@ const proofs: readonly FindingCode[] = [
 export async function collectReport(
   source: HistorySource,
   cluster: Cluster,
-  { asked = [], ...options }: CollectOptions = {},
+  { asked = [], caveats = [], names = new KeyNames(), ...options }: CollectOptions = {},
 ): Promise<Report> {
   const nodes = cluster.nodes.map(({ name }) => name);
   const statistics = new Statistics(nodes, options.scope);
@@ -74,11 +81,17 @@ export async function collectReport(
       if (node !== undefined && severity === "finding") named.add(node);
     } else statistics.add(item);
   });
-  const isWanted = (key: string | undefined): boolean => key === (options.scope?.key ?? key);
+  const isWanted = (key: string | undefined): boolean =>
+    key !== undefined && isInScope(options.scope, { key });
+  const records = (): Iterable<KeyRecord> =>
+    Iterator.from(operations.records()).filter(({ keyId }) => isWanted(keyId));
   return {
     cluster: cluster.name,
     madeAt: new Date(),
     scope: asked,
+    caveats,
+    titles: names.titlesOf(records(), cluster),
+    fewestNodes: fewestNodesOf(records()),
     isRecombined: options.recombine ?? true,
     summary,
     statistics,
@@ -98,4 +111,14 @@ export async function collectReport(
       retired: new Set(nodes.filter((node) => !cluster.parties.some(({ name }) => name === node))),
     },
   };
+}
+
+/** Earlier dealings count too, because their shares may have been copied. */
+function fewestNodesOf(records: Iterable<KeyRecord>): number | undefined {
+  let fewest: number | undefined;
+  for (const record of records)
+    for (const { state, proposal } of dealingsOf(record))
+      if (wasActivated(state))
+        fewest = Math.min(fewest ?? Infinity, toleratedCompromises(proposal) + 1);
+  return fewest;
 }

@@ -5,13 +5,14 @@
  */
 import { adviceFor, formatReliance, severities, type FindingCode } from "../../../audit/index.js";
 import { count, counted } from "../../../base/util/format.js";
-import { markup, type Content, type Html } from "../../../base/html/markup.js";
+import { markup, untrusted, type Content, type Html } from "../../../base/html/markup.js";
 import { code, verdictBox } from "../../../base/html/parts.js";
 import type { Report } from "./report.js";
 import { table } from "../../../base/html/table.js";
 import { presentLines } from "../../../base/util/lists.js";
 
-export function verdict({ summary, statistics, isRecombined }: Report): Html {
+export function verdict(report: Report): Html {
+  const { summary, statistics, isRecombined, caveats } = report;
   const { findings, notVerified, inFlight, notJudged } = summary;
   const isClean = findings === 0;
   const title = isClean
@@ -29,9 +30,16 @@ export function verdict({ summary, statistics, isRecombined }: Report): Html {
   return verdictBox(
     isClean ? "good" : "bad",
     title,
-    `The audit checked ${counted(statistics.signatures, "signature")}, the records of who requested them and which nodes took part, and the history of each key.${made}${summary.earlier ? ` ${formatReliance(summary.earlier)}` : ""}`,
+    `The audit checked ${counted(statistics.signatures, "signature")}${statistics.decryptions === 0 ? "" : ` and ${counted(statistics.decryptions, "decryption")}`}, the records of who requested them and which nodes took part, and the history of each key.${made}${summary.earlier ? ` ${formatReliance(summary.earlier)}` : ""}`,
     left.length === 0 ? "" : `Not verified: ${left.join(", ")}.`,
+    ...caveats.map(untrusted),
+    assumption(report),
   );
+}
+
+function assumption({ fewestNodes }: Report): string {
+  const nodes = fewestNodes === undefined ? "enough nodes" : counted(fewestNodes, "node");
+  return `This result assumes that nobody has misused root access to ${nodes}. That access is enough to obtain a key, and to sign without a record. One team, or one Ansible controller, often has it. The audit cannot detect this, or the use of a key's backup or original file.`;
 }
 
 export function findingsSection({ summary, findings }: Report, severity: "finding" | "note"): Html {

@@ -5,7 +5,6 @@
  * @module
  */
 import { softwareVersion } from "../../../base/package.js";
-import { hourMs } from "../../../base/util/durations.js";
 import { ceremonySections } from "./ceremonies.js";
 import { checksSection } from "./checks.js";
 import { counted, minute } from "../../../base/util/format.js";
@@ -26,13 +25,11 @@ import type { Report } from "./report.js";
 import { style } from "../../../base/html/style.js";
 import { pageHead, policyFor } from "../../../base/html/head.js";
 
-/** The period from the first hour with an entry to the end of the last one, unless that hour has not ended yet. */
-function period({ statistics, madeAt }: Report): string {
-  const hours = statistics.hours.values().map(({ startMs }) => startMs);
-  if (hours.length === 0) return "";
-  const [from, last] = [Math.min(...hours), Math.max(...hours)];
-  const to = Math.max(last, Math.min(last + hourMs, madeAt.getTime()));
-  return `, which has entries from ${minute(from)} to ${minute(to)}`;
+function period({ statistics, summary }: Report): string {
+  if (statistics.period === undefined) return "";
+  const { firstMs, lastMs } = statistics.period;
+  const entries = summary.earlier ? "of which the audit read entries" : "which has entries";
+  return `, ${entries} from ${minute(firstMs)} to ${minute(lastMs)}`;
 }
 
 export function renderPage(report: Report): string {
