@@ -2,6 +2,7 @@
 import { request, type IncomingMessage } from "node:http";
 import { once } from "node:events";
 import { expect } from "chai";
+import { repeatIfPaused } from "../../src/base/process/paused.js";
 import { Monitor, staleMs, type Check } from "../../src/cli/dashboard/monitor.js";
 import { serveDashboard } from "../../src/health/views/dashboard/server.js";
 
@@ -25,6 +26,28 @@ describe("the monitor behind the dashboard and its metrics", () => {
     expect(lines()).to.include.members(["thsm_cluster_signing 1", `${stamp} 5`]);
     nowMs += staleMs + 1;
     expect(lines()).to.include.members(["thsm_cluster_signing 0", `${stamp} 5`]);
+  });
+
+  it("shows no warning before its first check, and marks that page so that an open one is kept", async () => {
+    expect(monitor.page()).to.include(" data-pending>").and.not.include('id="warnings"');
+    expect(monitor.page()).not.to.include("verdict good");
+    await monitor.update();
+    expect(monitor.page()).not.to.include(" data-pending>");
+  });
+
+  it("repeats a check once if the process was paused during it, whatever its outcome", async () => {
+    for (const [pauseMs, fails, expected] of [
+      [0, false, 1],
+      [5000, false, 2],
+      [5000, true, 2],
+    ] as const) {
+      let runs = 0;
+      const check = (): Promise<number> => {
+        nowMs += pauseMs;
+        return ++runs === 1 && fails ? Promise.reject(new Error("timeout")) : Promise.resolve(runs);
+      };
+      expect(await repeatIfPaused(check, () => nowMs)).to.equal(expected);
+    }
   });
 
   it("checks the cluster every 15 s for metrics scrapes, and at once for a viewer of the dashboard", async () => {

@@ -241,6 +241,18 @@ describe("the first line of thsm status", () => {
       if (code) expect(findings.map((one) => one.code)).to.include(code);
     });
 
+  it("names the command that starts a process of a development cluster", () => {
+    for (const [planted, command] of [
+      [{ down: ["n2"] }, "start-node n2"],
+      [{ down: ["n2", "n3"] }, "up --detach"],
+      [{ down: ["nats-2"] }, "up --detach"],
+      [silent("ns"), "up --detach"],
+    ] satisfies [Planted, string][]) {
+      const { standing } = judge(viewOf({ ...planted, developmentDir: "/tmp/my dev" }));
+      expect(standing.next).to.include(`: run thsm dev ${command} --dir '/tmp/my dev'`);
+    }
+  });
+
   it("is tested above for every warning that pages", () => {
     const paging = warningCodes.filter((one) => faults[one].urgency === "page");
     expect(cases.map(([code]) => code)).to.include.members(paging);

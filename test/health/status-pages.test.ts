@@ -5,6 +5,8 @@ import type { ClusterStatus, StatusFinding, ZoneStatus } from "../../src/health/
 import { renderDashboard } from "../../src/health/views/dashboard/page.js";
 import { hostsOf } from "../../src/health/cluster/hosts.js";
 import { placeOf, problemsOf } from "../../src/health/cluster/problems.js";
+import { judge } from "../../src/health/cluster/judge.js";
+import { viewOf, zoneOf } from "./view-fixture.js";
 import { nowMs, pairedZones, statusWith, zone } from "./status-fixture.js";
 
 const h2 = ["n2", "nats-2"];
@@ -34,6 +36,21 @@ function downOf(status: ClusterStatus): unknown[] {
 }
 
 describe("the warnings of thsm status and the dashboard", () => {
+  it("include an installed name server's overdue report", () => {
+    const report = { ns: { zones: [zoneOf("a.example")] } };
+    expect(pageOf(judge(viewOf({ report })))).to.include('class="verdict good"');
+    const page = pageOf(judge(viewOf({ report, overdue: ["ns"] })));
+    expect(page).not.to.include('class="verdict good"');
+    expect(page).to.match(/id="warnings".*ns1\.example\.net.*report-missing/s);
+  });
+
+  it("page for a new cluster that has too few nodes for a key", () => {
+    const status = judge(viewOf({ records: [], down: ["n2", "n3", "n4"] }));
+    expect(status.findings.map(({ code }) => code)).to.include("no-signing");
+    expect(formatStatus(status, false)).to.match(/^NO SIGNING/);
+    expect(pageOf(status)).to.include("<strong>No signing</strong>");
+  });
+
   it("group a dead machine's faults under one cause, and show no live metrics for that machine", () => {
     const status = statusWith({ down: h2, overdue: h2 });
     expect(status.findings).to.have.length(5);

@@ -32,9 +32,12 @@ export function markup(parts: TemplateStringsArray, ...values: readonly Content[
   return Html.join(parts, values);
 }
 
+/** Browsers break a line at a space or a hyphen. A longer word would make its table wider than a sheet of paper. */
+const longWord = /[^\s-]{32}/;
+
 /** Isolates untrusted text, so that it cannot change the writing direction of the text around it. */
 export function untrusted(text: string): Html {
-  return markup`<bdi>${text}</bdi>`;
+  return longWord.test(text) ? markup`<bdi class="long">${text}</bdi>` : markup`<bdi>${text}</bdi>`;
 }
 
 export type Tone = "good" | "warn" | "bad" | "quiet";

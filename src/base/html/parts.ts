@@ -48,6 +48,8 @@ export function keep(text: Content): Html {
   return markup`<span class="keep">${text}</span>`;
 }
 
+/** A narrow column may break it only between the day and the time. */
 export function when(time: string): Html {
-  return keep(minute(time));
+  const [day, clock] = minute(time).split(" ");
+  return markup`${keep(day)} ${keep(clock)}`;
 }

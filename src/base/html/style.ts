@@ -43,12 +43,11 @@ th, td { text-align: left; vertical-align: top; padding: .3rem .8rem .3rem 0; bo
 thead th { border-top: 0; color: var(--quiet); font-weight: 600; font-size: .85rem; white-space: nowrap; }
 @media screen and (min-width: 40.01rem) { .n + :not(.n) { padding-left: 1rem; } }
 tbody th { font-weight: 600; } .n { text-align: right; white-space: nowrap; }
-td, bdi, .hash { overflow-wrap: anywhere; } .n, .keep, code { overflow-wrap: normal; white-space: nowrap; }
+td, bdi { overflow-wrap: break-word; } .long, .hash { overflow-wrap: anywhere; } .n, .keep, code { overflow-wrap: normal; white-space: nowrap; }
 code { font: .85em/1.4 ui-monospace, "DejaVu Sans Mono", monospace; } .hash { white-space: normal; }
   .tag { border: 1px solid; border-radius: .3rem;
   padding: 0 .35rem; font-size: .82rem; white-space: nowrap; }
 pre { font-size: .8rem; white-space: pre-wrap; overflow-wrap: anywhere; } .transcript { break-before: page; }
-.transcript th bdi { overflow-wrap: normal; }
 summary { cursor: pointer; color: var(--quiet); } footer { margin-top: 2.5rem; border-top: 1px solid var(--line); }
 @media screen and (max-width: 40rem) { body { padding: 1rem .8rem; font-size: 14px; overflow-wrap: anywhere; }
   .verdict { padding: .8rem; gap: .7rem; align-items: flex-start; } .verdict .sign { font-size: 1.6rem; }
@@ -56,7 +55,7 @@ summary { cursor: pointer; color: var(--quiet); } footer { margin-top: 2.5rem; b
   table, caption, tbody, tr { display: block; } thead, td:empty { display: none; }
   .scroll { margin: .9rem 0; } tr { padding: .45rem 0; border-top: 1px solid var(--line); }
   tbody th, td, .n { padding: .1rem 0 .1rem 6.4rem; border: 0; text-align: left; }
-  tbody th, td { display: flow-root; } .n, code { white-space: normal; overflow-wrap: anywhere; }
+  tbody th, td { display: flow-root; } td, bdi { overflow-wrap: anywhere; } .n, code { white-space: normal; overflow-wrap: anywhere; }
   [data-label]::before { content: attr(data-label); float: left; width: 6rem; margin-left: -6.4rem;
     color: var(--quiet); font-size: .8rem; font-weight: 400; line-height: 1.3rem; } }
 @media print { :root { color-scheme: light; --ground: #fff; --text: #000; --quiet: #444; --line: #bbb; --panel: #fff;
@@ -64,6 +63,7 @@ summary { cursor: pointer; color: var(--quiet); } footer { margin-top: 2.5rem; b
   --warn: #6b4600; --warn-ground: #fff; }
   body { max-width: none; padding: 0; font-size: 10pt; } h2 { break-after: avoid; } thead { display: table-header-group; }
   .verdict, .tiles div, figure, tr { break-inside: avoid; } .scroll { overflow: visible; } thead th { white-space: normal; }
+  table { font-size: 8pt; } thead th { font-size: 7.5pt; } th, td { padding-right: .4rem; }
   svg * { print-color-adjust: exact; -webkit-print-color-adjust: exact; }
   @page { margin: 16mm 14mm; @bottom-right { content: counter(page) " / " counter(pages); } } }
 `;

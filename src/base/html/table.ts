@@ -12,7 +12,7 @@ import { markup, untrusted, type Content, type Html } from "./markup.js";
  * A leading `#` in a title marks a numeric column, which is right-aligned.
  */
 export function table(
-  caption: Content,
+  caption: string,
   titles: readonly string[],
   rows: readonly (readonly Content[])[],
 ): Html {
@@ -22,7 +22,8 @@ export function table(
   // A narrow screen has no header row: the style sheet puts this label beside each cell.
   const label = (column: number): Content => markup` data-label="${name(column)}"`;
   if (rows.length === 0) return markup``;
-  return markup`<div class="scroll"><table><caption>${caption}</caption>
+  // Only a script could tell whether the table scrolls, and the report has none.
+  return markup`<div class="scroll" tabindex="0" role="group" aria-label="${caption}"><table><caption>${caption}</caption>
 <thead><tr>${titles.map((_, column) => markup`<th scope="col"${kind(column)}>${name(column)}</th>`)}</tr></thead>
 <tbody>
 ${rows.map(([head, ...cells]) => {

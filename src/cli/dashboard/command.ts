@@ -9,6 +9,7 @@ import { findingsIn } from "../../health/cluster/machines.js";
 import { readMachine } from "../../health/cluster/viewer.js";
 import { codeOf, describeError } from "../../base/errors.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
+import { repeatIfPaused } from "../../base/process/paused.js";
 import { becomeUser } from "../../base/process/users.js";
 import type { MachineReport } from "../../streams/channels/machine-report.js";
 import { integerBetween } from "../parse.js";
@@ -110,8 +111,8 @@ function checksOf(file: string): () => Promise<Check> {
   let logged: string | undefined;
   const check = async (): Promise<Check> => {
     if (!isWatcher && performance.now() - ownAtMs > ownMs)
-      [own, ownAtMs] = [await checkOwnHost(file), performance.now()];
-    const seen = await look(file, own, false);
+      [own, ownAtMs] = [await repeatIfPaused(() => checkOwnHost(file)), performance.now()];
+    const seen = await repeatIfPaused(() => look(file, own, false));
     const [archive] = pathsIn(file, "archive");
     const audit =
       archive === undefined ? undefined : await readLastAudit(archive).catch(() => undefined);

@@ -28,8 +28,9 @@ export class Monitor implements Contents {
   readonly #check: () => Promise<Check>;
   readonly #now: () => number;
   #snapshot: Snapshot = {
-    standing: unknown,
-    findings: [{ code: "no-signing", text: "the first check is still running" }],
+    standing: { ...unknown, summary: "THE FIRST CHECK IS STILL RUNNING" },
+    findings: [],
+    isPending: true,
     timeMs: Date.now(),
     freshMs: liveMs,
     samples: [],

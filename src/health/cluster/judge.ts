@@ -35,6 +35,7 @@ export function judge(view: View): ClusterStatus {
     version: 1,
     standing: judgeStanding(view, findings),
     cluster: cluster.name,
+    ...(view.developmentDir !== undefined && { developmentDir: view.developmentDir }),
     ...(zones.length > 0 && { zones }),
     time: new Date(view.nowMs).toISOString(),
     seenBy: view.name,
@@ -78,8 +79,9 @@ export function judge(view: View): ClusterStatus {
 function pageForOutage(view: View, findings: readonly StatusFinding[]): StatusFinding[] {
   const { signing } = judgeCluster(view, findings);
   if (signing === "works" || findings.some(({ code }) => faults[code].isOutage)) return [];
-  const fault =
-    signing === "unknown" ? "status cannot confirm that the keys sign" : "not every key can sign";
+  const fails =
+    listMargins(view).length === 0 ? "a new key could not sign" : "not every key can sign";
+  const fault = signing === "unknown" ? "status cannot confirm that the keys sign" : fails;
   const text = `${fault}: follow the other warnings, or run thsm doctor on the NATS servers`;
   return [{ code: "no-signing", text, runOn: listAnswering(view) }];
 }

@@ -1,7 +1,8 @@
 /** @module Chooses the one step that the person on call takes first. Pure. */
 import { listText } from "../../base/util/key-groups.js";
 import { doctorCodes, faultOf, faults, warningCodes } from "../faults.js";
-import type { StatusFinding } from "../findings.js";
+import type { StatusFinding, WarningCode } from "../findings.js";
+import { shellQuote } from "../host/fix-commands.js";
 import { remedy } from "../remedies.js";
 import { hostsOf, residentText, type Host } from "./hosts.js";
 import { memberOf, problemsOf } from "./problems.js";
@@ -22,6 +23,7 @@ interface Place {
 }
 
 const mostNamed = 4;
+const stopped: readonly WarningCode[] = ["node-away", "server-away", "agent-down", "daemon-away"];
 
 /** The fault, its machines, and what to do on which host. It has no times, so it changes only with the fault. */
 export function nextStep(status: ClusterStatus): string | undefined {
@@ -38,7 +40,11 @@ export function nextStep(status: ClusterStatus): string | undefined {
   const places = alike.flatMap((one) => locate(one, hosts));
   const { command } = faultOf(cause);
   const { isSilence } = faultOf(finding);
-  if (isSilence && places.length > 0 && places.every(({ host }) => host?.isDown)) {
+  const start = developmentRemedy(
+    status.developmentDir,
+    alike.map((one) => one.cause),
+  );
+  if (!start && isSilence && places.length > 0 && places.every(({ host }) => host?.isDown)) {
     const residents = places.flatMap(({ host }) => host?.residents.map(residentText) ?? []);
     return `a machine is down or unreachable (${list(residents)}): start ${nameHosts(places)}, or restore the network there`;
   }
@@ -46,12 +52,28 @@ export function nextStep(status: ClusterStatus): string | undefined {
     ({ cause: one }) => one.zones ?? one.streams ?? memberOf(one) ?? [],
   );
   const fault = describeFault(cause) + (subjects.length === 0 ? "" : ` (${list(subjects)})`);
+  if (start) return `${fault}: run ${start}`;
   if (places.length === 0) return `${fault}: ${describeRemedy(cause, status.seenBy)}`;
   // A host that has reported a silent service itself still lives.
   const isReported = doctorCodes.some((one) => one === cause.cause);
   const living = places.filter((one) => (isSilence ? isReported : !mayBeDown(one, status)));
   if (living.length === 0) return `${fault}: ${startOrRun(places, command)}`;
   return `${fault}: run ${command ?? "thsm doctor"} on ${nameHosts(living)}`;
+}
+
+/**
+ * A development cluster has no hosts or units, and `thsm dev` starts its processes. Undefined for another cluster, and unless
+ * every warning is of a process that does not answer.
+ */
+export function developmentRemedy(
+  dir: string | undefined,
+  findings: readonly Pick<StatusFinding, "code" | "node">[],
+): string | undefined {
+  if (dir === undefined || !findings.every(({ code }) => stopped.includes(code))) return undefined;
+  const [first, another] = findings;
+  const node = first?.code === "node-away" && another === undefined ? first.node : undefined;
+  const command = node === undefined ? "up --detach" : `start-node ${shellQuote(node)}`;
+  return `thsm dev ${command} --dir ${shellQuote(dir)}`;
 }
 
 /** For hosts that give no sign of life. */

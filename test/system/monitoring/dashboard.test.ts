@@ -3,7 +3,12 @@ import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { readFile, writeFile } from "node:fs/promises";
 import { request, type IncomingMessage } from "node:http";
+import { pathToFileURL } from "node:url";
 import { expect } from "chai";
+import { judge } from "../../../src/health/cluster/judge.js";
+import { renderDashboard } from "../../../src/health/views/dashboard/page.js";
+import { keyOf, viewOf } from "../../health/view-fixture.js";
+import { brokenWords } from "../../support/broken-words.js";
 import { Browser, chromium } from "../../support/browser.js";
 import { TestCluster, thsmProgram } from "../../support/dev-cluster.js";
 import { eventually } from "../../support/eventually.js";
@@ -189,8 +194,14 @@ describe("thsm dashboard", function () {
 
   inBrowser("shows a dead daemon, with the next step below the headline", async () => {
     await browser.until('document.querySelector("#verdict.good") !== null');
+    await browser.evaluate(
+      'getSelection().selectAllChildren(document.querySelector("#keys li bdi"))',
+    );
+    const selected = await browser.evaluate("String(getSelection())");
+    expect(selected).to.include(label);
     await cluster.kill("pkcs11d");
     await sees("#warnings", "daemon-away");
+    expect(await browser.evaluate("String(getSelection())"), "the selection").to.equal(selected);
     expect(await browser.text("#verdict:not(.good) strong + p")).to.match(/^Next: .*daemon/);
     await cluster.startDaemon();
     await browser.until('document.querySelector("#verdict.good") !== null');
@@ -200,6 +211,9 @@ describe("thsm dashboard", function () {
     await cluster.kill("n2");
     await sees("#keys", "! n2 unavailable");
     expect(await browser.text("#machines")).to.include("✕ node n2 down");
+    const start = `thsm dev start-node n2 --dir ${cluster.dir}`;
+    expect(await browser.text("#verdict")).to.include(start);
+    expect((await cluster.thsm("doctor")).text).to.include(start);
     expect(await browser.text("#verdict"))
       .to.include("Signing works")
       .and.include("none may fail");
@@ -239,6 +253,31 @@ describe("thsm dashboard", function () {
       "{ const ms = Date.now() + Number(facts.fresh) + 1; Date.now = () => ms }",
     );
     await sees("main", "This page is stale");
+    await browser.evaluate("scrollTo(0, document.body.scrollHeight)");
+    const banner = 'document.querySelector(".stale").getBoundingClientRect()';
+    expect(await browser.evaluate(`scrollY > 400 && ${banner}.top >= 0`)).to.equal(true);
+  });
+
+  inBrowser("breaks no key id in two, although the nodes need most of the table", async () => {
+    const seen = judge(viewOf({ down: ["n2"], records: [{ ...keyOf(), label: "zsk" }] }));
+    const lacking = ["n2", "n3", "n4", "n5"].map(
+      (node) => ({ node, cause: "unavailable" }) as const,
+    );
+    const status = {
+      ...seen,
+      margins: [{ ...seen.margins[0]!, usable: ["n1"], lacking, spare: -2 }],
+    };
+    const { standing, findings } = status;
+    const file = cluster.path("short.html");
+    await writeFile(
+      file,
+      renderDashboard({ status, standing, findings, timeMs: 0, freshMs: 1, samples: [] }),
+    );
+    const desktop = { width: 1280, height: 800, deviceScaleFactor: 1, mobile: false };
+    await browser.send("Emulation.setDeviceMetricsOverride", desktop);
+    await browser.open(pathToFileURL(file).href);
+    await sees("#keys", "zsk");
+    expect(await browser.evaluate(brokenWords("table bdi"))).to.deep.equal([]);
   });
 
   withPrometheus("lets Prometheus page when the metrics stop", async () => {

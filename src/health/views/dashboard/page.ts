@@ -34,6 +34,8 @@ export interface Snapshot {
   readonly standing: Pick<Standing, "signing" | "summary" | "next">;
   readonly findings: readonly StatusFinding[];
   readonly timeMs: number;
+  /** The first check is still running. */
+  readonly isPending?: true;
   /** The age above which the page is stale. */
   readonly freshMs: number;
   /** The oldest first. */
@@ -74,16 +76,14 @@ export function renderDashboard(snapshot: Snapshot): string {
   const time = new Date(timeMs).toISOString().slice(0, 19).replace("T", " ");
   return String(markup`${pageHead(fullTitle, style, contentPolicy)}
 <body>
-<main data-time="${timeMs}" data-fresh="${Math.round(freshMs)}" data-title="${fullTitle}">
+<main data-time="${timeMs}" data-fresh="${Math.round(freshMs)}" data-title="${fullTitle}"${snapshot.isPending && markup` data-pending`}>
 <header><h1>${name === undefined ? "Threshold HSM" : markup`${untrusted(name)} <span class="quiet">Threshold HSM</span>`}</h1>
 <p class="quiet">${status && markup`Seen by ${status.role} ${untrusted(status.seenBy)}. `}Checked <span class="age">once</span>, at ${time}. All times are UTC.</p></header>
 <section class="stale verdict warn" role="alert"><span class="sign" aria-hidden="true">?</span><div><strong>This page is stale</strong>
 <p>Its last check was <span class="age"></span>, so it does not show whether signing works now. Run <code>thsm status</code>.</p></div></section>
 ${verdictBox(isDown ? "bad" : isWell ? "good" : "warn", title, standing.next && markup`<b>Next:</b> ${untrusted(standing.next)}`, untrusted(details.join("; ")))}
 ${status && tiles(status, snapshot.samples)}
-<div class="${status && causes > 0 ? "columns" : ""}">${status && tableSection(zoneTable(status), "No name server reports a zone.")}
-${problemsSection(groups)}
-${status && markup`<div>${sectionsOf(status, groups)}</div>`}</div>
+<div class="${status && causes > 0 ? "columns" : ""}">${status && tableSection(zoneTable(status), "No name server reports a zone.")}${problemsSection(groups)}${status && markup`<div>${sectionsOf(status, groups)}</div>`}</div>
 </main>
 <script>${Html.constant(script)}</script>
 </body>

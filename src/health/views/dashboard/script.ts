@@ -3,6 +3,8 @@
  * a server. After its first update, a server's page ages by the browser's clock alone, because the two clocks may differ.
  *
  * - `patch` changes only the nodes that differ, which keeps the selection and the focus. Nothing may postpone an update.
+ *   An element with an id can come or go without displacing its siblings.
+ * - A restarted server has no result yet, so the page keeps the old one and its age.
  * - A list that has moved is a new node, so `reload` restores its state by its id.
  * - The server checks rarely until someone opens the page, so the first result may be older by one period.
  */
@@ -25,14 +27,20 @@ function patch(old, next) {
   if (!old.tagName || old.tagName !== next.tagName || old.id !== next.id) return old.replaceWith(next);
   for (const { name } of [...old.attributes]) if (name !== "open" && !next.hasAttribute(name)) old.removeAttribute(name);
   for (const { name, value } of next.attributes) old.setAttribute(name, value);
-  const [olds, nexts] = [[...old.childNodes], [...next.childNodes]];
-  nexts.forEach((one, i) => (olds[i] ? patch(olds[i], one) : old.append(one)));
-  for (const one of olds.slice(nexts.length)) one.remove();
+  const [had, has] = [old, next].map(({ children }) => new Set([...children].map(({ id }) => id)));
+  for (const one of [...old.children]) if (one.id && !has.has(one.id)) one.remove();
+  const olds = [...old.childNodes];
+  let at = 0;
+  for (const one of [...next.childNodes]) {
+    if (!olds[at] || (one.id && !had.has(one.id))) old.insertBefore(one, olds[at] ?? null);
+    else patch(olds[at++], one);
+  }
+  for (const one of olds.slice(at)) one.remove();
 }
 async function reload() {
   const reply = await fetch(location.href, { cache: "no-store", signal: AbortSignal.timeout(10000) });
   const next = new DOMParser().parseFromString(await reply.text(), "text/html").querySelector("main");
-  if (next.dataset.time === facts.time) return;
+  if (next.dataset.time === facts.time || "pending" in next.dataset) return;
   const focused = document.activeElement;
   const lists = [...document.querySelectorAll("details")].map((one) =>
     [one.id, one.open, one.className, one.lastChild.scrollTop, focused.closest("details") === one]);

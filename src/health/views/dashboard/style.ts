@@ -6,9 +6,9 @@ export const style: string = `${sharedStyle}
 body { max-width: 84rem; padding-top: 1.1rem; } h2 { margin: 1.5rem 0 0; } .scroll { margin-top: .1rem; }
 header { display: flex; flex-wrap: wrap; justify-content: space-between; align-items: baseline; gap: 0 2rem; }
 header p { margin: 0; max-width: none; font-size: .88rem; } h1 .quiet { font-size: 1rem; font-weight: 400; margin-left: .3rem; }
-.stale { display: none; } .is-stale .stale { display: flex; } .is-stale main > :not(.stale) { opacity: .55; filter: grayscale(1); }
+.stale { display: none; position: sticky; top: .4rem; z-index: 1; } .is-stale .stale { display: flex; } .is-stale main > :not(.stale) { opacity: .55; filter: grayscale(1); }
 .verdict { margin: .7rem 0; padding-block: .7rem; } .verdict p { max-width: none; } .tiles .spark { width: 100%; height: 1.2rem; }
-td .tag { display: inline-block; margin-bottom: .15rem; } :is(#zones, #machines) th bdi { overflow-wrap: break-word; }
+td .tag { display: inline-block; margin-bottom: .15rem; }
 th details ul { max-height: 18rem; overflow-y: auto; margin: .3rem 0; font-weight: 400; font-size: .88rem; } th summary { color: inherit; white-space: nowrap; }
 th > small, td > small { display: block; font-weight: 400; } .marks small, tbody th small { color: var(--quiet); }
 .marks { list-style: none; margin: 0; padding: 0; } .marks b { background: none; } .marks small { display: inline-block; } #nodes bdi { white-space: nowrap; } #keys .marks li { display: inline-block; margin-right: .4rem; }
