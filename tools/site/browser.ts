@@ -18,7 +18,7 @@ async function draw(blocks: readonly Element[]): Promise<void> {
   document.querySelector(":target")?.scrollIntoView();
 }
 
-/** A table that is too wide shows each row as a block. Code and drawings scroll, also by keyboard. */
+/** A table that is too wide shows each row as a block. Whatever is still too wide scrolls, also by keyboard. */
 function fit(): void {
   const overflows = (box: Element): boolean => box.scrollWidth > box.clientWidth;
   const tables = [...document.querySelectorAll(".table")];
@@ -28,7 +28,7 @@ function fit(): void {
     for (const cell of table.querySelectorAll("td")) cell.dataset["title"] = titles[cell.cellIndex];
     table.classList.add("stacked");
   }
-  for (const box of document.querySelectorAll<HTMLElement>("pre, figure"))
+  for (const box of document.querySelectorAll<HTMLElement>("pre, figure, .table"))
     box.tabIndex = overflows(box) ? 0 : -1;
 }
 

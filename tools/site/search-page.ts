@@ -39,10 +39,12 @@ function show(): void {
     return element("li", element("small", parents), link, element("p", ...excerpt(text, terms)));
   });
   document.querySelector("#results")!.replaceChildren(...items);
+  // A phone's field may be too narrow for the query.
+  const query = `“${input.value.trim()}”`;
   const count =
     items.length === 0
-      ? "No section matches."
-      : `The best ${items.length} of ${results.length} matches.`;
+      ? `No section matches ${query}.`
+      : `The best ${items.length} of ${results.length} matches for ${query}.`;
   document.querySelector("#count")!.textContent =
     input.value.trim() === "" ? "Enter words, a question or an error code." : count;
 }

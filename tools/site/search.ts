@@ -84,6 +84,12 @@ function wordsOf(text: string): string[] {
       .replaceAll(/\bhigh(?:ly)?[ -]availab\w+/gi, "HA")
       .replaceAll(/\bwhat (?:you|do I|do we) need\b/gi, "prerequisites")
       .replaceAll(/\bget(?:ting)? started\b/gi, "tutorial")
+      .replaceAll(/\b(?:stop|quit) using (?:Threshold HSM|thsm|the cluster)\b/gi, "leave cluster")
+      .replaceAll(/\b(?:migrat|mov)\w* (?:away|off)\b/gi, "leave cluster")
+      .replaceAll(
+        /\b(?:(?:lost|dead) (?:a )?node|node (?:has |is )?(?:died|dead))\b/gi,
+        "$& replace",
+      )
       .replaceAll(/\bVMs\b/gi, "VM")
       .match(wordPattern) ?? []
   );

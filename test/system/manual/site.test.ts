@@ -37,6 +37,10 @@ const newcomersWords = {
   HA: /standby.html/,
   "migrate my zones": /move.html|production.html/,
   uninstall: /move.html/,
+  "stop using Threshold HSM": /move.html#leave-the-cluster/,
+  "migrate away": /move.html#leave-the-cluster/,
+  "lost node": /members.html#replace-a-node/,
+  "a node died": /members.html#replace-a-node/,
   docker: /containers.html/,
   "getting started": /tutorial.html/,
   "reset password": /credentials.html/,
@@ -136,6 +140,12 @@ needs(slow, need(chromium !== undefined, "Chromium")).describe("the manual's sit
       await press("Tab");
       await expectFocusOn(`${results}[0]`);
     }
+  });
+
+  it("gives the search field room on a phone, and repeats the query with the results", async () => {
+    await open("search.html?q=replace+a+dead+node", phone);
+    await expectTrue(`document.forms[0].q.offsetWidth > ${phone} * 0.6`);
+    expect(await browser.text("#count")).to.include("replace a dead node");
   });
 
   it("moves through the results with the arrow keys, and back with Escape", async () => {
