@@ -52,7 +52,12 @@ const cases: [what: string, planted: Planted, summary: string][] = [
     `NO SIGNING; nodes: 2 of 4 work, 3 needed, away: n3, behind: n1; ${threeServers}`,
   ],
   ["a key that has too few nodes", oneKeyShort, `SIGNING WORKS WITH 1 OF 2 KEYS; ${short}`],
-  ["no key yet", { records: [] }, `SIGNING WORKS; nodes: 4 of 4 work; ${threeServers}`],
+  ["no key yet", { records: [] }, `SIGNING WORKS; ${well}`],
+  [
+    "no key yet, and too few nodes for one",
+    { records: [], down: ["n3", "n4"] },
+    `NO SIGNING; nodes: 2 of 4 work, 3 needed, away: n3 n4; ${threeServers}`,
+  ],
   [
     "two damaged servers, whose agents were heard in another order",
     {

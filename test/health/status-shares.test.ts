@@ -245,7 +245,9 @@ describe("the check of each key's redundancy in thsm status", () => {
     expect(judge(viewOf([]), recordsAfter(destroyed))[1]).to.deep.equal([]);
     const { findings, view } = sharesOf(recordsAfter(destroyed, ...delayed), viewOf([]));
     expect(findings.map(({ code }) => code)).to.deep.equal(["key-destroyed"]);
-    expect(countSpares(view), "a destroyed key does not count in the verdict").to.deep.equal([]);
+    expect(countSpares(view), "a destroyed key does not count in the verdict").to.deep.equal(
+      countSpares(sharesOf([], viewOf([])).view),
+    );
   });
 
   it("names keys that a retired node holds", () => {

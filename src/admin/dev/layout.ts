@@ -5,6 +5,8 @@ import { agentFiles } from "../../deployment/agent-config.js";
 import type { FolderOf } from "../../deployment/cluster-plan.js";
 import { readCluster, type Cluster } from "../../identity/cluster.js";
 
+export { isDevelopmentCluster } from "../../deployment/development.js";
+
 export const folders = {
   nats: "nats",
   node: (name: string): string => join("nodes", name),
@@ -22,11 +24,6 @@ export const folderOf: FolderOf = ({ role, name }) => {
   if (role === "node") return folders.node(name);
   return name === "workstation" ? name : role;
 };
-
-/** A production cluster may have a member that is named "nodes", but its directory has no pkcs11.conf. */
-export function isDevelopmentCluster(dir: string): boolean {
-  return [folders.node(""), "pkcs11.conf"].every((name) => existsSync(join(dir, name)));
-}
 
 /** The workstation learns of an approved roster only at its next command, but the agent stores each one. */
 export function currentMembers(dir: string): Promise<Cluster> {

@@ -3,8 +3,8 @@ import { nameEnd } from "../../dns/names.js";
 import { HsmError } from "../../base/errors.js";
 import type { Cluster } from "../../identity/cluster.js";
 import { readAuditEvent } from "../../streams/wire/open.js";
-import { open } from "../checks/admit.js";
 import type { AuditScope } from "../checks/scope.js";
+import { readLabels } from "../questions/key-records.js";
 import type { Reliance } from "../checks/audit-items.js";
 import { hidesGaps, relianceOf } from "../checks/earlier.js";
 import { readIn, narrowed, type HistorySource } from "../history/sources.js";
@@ -162,7 +162,7 @@ async function groupsOf(
   source: HistorySource,
   cluster: Cluster,
 ): Promise<UnexplainedGroup[]> {
-  const [labels, applications] = [await labelsIn(source, cluster), await applicationsIn(source)];
+  const [labels, applications] = [await readLabels(source, cluster), await applicationsIn(source)];
   const timeOf = ({ time }: Request): string =>
     new Date(1000 * time).toISOString().replace(".000", "");
   return [...Map.groupBy(left, ({ origin }) => origin)].map(
@@ -172,7 +172,7 @@ async function groupsOf(
       return {
         ...origin,
         ...(application && { application }),
-        label: labels.get(origin.key) ?? "",
+        label: labels.get(origin.key)?.label ?? "",
         inputs: inputs.length,
         first: requests[0]?.time ?? "",
         last: requests.at(-1)?.time ?? "",
@@ -180,16 +180,6 @@ async function groupsOf(
       };
     },
   );
-}
-
-async function labelsIn(source: HistorySource, cluster: Cluster): Promise<Map<string, string>> {
-  const labels = new Map<string, string>();
-  for await (const entry of source.entries("THSM_KEY")) {
-    const [first] = open(cluster, "THSM_KEY", entry).admitted ?? [];
-    if (first?.kind === "key" && first.body.type === "proposed")
-      labels.getOrInsert(first.body.key, first.body.label);
-  }
-  return labels;
 }
 
 async function applicationsIn(source: HistorySource): Promise<Map<string, string>> {

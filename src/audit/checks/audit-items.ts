@@ -26,7 +26,7 @@ export interface AuditedEvent {
     | AuditEvent
     | undefined;
   /**
-   * Set for a dealing or a later dealing's activation that the life-cycle rules refused or ignored.
+   * Set for a dealing, a later dealing's activation or a new label that the life-cycle rules refused or ignored.
    * @internal
    */
   hadNoEffect?: true;
@@ -68,6 +68,8 @@ export interface AuditSummary {
   readonly results: number;
   /** Signatures that verify under their key. */
   readonly signaturesValid: number;
+  /** How many of those are decryptions, which the audit verifies like signatures. Absent if none. */
+  readonly decryptionsValid?: number;
   /** Signatures recombined from the recorded shares. */
   readonly signaturesRecombined: number;
   /** Messages stored again with the same bytes: harmless. */

@@ -77,6 +77,7 @@ export class Audit {
   #requests = 0;
   #results = 0;
   #valid = 0;
+  #decryptions = 0;
   #recombined = 0;
   #repeats = 0;
   #notVerified = 0;
@@ -278,6 +279,7 @@ export class Audit {
     }
     if (verdict === undefined) return;
     this.#valid += verdict.valid;
+    if (request.encoding === "decrypt") this.#decryptions += verdict.valid;
     this.#recombined += verdict.recombined;
     if (request.kind === "test" && isSigned(signing, verdict)) {
       this.#tested.set(request.rid, request.key);
@@ -363,6 +365,7 @@ export class Audit {
       requests: this.#requests,
       results: this.#results,
       signaturesValid: this.#valid,
+      ...(this.#decryptions > 0 && { decryptionsValid: this.#decryptions }),
       signaturesRecombined: this.#recombined,
       repeats: this.#repeats,
       notVerified: this.#notVerified,

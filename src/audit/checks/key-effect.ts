@@ -1,4 +1,4 @@
-/** @module Whether the life-cycle rules accepted a dealing or its activation. */
+/** @module Whether the life-cycle rules accepted a dealing, its activation or a new label. */
 import { isDealing } from "../../keys/dealing.js";
 import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
 import { isStep, type KeyEvent } from "../../streams/wire/keys.js";
@@ -8,6 +8,7 @@ export function hadNoEffect(event: KeyEvent, hash: string, after: KeyRecord | un
   if (isDealing(event)) {
     return after === undefined || dealingWith(after, hash) === undefined;
   }
+  if (event.type === "relabelled") return after?.label !== (event.label ?? after?.label);
   return (
     isStep(event, "activate") &&
     event.type !== "activated" &&

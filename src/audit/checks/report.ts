@@ -30,13 +30,15 @@ export function formatSummary(summary: AuditSummary): string {
   const { requests, sessions, keys, results, signaturesValid, signaturesRecombined } = summary;
   const seconds = summary.durationMs / 1000;
   const rate = seconds > 0 ? `, ${Math.round(signaturesValid / seconds)} signatures/s` : "";
+  const { decryptionsValid = 0 } = summary;
+  const decryptions = decryptionsValid === 0 ? "" : ` and ${decryptionsValid} decryptions`;
   const lines = presentLines([
     ...keptStreams.map((stream) => {
       const { messages, last } = summary.streams[stream];
       return `${stream.padEnd(10)} ${messages} messages, up to entry ${last}`;
     }),
     `${keys} keys, ${sessions} sessions, ${requests} requests, ${results} results`,
-    `${signaturesValid} signatures are valid, ${signaturesRecombined} were recombined from their shares`,
+    `${signaturesValid - decryptionsValid} signatures${decryptions} are valid, ${signaturesRecombined} were recombined from their shares`,
     ...summary.chainHeads.map(({ node, n, hash }) => `node ${node}: ${n} messages, newest ${hash}`),
     ...Object.entries(summary.byCode).map(([code, count]) => `${code}: ${count}`),
     summary.inFlight > 0 && `${summary.inFlight} checks are deferred to the next audit`,

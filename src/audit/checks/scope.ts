@@ -13,6 +13,8 @@ export interface AuditScope {
   readonly session?: string;
   /** A key's id. */
   readonly key?: string;
+  /** The ids of several keys, such as those of a zone. */
+  readonly keys?: ReadonlySet<string>;
   /** Request ids, including those of later attempts. Findings that name no request are still reported. */
   readonly requests?: ReadonlySet<string>;
 }
@@ -24,6 +26,7 @@ export function isInScope(
 ): boolean {
   if (scope === undefined) return true;
   if (isOther(scope.key, facts.key) || isOther(scope.session, facts.session)) return false;
+  if (facts.key !== undefined && scope.keys?.has(facts.key) === false) return false;
   if (facts.rid !== undefined && scope.requests?.has(facts.rid) === false) return false;
   return facts.time === undefined || isWithin(scope, facts.time);
 }

@@ -97,7 +97,7 @@ export interface EarlierAudit extends Reliance {
 }
 
 /** The requests that a question is about: those with `requests` or `signatures`, or else those that fit all other fields. */
-export interface Selection extends Omit<AuditScope, "key"> {
+export interface Selection extends Omit<AuditScope, "key" | "keys"> {
   /** In base64url. They count only together with `requests`. */
   readonly signatures?: readonly string[];
   readonly keys?: readonly string[] | undefined;
@@ -109,10 +109,10 @@ export interface Selection extends Omit<AuditScope, "key"> {
 /** What a question about this scope needs. Without a filter, that is everything. */
 export async function narrowed(
   source: HistorySource,
-  { key, ...scope }: AuditScope & Pick<Selection, "client">,
+  { key, keys, ...scope }: AuditScope & Pick<Selection, "client">,
   needsAllKeys: boolean = false,
 ): Promise<HistorySource> {
-  const selection = { ...scope, keys: key === undefined ? undefined : [key] };
+  const selection = { ...scope, keys: key === undefined ? keys && [...keys] : [key] };
   if (Object.values(selection).every((one) => one === undefined)) return source;
   return (await source.narrow?.({ ...selection, allKeys: needsAllKeys })) ?? source;
 }

@@ -106,7 +106,7 @@ export function judgeCluster(view: View, findings: readonly StatusFinding[]): Ve
   if (doubts.includes(true)) return unknown;
   const spares = countSpares(view);
   const usable = spares.filter(({ spare }) => spare >= 0).length;
-  if (usable === spares.length && working.length > 0) return works;
+  if (usable === spares.length) return works;
   if (usable === 0) return fails;
   return { signing: "partly", words: `${works.words} WITH ${usable} OF ${spares.length} KEYS` };
 }

@@ -5,6 +5,7 @@ import { commonOffsetMs } from "../../client/clocks.js";
 import { readClientConfig } from "../../client/config.js";
 import { defaultBackup } from "../../client/default-backup.js";
 import { readPlan, serverSettingsOf } from "../../deployment/cluster-plan.js";
+import { developmentDirAbove } from "../../deployment/development.js";
 import { codeOf, HsmError, unlessRefused } from "../../base/errors.js";
 import { Ledger, ledgerSubjects, readLedger } from "../../keys/evidence/ledger.js";
 import { readConfig } from "../../identity/settings-file.js";
@@ -119,6 +120,7 @@ export async function observe(
     role,
     nowMs,
     config,
+    developmentDir: developmentDirAbove(dir),
     client,
     backup: client && (await defaultBackup(client, cluster).catch(ignore)),
     plan: planned ? serverSettingsOf(planned.plan) : undefined,

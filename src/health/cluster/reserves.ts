@@ -59,7 +59,7 @@ export function measureMargins(view: View, correctionMs?: number): KeyMargin[] {
 
 export const listMargins: (view: View) => KeyMargin[] = oncePerView(measureMargins);
 
-/** One entry for each active key, and for each key that the nodes hold and THSM_KEY lacks. */
+/** One entry for each active key, and for each key that the nodes hold and THSM_KEY lacks. Without any, one for a new key. */
 export function countSpares(view: View): { needed: number; spare: number }[] {
   if (view.tracker === undefined) return [];
   const working = listWorkingNodes(view);
@@ -77,6 +77,9 @@ export function countSpares(view: View): { needed: number; spare: number }[] {
     if (state === "active" || state === "destroyed") shares.delete(keyId);
   // A share that a single node has left over is no lost key.
   const lost = [...shares.values()].filter(({ length }) => length >= needed || spares.length === 0);
+  const { threshold } = view.cluster.keys;
+  if (spares.length + lost.length === 0)
+    return [{ needed: threshold, spare: working.length - threshold }];
   return [...spares, ...lost.map(() => ({ needed, spare: -needed }))];
 }
 

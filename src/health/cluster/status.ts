@@ -2,9 +2,10 @@
 import { hasCode, HsmError } from "../../base/errors.js";
 import { explainFailure } from "../../streams/connection/connect-failure.js";
 import { addressOf, greetings, type Greeting } from "../../streams/connection/greetings.js";
+import { developmentDirAbove } from "../../deployment/development.js";
 import { judgeUnseen } from "./health.js";
 import { judge } from "./judge.js";
-import { startOrRun } from "./next-step.js";
+import { developmentRemedy, startOrRun } from "./next-step.js";
 import { observe, type LocalStatusOptions, type StatusOptions } from "./observe.js";
 import type { ClusterStatus, Standing } from "./types.js";
 import { View } from "./view.js";
@@ -67,7 +68,8 @@ async function statusThrough(
     const reasons = own.map(({ server, absence }) => `${server} (${absence})`);
     const text = `cannot connect to NATS at ${reasons.join(", ")}; is nats-server running?`;
     const hosts = greeted.map(({ server }) => addressOf(server));
-    const next = `no NATS server answers: ${startOrRun(hosts.map((name) => ({ name })))}`;
+    const start = developmentRemedy(developmentDirAbove(machine.dir), [{ code: "server-away" }]);
+    const next = `no NATS server answers: ${start ? `run ${start}` : startOrRun(hosts.map((name) => ({ name })))}`;
     const standing = judgeUnseen(new View(machine.cluster, { greetings: greeted }), next);
     throw new UnseenStatusError(standing, new HsmError("ERR_BROKER_UNREACHABLE", text));
   }

@@ -208,6 +208,8 @@ export interface ClusterStatus {
   readonly standing: Standing;
   /** The cluster's name. */
   readonly cluster?: string;
+  /** Only for a development cluster: its directory. */
+  readonly developmentDir?: string;
   /** The zones that the name servers watch, the most urgent first. Absent if there are none. */
   readonly zones?: readonly ZoneStatus[];
   readonly time: string;

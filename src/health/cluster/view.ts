@@ -67,6 +67,8 @@ export class View {
   readonly name: string = "";
   readonly role: Role | "server" | "provisioner" = "operator";
   readonly config: Pick<MemberConfig, "acceptKeyLoss" | "acceptCustodians"> | undefined;
+  /** The directory of the development cluster to which it belongs. */
+  readonly developmentDir: string | undefined;
   readonly client: ClientConfig | undefined;
   /** How that client backs up new keys. */
   readonly backup: BackupWish | undefined;

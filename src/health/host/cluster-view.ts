@@ -1,6 +1,7 @@
 /** @module Shows the warnings of `thsm status` as the doctor's findings, each with a suggested command. */
 import { sizedStreams, sizeFlagsLike } from "../../streams/layout/settings.js";
 import { streamNames } from "../../streams/wire/subjects.js";
+import { developmentRemedy } from "../cluster/next-step.js";
 import type { ClusterStatus } from "../cluster/types.js";
 import { faultOf, faults, type DoctorCode } from "../faults.js";
 import type { StatusFinding } from "../findings.js";
@@ -71,7 +72,9 @@ function reportWarning(run: DoctorRun, finding: StatusFinding, view: View): void
     (isForbidden ? undefined : own) ?? (host ? (isSilence ? "startHost" : "onItsHost") : "status");
   // Trimming keeps all of THSM_KEY.
   const name = usual === "growStream" && stream === streamNames.keys ? "growKeys" : usual;
-  const command = remedy(name, { HOST: host, NODE: node, KEY: key, STREAM: stream });
+  const command =
+    developmentRemedy(view.developmentDir, [finding]) ??
+    remedy(name, { HOST: host, NODE: node, KEY: key, STREAM: stream });
   // Several members of one host see the same fault, each at another moment.
   const subjects = {
     "node-away": node,

@@ -343,7 +343,7 @@ describe("keys with a custodian backup", function () {
     const of = (label: string): KeyOperation[] => operations.filter((one) => one.label === label);
     const kinds = of("imported").map(({ kind }) => kind);
     expect(kinds[0]).to.equal("import");
-    expect(kinds).to.include.members(["backup", "redeal", "restore", "destruction"]);
+    expect(kinds).to.include.members(["backup", "redeal", "restore", "rehearsal", "destruction"]);
     const [restore, ...later] = of("rsa").filter(({ kind }) => kind === "restore");
     expect(restore?.approvedBy).to.have.length(2);
     expect(restore?.text).to.include("Declared lost: n1, n2");
