@@ -96,6 +96,29 @@ zone:\n  - domain: a.test\n  - domain: b.test\n`,
     },
   );
 
+  step("is not needed for an audit of the zone, which knows of the former signatures", async () => {
+    const audit = async (): Promise<Outcome> => {
+      await knotc("-b", "zone-flush", "a.test", "+outdir", path("out"));
+      return await cluster.thsm("audit", "zone", path("out/zone"));
+    };
+    await mkdir(path("out"));
+    const before = await audit();
+    expect(before.code, before.text).to.equal(3);
+    expect(before.text)
+      .to.match(/^NOT CHECKED/m)
+      .and.not.match(/^FINDING/m);
+    await knotc("-b", "zone-sign");
+    const after = await audit();
+    expect(after.code, after.text).to.equal(0);
+    const configs = [at("client", "client.toml"), path("knot.conf")];
+    await cluster.thsm("doctor", "--report", ...configs);
+    await report("auditor");
+    const { text } = await cluster.thsm("audit", "list", "--zone", "A.Test");
+    expect(text)
+      .to.match(/a\.test\.? KSK \d+/)
+      .and.not.include("b.test");
+  });
+
   step(
     "waits for a copy of the backups on another machine, and then for the rehearsal",
     async () => {
