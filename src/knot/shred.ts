@@ -80,9 +80,10 @@ function findReasonToKeep(
     return "the token lacks a key. Run thsm knot import";
   if (!key.zones.every((zone) => moved.has(zone)))
     return "Knot does not sign the zone through the token alone";
-  const safe = held.filter(({ danger }) => danger === undefined);
-  if (safe.length === 0) return `a key is ${held[0]?.danger}. Run thsm status`;
-  if (!safe.some(({ isRehearsed }) => isRehearsed))
+  // Any client of the token can add a key with the same id and tag.
+  const [danger] = held.flatMap((one) => one.danger ?? []);
+  if (danger !== undefined) return `a key is ${danger}. Run thsm status`;
+  if (!held.every(({ isRehearsed }) => isRehearsed))
     return "a key's backup has had no rehearsal. Run thsm backup restore --rehearse";
   return undefined;
 }

@@ -8,7 +8,7 @@ import { Kasp } from "./kasp.js";
 import { isSame, listsInZone, zoneFileOf, type KeyList } from "./key-lists.js";
 import { failureOf, type Problem } from "./problems.js";
 import { isFarAfter, latestOf } from "./serials.js";
-import { withoutPermissions } from "./running.js";
+import { delayChanges, withoutPermissions } from "./running.js";
 import { KnotSettings, type Remote } from "./settings.js";
 import { keyZones, setupIn, type Setup } from "./setup.js";
 import { State, withLock } from "./state.js";
@@ -69,11 +69,12 @@ export class Signer {
   }
 
   async startFaults({ zones }: Setup): Promise<string[]> {
-    return await startFaults(
-      await this.#stored(),
-      zones.map(({ name }) => name),
-      this.configFile,
-    );
+    const stored = await this.#stored();
+    const names = zones.map(({ name }) => name);
+    // After its start, Knot can confirm a KSK before the service has raised the delay.
+    const isShort = delayChanges(stored, this.leastParentDelay).length > 0;
+    const short = `each submission needs parent-delay: ${this.leastParentDelay} in ${this.configFile}, which thsm knot setup writes`;
+    return [...(await startFaults(stored, names, this.configFile)), ...(isShort ? [short] : [])];
   }
 
   /** Knot drops a reload during a transaction, and systemd cannot tell. So after each, Knot gets any change of its files. */

@@ -161,7 +161,7 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
     auditor: string,
     segment: number,
     last: number,
-    { signer = auditor, hash = "" } = {},
+    { signer = auditor, hash = "", ageMs = 0 } = {},
   ): Promise<SignedMessage> {
     const streams = await Promise.all(
       keptStreams.map(async (stream) =>
@@ -176,15 +176,19 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
       bounds: chainStart,
       roster: cluster.roster!.hash,
     };
-    return signClusterEvent(keyOf(signer), {
-      type: "archived",
-      auditor,
-      segment,
-      streams,
-      diverged: false,
-      ...hashes,
-      ...checkpointOf(["n1", "n2", "n3"]),
-    });
+    return signClusterEvent(
+      keyOf(signer),
+      {
+        type: "archived",
+        auditor,
+        segment,
+        streams,
+        diverged: false,
+        ...hashes,
+        ...checkpointOf(["n1", "n2", "n3"]),
+      },
+      Date.now() - ageMs,
+    );
   }
 
   /**
@@ -249,6 +253,15 @@ function trimmingTests(this: Mocha.Suite, isTrimmed: boolean): void {
     await receipt("aud2", 2, 200, { hash: "1".repeat(64) });
     await receipt("aud2", 1, 200);
     expect(await trim()).to.deep.equal([1, 1, 1]);
+  });
+
+  it("removes nothing while every receipt is too old to show that an archive still exists", async () => {
+    const old = { ageMs: 3 * 86_400_000 };
+    await receipt("aud", 1, 200, old);
+    await receipt("aud2", 1, 200, old);
+    expect(await trim()).to.deep.equal([1, 1, 1]);
+    await receipt("aud", 2, 200);
+    expect((await trim())[0]).to.equal(51);
   });
 
   it("goes no further than the lowest archive receipt, the checkpoint or an unresolved misbehaviour report, and ignores a retired auditor", async () => {

@@ -725,6 +725,17 @@ table(
       "",
     ],
     ["if a client and the auditor have it", copies({ ns: has, aud: has }, keeping), ""],
+    [
+      "if the auditor lacks it, and the client's list is cut",
+      copies({ ns: { ...lacks, hasMoreCopies: true }, aud: lacks }, keeping),
+      "backup-not-copied",
+      /auditor aud reports no copy/,
+    ],
+    [
+      "if a ceremony host has been off for long",
+      copies({ ns: { ...resting, time: ago(200 * 86_400) }, aud: has }, keeping),
+      "backup-not-copied",
+    ],
     ["if one of those is a node", copies({ ns: has, aud: on("h4") }, keeping), ""],
     ["if both are nodes", copies({ ns: on("h3"), aud: on("h4") }, keeping), "backup-not-copied"],
     ["if both are one machine", copies({ ns: has, aud: on("ns1") }, keeping), "backup-not-copied"],

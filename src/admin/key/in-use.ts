@@ -54,11 +54,10 @@ export async function whyNeeded(
 ): Promise<string | undefined> {
   const { cluster, dir, isAnswered: isCurrent, reports } = await readReports(configFile);
   const names = isCurrent ? KeyNames.of(reports) : await KeyNames.read(dir);
-  const clients = client.clientsOf(key.token);
+  const tokens = isAnySigner ? cluster.tokens.map(({ name }) => name) : [key.token];
+  const clients = [...new Set(tokens.flatMap((token) => client.clientsOf(token)))];
   const own = isCurrent ? reports.filter(({ name }) => clients.includes(name)) : [];
-  const use =
-    names.get(toHex(key.id), (name) => isAnySigner || clients.includes(name)) ??
-    publication(key, isAnySigner ? reports : own);
+  const use = names.get(toHex(key.id), (name) => clients.includes(name)) ?? publication(key, own);
   const unsure = cluster.isProduction
     ? unsureClients(clients, own, key.createdAt)
     : own.filter(hidesZones).map(({ name }) => name);

@@ -14,6 +14,7 @@ import type { ChosenBackup } from "./choose.js";
 export type RehearsalCheck = (backup: OpenedBackup) => Promise<string | undefined>;
 
 const neverHeld = "this client has never held the whole key";
+const guarded = "it is a guarded KSK. To reveal it to this machine, specify its file";
 const passed = "the backup has passed a rehearsal. To test it again, specify its file";
 
 /**
@@ -32,9 +33,12 @@ export async function chooseRehearsed(
   );
   const records = new Map(candidates.map(({ backup, record }) => [backup, record]));
   const recheck: RehearsalCheck = async (backup) => {
-    if (held.has(backup)) return undefined;
+    const record = records.get(backup);
+    // A guard from after the exposure shows that this machine is no longer trusted with the key.
+    if (held.has(backup))
+      return record && needsGuard(record) && !named.has(backup.path) ? guarded : undefined;
     if (!named.has(backup.path)) return neverHeld;
-    const use = await whyInUse(records.get(backup), findUse);
+    const use = await whyInUse(record, findUse);
     return use === undefined ? undefined : `${neverHeld}, and ${use}`;
   };
   const reasons = new Map<ChosenBackup, string | undefined>();

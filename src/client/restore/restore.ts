@@ -104,8 +104,7 @@ async function restore(
   const locked = chosen.flatMap(({ backup, record }) =>
     record && needsGuard(record) ? [backup.file] : [],
   );
-  // A rehearsal locks nothing, and a long notice would cut off its mark.
-  const request = { ...options, reason: withLockNotice(options.reason, recheck ? [] : locked) };
+  const request = { ...options, reason: withLockNotice(options.reason, locked) };
   // The record decides whether the new shares are locked. It may be rolled back, or be that of a decoy with the same public key.
   const open = chosen.find(
     ({ backup, record, states }) =>

@@ -3,23 +3,26 @@
  * cannot tell is never taken to lack a file. Pure.
  */
 import type { BackupCopy } from "../../client/keys/margins.js";
+import { dayMs } from "../../base/util/durations.js";
 import { isKeptBy } from "../../keys/current-backups.js";
 import { copyMark, isUnread, type MachineReport } from "../../streams/channels/machine-report.js";
-import { judgeReport } from "./machines.js";
+import { ageOf, judgeReport } from "./machines.js";
 import { oncePerView, type View } from "./view.js";
 
 /** Covers the difference between two clocks, and the checks between the listing of the directory and the report. */
 const writtenMs = 30_000;
 /** A keeper asks every minute. */
 const copiedMs = 300_000;
+/** A ceremony host that has missed two quarterly ceremonies may be dead. */
+const restMs = 183 * dayMs;
 
 interface Whereabouts {
   /** By key. Empty if no running machine has the file, and absent if that is unknown. */
   readonly copies: Map<string, BackupCopy[]>;
   /** The keys whose file not even a dead machine is known to have. */
   readonly missing: Set<string>;
-  /** By key, once the copies are due and the reports can tell: the members that should have one, and report none. */
-  readonly late: Map<string, string[]>;
+  /** By key, once the copies are due: the members that should have one and report none, and whether others cannot tell. */
+  readonly late: Map<string, { readonly without: readonly string[]; readonly isUnsure: boolean }>;
 }
 
 /** A report whose body is unread may list files too. */
@@ -34,7 +37,8 @@ function describeCopy(report: MachineReport, view: View): BackupCopy | undefined
   const { name: machine, time: lastRead, role, zoneCount = 0 } = report;
   const state = judgeReport(report, view);
   if (state === "reporting") return { machine };
-  const isResting = state === "offline" && role === "client" && zoneCount === 0;
+  const isResting =
+    state === "offline" && role === "client" && zoneCount === 0 && ageOf(report, view) < restMs;
   return isResting || state === "awaited" ? { machine, lastRead } : undefined;
 }
 
@@ -54,7 +58,9 @@ export const locateBackups: (view: View) => Whereabouts = oncePerView((view) => 
     }));
   // Other warnings name a report that is incomplete. Where no machine reports, none can be expected.
   const unsure = new Set([
-    ...machines.flatMap(({ name, isWhole, copy }) => (isWhole || !copy ? [] : name)),
+    ...machines.flatMap(({ name, isWhole, copy }) =>
+      isWhole || !copy || copy.lastRead ? [] : name,
+    ),
     ...serving.filter(
       (name) => !view.expectsReports && view.reports.every((one) => one.name !== name),
     ),
@@ -83,7 +89,8 @@ export const locateBackups: (view: View) => Whereabouts = oncePerView((view) => 
     const keepers = [...clients.filter((one) => isKeptBy(cluster, one, backup)), ...backupKeepers];
     const without = keepers.filter((name) => copies.every(({ machine }) => machine !== name));
     const isDue = Math.max(sinceMs, rosterMs) + copiedMs < view.nowMs;
-    if (isDue && !without.some((name) => unsure.has(name))) found.late.set(keyId, without);
+    const sure = without.filter((name) => !unsure.has(name));
+    if (isDue) found.late.set(keyId, { without: sure, isUnsure: sure.length < without.length });
   }
   return found;
 });

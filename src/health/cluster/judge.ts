@@ -1,6 +1,7 @@
 /** @module Turns the view into the result of `thsm status`: the rules' findings, the verdict, the next step and the figures. Pure. */
 import { rosterFingerprint } from "../../identity/roster-text.js";
 import { addressOf } from "../../streams/connection/greetings.js";
+import { receiptMs } from "../../streams/topics/receipts.js";
 import { clusterDigest } from "../../streams/wire/cluster-digest.js";
 import { faults } from "../faults.js";
 import type { StatusFinding } from "../findings.js";
@@ -10,7 +11,6 @@ import { judgeCluster, judgeStanding } from "./health.js";
 import { listMachines } from "./machines.js";
 import { nextStep } from "./next-step.js";
 import { listMargins } from "./reserves.js";
-import { receiptMs } from "./rules/archives.js";
 import { listCustodians } from "./rules/backups.js";
 import { listGuardedKeys } from "./rules/guards.js";
 import { rules } from "./rules/index.js";

@@ -10,7 +10,8 @@ const causes: Readonly<Record<Exclude<Safety, "safe">, string>> = {
   deleted: "it is being deleted",
   "shares-unverified": "not all of its nodes confirm their shares",
   "no-backup": "it has no backup",
-  "too-few-copies": "its backup is not on two running machines, of which one is no node",
+  "too-few-copies":
+    "its backup is not known to be on two running machines, of which one is no node",
 };
 
 /** Why a key is not safe in the cluster. Undefined if it is. A key that status does not list is no longer active. */

@@ -19,6 +19,9 @@ import { openClusterEvent, type ClusterEvent } from "../wire/cluster-events.js";
 import { takes } from "./entry-sizes.js";
 import { TopicReader } from "./topic-reader.js";
 
+/** An auditor signs a receipt every day. An older one than this does not show that its archive still exists. */
+export const receiptMs: number = 2 * dayMs;
+
 /** THSM_KEY is never trimmed, so it takes only this many receipts of an auditor per day, unless the streams grow fast. */
 const receiptsPerDay = 4;
 /** A receipt that newly covers this fraction of a stream's capacity is always stored. */

@@ -434,7 +434,11 @@ describe("keys with a custodian backup", function () {
     const [exchange, before] = [exchangeIn("repeated"), await listed()];
     expect(passedIn(await answer(rehearse(exchange, backups), exchange))).to.equal(1);
     const rehearsed = await listed();
-    const exceptExposures = (key: Listed): object => ({ ...key, exposures: undefined });
+    const exceptExposures = (key: Listed): object => ({
+      ...key,
+      exposures: undefined,
+      isRehearsed: undefined,
+    });
     expect(rehearsed.map(exceptExposures)).to.deep.equal(before.map(exceptExposures));
     expect(JSON.stringify(rehearsed).match(/"kind":"rehearsed"/g)).to.have.length(5);
     const { events = [] } = await statusNow();

@@ -376,7 +376,10 @@ zone:
 
     const files = (): string[] => readdirSync(path("keys/keys")).toSorted();
     /** This cluster has no custodians. shred.test.ts has real backups and a rehearsal. */
-    async function shred(change: (key: SavedKey) => Partial<SavedKey>): Promise<string[]> {
+    async function shred(
+      change: (key: SavedKey) => Partial<SavedKey>,
+      hasDecoys = false,
+    ): Promise<string[]> {
       const token = await listSavedKeys(cluster.env["THSM_CONFIG"]!);
       const saved = token.map((key) => ({
         ...key,
@@ -384,6 +387,8 @@ zone:
         isRehearsed: true,
         ...change(key),
       }));
+      if (hasDecoys)
+        saved.unshift(...token.map((key) => ({ ...key, danger: undefined, isRehearsed: true })));
       const { kept } = await shredKeyFiles(
         await surveyKeyFiles(Control.atSocket(path("knot.sock"))),
         saved,
@@ -418,6 +423,8 @@ zone:
       await writeFile(path("keys/keys/other.pem"), "");
       const before = files();
       expect((await shred(() => ({ isRehearsed: false }))).join()).to.include("no rehearsal");
+      for (const fault of [{ isRehearsed: false }, { danger: "lost" }])
+        await shred(() => fault, true);
       expect(files()).to.deep.equal(before);
       // b.test shares a key with a.test, and so keeps its files too.
       const [zskOfA] = /^\w+(?= .* ZSK)/m.exec(await tool("keymgr", "a.test", "list"))!;

@@ -90,7 +90,9 @@ zone:\n  - domain: a.test\n  - domain: b.test\n`,
     async () => {
       const { code, text } = await knot("import");
       expect([code, files().length], text).to.deep.equal([0, 4]);
-      expect(text).to.include("not safe in the cluster, because its backup is not on two");
+      expect(text).to.include(
+        "not safe in the cluster, because its backup is not known to be on two",
+      );
       await configure("keystore: hsm\n    manual: on");
       await knotc("-b", "reload");
     },
@@ -129,7 +131,7 @@ zone:\n  - domain: a.test\n  - domain: b.test\n`,
         );
       });
       await report("auditor");
-      await expectKept("not on two running machines");
+      await expectKept("not known to be on two running machines");
       await report("auditor", "other");
       await expectKept("no rehearsal");
       await report("client");
@@ -149,7 +151,7 @@ zone:\n  - domain: a.test\n  - domain: b.test\n`,
     await report("client");
     await report("auditor", "other");
     await rename(at("client", "backup"), at("client", "aside"));
-    await expectKept("not on two running machines");
+    await expectKept("not known to be on two running machines");
     await cp(at("client", "aside"), at("client", "backup"), { recursive: true });
   });
 

@@ -102,6 +102,9 @@ describe("a zone behind a secondary and a caching resolver", function () {
       );
       for (let i = 0; i < 2; i++) await active.round();
       expect(await delay()).to.match(/ 691200$/);
+      await active.stop();
+      await active.start();
+      expect((await active.round()).problems.join()).to.include("needs parent-delay");
     });
 
     it("keeps its updates and its SOA serial when Knot is restored from a backup", async () => {

@@ -1,5 +1,6 @@
 /** @module The rules on the archives of the audit log. */
 import { isRotated } from "../../../streams/layout/eviction.js";
+import { receiptMs } from "../../../streams/topics/receipts.js";
 import { dayMs, hourMs } from "../../../base/util/durations.js";
 import { unchecked } from "../../findings.js";
 import { describeStreams } from "../stream-status.js";
@@ -8,7 +9,6 @@ import { listAnswering, note, type Findings, type Rule } from "./rule.js";
 
 export const archiveRules: readonly Rule[] = [checkReceipts, checkUnarchived, checkAuditors];
 
-export const receiptMs: number = 2 * dayMs;
 /** In a new cluster, the auditor may not be installed yet. */
 const firstRunMs = 2 * hourMs;
 /** Far above the 15 % at which a segment is due. */

@@ -115,9 +115,10 @@ function* checkCopies(view: View): Findings {
   const { copies, missing, late } = locateBackups(view);
   const flags = `${roster?.backupCopies ? "" : " --backup-copies"}${roster?.archiving.length ? "" : " --archiving AUDITOR"}`;
   yield* warnOfKeys("backup-not-copied", listActive(view), (key) => {
-    const [held = [], without] = [copies.get(key.keyId), late.get(key.keyId)];
-    if (without === undefined || missing.has(key.keyId)) return false;
-    const isFew = isProduction && isPrecious(key, view) && !isSpread(held, view);
+    const [held = [], due] = [copies.get(key.keyId), late.get(key.keyId)];
+    if (due === undefined || missing.has(key.keyId)) return false;
+    const { without, isUnsure } = due;
+    const isFew = isProduction && !isUnsure && isPrecious(key, view) && !isSpread(held, view);
     const auditors = without.filter((name) => backupKeepers.includes(name));
     if (!isFew && auditors.length === 0) return false;
     const holders = held.map(({ machine }) => machine).join(", ") || "no running machine";
