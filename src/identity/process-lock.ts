@@ -8,13 +8,13 @@
  *
  * The file also names its holder, for the message to a second process.
  */
-import { randomBytes } from "node:crypto";
 import { readdir, readFile, type FileHandle } from "node:fs/promises";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { codeOf, hasCode, HsmError, withDetail, wrapError } from "../base/errors.js";
 import { tryLock } from "../base/native/kernel.js";
 import { link, open, rename, rm, unlink } from "../base/process/files.js";
 import { readProcessStat } from "../base/process/proc-stat.js";
+import { nameLockDraft, removeOrphanedLockDrafts } from "./drafts.js";
 import { ignoreMissing } from "./secret-file.js";
 
 export type Release = () => Promise<void>;
@@ -29,7 +29,8 @@ const held = new Set<FileHandle>();
  */
 export async function lockDirectory(directory: string, name: string = "lock"): Promise<Release> {
   const holder = await describeProcess(process.pid);
-  const draft = join(directory, `.lock-${randomBytes(6).toString("hex")}`);
+  await removeOrphanedLockDrafts(directory);
+  const draft = nameLockDraft(directory);
   await writePublic(draft, `${holder}\n`);
   let file: FileHandle | undefined;
   try {
@@ -90,7 +91,7 @@ async function takeNextGeneration(directory: string, name: string, draft: string
 
 /** Keeps the file, so that a successor with a stale listing cannot reuse its generation. */
 async function release(path: string): Promise<void> {
-  const draft = `${path}-${randomBytes(6).toString("hex")}`;
+  const draft = nameLockDraft(dirname(path));
   await writePublic(draft, "");
   await rename(draft, path);
 }

@@ -2,7 +2,6 @@
  * @module The rosters that a member has accepted, one file each beside its cluster.toml. The files never change, so
  * several processes can share them, and neither NATS nor an old copy of cluster.toml takes the member back.
  */
-import { randomUUID } from "node:crypto";
 /* oxlint-disable no-restricted-imports -- Rosters are stored synchronously. `writePublicFile` applies the rule. */
 import {
   closeSync,
@@ -24,6 +23,7 @@ import { parseJson, validated } from "../base/validation/validate.js";
 import { requireMayWrite } from "../base/process/files.js";
 import { RosterStep, type Roster } from "./roster.js";
 import { parseProposal, proposalHash } from "./roster-change.js";
+import { nameDraft } from "./secret-file.js";
 import { readSettings, settingsError } from "./settings-file.js";
 
 /** The part of `Cluster` that is needed here. */
@@ -93,7 +93,7 @@ function continueWith(cluster: Rosters, step: RosterStep, clusterFile: string): 
  * Writes the rosters that are not stored yet, or whose files are damaged. It is synchronous, so that the process cannot act on a roster before.
  * @throws HsmError `ERR_INVALID_CONFIG`
  */
-export function storeRosters({ rosters }: Rosters, clusterFile: string): void {
+export function storeRosters({ rosters }: Pick<Rosters, "rosters">, clusterFile: string): void {
   for (const { version, step } of rosters) {
     const path = locateStep(clusterFile, version);
     if (step === undefined) continue;
@@ -153,7 +153,7 @@ function locateStep(clusterFile: string, version: number): string {
 /** The file is readable by all, because a service may use a directory of root's. */
 function writePublicFile(path: string, text: string): void {
   requireMayWrite(path);
-  const draft = `${path}.${randomUUID()}.tmp`;
+  const draft = nameDraft(path);
   try {
     syncAfter(openSync(draft, "wx", 0o644), (file) => {
       fchmodSync(file, 0o644);

@@ -2,7 +2,6 @@
  * @module Reads secret files only if no other user can read them, and writes them atomically: a crash leaves
  * the old file or the new one.
  */
-import { randomBytes } from "node:crypto";
 import { constants, realpathSync, statSync, type Stats } from "node:fs";
 /* oxlint-disable no-restricted-imports -- The exported functions apply the rule of base/process/files.ts. */
 import {
@@ -27,6 +26,7 @@ import {
   byCaller,
 } from "../base/process/files.js";
 import { isServiceUser } from "../base/process/users.js";
+import { draftTag, isOrphaned, removeOrphanedLockDrafts } from "./drafts.js";
 
 /** Far above the largest secret, which is a key share. */
 const maxSecretBytes = 1 << 20;
@@ -198,8 +198,8 @@ async function replaceFile(path: string, bytes: Content, mode: number | undefine
   await syncDirectory(dirname(path));
 }
 
-function nameDraft(path: string): string {
-  return `${path}.${randomBytes(6).toString("hex")}.tmp`;
+export function nameDraft(path: string): string {
+  return `${path}.${draftTag()}.tmp`;
 }
 
 /**
@@ -208,11 +208,11 @@ function nameDraft(path: string): string {
  */
 export async function eraseDrafts(
   directory: string,
-  which: string | ((name: string) => boolean) = () => true,
+  which: string | ((name: string, tag: string) => boolean) = () => true,
 ): Promise<void> {
   for (const entry of await readdir(directory, { withFileTypes: true })) {
-    const [, of] = /^(.+)\.[0-9a-f]+\.tmp$/.exec(entry.name) ?? [];
-    if (of === undefined || !(typeof which === "string" ? of === which : which(of))) continue;
+    const [, of, tag = ""] = /^(.+)\.([0-9a-f]+)\.tmp$/.exec(entry.name) ?? [];
+    if (of === undefined || !(typeof which === "string" ? of === which : which(of, tag))) continue;
     requireMayWrite(join(directory, entry.name));
     // In another user's directory, only unlink: through a link, that user could have any file overwritten.
     const isOwn = (await stat(directory)).uid === process.geteuid?.();
@@ -224,6 +224,19 @@ export async function eraseDrafts(
     } catch (error) {
       if (!isMissing(error)) throw error;
     }
+  }
+}
+
+/**
+ * Erases the temporary files of processes that have ended, in a directory and in those directly below it. Other writers may
+ * be at work there. Never fails, because no program reads such a file.
+ */
+export async function eraseOrphanedDrafts(directory: string): Promise<void> {
+  const entries = await readdir(directory, { withFileTypes: true }).catch(() => []);
+  const below = entries.filter((one) => one.isDirectory()).map(({ name }) => join(directory, name));
+  for (const one of [directory, ...below]) {
+    await eraseDrafts(one, (_, tag) => isOrphaned(tag)).catch(() => undefined);
+    await removeOrphanedLockDrafts(one);
   }
 }
 

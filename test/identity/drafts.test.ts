@@ -3,7 +3,9 @@ import { mkdtemp, readdir, readFile, rm, stat, writeFile } from "node:fs/promise
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect } from "chai";
-import { eraseDrafts } from "../../src/identity/secret-file.js";
+import { lockDirectory } from "../../src/identity/process-lock.js";
+import { eraseDrafts, eraseOrphanedDrafts, nameDraft } from "../../src/identity/secret-file.js";
+import { succeed } from "../support/run.js";
 
 describe("the erasure of temporary files", () => {
   let dir: string, file: string, draft: string;
@@ -38,4 +40,21 @@ describe("the erasure of temporary files", () => {
     }));
 
   it("succeeds while another erasure runs concurrently", () => race(() => eraseDrafts(dir)));
+
+  it("can be limited to those of processes that have ended in this container", async () => {
+    const module = new URL("../../src/identity/drafts.js", import.meta.url).href;
+    const script = `console.log((await import("${module}")).draftTag())`;
+    const ended = (
+      await succeed(process.execPath, ["--input-type=module", "-e", script])
+    ).text.trim();
+    const kept = [draft, nameDraft(file), `${file}.00000001${ended.slice(8)}.tmp`];
+    for (const path of [...kept, `${file}.${ended}.tmp`, join(dir, `.lock-${ended}`)])
+      await writeFile(path, "content");
+    await eraseOrphanedDrafts(dir);
+    await (
+      await lockDirectory(dir)
+    )();
+    const left = (await readdir(dir)).map((name) => join(dir, name));
+    expect(left).to.have.members([...kept, join(dir, "lock.1")]);
+  });
 });
