@@ -1,8 +1,10 @@
 /** @module What a member knows of every key without unpacking its record. Pure. */
+import { hash as digest } from "node:crypto";
 import { Proposal } from "../streams/wire/key-event.js";
 import { omitUndefined } from "../base/util/defined-fields.js";
 import { hasWeakBackup, presentBackup } from "./backups.js";
 import { isBlank, isConfirmable, newDealing, wasActivated, type DealingRecord } from "./dealing.js";
+import { dnskeyNameOf } from "./group-key.js";
 import { needsGuard } from "./guard-record.js";
 import { newRecord } from "./key-life.js";
 import { dealingWith, jointsOf, type KeyRecord } from "./key-record.js";
@@ -14,6 +16,8 @@ export interface KeySummary extends Pick<KeyRecord, "keyId" | "state" | Attribut
   readonly algorithm: string;
   /** The zone to which the nodes limit the key. */
   readonly zone?: string;
+  /** A digest of the public key, while the key is proposed or active. */
+  readonly keyDigest?: string;
   readonly letGo: readonly string[];
   /** The time in the proposal of the dealing that signs. */
   readonly dealtAt: string;
@@ -41,7 +45,7 @@ export function summarizeKey(record: KeyRecord): KeySummary {
     ends,
     token: proposal.token,
     algorithm: proposal.algorithm,
-    ...omitUndefined({ zone: proposal.zone }),
+    ...omitUndefined({ zone: proposal.zone, keyDigest: keyDigestOf(record) }),
     letGo: [...record.letGo],
     dealtAt: proposal.time,
     hasOpenChange,
@@ -49,6 +53,22 @@ export function summarizeKey(record: KeyRecord): KeySummary {
     awaits: [...new Set(dealings.flatMap((one) => listAwaitedNodes(record, one)))],
     isPlain: !hasOpenChange && hasNoExtras(record),
   };
+}
+
+/** `publicKey` is a result of `dnskeyNameOf`. */
+export function digestPublicKey(publicKey: string): string {
+  return digest("sha256", publicKey, "buffer").toString("base64url", 0, 16);
+}
+
+/** A dealing has many events, and parsing its points costs more than applying one. */
+const keyDigests = new WeakMap<Proposal, string | undefined>();
+
+function keyDigestOf({ state, proposal }: KeyRecord): string | undefined {
+  if (state !== "proposed" && state !== "active") return undefined;
+  return keyDigests.getOrInsertComputed(proposal, () => {
+    const publicKey = dnskeyNameOf(proposal);
+    return publicKey === undefined ? undefined : digestPublicKey(publicKey);
+  });
 }
 
 /** Whether a report on the key would be incomplete with only its outline. */

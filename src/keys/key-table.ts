@@ -5,7 +5,13 @@
 import { deserialize, serialize } from "node:v8";
 import { deflateRawSync, inflateRawSync } from "node:zlib";
 import type { KeyRecord } from "./key-record.js";
-import { buildOutline, extractShape, summarizeKey, type KeySummary } from "./key-summary.js";
+import {
+  buildOutline,
+  digestPublicKey,
+  extractShape,
+  summarizeKey,
+  type KeySummary,
+} from "./key-summary.js";
 import { isErasedKey } from "./pruning.js";
 
 /** The keys that have one shape. */
@@ -78,6 +84,8 @@ export class KeyTable {
   readonly #recent = new Set<Row>();
   /** The keys with an open change or a scheduled end. */
   readonly #pending = new Set<Row>();
+  /** By `keyDigest`, in order of proposal. Few members need it, so the first search builds it. */
+  #byPublicKey: Map<string, Set<Row>> | undefined;
   readonly #listeners = new Set<(summary: KeySummary) => void>();
   readonly #capacity: number;
 
@@ -159,6 +167,18 @@ export class KeyTable {
     };
   }
 
+  /** A token's proposed and active keys with this `dnskeyNameOf`, in order of proposal. It unpacks no other record. */
+  withPublicKey(token: string, publicKey: string): KeyRecord[] {
+    if (this.#byPublicKey === undefined) {
+      this.#byPublicKey = new Map();
+      for (const row of this.#present) this.#indexPublicKey(row);
+    }
+    const digest = digestPublicKey(publicKey);
+    return [...(this.#byPublicKey.get(digest) ?? [])]
+      .filter(({ summary }) => summary.keyDigest === digest && summary.token === token)
+      .map(({ record }) => record);
+  }
+
   /** For reports: every key as its outline, or else as its record if `needsRecord` says so. */
   outlines(needsRecord: (summary: KeySummary) => boolean = () => false): KeyRecord[] {
     return Array.from(this.keys, (key) => (needsRecord(key.summary) ? key.record : key.outline));
@@ -198,6 +218,13 @@ export class KeyTable {
     this.#rows.set(keyId, row);
     if (hasOpenChange || (state === "active" && ends !== undefined)) this.#pending.add(row);
     else this.#pending.delete(row);
+    this.#indexPublicKey(row);
+  }
+
+  /** Rows are never removed, so a search compares each one's present digest. */
+  #indexPublicKey(row: Row): void {
+    const { keyDigest } = row.summary;
+    if (keyDigest !== undefined) this.#byPublicKey?.getOrInsert(keyDigest, new Set()).add(row);
   }
 
   readonly #load = (row: Row): KeyRecord => this.#keepUnpacked(row, unpack(row));

@@ -5,6 +5,7 @@ import { KeyNames } from "../../src/health/key-names.js";
 import { unlessRefused } from "../../src/base/errors.js";
 import type { Cluster } from "../../src/identity/cluster.js";
 import { exposuresOf } from "../../src/keys/exposure.js";
+import { dnskeyNameOf } from "../../src/keys/group-key.js";
 import type { KeyRecord } from "../../src/keys/key-record.js";
 import { needsRecord } from "../../src/keys/key-summary.js";
 import { KeyTracker } from "../../src/keys/key-tracker.js";
@@ -63,6 +64,22 @@ describe("a member's in-memory table of key records", () => {
       return [...tracker.table.pending].length;
     });
     expect(counts.join("").replaceAll(/(.)\1+/g, "$1")).to.equal("01010");
+  });
+
+  it("finds a token's proposed or active key by its public key, also after a restart", () => {
+    const tracker = new KeyTracker(members);
+    const history = refreshedKey(1);
+    for (const message of history.slice(0, 5)) tracker.apply(message);
+    const { proposal, hash: first } = tracker.get(keyId)!;
+    const found = ({ table }: KeyTracker, token = proposal.token): string[] =>
+      table.withPublicKey(token, dnskeyNameOf(proposal)!).map(({ state }) => state);
+    expect([found(tracker), found(tracker, "other")]).to.deep.equal([["proposed"], []]);
+    for (const message of history.slice(5)) tracker.apply(message);
+    const restarted = new KeyTracker(members);
+    restarted.restore(structuredClone(tracker.snapshot()!), false);
+    expect([found(tracker), found(restarted)]).to.deep.equal([["active"], ["active"]]);
+    tracker.apply(event("alice", "destroyed", { proposal: first }));
+    expect(found(tracker)).to.deep.equal([]);
   });
 
   it("returns lists of keys that later key events do not change", () => {
@@ -130,6 +147,6 @@ describe("a member's in-memory table of key records", () => {
       value instanceof Map || value instanceof Set ? [...value] : (value ?? null),
     );
     // If this fails, increase stateVersion, and then record the new digest.
-    expect(`${stateVersion} ${hash("sha256", text).slice(0, 16)}`).to.equal("20 9ce90412b0988f37");
+    expect(`${stateVersion} ${hash("sha256", text).slice(0, 16)}`).to.equal("21 9ce90412b0988f37");
   });
 });

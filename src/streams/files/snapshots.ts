@@ -18,7 +18,7 @@ import { allKeys, streamNames } from "../wire/subjects.js";
 import { chained, extendTrail, planReplay, readAt, type Replay, type Trails } from "./trails.js";
 
 /** Increase this with every change to the saved state, or to the rules that produce it. Snapshots outlast releases. */
-export const stateVersion = 20;
+export const stateVersion = 21;
 const rules = hash("sha256", JSON.stringify([keyEventTypes, capabilities]));
 /** If no process has compared a snapshot with the stream for this long, a comparison precedes its use. */
 const longestUncheckedMs = 7 * dayMs;
