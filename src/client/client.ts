@@ -61,6 +61,7 @@ import { reportSkr } from "./guard/deliver.js";
 import { submitStatement, vetoStatement } from "./guard/submit.js";
 import type { IdentityLock } from "./identity-lock.js";
 import { importKey, type ImportContext } from "./import/import-key.js";
+import { settleBackups } from "./import/leftovers.js";
 import { boundBy, decideAll, relabelling } from "./keys/key-updates.js";
 import { KeyMaker } from "./keygen/key-maker.js";
 import { lossWarning } from "./keys/key-loss.js";
@@ -107,6 +108,7 @@ export class Client implements HsmClient {
   #notReadyReason: () => string = () =>
     `this client is still connecting to NATS at ${this.#cluster.servers.join(", ")}: try again`;
   #eventsRead: () => number = () => 0;
+  /** Undefined if calls do not wait for a long first reading of THSM_KEY. */
   readonly #onSlowStart: ((events: number) => void) | undefined;
   #overdue: OverdueKeys | undefined;
   #expiring: ExpiringKeys | undefined;
@@ -134,7 +136,8 @@ export class Client implements HsmClient {
     this.#cluster = cluster;
     this.#identity = identity;
     this.#log = log;
-    this.#onSlowStart = onSlowStart;
+    // Only a daemon follows replacements, and it must answer before the module's timeout.
+    this.#onSlowStart = onSlowStart ?? (followsReplacements ? undefined : () => {});
     this.#maker = new KeyMaker({
       config,
       cluster,
@@ -278,13 +281,21 @@ export class Client implements HsmClient {
     return await this.#make(options, async (bus, deadlineMs) => {
       await bus.keys.catchUp();
       requireDealer(this.#cluster, this.name, "import keys");
-      const make: ImportContext["make"] = async (dealer, algorithm, policy) => {
-        const keyOptions = { ...options, algorithm, policy, isImported: true, onProgress };
+      const make: ImportContext["make"] = async (dealer, algorithm, policy, onProposed) => {
+        const keyOptions = {
+          ...options,
+          algorithm,
+          policy,
+          isImported: true,
+          onProgress,
+          onProposed,
+        };
         // The valid options depend on the key's algorithm, which is known only after the file is read.
         this.#requireValidOptions(keyOptions);
         return await this.#maker.findOrMake(bus, keyOptions, deadlineMs, dealer);
       };
-      const context = { bus, parties: this.#cluster.parties.length, make };
+      const isMaking = (keyId: string): boolean => this.#maker.isMaking(keyId);
+      const context = { bus, parties: this.#cluster.parties.length, isMaking, make };
       return await importKey(context, options, this.#maker.signalOf(options, deadlineMs));
     });
   }
@@ -587,9 +598,21 @@ export class Client implements HsmClient {
     this.#expiring?.close();
     this.#watcher?.close();
     await this.#states?.close();
+    await this.#settleBackups();
     await this.#opening.then(
       (bus) => bus.close(),
       () => undefined,
+    );
+  }
+
+  /** Also if this process had nothing left to import. A client that was never unlocked only reads. */
+  async #settleBackups(): Promise<void> {
+    if (this.#bus === undefined || !this.unlocked) return;
+    await settleBackups(this.#bus).catch((error: unknown) =>
+      this.#log.warn(
+        { event: "cannot-settle-the-backups", error: describeError(error) },
+        "cannot complete the files that an interrupted import has left in the backup directory",
+      ),
     );
   }
 
@@ -665,7 +688,7 @@ export class Client implements HsmClient {
 
   /**
    * Waits for the first connection. A longer `timeoutMs` extends the wait at most to the signing timeout.
-   * With `onSlowStart`, the wait starts again if the client has read more events meanwhile.
+   * Except in a daemon, the wait starts again if the client has read more events meanwhile.
    */
   async #ready({ signal, timeoutMs }: CallOptions): Promise<Bus> {
     if (this.#closing.signal.aborted) throw new HsmError("ERR_ABORTED", "the client is closed");

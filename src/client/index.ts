@@ -54,8 +54,8 @@ export interface ConnectOptions {
   /** While it is unlocked, the client reshares the keys of nodes that the roster has replaced, as the daemon does. */
   readonly followsReplacements?: boolean;
   /**
-   * Without this function, a call waits only briefly for the client's first reading of the keys. With it, a call waits
-   * while the reading advances, for up to 20 minutes or its `timeoutMs`. The function receives the number of events read.
+   * Receives the number of events read, while a call waits for the client's first reading of the keys. A call waits while
+   * that reading advances, for up to 20 minutes or its `timeoutMs`. With `followsReplacements`, it does so only if this is set.
    */
   readonly onSlowStart?: (events: number) => void;
 }

@@ -54,13 +54,15 @@ describe("a client that has many keys to read", () => {
   });
 
   it("does not time out a key listing after ten seconds while key events still arrive", async () => {
+    // As a job, which has no terminal for the progress.
+    const silent = await connect({ configFile, log: silentLogger });
     const keys = await withClient({ config: configFile }, (client) => {
-      const asked = client.keys("zones");
-      // Timers fire in order, so the second event arrives after the call's first ten seconds.
+      const asked = Promise.all([client.keys("zones"), silent.keys("zones")]);
+      // Timers fire in order, so the second event arrives after the calls' first ten seconds.
       setTimeout(release, 10_001);
       return asked;
-    });
-    expect(keys).to.deep.equal([]);
+    }).finally(() => silent.close());
+    expect(keys).to.deep.equal([[], []]);
   });
 
   it("reports that it is still loading when a call times out, and does not blame NATS", async () => {

@@ -4,6 +4,7 @@ import type { Operator } from "../../client/index.js";
 import { HsmError } from "../../base/errors.js";
 import type { Roster } from "../../identity/roster.js";
 import { clusterStatus, type ClusterStatus } from "../../health/index.js";
+import { showingLongWait } from "../../base/process/long-wait.js";
 import { printMessage } from "../../base/process/terminal.js";
 import { RosterWatch, type RosterProgress } from "../../client/keys/roster-progress.js";
 
@@ -38,7 +39,7 @@ export async function awaitRoster(
     limitOf: (now: RosterProgress) => number,
   ): Promise<RosterProgress> => {
     for (let shown = "", sinceMs = 0; ; await delay(pollMs)) {
-      const now = await watch.progress(next.hash);
+      const now = await showingLongWait(watch.progress(next.hash));
       const text = textOf(now);
       if (text === false) return now;
       if (text !== shown) {

@@ -6,8 +6,6 @@ import { resolve } from "node:path";
 import { rsaHashes } from "../../dns/dnskey.js";
 import { absolute, algorithmName } from "../../dns/names.js";
 import { hasCode, HsmError } from "../../base/errors.js";
-import { dnskeyNameOf } from "../../keys/group-key.js";
-import { expiryOf } from "../../keys/change.js";
 import { minModulusBits, type KeyAlgorithm } from "../../scheme/index.js";
 import type { DnskeyInfo, ImportedKey, ImportKeyOptions, KeyInfo } from "../api.js";
 import type { Bus } from "../bus.js";
@@ -19,17 +17,21 @@ import { dnskeysOf } from "./dnskeys.js";
 import { DealingProcess } from "../dealer/dealing-process.js";
 import type { ForeignKey, KeyFileOptions } from "./read-key.js";
 import { refusal } from "./key-refusals.js";
+import { SoleImport } from "./sole-import.js";
 
 type Policy = NonNullable<ImportKeyOptions["policy"]>;
 
 export interface ImportContext {
   readonly bus: Bus;
   readonly parties: number;
-  /** Deals the key that the dealer process holds, and activates it. */
+  /** Whether this process is dealing the key. */
+  readonly isMaking: (keyId: string) => boolean;
+  /** Deals the key that the dealer process holds, and activates it. It passes `onProposed` on as that option. */
   readonly make: (
     dealer: DealingProcess,
     algorithm: KeyAlgorithm,
     policy: Policy,
+    onProposed: (keyId: string) => void,
   ) => Promise<KeyInfo>;
 }
 
@@ -38,7 +40,7 @@ const usualBits = 2048;
 
 /** @throws HsmError for an invalid file, key or option; `ERR_CONFLICT` if the token already has the key */
 export async function importKey(
-  { bus, parties, make }: ImportContext,
+  { bus, parties, isMaking, make }: ImportContext,
   options: ImportKeyOptions,
   signal: AbortSignal,
 ): Promise<ImportedKey> {
@@ -56,10 +58,12 @@ export async function importKey(
       signal,
     );
     const dnskeys = await dnskeysOf(options.file, found, options.keyTag);
-    requireNew(bus, options.token, found);
+    const sole = new SoleImport(bus, options.token, found, isMaking);
+    sole.requireNew();
     const policy = policyFor(options, found, dnskeys);
     requireFittingLimits(policy, found, dnskeys);
-    return { key: await make(dealer, found.kind, policy), dnskeys, copies: found.copies };
+    const key = await sole.run((onProposed) => make(dealer, found.kind, policy, onProposed));
+    return { key, dnskeys, copies: found.copies };
   } finally {
     dealer.end();
   }
@@ -114,24 +118,6 @@ async function readKey(
     }
   }
   throw new HsmError("ERR_WRONG_PIN", `wrong passphrase for ${file}, or the file is damaged`);
-}
-
-/** @throws HsmError `ERR_CONFLICT` if the token has the key: a second sharing would double the shares at risk */
-function requireNew(bus: Bus, token: string, { kind, publicKey }: ForeignKey): void {
-  const candidates = bus.keys.select(
-    (one) => one.token === token && one.algorithm === kind && one.state !== "destroyed",
-  );
-  for (const { keyId, label, state, proposal, isAuthorised } of candidates) {
-    if (dnskeyNameOf(proposal) !== publicKey) continue;
-    const name = `${keyId} (${label})`;
-    if (state === "active") {
-      throw new HsmError("ERR_CONFLICT", `token ${token} already has this key: ${name}`);
-    }
-    // Any client can publish a proposal for any token and public key.
-    if (state === "proposed" && isAuthorised && Date.now() < expiryOf(proposal)) {
-      throw new HsmError("ERR_CONFLICT", `an import of this key is already in progress: ${name}`);
-    }
-  }
 }
 
 /** @throws HsmError `ERR_INVALID_ARGUMENT` if the key could not sign for the DNSKEY that its files state */

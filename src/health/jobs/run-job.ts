@@ -3,6 +3,7 @@ import { fork } from "node:child_process";
 import { join } from "node:path";
 import { HsmError } from "../../base/errors.js";
 import { packageFolder } from "../../base/package.js";
+import { showingLongWait } from "../../base/process/long-wait.js";
 import { harmlessEnvironment, type Owner } from "../../base/process/users.js";
 import { UnseenStatusError } from "../cluster/status.js";
 import { DoctorRun, type Results } from "../host/doctor-run.js";
@@ -31,11 +32,22 @@ const overdue = new WeakMap<Results, Set<number>>();
  * `checks` gets the job's findings.
  * @throws what the job throws; HsmError `ERR_DEADLINE` if its process gives no answer
  */
-export async function runJob<Input, Result>(
+export function runJob<Input, Result>(
   user: Owner,
   job: Job<Input, Result>,
   input: Input,
   checks?: DoctorRun,
+): Promise<Result> {
+  const running = runAs(user, job, input, checks);
+  // The jobs outside the doctor's checks are those that read all keys.
+  return checks === undefined ? showingLongWait(running) : running;
+}
+
+async function runAs<Input, Result>(
+  user: Owner,
+  job: Job<Input, Result>,
+  input: Input,
+  checks: DoctorRun | undefined,
 ): Promise<Result> {
   const run = checks ?? new DoctorRun();
   if (process.geteuid?.() !== 0 || user.uid === 0) return await job(input, run);
