@@ -3,6 +3,7 @@ import { InvalidArgumentError } from "commander";
 import { HsmError } from "../base/errors.js";
 import { effects, type Step } from "../admin/cluster/upgrade-steps.js";
 import {
+  finishInterrupted,
   hostsToUpgrade,
   migrate,
   openSteps,
@@ -61,6 +62,7 @@ async function upgrade(flags: UpgradeFlags): Promise<Result> {
         "ERR_INVALID_ARGUMENT",
         "this cluster has a roster: give --quorum and --archiving to thsm cluster change",
       );
+    if (!flags.dryRun && (await finishInterrupted(host))) changed = true;
     const chosen = flags.dryRun ? [] : await confirmed(host, open, flags);
     changed ||= chosen.length > 0;
     if (chosen[0]?.name === "roster") {

@@ -57,13 +57,16 @@ async function watchFiles(): Promise<void> {
   const { O_CREAT, O_TRUNC } = fs.constants;
   const creates = (flags: unknown): boolean =>
     typeof flags === "number" ? (flags & (O_CREAT | O_TRUNC)) !== 0 : /[wa]/.test(String(flags));
-  const changes = "appendFile chmod chown link mkdir rm rmdir truncate unlink writeFile".split(" ");
+  const changes = "appendFile chmod chown link rm rmdir truncate unlink writeFile".split(" ");
   for (const [owner, suffix] of [
     [fs.promises, ""],
     [fs, "Sync"],
   ] as const) {
     for (const name of changes)
       before(owner, name + suffix, ([path]) => [`${name} ${String(path)}`]);
+    before(owner, `mkdir${suffix}`, ([path]) =>
+      fs.existsSync(String(path)) ? [] : [`mkdir ${String(path)}`],
+    );
     before(owner, `open${suffix}`, ([path, flags]) =>
       creates(flags) ? [`create ${String(path)}`] : [],
     );

@@ -2,10 +2,12 @@
 import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
+import { bundleName, parseBundle } from "../../deployment/bundle.js";
 import { isRetired, ofRole, readPlan } from "../../deployment/cluster-plan.js";
 import { findWorkstation } from "../../deployment/find-workstation.js";
 import { configNameOf, type HostRole, layouts } from "../../deployment/layouts.js";
 import {
+  findMissingAuthority,
   openWorkstation,
   operatorFile,
   requireAuthorities,
@@ -13,9 +15,10 @@ import {
   type RosterTerms,
 } from "../../deployment/workstation.js";
 import { statusOnHost } from "../../health/host-status.js";
-import { codeOf, HsmError, reasonOf } from "../../base/errors.js";
+import { codeOf, HsmError, reasonOf, unlessRefused } from "../../base/errors.js";
 import { readCluster } from "../../identity/cluster.js";
 import { codeOfHash, proposalHash } from "../../identity/roster-change.js";
+import { eraseOrphanedDrafts, readIfPresent } from "../../identity/secret-file.js";
 import { parseToml, readText } from "../../identity/settings-file.js";
 import { printMessage } from "../../base/process/terminal.js";
 import { isDevelopmentCluster } from "../dev/layout.js";
@@ -118,6 +121,27 @@ export async function migrate(dir: string, terms: RosterTerms): Promise<RosterRe
     joinEverywhere,
     "Repeat thsm cluster upgrade here, and run it on every other machine",
   ]);
+}
+
+/**
+ * Completes what an interrupted run has left, although no step shows it. Call it after `openSteps`, which fetches the rosters.
+ * Returns whether it has written the bundle.
+ */
+export async function finishInterrupted({ role, dir }: Upgraded): Promise<boolean> {
+  return await asHost(dir, async () => {
+    await eraseOrphanedDrafts(dir);
+    if (role !== "workstation") return false;
+    const text = String(await readIfPresent(join(dir, bundleName)));
+    const proposal = unlessRefused(() => parseBundle(text, bundleName))?.file.proposal;
+    if (proposal === undefined) return false;
+    // The nodes have approved the bundle's proposal while no command was waiting for that.
+    const workstation = await openWorkstation(dir);
+    const isInForce = workstation.rosters.some(({ hash }) => hash === proposalHash(proposal));
+    // The CA may have returned to offline storage. The bundle then stays as it is, and still works.
+    if (!isInForce || findMissingAuthority(workstation.plan, workstation.parts)) return false;
+    await writeBundle(workstation, []);
+    return true;
+  });
 }
 
 /** Each step is atomic or can be repeated. `minutes` limits the wait for approvals. @throws HsmError `ERR_ABORTED`, `ERR_CONFLICT` */

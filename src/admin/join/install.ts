@@ -13,7 +13,12 @@ import { HsmError, reasonOf } from "../../base/errors.js";
 import { Cluster } from "../../identity/cluster.js";
 import type { Roster } from "../../identity/roster.js";
 import { productionDelayDays } from "../../identity/roster-change.js";
-import { readIfPresent, writeFileDurably } from "../../identity/secret-file.js";
+import { storeRosters } from "../../identity/roster-files.js";
+import {
+  eraseOrphanedDrafts,
+  readIfPresent,
+  writeFileDurably,
+} from "../../identity/secret-file.js";
 import { parseToml, readText } from "../../identity/settings-file.js";
 import { newestOf } from "../roster/proposal.js";
 import { printMessage, printWarning } from "../../base/process/terminal.js";
@@ -58,13 +63,18 @@ export async function install(
   review: Review,
   options: InstallOptions,
 ): Promise<Roster> {
-  const { dir, role } = host;
+  const { dir, role, secrets = dir } = host;
+  for (const one of new Set([dir, secrets])) await eraseOrphanedDrafts(one);
+  // The first copy is written last, so it shows that an installation was complete.
+  const copy = join(dir, bundleName);
+  const wasInstalled = existsSync(copy);
+  const keepCopy = (): Promise<void> => writeFileDurably(copy, formatBundle(bundle.file), 0o644);
+  // thsm cluster rebuild relies on the copy, so only a confirmed bundle replaces it. That comes first, because a
+  // repeated command may find nothing left to confirm.
+  if (wasInstalled && review.lines.length > 0) await keepCopy();
   for (const [path, pem] of review.certificates.files) await writeFileDurably(path, pem, 0o644);
   const rosters = await admitted(host, review, options.wait);
   const newest = newestOf(rosters);
-  // The copy is written last, so it shows that an installation was complete.
-  const copy = join(dir, bundleName);
-  const wasInstalled = existsSync(copy);
   const lost = (role === "server" ? ["cluster.toml", agentFiles.config] : ["cluster.toml"])
     .map((file) => join(dir, file))
     .filter((path) => !existsSync(path));
@@ -80,12 +90,11 @@ export async function install(
     );
   // The doctor reports a service that is older than its cluster.toml.
   if (review.needsRestart || role === "server") await writeClusterToml(dir, review.local, rosters);
+  else storeRosters({ rosters }, join(dir, "cluster.toml"));
   if (role === "server") await installServer(host, bundle, options);
   if (wasInstalled || (!review.isFresh && role !== "server"))
     for (const path of lost) printWarning(await rewrittenText(path));
-  // thsm cluster rebuild relies on this copy, so a bundle that nobody has confirmed must not replace it.
-  if (review.lines.length > 0 || !existsSync(copy))
-    await writeFileDurably(copy, formatBundle(bundle.file), 0o644);
+  if (!wasInstalled) await keepCopy();
   return newest;
 }
 
@@ -276,13 +285,14 @@ async function installServer(
     printMessage(
       `note: the disk of ${storeDir} limits the streams, so run on the workstation: thsm cluster change ${settingFlags({ storage })}`,
     );
+  const host = servers.find((one) => one.name === name)?.hosts?.[0] ?? "";
   try {
     await installAgent(dir, {
       name,
-      host: servers.find((one) => one.name === name)?.hosts?.[0] ?? "",
+      host,
       hosts: servers.map(hostOf),
-      // The server's address may be about to change.
-      listen: held !== undefined && listen === held.host ? "host" : listen,
+      // A server that has moved cannot listen on its former address.
+      listen: held !== undefined && listen === held.host && host !== held.host ? "host" : listen,
       port,
       monitorPort,
       // If agent.toml is lost, only server.conf shows that the server has synced.

@@ -3,7 +3,7 @@ import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { createInterface } from "node:readline/promises";
 import { setTimeout as delay } from "node:timers/promises";
-import { parseBundle, type Bundle } from "../../deployment/bundle.js";
+import { bundleName, parseBundle, type Bundle } from "../../deployment/bundle.js";
 import { HsmError } from "../../base/errors.js";
 import { rosterFingerprint } from "../../identity/roster-text.js";
 import { writeFileDurably } from "../../identity/secret-file.js";
@@ -187,9 +187,11 @@ async function joinAs(
   if (flags.services) await requireServices(host, flags.state);
   // A repetition after a crash would find nothing new, and would not restart the service.
   const marker = join(dir, "join.restart");
+  // An interrupted first installation may have written cluster.toml.
+  const isUnfinished = existsSync(marker) && !existsSync(join(dir, bundleName));
   const { roster, isFresh, approves, hasWritten } = await asHost(dir, async () => {
     const reviewed = await review(host, bundle, flags);
-    if (reviewed.lines.length > 0 && !(isCovered && reviewed.isFresh)) {
+    if (reviewed.lines.length > 0 && !(isCovered && (reviewed.isFresh || isUnfinished))) {
       const { code, lines, ownLines = [] } = reviewed;
       if (!confirmed.has([code, ...lines].join("\n"))) await confirm(host, reviewed, flags.code);
       confirmed.add([code, ...lines.filter((line) => !ownLines.includes(line))].join("\n"));
