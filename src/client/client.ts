@@ -605,9 +605,9 @@ export class Client implements HsmClient {
     );
   }
 
-  /** Also if this process had nothing left to import. A client that was never unlocked only reads. */
+  /** Also if this process had nothing left to import. A locked client only reads, and a disconnected one may be outdated. */
   async #settleBackups(): Promise<void> {
-    if (this.#bus === undefined || !this.unlocked) return;
+    if (this.#bus === undefined || !this.connected || !this.unlocked) return;
     await settleBackups(this.#bus).catch((error: unknown) =>
       this.#log.warn(
         { event: "cannot-settle-the-backups", error: describeError(error) },

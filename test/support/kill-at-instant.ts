@@ -71,10 +71,10 @@ async function watchFiles(): Promise<void> {
       creates(flags) ? [`create ${String(path)}`] : [],
     );
     wrap(owner, `rename${suffix}`, (call, [, to]) => {
-      const done = (): void => instant(`renamed ${String(to)}`);
+      const renamed = (): void => instant(`renamed ${String(to)}`);
       instant(`rename ${String(to)}`);
       const result = call();
-      return result instanceof Promise ? result.then(done) : done();
+      return result instanceof Promise ? result.then(renamed) : renamed();
     });
   }
   await using handle = await fs.promises.open(process.execPath);

@@ -6,20 +6,22 @@ import { eraseOrphanedDrafts, listIfPresent } from "../../identity/secret-file.j
 import { presentBackup } from "../../keys/backups.js";
 import { backupHash } from "../../keys/custodians/backup.js";
 import { isStateFile, readKeyIdFromPath, saveKeyState } from "../../keys/custodians/key-state.js";
-import { dnskeyNameOf } from "../../keys/group-key.js";
+import { dnskeyNameOf, isImportedProposal } from "../../keys/group-key.js";
 import { dealingWith, type KeyRecord } from "../../keys/key-record.js";
 import type { Bus } from "../bus.js";
 import { backupName } from "../changes/backup.js";
 
-type Parts = Pick<Bus, "client" | "cluster" | "keys" | "backupDirectory">;
+type Parts = Pick<Bus, "client" | "keys" | "backupDirectory">;
 
 /** It opens only the records of the keys whose files are incomplete. @throws what `node:fs` throws */
 export async function settleBackups(bus: Parts): Promise<void> {
-  const { client, cluster, keys, backupDirectory: directory } = bus;
+  const { client, keys, backupDirectory: directory } = bus;
   await eraseOrphanedDrafts(directory);
   for (const [keyId, names] of Map.groupBy(await listIfPresent(directory), readKeyIdFromPath)) {
     const key = keys.table.get(keyId);
-    if (key === undefined || !cluster.mayUse(client, key.summary.token)) continue;
+    if (key === undefined) continue;
+    const { proposal } = key.group.outline;
+    if (proposal.client !== client || !isImportedProposal(proposal)) continue;
     // A state file has a dated copy.
     if (key.summary.state === "active" && names.filter(isStateFile).length < 2)
       await saveKeyState(directory, key.record);
@@ -33,7 +35,7 @@ export async function settleBackups(bus: Parts): Promise<void> {
 /** A THSM_KEY that was rolled back can show a key in use as abandoned. So its backup stays, unless another one here has the key. */
 async function isSuperseded(bus: Parts, { proposal }: KeyRecord): Promise<boolean> {
   const publicKey = dnskeyNameOf(proposal);
-  if (proposal.client !== bus.client || publicKey === undefined) return false;
+  if (publicKey === undefined) return false;
   for (const twin of bus.keys.table.withPublicKey(proposal.token, publicKey)) {
     const backup = twin.state === "active" ? presentBackup(twin) : undefined;
     const dealing = backup && dealingWith(twin, backup.dealing);

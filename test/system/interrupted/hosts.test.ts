@@ -14,11 +14,16 @@ describe("a killed command that needs no NATS, when it is repeated", function ()
   const joining = async (host: string, ...flags: string[]): Promise<string[]> => [
     "join",
     machines.bundle,
-    ...["--dir", machines.at(host), "--state", machines.at(`${host}-state`), "--no-services"],
-    ...["--code", (await machines.codeOn(host, "--dry-run", ...flags))!, ...flags],
+    `--dir=${machines.at(host)}`,
+    `--state=${machines.at(`${host}-state`)}`,
+    "--no-services",
+    `--code=${await machines.codeOn(host, "--dry-run", ...flags)}`,
+    ...flags,
   ];
   const changing = (...flags: string[]): string[] => [
-    ...["cluster", "change", "--dir", machines.at("admin")],
+    "cluster",
+    "change",
+    `--dir=${machines.at("admin")}`,
     ...flags,
   ];
   const repeat = (name: string, words: string[], few: number, ...always: RegExp[]): Promise<void> =>

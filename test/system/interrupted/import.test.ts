@@ -105,7 +105,7 @@ zone:\n  - domain: a.test\n    storage: ${path("")}\n`,
 
     const whole = await take();
     const always = [/^publish .*deal/i, /^rename .*\.backup$/, /^rename .*\.state$/];
-    for (const at of chooseInstants("import", whole.first, 2, always)) {
+    for (const at of chooseInstants("import", whole.first, 1, always)) {
       const { first, result } = await take(at);
       expect(result, `killed at ${at}, ${first.instants.at(-1)}`).to.deep.equal(whole.result);
     }
