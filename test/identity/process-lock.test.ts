@@ -113,6 +113,7 @@ describe("the lock of a data directory", () => {
       "base/process/trust.js",
       "base/process/users.js",
       "base/util/small-file.js",
+      "identity/drafts.js",
       "identity/process-lock.js",
       "identity/secret-file.js",
     ]) {
