@@ -88,6 +88,10 @@ describe("the last tenth of THSM_KEY, which is reserved for repairing and destro
     });
     await failure(client.generateKey({ ...keyOptions, label: "second" }), "ERR_STREAM_FULL");
     await failure(client.refreshKeys({ keyIds: [key.keyId] }), "ERR_STREAM_FULL");
+    const steps: unknown[] = [];
+    const rsa = { token: "dns", label: "rsa", onProgress: (one: unknown) => steps.push(one) };
+    await failure(client.generateKey(rsa), "ERR_STREAM_FULL");
+    expect(steps, "a search for primes").to.deep.equal([]);
     const { text } = await cluster.thsm("key", "generate", "--label", "third");
     expect(text).to.match(/thsm agent set --key-storage.*ERR_STREAM_FULL/);
     expect(await client.generateKey({ ...keyOptions, operationId })).to.include({
