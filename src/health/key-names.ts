@@ -179,8 +179,8 @@ export class KeyNames {
   }
 
   /**
-   * Adds these names to the saved ones, which include those of keys that have left their zones, and returns all. The file is
-   * only a cache, so a failure to write it is ignored.
+   * Adds these names to the saved ones, which include those of keys that have left their zones, and returns all. A failure to
+   * write the file is ignored, because an audit warns of the keys whose zone it does not know.
    */
   async update(dir: string): Promise<KeyNames> {
     const [saved, rows] = [await KeyNames.read(dir), this.#rows];

@@ -6,8 +6,9 @@ import {
   type AuditedEvent,
 } from "../../src/audit/index.js";
 import { NameIndex } from "../../src/audit/questions/name-index.js";
+import { dnskeyNameOf } from "../../src/keys/group-key.js";
 import { memoryHistory } from "./audited.js";
-import { historyWithClaimedEpochs } from "./history.js";
+import { HistoryBuilder, historyWithClaimedEpochs } from "./history.js";
 
 describe("the node names that the audit shows for a signing request", () => {
   it("come from the dealing that the request names, although another dealing claimed the epoch first", () => {
@@ -42,5 +43,26 @@ describe("the node names that the audit shows for a signing request", () => {
       combined: statistics.nodes.values().map(({ node, combined }) => `${node} ${combined}`),
       parties: statistics.keys.get(key)?.parties,
     }).to.deep.equal({ combined: ["ada 2", "bob 2", "cyd 0"], parties: nodes });
+  });
+});
+
+describe("the key that the audit names for a public key", () => {
+  it("is the one that was activated, although an interrupted import proposed it first", async () => {
+    const history = new HistoryBuilder();
+    history.propose({ key: "ab".repeat(16) });
+    history.makeKey(history.openSession());
+    const names = new NameIndex();
+    let publicKey = "";
+    const source = memoryHistory(history.streams);
+    for await (const item of replayHistory(source, history.cluster, { events: true })) {
+      if (item.type !== "event") continue;
+      names.see(item.event);
+      const { body } = item.event;
+      if (body && "type" in body && body.type === "proposed") publicKey = dnskeyNameOf(body)!;
+    }
+    expect(names.keysOf(publicKey).map(({ key }) => key)).to.deep.equal([
+      history.key,
+      "ab".repeat(16),
+    ]);
   });
 });

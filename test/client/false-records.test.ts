@@ -86,7 +86,7 @@ describe("a false key record that another client has published", () => {
       keys.apply(
         say(client, { ...proposal, client, modulus, expires: "9999-01-01T00:00:00.000Z" }),
       );
-      const context = { bus: { keys: keys.table }, parties: 3, make: proceed };
+      const context = { bus: { keys, client: "alice" }, parties: 3, make: proceed };
       const options = { token: "zones", label: "k", file, allowShort: true };
       return importKey(context as never, options, signal);
     };

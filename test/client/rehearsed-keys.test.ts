@@ -26,6 +26,17 @@ describe("a rehearsal of the keys that a client has held", () => {
     expect(await chosen(candidates, "b")).to.equal("a,b");
   });
 
+  it("leaves one out that gets a guard while the custodians answer", async () => {
+    const { backup, record } = backupOf("a");
+    const { recheck } = await chooseRehearsed(
+      "ns",
+      [{ ...backupOf("a"), backup }],
+      {} as RestoreOptions,
+    );
+    expect(await recheck(backup, record)).to.equal(undefined);
+    expect(await recheck(backup, { ...record!, wasGuarded: true })).to.include("guarded");
+  });
+
   it("skips one only if its current backup has passed, whatever the clocks showed", async () => {
     const passed = (hash: string, time: string): object => ({
       changes: [

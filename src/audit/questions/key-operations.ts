@@ -179,8 +179,10 @@ function describeRedeal(record: KeyRecord, redeal: RedealRecord): Described {
   const what = backup === undefined ? "their shares" : "their parts of the backup";
   const dealing = dealingWith(record, redeal.dealing);
   const isFinished = wasActivated(dealing?.state);
-  if (backup !== undefined && !isFinished && end === rehearsedReason) {
-    const text = `${names.join(", ")} gave ${what} to ${request.client}, which reconstructed the key to test the backup. The nodes' shares did not change.`;
+  const isOpened = backup !== undefined && custodianApprovals.size >= backup.opening;
+  // That it was a test is only the client's word, so the text keeps the reason that the custodians saw.
+  if (isOpened && !isFinished && end === rehearsedReason) {
+    const text = `${names.join(", ")} gave ${what} to ${request.client}, which reconstructed the key, and recorded that as a test of the backup. The nodes' shares did not change. Stated reason: ${request.reason}`;
     return { kind: "rehearsal", approvedBy: names, text };
   }
   const outcome = isFinished

@@ -10,6 +10,7 @@ import { DealingIndex, type DealingId, type DealingSummary } from "./dealing-ind
 export class NameIndex {
   readonly #keys = new Map<string, Proposal>();
   readonly #relabelled = new Map<string, string>();
+  readonly #activated = new Set<string>();
   readonly #dealings = new DealingIndex();
   /** Built when needed, because opening a public key costs as much as several signatures. */
   #byPublicKey: Map<string | undefined, Proposal[]> | undefined;
@@ -25,6 +26,8 @@ export class NameIndex {
     if (isGenerated && hadNoEffect !== true) this.#keys.set(body.key, body);
     if (body.type === "relabelled" && body.label !== undefined && hadNoEffect !== true)
       this.#relabelled.set(body.key, body.label);
+    if ((body.type === "activated" || body.type === "joint-activated") && hadNoEffect !== true)
+      this.#activated.add(body.key);
     if (!isDealing(body)) return;
     this.#dealings.add(body, message.hash, hadNoEffect !== true);
     this.#byPublicKey = undefined;
@@ -39,10 +42,14 @@ export class NameIndex {
     return this.#dealings.find(of);
   }
 
-  /** The keys with a public key in the format of `dnskeyNameOf`, the oldest first. A restore can give one a further id. */
+  /**
+   * The keys with a public key in the format of `dnskeyNameOf`: the activated ones first, and then the oldest. A restore can give
+   * one a further id, and an interrupted import leaves one that never signed.
+   */
   keysOf(publicKey: string): readonly Proposal[] {
     this.#byPublicKey ??= Map.groupBy(this.#keys.values(), dnskeyNameOf);
-    return this.#byPublicKey.get(publicKey) ?? [];
+    const rank = ({ key }: Proposal): number => (this.#activated.has(key) ? 0 : 1);
+    return (this.#byPublicKey.get(publicKey) ?? []).toSorted((a, b) => rank(a) - rank(b));
   }
 
   session(of: { readonly client: string; readonly session: string }): SessionOpened | undefined {

@@ -52,7 +52,7 @@ export class Statistics {
   readonly #scope: AuditScope;
   /** Of the requests for signatures. */
   readonly latency: Durations = new Durations();
-  readonly keys: Tally<KeyStatistics> = new Tally(10_000);
+  readonly keys: Tally<KeyStatistics> = new Tally(50_000);
   readonly applications: Tally<ApplicationStatistics> = new Tally();
   readonly uses: Tally<UseStatistics> = new Tally(20_000);
   readonly nodes: Tally<NodeStatistics> = new Tally();
@@ -102,7 +102,8 @@ export class Statistics {
       }));
       return { ...key, life: steps };
     });
-    return Object.assign({}, this, { attempts: Object.fromEntries(this.attempts), keys });
+    const attempts = Object.fromEntries(this.attempts);
+    return Object.assign({}, this, { attempts, keys, keysLeftOut: this.keys.left });
   }
 
   #event(event: AuditedEvent): void {

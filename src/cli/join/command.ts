@@ -3,10 +3,10 @@ import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { createInterface } from "node:readline/promises";
 import { setTimeout as delay } from "node:timers/promises";
-import { bundleName, parseBundle, type Bundle } from "../../deployment/bundle.js";
+import { parseBundle, type Bundle } from "../../deployment/bundle.js";
 import { HsmError } from "../../base/errors.js";
 import { rosterFingerprint } from "../../identity/roster-text.js";
-import { writeFileDurably } from "../../identity/secret-file.js";
+import { isFirstUnfinished, markerIn, writeMarker } from "../../admin/join/restart-marker.js";
 import { readText, withFileName } from "../../identity/settings-file.js";
 import { oneLine } from "../../base/util/one-line.js";
 import { examine } from "../../health/host/examine.js";
@@ -186,12 +186,11 @@ async function joinAs(
   const { role, name, dir } = host;
   if (flags.services) await requireServices(host, flags.state);
   // A repetition after a crash would find nothing new, and would not restart the service.
-  const marker = join(dir, "join.restart");
-  // An interrupted first installation may have written cluster.toml.
-  const isUnfinished = existsSync(marker) && !existsSync(join(dir, bundleName));
+  const marker = markerIn(dir);
   const { roster, isFresh, approves, hasWritten } = await asHost(dir, async () => {
     const reviewed = await review(host, bundle, flags);
-    if (reviewed.lines.length > 0 && !(isCovered && (reviewed.isFresh || isUnfinished))) {
+    const isFirst = reviewed.isFresh || (await isFirstUnfinished(dir));
+    if (reviewed.lines.length > 0 && !(isCovered && isFirst)) {
       const { code, lines, ownLines = [] } = reviewed;
       if (!confirmed.has([code, ...lines].join("\n"))) await confirm(host, reviewed, flags.code);
       confirmed.add([code, ...lines.filter((line) => !ownLines.includes(line))].join("\n"));
@@ -204,7 +203,7 @@ async function joinAs(
       isPackaged && (await prepareTakeover(host, bundle, reviewed.local.servers, flags.settings));
     if (startsSyncing)
       printMessage("turning on syncAlways, which the packaged nats-server supports");
-    if (reviewed.needsRestart || startsSyncing) await writeFileDurably(marker, "", 0o644);
+    if (reviewed.needsRestart || startsSyncing) await writeMarker(dir, isFirst);
     const options = { ...flags, startsSyncing };
     const newest = await install(host, bundle, reviewed, options);
     const differs = reviewed.certificates.files.size > 0 || before !== (await settingsIn(dir));

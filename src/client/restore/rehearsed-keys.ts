@@ -10,8 +10,11 @@ import { isRehearsed } from "../../keys/rehearsal.js";
 import type { RestoreOptions } from "../api.js";
 import type { ChosenBackup } from "./choose.js";
 
-/** Why the key of this backup must not be reconstructed now. Undefined if it may. */
-export type RehearsalCheck = (backup: OpenedBackup) => Promise<string | undefined>;
+/** Why the key of this backup must not be reconstructed now. Undefined if it may. `record` replaces the one from the start. */
+export type RehearsalCheck = (
+  backup: OpenedBackup,
+  record?: KeyRecord,
+) => Promise<string | undefined>;
 
 const neverHeld = "this client has never held the whole key";
 const guarded = "it is a guarded KSK. To reveal it to this machine, specify its file";
@@ -19,7 +22,7 @@ const passed = "the backup has passed a rehearsal. To test it again, specify its
 
 /**
  * Reports the keys that it leaves out, in one remark for each reason. `recheck` is for the moment of the reconstruction,
- * because a zone may begin to use a key while the custodians answer.
+ * because a key may get a zone or a guard while the custodians answer.
  * @throws HsmError `ERR_REFUSED_BY_POLICY` if a named key must not be rehearsed, or if no key may be and none has been
  */
 export async function chooseRehearsed(
@@ -32,8 +35,7 @@ export async function chooseRehearsed(
     candidates.flatMap(({ backup, record }) => (record && hasHeld(record, client) ? backup : [])),
   );
   const records = new Map(candidates.map(({ backup, record }) => [backup, record]));
-  const recheck: RehearsalCheck = async (backup) => {
-    const record = records.get(backup);
+  const recheck: RehearsalCheck = async (backup, record = records.get(backup)) => {
     // A guard from after the exposure shows that this machine is no longer trusted with the key.
     if (held.has(backup))
       return record && needsGuard(record) && !named.has(backup.path) ? guarded : undefined;
@@ -61,6 +63,11 @@ export async function chooseRehearsed(
       `warning: this machine has never held ${textOf(revealed)}, and a rehearsal reveals it. If a zone may use it later, stop now and rehearse with a throwaway key`,
     );
   }
+  const locked = chosen.filter(({ record }) => record && needsGuard(record));
+  if (locked.length > 0)
+    onRemark?.(
+      `warning: a rehearsal reveals the guarded ${textOf(locked)} to this machine, without its approvers`,
+    );
   return { chosen, recheck };
 }
 

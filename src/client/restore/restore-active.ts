@@ -149,8 +149,9 @@ class Rehearsal extends Custodians implements KeySource<RestorePlan> {
   /** The custodians have signed a request that names the key's dealing, and THSM_KEY records no answer to an outdated one. */
   async whyObsolete({ record, backup }: SignedRedeal<RestorePlan>): Promise<string | undefined> {
     const { keys } = this.run.context.bus;
-    const refusal = await this.#recheck(backup);
     await keys.catchUp();
+    const refusal = await this.#recheck(backup, keys.record(record.keyId));
+    // That check may have asked for the signers' reports.
     const { state, dealing } = keys.record(record.keyId) ?? {};
     if (state !== "active") return `the key is ${state}`;
     return refusal ?? (dealing?.hash === record.dealing.hash ? undefined : overtaken);

@@ -22,7 +22,7 @@ export function tiles({ statistics }: Report): Html {
   return markup`<dl class="tiles">
 ${tile("Signatures", count(signatures), `${other}in ${counted(requests, "request")}`)}
 ${tile("Failed requests", count(failed), open === 0 ? "all others have a result" : `${count(open)} more without a recorded result`)}
-${tile("Keys that signed", count(keys.filter((one) => one.signatures > 0).length), `of ${counted(keys.length, "key")}`)}
+${tile("Keys that signed", count(keys.filter((one) => one.signatures > 0).length), `of ${statistics.keys.left > 0 ? "the first " : ""}${counted(keys.length, "key")}`)}
 ${latency.count === 0 ? "" : tile("Median time to sign", duration(latency.percentileMs(0.5)), `99 % within ${duration(latency.percentileMs(0.99))}`)}
 </dl>`;
 }
