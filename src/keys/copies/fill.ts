@@ -1,4 +1,4 @@
-/** @module Fetches the current backups that a keeper's directory lacks. It stores only files that THSM_KEY vouches for. */
+/** @module Fetches the current backups that a keeper's directory lacks. It stores only files whose hashes THSM_KEY records. */
 import { statfs } from "node:fs/promises";
 import { dirname } from "node:path";
 import { HsmError, unlessRefused } from "../../base/errors.js";

@@ -274,17 +274,14 @@ describe("nonces of elliptic keys", function () {
   });
 
   it("are not reused if a node runs twice and NATS asks both instances", async () => {
-    await Promise.all([run("n1", unchanged), run("n3", unchanged)]);
+    await Promise.all([run("n1"), run("n3")]);
     await cp(harness.dataDir("n2"), `${harness.dataDir("n2")}-copy`, { recursive: true });
     // The second one would see the first one's words, and not start.
     proxy.lie = (packet) => (packet.subject === "thsm.v1.audit.node.n2" ? [] : [packet]);
     // One after the other, and before either starts: the copy's is made by way of the other's file.
     const copy = await configure("n2", "-copy");
     const config = await configure("n2");
-    await Promise.all([
-      run("n2", { ...unchanged, config }),
-      run("n2-copy", { ...unchanged, config: copy }),
-    ]);
+    await Promise.all([run("n2", { config }), run("n2-copy", { config: copy })]);
     proxy.lie = undefined;
     const inboxes = new Map<Link, string>();
     const answers = new Map<Link, number>();

@@ -176,12 +176,17 @@ describe("the recovery from backups after every machine is lost:", function () {
     },
   );
 
-  step("before the loss, the auditor gets a copy of every backup", async () => {
+  step("before the loss, the auditor gets a copy of each current backup", async () => {
     await old.ok("audit", "archive");
     await cp(old.at("aud-state-backup"), kept.path("thsm-backup"), { recursive: true });
-    const names = await readdir(kept.path("thsm-backup"));
+    const backupsIn = async (directory: string): Promise<string[]> =>
+      (await readdir(directory)).filter((name) => name.endsWith(".backup"));
+    expect(await backupsIn(kept.path("thsm-backup"))).to.have.lengthOf(6);
+    // An auditor that runs every minute has also kept the earlier ones.
+    for (const name of await backupsIn(old.at("client-state/backup")))
+      await cp(old.at("client-state/backup", name), kept.path("thsm-backup", name));
     // Five keys have two backups. Four were destroyed, and the locked one has only its first.
-    expect(names.filter((name) => name.endsWith(".backup"))).to.have.lengthOf(15);
+    expect(await backupsIn(kept.path("thsm-backup"))).to.have.lengthOf(15);
     await knot.stop();
     survivor = await NameServer.create(kept, "survivor");
     for (const copy of [survivor.at("lib"), kept.path("knot-storage")])

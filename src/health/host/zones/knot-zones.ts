@@ -101,11 +101,13 @@ async function askKnot(
   const ageOf = (zone: KnotZone): number =>
     isStuck(zone) ? -1 : (listings.get(zone.name)?.listedMs ?? 0);
   const waiting = new Map<string, "KNOT_NO_SKR" | "KNOT_ZONE">();
-  const { directories, files } = await findKeyFiles(settings).catch((error: unknown) => {
-    const text = publicly`could not look for Knot's key files: ${reasonOf(error)}`;
-    run.report("UNCHECKED", text, knot.change);
-    return { directories: [], files: new Map() };
-  });
+  const found =
+    hasKeys && ours.length > 0
+      ? await findKeyFiles(settings).catch((error: unknown) => {
+          const text = publicly`could not look for Knot's key files: ${reasonOf(error)}`;
+          run.report("UNCHECKED", text, knot.change);
+        })
+      : undefined;
   const withFiles: string[] = [];
   // Stuck zones come first, but must not keep the others from their turn.
   const byAge = ours.toSorted((a, b) => ageOf(a) - ageOf(b));
@@ -119,7 +121,7 @@ async function askKnot(
     const skr = isOffline ? await keymgr(keymgrZone(name), "show-offline") : undefined;
     const skrEndMs = skrEndOf(list, skr);
     listings.set(name, { ...listingOf(knot, zone, list), skrEndMs, listedMs });
-    const hasFile = ({ id }: KeyLine): boolean => files.has(`${id}.pem`);
+    const hasFile = ({ id }: KeyLine): boolean => found?.files.has(`${id}.pem`) === true;
     if (zone.isOnToken && keyLinesIn(list).some(hasFile)) withFiles.push(name);
     const isNew = !isLoaded(zone) && (saved.get(name)?.keys.length ?? 0) === 0;
     if (isNew && skr?.trim() === "")
@@ -128,7 +130,7 @@ async function askKnot(
   reportWaiting(run, waiting);
   if (withFiles.length > 0) {
     run.note(
-      `Knot still has private key files of ${run.facts.named(withFiles)} in ${directories.join(" or ")}, and anyone who reads them can sign. Run thsm knot shred`,
+      `Knot still has private key files of ${run.facts.named(withFiles)} in ${found?.directories.join(" or ")}, and anyone who reads them can sign. Run thsm knot shred`,
     );
   }
   const idle = ours.filter(
